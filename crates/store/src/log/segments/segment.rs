@@ -6,8 +6,9 @@ use std::sync::Arc;
 use super::sector::{self, BODY_BYTES, PAGE_BODY_BYTES, PAGE_BYTES, SECTOR_BYTES};
 
 /// Number of zero bytes by which a new file grows at a time. Later writes overwrite them and do not
-/// change the length of the file, which halves the time of an fsync.
-const FILL_BYTES: u64 = 1 << 20;
+/// change the length of the file, which halves the time of an fsync. Larger steps are not faster on
+/// average, but delay the write that causes them by several milliseconds.
+const FILL_BYTES: u64 = 64 << 10;
 
 /// The segment that records are appended to.
 pub(crate) struct Segment {
