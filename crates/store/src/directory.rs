@@ -2,7 +2,8 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
@@ -59,6 +60,43 @@ pub(crate) fn names(dir: &Path) -> Result<Vec<String>, StoreError> {
         Ok(names)
     };
     list().map_err(StoreError::io("list", dir))
+}
+
+/// A directory that can be deleted after its last use.
+pub(crate) struct OwnedDir {
+    path: PathBuf,
+    delete_when_unused: AtomicBool,
+}
+
+impl OwnedDir {
+    /// Uses a directory that stays when this value is dropped.
+    pub(crate) fn kept(path: PathBuf) -> Self {
+        Self { path, delete_when_unused: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn keep(&self) {
+        self.delete_when_unused.store(false, Ordering::Release);
+    }
+
+    /// Deletes the directory when this value is dropped.
+    pub(crate) fn delete_when_unused(&self) {
+        self.delete_when_unused.store(true, Ordering::Release);
+    }
+}
+
+impl Drop for OwnedDir {
+    fn drop(&mut self) {
+        if self.delete_when_unused.load(Ordering::Acquire)
+            && let Err(error) = remove(&self.path)
+        {
+            // The next start removes the directory.
+            tracing::warn!(path = %self.path.display(), %error, "a directory was not deleted");
+        }
+    }
 }
 
 pub(crate) const LOCK: &str = "LOCK";

@@ -11,6 +11,7 @@
 //! when to take a snapshot and how far to purge the log. `docs/format.md` describes every file, key
 //! and row.
 
+mod activity;
 mod atomic_file;
 mod directory;
 mod entry;
@@ -20,6 +21,7 @@ mod log;
 mod row;
 mod state;
 
+pub use activity::{Activity, ActivityKind};
 pub use entry::{LogEntry, LogId, Member, Membership, Payload, Vote};
 pub use error::StoreError;
 pub use identity::{Identity, IdentityError};

@@ -12,7 +12,7 @@ use super::fsync_times::FsyncRecorder;
 use super::poison::Poison;
 use super::segments::segment::Segment;
 use super::segments::segment_files::{LastSegment, SegmentFiles};
-use crate::{LogEntry, StoreError};
+use crate::{ActivityKind, LogEntry, StoreError};
 
 /// State that callers of the log share with its writer thread.
 pub(super) struct Shared {
@@ -122,6 +122,7 @@ fn run_or_abort(shared: &Shared, segments: SegmentWriter) {
 
 fn run(shared: &Shared, mut segments: SegmentWriter) {
     while let Some(PendingWrites { runs, callbacks, unneeded, .. }) = shared.next() {
+        let _activity = ActivityKind::Fsync.start();
         // After a failure nothing is written, but every callback still runs.
         if shared.poison.check().is_ok()
             && let Err(error) = segments.write(&runs, shared)

@@ -3,12 +3,11 @@
 use std::io;
 use std::sync::mpsc::sync_channel;
 
-use rocksdb::{IteratorMode, Snapshot};
 use sha2::{Digest, Sha256};
 
 use super::State;
-use super::db::Db;
-use crate::StoreError;
+use super::db::Row;
+use crate::{ActivityKind, StoreError};
 
 impl State {
     /// Calculates the SHA-256 of all rows on a separate thread and passes it to `done`. The digest
@@ -24,10 +23,12 @@ impl State {
         let db = self.db();
         let (started, is_started) = sync_channel(1);
         let hash = move || {
-            let rows = db.inner().snapshot();
-            // Cannot fail, because the caller waits for this message.
-            let _ = started.send(());
-            done(sum(&db, &rows));
+            let _activity = ActivityKind::Digest.start();
+            let start = || {
+                // Cannot fail, because the caller waits for this message.
+                let _ = started.send(());
+            };
+            done(db.read_all(start, sum));
         };
         std::thread::Builder::new().name("digest".into()).spawn(hash)?;
         is_started.recv().map_err(io::Error::other)
@@ -35,11 +36,11 @@ impl State {
 }
 
 /// Hashes the rows in key order. Each key and value is preceded by its length.
-fn sum(db: &Db, rows: &Snapshot<'_>) -> Result<[u8; 32], StoreError> {
+fn sum(rows: &mut dyn Iterator<Item = Row>) -> Result<[u8; 32], StoreError> {
     let mut sum = Sha256::new();
-    for item in rows.iterator_opt(IteratorMode::Start, Db::scan_options()) {
-        let (key, value) = item.map_err(StoreError::database("scan", db.path()))?;
-        for part in [&key, &value] {
+    for row in rows {
+        let (key, value) = row?;
+        for part in [key.as_slice(), &value] {
             sum.update((part.len() as u64).to_be_bytes());
             sum.update(part);
         }

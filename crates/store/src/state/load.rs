@@ -63,7 +63,7 @@ fn each<M: Message + Default>(
     reading.set_iterate_upper_bound([keyspace as u8 + 1]);
     let start = [keyspace as u8];
     let from = IteratorMode::From(&start, Direction::Forward);
-    for item in db.inner().iterator_opt(from, reading) {
+    for item in db.files().iterator_opt(from, reading) {
         let (key, value) = item.map_err(StoreError::database("scan", db.path()))?;
         take(db.decode(&key, &value)?);
     }
@@ -82,7 +82,7 @@ fn check_level(db: &Db, highest: u32) -> Result<(), StoreError> {
 
 /// Rejects unknown types of rows, which only a newer version of Ferry can have written.
 fn check_no_unknown_keys(db: &Db) -> Result<(), StoreError> {
-    let mut keys = db.inner().raw_iterator_opt(Db::scan_options());
+    let mut keys = db.files().raw_iterator_opt(Db::scan_options());
     keys.seek_to_first();
     while let Some(key) = keys.key() {
         let Some(keyspace) = Keyspace::of(key) else {

@@ -1,13 +1,12 @@
 //! The state of all queues on disk, in a RocksDB database.
 //!
-//! - Changed rows, the last applied entry and the membership are written in one atomic batch.
-//!   RocksDB's own log is disabled: after a crash, missing changes are applied again from the Raft
-//!   log.
+//! - Changed rows, the last applied entry and the membership are collected in memory and written
+//!   to disk together. After a crash, missing changes are applied again from the Raft log.
 //! - A snapshot contains the state at exactly one entry, even if commits continue while it is
 //!   taken.
 //! - Taking a snapshot flushes the state, so the Raft log can be purged up to the snapshot (G11).
 
-mod apply_batch;
+mod changes;
 mod db;
 mod digest;
 mod incoming;
@@ -24,31 +23,29 @@ use bytes::Bytes;
 use ferry_core::row::{AuditRow, EventRow, ReportRow};
 use ferry_core::{Change, FORMAT_LEVELS, Machine};
 use ferry_types::{LogIndex, TaskId};
+use rocksdb::Direction;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 
 pub use self::incoming::IncomingSnapshot;
 pub use self::install::InstalledSnapshot;
 pub use self::snapshot::{Snapshot, SnapshotFile, SnapshotMeta, SnapshotReader};
 
 use self::db::Db;
-use self::keyspace::{
-    CORRUPT_KEY, Keyspace, audit_key, events_key, payload_key, report_key, result_key,
-};
+use self::keyspace::{CORRUPT_KEY, audit_key, events_key, payload_key, report_key, result_key};
 #[cfg(test)]
 pub(crate) use self::snapshot::{FileRow, ManifestRow};
 
 pub(crate) use self::layout::CurrentRow;
 use self::layout::Layout;
 use self::snapshot::SnapshotDir;
-use crate::{LogId, Membership, StoreError, directory};
+use crate::{ActivityKind, LogId, Membership, StoreError, directory};
 
 /// Memory limits of a state, and the highest format level that it may have.
 #[derive(Clone, Copy, Debug)]
 pub struct StateOptions {
-    /// Size of a write buffer, in bytes. Changes are collected in a buffer before they are written
-    /// to disk. Up to three buffers exist at once.
-    pub write_buffer_bytes: usize,
+    /// Size of a memtable, in bytes. Changes are collected in a memtable before they are written to
+    /// disk. Up to four exist at once.
+    pub memtable_bytes: usize,
     /// Size of the cache for reads, in bytes.
     pub block_cache_bytes: usize,
     /// A state with a higher format level is rejected.
@@ -58,7 +55,7 @@ pub struct StateOptions {
 impl Default for StateOptions {
     fn default() -> Self {
         Self {
-            write_buffer_bytes: 8 << 20,
+            memtable_bytes: 8 << 20,
             block_cache_bytes: 32 << 20,
             format_level_max: *FORMAT_LEVELS.end(),
         }
@@ -155,16 +152,21 @@ impl State {
         membership: Option<&(Option<LogId>, Membership)>,
         changes: &[Change],
     ) -> Result<(), StoreError> {
-        self.db().write(apply_batch::apply_batch(applied, membership, changes))
+        self.db().write(|table| changes::write(table, applied, membership, changes))
+    }
+
+    /// Returns true if the next commit does not have to wait for the disk.
+    pub fn has_room(&self) -> bool {
+        self.db().has_room()
     }
 
     /// Marks the state as corrupt, so that the node does not start again with it. Returns the error
     /// with which the node must stop.
     pub fn mark_corrupt(&self, what: &str) -> StoreError {
         let db = self.db();
-        let mut mark = WriteBatch::default();
-        mark.put(CORRUPT_KEY, what);
-        let marked = db.write(mark).and_then(|()| db.flush());
+        let what_bytes = Bytes::copy_from_slice(what.as_bytes());
+        let marked =
+            db.write(|table| table.put(&CORRUPT_KEY, what_bytes)).and_then(|()| db.flush());
         marked.err().unwrap_or_else(|| StoreError::corrupt(db.path(), what))
     }
 
@@ -176,12 +178,17 @@ impl State {
         self.db().get_all(tasks.iter().map(|id| payload_key(*id)))
     }
 
+    /// Like [`payloads`](Self::payloads), but returns `None` instead of reading from the disk.
+    pub fn payloads_from_memory(&self, tasks: &[TaskId]) -> Option<Vec<Option<Bytes>>> {
+        self.db().get_all_from_memory(tasks.iter().map(|id| payload_key(*id)))
+    }
+
     /// Returns the result of a task, if it has one.
     ///
     /// # Errors
     /// The database has failed; stop the node.
     pub fn result(&self, task: TaskId) -> Result<Option<Bytes>, StoreError> {
-        Ok(self.db().get(&result_key(task))?.map(Bytes::from))
+        self.db().get(&result_key(task))
     }
 
     /// Returns the last report of a task's worker, if there is one.
@@ -201,16 +208,8 @@ impl State {
     pub fn events(&self, after: LogIndex, bytes_max: usize) -> Result<Vec<EventRow>, StoreError> {
         let Some(first) = after.get().checked_add(1) else { return Ok(Vec::new()) };
         let (db, from) = (self.db(), events_key(LogIndex::new(first)));
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        for item in rows_from(&db, Keyspace::Events, from, Direction::Forward) {
-            let (key, value) = item?;
-            bytes += value.len();
-            if bytes > bytes_max && !rows.is_empty() {
-                break;
-            }
-            rows.push(db.decode(&key, &value)?);
-        }
-        Ok(rows)
+        let rows = db.range(&from, Direction::Forward, usize::MAX, bytes_max)?;
+        rows.iter().map(|(key, value)| db.decode(key, value)).collect()
     }
 
     /// Returns up to `limit` rows of the audit log with numbers below `before`, newest first.
@@ -220,8 +219,8 @@ impl State {
     pub fn audit(&self, before: u64, limit: usize) -> Result<Vec<AuditRow>, StoreError> {
         let Some(last) = before.checked_sub(1) else { return Ok(Vec::new()) };
         let (db, from) = (self.db(), audit_key(last));
-        let rows = rows_from(&db, Keyspace::Audit, from, Direction::Reverse).take(limit);
-        rows.map(|item| item.and_then(|(key, value)| db.decode(&key, &value))).collect()
+        let rows = db.range(&from, Direction::Reverse, limit, usize::MAX)?;
+        rows.iter().map(|(key, value)| db.decode(key, value)).collect()
     }
 
     /// Writes all committed changes to disk and syncs them.
@@ -246,10 +245,12 @@ impl State {
         {
             return Ok(before.clone());
         }
+        let _activity = ActivityKind::Snapshot.start();
+        db.flush()?;
         let layout = &self.0.layout;
         let number = layout.next_number();
         let dir = SnapshotDir::create(layout.snapshot(number))?;
-        Checkpoint::new(db.inner())
+        Checkpoint::new(db.files())
             .and_then(|checkpoint| checkpoint.create_checkpoint(dir.files()))
             .map_err(StoreError::database("take a snapshot of", db.path()))?;
         let meta = SnapshotMeta::read(&Db::open_read_only(&dir.files())?)?;
@@ -309,21 +310,6 @@ impl State {
     fn snapshot_lock(&self) -> MutexGuard<'_, ()> {
         self.0.snapshot_lock.lock().expect("nothing panics while holding the lock")
     }
-}
-
-type KeyAndValue = (Box<[u8]>, Box<[u8]>);
-
-/// Returns the keys and values of a keyspace in order, beginning at the key `from`.
-fn rows_from(
-    db: &Db,
-    keyspace: Keyspace,
-    from: [u8; 9],
-    direction: Direction,
-) -> impl Iterator<Item = Result<KeyAndValue, StoreError>> {
-    let mut reading = ReadOptions::default();
-    reading.set_iterate_range([keyspace as u8]..[keyspace as u8 + 1]);
-    let rows = db.inner().iterator_opt(IteratorMode::From(&from, direction), reading);
-    rows.map(|item| item.map_err(StoreError::database("scan", db.path())))
 }
 
 /// Returns true if the directory of a group contains a state.

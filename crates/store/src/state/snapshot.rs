@@ -2,14 +2,14 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
 use super::db::Db;
 use super::keyspace::{APPLIED_KEY, MEMBERSHIP_KEY};
+use crate::directory::{self, OwnedDir};
 use crate::row::{LogIdRow, StoredMembershipRow};
-use crate::{LogId, Membership, StoreError, atomic_file, directory};
+use crate::{LogId, Membership, StoreError, atomic_file};
 
 /// The state at one log entry, in files that never change. Cheap to clone. The files exist at least
 /// as long as there is a clone.
@@ -168,7 +168,7 @@ impl Snapshot {
 
     /// Opens the current snapshot.
     pub(super) fn open_existing(number: u64, path: PathBuf) -> Result<Self, StoreError> {
-        let dir = SnapshotDir::kept(path);
+        let dir = SnapshotDir(OwnedDir::kept(path));
         let Some(ManifestRow { last, membership, files }) = atomic_file::read(&dir.manifest())?
         else {
             return Err(StoreError::corrupt(&dir.manifest(), "the file is missing"));
@@ -191,12 +191,12 @@ impl Snapshot {
 
     /// Keeps the directory when the last clone is dropped.
     pub(super) fn keep(&self) {
-        self.0.dir.delete_when_unused.store(false, Ordering::Release);
+        self.0.dir.0.keep();
     }
 
     /// Deletes the directory when the last clone is dropped.
     pub(super) fn delete_when_unused(&self) {
-        self.0.dir.delete_when_unused.store(true, Ordering::Release);
+        self.0.dir.0.delete_when_unused();
     }
 
     pub(super) fn is_same(&self, other: &Self) -> bool {
@@ -204,38 +204,22 @@ impl Snapshot {
     }
 }
 
-pub(super) struct SnapshotDir {
-    path: PathBuf,
-    delete_when_unused: AtomicBool,
-}
+pub(super) struct SnapshotDir(OwnedDir);
 
 impl SnapshotDir {
     pub(super) fn create(path: PathBuf) -> Result<Self, StoreError> {
         directory::create(&path)?;
-        Ok(Self { path, delete_when_unused: AtomicBool::new(true) })
-    }
-
-    fn kept(path: PathBuf) -> Self {
-        Self { path, delete_when_unused: AtomicBool::new(false) }
+        let dir = OwnedDir::kept(path);
+        dir.delete_when_unused();
+        Ok(Self(dir))
     }
 
     pub(super) fn files(&self) -> PathBuf {
-        self.path.join("files")
+        self.0.path().join("files")
     }
 
     fn manifest(&self) -> PathBuf {
-        self.path.join("manifest")
-    }
-}
-
-impl Drop for SnapshotDir {
-    fn drop(&mut self) {
-        if self.delete_when_unused.load(Ordering::Acquire)
-            && let Err(error) = directory::remove(&self.path)
-        {
-            // The next start removes the directory.
-            tracing::warn!(path = %self.path.display(), %error, "the old snapshot was not deleted");
-        }
+        self.0.path().join("manifest")
     }
 }
 

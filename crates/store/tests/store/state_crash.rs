@@ -33,9 +33,9 @@ fn a_killed_process_leaves_a_consistent_state() {
 }
 
 fn commit_until_killed(dir: &Path) {
-    // Small buffers make RocksDB write to disk all the time.
+    // With small memtables, rows are written to disk all the time.
     let options = StateOptions {
-        write_buffer_bytes: 64 << 10,
+        memtable_bytes: 64 << 10,
         block_cache_bytes: 1 << 20,
         ..StateOptions::default()
     };

@@ -1,0 +1,99 @@
+use bytes::Bytes;
+use ferry_core::Change;
+use ferry_types::{LogIndex, TaskId};
+use prost::Message;
+
+use super::db::Memtable;
+use super::keyspace::{
+    APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, audit_key, ended_key,
+    events_key, failure_key, idempotency_key, lane_key, limit_key, payload_key, queue_key,
+    report_key, result_key, schedule_key, task_key, wait_key, worker_key, workflow_key,
+};
+use crate::row::{LogIdRow, StoredMembershipRow};
+use crate::{LogId, Membership};
+
+/// Writes the changes of one or more log entries: the changed rows, the id of the last entry and, if
+/// it changed, the membership.
+pub(super) fn write(
+    table: &mut Memtable,
+    applied: LogId,
+    membership: Option<&(Option<LogId>, Membership)>,
+    changes: &[Change],
+) {
+    for change in changes {
+        add(table, change);
+    }
+    if let Some(membership) = membership {
+        table.put(&MEMBERSHIP_KEY, encoded(&StoredMembershipRow::from(membership)));
+    }
+    table.put(&APPLIED_KEY, encoded(&LogIdRow::from(applied)));
+}
+
+fn add(table: &mut Memtable, change: &Change) {
+    match change {
+        Change::PutCounters(counters) => table.put(&COUNTERS_KEY, encoded(counters)),
+        Change::PutQueue(queue) => table.put(&queue_key(queue.id), encoded(queue)),
+        Change::DeleteQueue(id) => table.delete(&queue_key(*id)),
+        Change::PutTask(task) => table.put(&task_key(TaskId::new(task.id)), encoded(task)),
+        Change::DeleteTask(id) => {
+            table.delete(&task_key(*id));
+            table.delete(&payload_key(*id));
+            table.delete(&result_key(*id));
+        }
+        Change::PutPayload(id, payload) => table.put(&payload_key(*id), copied(payload)),
+        Change::PutResult(id, result) => table.put(&result_key(*id), copied(result)),
+        Change::PutReport(report) => {
+            table.put(&report_key(TaskId::new(report.task)), encoded(report));
+        }
+        Change::DeleteReport(id) => table.delete(&report_key(*id)),
+        Change::PutIdempotency(kept) => table.put(&idempotency_key(kept.id), encoded(kept)),
+        Change::DeleteIdempotency(id) => table.delete(&idempotency_key(*id)),
+        Change::PutEnded(ended) => {
+            table.put(&ended_key(TaskId::new(ended.task)), encoded(ended));
+        }
+        Change::DeleteEnded(id) => table.delete(&ended_key(*id)),
+        Change::PutEvents(events) => {
+            table.put(&events_key(LogIndex::new(events.index)), encoded(events));
+        }
+        Change::DeleteEvents(index) => table.delete(&events_key(*index)),
+        Change::PutLeaders(leaders) => table.put(&LEADERS_KEY, encoded(leaders)),
+        Change::PutLimit(limit) => table.put(&limit_key(&limit.limit), encoded(limit)),
+        Change::DeleteLimit(name) => table.delete(&limit_key(name)),
+        Change::PutSchedule(schedule) => {
+            table.put(&schedule_key(&schedule.schedule), encoded(schedule.as_ref()));
+        }
+        Change::DeleteSchedule(name) => table.delete(&schedule_key(name)),
+        Change::PutKeyTurn(lane) => table.put(&lane_key(lane.queue, &lane.key), encoded(lane)),
+        Change::DeleteKeyTurn(queue, key) => table.delete(&lane_key(*queue, key)),
+        Change::PutWorker(worker) => table.put(&worker_key(&worker.worker), encoded(worker)),
+        Change::DeleteWorker(name) => table.delete(&worker_key(name)),
+        Change::PutWorkflow(workflow) => {
+            table.put(&workflow_key(TaskId::new(workflow.first_task)), encoded(workflow));
+        }
+        Change::DeleteWorkflow(first) => table.delete(&workflow_key(*first)),
+        Change::PutWait(wait) => {
+            let key = wait_key(TaskId::new(wait.task), TaskId::new(wait.dependency));
+            table.put(&key, encoded(wait));
+        }
+        Change::DeleteWait(id, dependency) => table.delete(&wait_key(*id, *dependency)),
+        Change::PutApiKey(api_key) => {
+            table.put(&api_key_key(&api_key.api_key), encoded(api_key));
+        }
+        Change::DeleteApiKey(name) => table.delete(&api_key_key(name)),
+        Change::PutAudit(audit) => table.put(&audit_key(audit.number), encoded(audit)),
+        Change::DeleteAudit(number) => table.delete(&audit_key(*number)),
+        Change::PutFailure(failure) => {
+            table.put(&failure_key(failure.queue, failure.slot), encoded(failure));
+        }
+        Change::DeleteFailure(queue, slot) => table.delete(&failure_key(*queue, *slot)),
+    }
+}
+
+fn encoded(message: &impl Message) -> Bytes {
+    message.encode_to_vec().into()
+}
+
+/// Copies a part of a log entry, because the part would keep the whole entry in memory.
+fn copied(part: &Bytes) -> Bytes {
+    Bytes::copy_from_slice(part)
+}

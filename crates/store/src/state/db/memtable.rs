@@ -1,0 +1,96 @@
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use rocksdb::Direction;
+
+use super::key::Key;
+
+/// Memory for a row in addition to its key and value, in bytes.
+const ROW_OVERHEAD_BYTES: usize = 100;
+
+/// The highest key of each type of row, by its tag.
+pub(super) type HighestKeys = BTreeMap<u8, Key>;
+
+/// Changed rows in memory. A deleted row has no value. If no older table can contain it, it is
+/// removed altogether, so a task that ends soon after its enqueue leaves nothing to write.
+#[derive(Default)]
+pub(in crate::state) struct Memtable {
+    rows: BTreeMap<Key, Option<Bytes>>,
+    /// Memory that the rows use.
+    bytes: usize,
+    /// The highest keys in the older tables. Rows above them exist only in this table.
+    older: HighestKeys,
+}
+
+impl Memtable {
+    /// Creates a table that follows tables with these keys.
+    pub(super) fn after(older: HighestKeys) -> Self {
+        Self { older, ..Self::default() }
+    }
+
+    /// Creates the table that follows this one.
+    pub(super) fn next(&self) -> Self {
+        let mut older = self.older.clone();
+        let mut last = self.rows.last_key_value();
+        while let Some((key, _)) = last {
+            if !self.may_be_in_older(key) {
+                older.insert(key.tag(), key.clone());
+            }
+            last = self.rows.range(..Key::new(&[key.tag()])).next_back();
+        }
+        Self::after(older)
+    }
+
+    pub(in crate::state) fn put(&mut self, key: &[u8], value: Bytes) {
+        self.set(key, Some(value));
+    }
+
+    pub(in crate::state) fn delete(&mut self, key: &[u8]) {
+        self.set(key, None);
+    }
+
+    fn set(&mut self, key: &[u8], value: Option<Bytes>) {
+        let row_bytes = |value: &Option<Bytes>| {
+            ROW_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len)
+        };
+        let key = Key::new(key);
+        let old = if value.is_some() || self.may_be_in_older(&key) {
+            self.bytes += row_bytes(&value);
+            self.rows.insert(key, value)
+        } else {
+            self.rows.remove(&key)
+        };
+        self.bytes -= old.as_ref().map_or(0, row_bytes);
+    }
+
+    fn may_be_in_older(&self, key: &Key) -> bool {
+        self.older.get(&key.tag()).is_some_and(|highest| key <= highest)
+    }
+
+    /// Returns the value of a row. The inner option is `None` if the row was deleted, the outer one
+    /// if this table does not contain it.
+    pub(super) fn get(&self, key: &Key) -> Option<&Option<Bytes>> {
+        self.rows.get(key)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &Option<Bytes>)> {
+        self.rows.iter()
+    }
+
+    /// Returns the rows from `from` on that have the same type.
+    pub(super) fn iter_from(
+        &self,
+        from: &[u8],
+        direction: Direction,
+    ) -> Box<dyn Iterator<Item = (&Key, &Option<Bytes>)> + '_> {
+        let (first, end) = (Key::new(&from[..1]), Key::new(&[from[0] + 1]));
+        match direction {
+            Direction::Forward => Box::new(self.rows.range(Key::new(from)..end)),
+            Direction::Reverse => Box::new(self.rows.range(first..=Key::new(from)).rev()),
+        }
+    }
+}

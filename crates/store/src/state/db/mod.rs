@@ -1,0 +1,328 @@
+//! A RocksDB database with Ferry's own memtables in front of it.
+//!
+//! Commits change the active [`memtable`] and do not call RocksDB. When the memtable is full, a
+//! thread writes it to a file and adds the file to the database ([`tables`]). Reads [`merge`] the
+//! memtables and the files. `docs/decisions/0004-state-on-rocksdb.md` explains the reasons.
+
+mod key;
+mod memtable;
+mod merge;
+mod pacer;
+mod settings;
+mod tables;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+
+use bytes::Bytes;
+use prost::Message;
+use rocksdb::{DB, DBRawIterator, Direction, Options, ReadOptions};
+
+use self::key::Key;
+use self::memtable::HighestKeys;
+pub(super) use self::memtable::Memtable;
+pub(super) use self::merge::Row;
+use self::merge::{Merge, TableRow};
+use self::pacer::Pacer;
+use self::tables::Tables;
+use super::StateOptions;
+use super::keyspace::Keyspace;
+use crate::StoreError;
+use crate::directory::OwnedDir;
+
+/// A database in its own directory. The directory is never reused for another database.
+pub(super) struct Db {
+    tables: Arc<Tables>,
+    memtable_bytes: usize,
+    /// `None` if the database is read-only.
+    flush_thread: Option<JoinHandle<()>>,
+    /// Dropped after the database is closed.
+    directory: OwnedDir,
+}
+
+impl Db {
+    /// Creates an empty database. Fails if the directory already contains one.
+    pub(super) fn create(path: &Path, options: StateOptions) -> Result<Self, StoreError> {
+        let db = Self::new(path, options, |mut settings| {
+            settings.create_if_missing(true);
+            settings.set_error_if_exists(true);
+            DB::open(&settings, path)
+        });
+        db.map_err(StoreError::database("create", path))?.into_writable()
+    }
+
+    pub(super) fn open(path: &Path, options: StateOptions) -> Result<Self, StoreError> {
+        let db = Self::new(path, options, |settings| DB::open(&settings, path));
+        db.map_err(StoreError::database("open", path))?.into_writable()
+    }
+
+    /// Opens an existing database without writing to its directory.
+    pub(super) fn open_read_only(path: &Path) -> Result<Self, StoreError> {
+        let small = StateOptions { block_cache_bytes: 1 << 20, ..StateOptions::default() };
+        let db = Self::new(path, small, |settings| DB::open_for_read_only(&settings, path, false));
+        db.map_err(StoreError::database("open", path))
+    }
+
+    fn new(
+        path: &Path,
+        options: StateOptions,
+        open: impl FnOnce(Options) -> Result<DB, rocksdb::Error>,
+    ) -> Result<Self, rocksdb::Error> {
+        let compactions = Pacer::default();
+        let files = open(settings::database(options, compactions.clone()))?;
+        Ok(Self {
+            tables: Arc::new(Tables::new(files, path, compactions)),
+            memtable_bytes: options.memtable_bytes,
+            flush_thread: None,
+            directory: OwnedDir::kept(path.to_owned()),
+        })
+    }
+
+    fn into_writable(mut self) -> Result<Self, StoreError> {
+        let tables = self.tables.clone();
+        tables.remove_new_files().map_err(StoreError::io("clean up", self.path()))?;
+        tables.lock().active = Memtable::after(self.highest_keys()?);
+        let thread = thread::Builder::new().name("flush".into());
+        let thread = thread.spawn(move || tables.run_flushes());
+        self.flush_thread =
+            Some(thread.map_err(StoreError::io("start a thread for", self.path()))?);
+        Ok(self)
+    }
+
+    fn highest_keys(&self) -> Result<HighestKeys, StoreError> {
+        let mut highest = HighestKeys::new();
+        for tag in Keyspace::ALL.map(|keyspace| keyspace as u8) {
+            let mut rows = self.files().raw_iterator_opt(rows_of_type(tag));
+            rows.seek_to_last();
+            rows.status().map_err(StoreError::database("scan", self.path()))?;
+            highest.extend(rows.key().map(|key| (tag, Key::new(key))));
+        }
+        Ok(highest)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.tables.path
+    }
+
+    /// Returns the database without the changes that are still in memory.
+    pub(super) fn files(&self) -> &DB {
+        &self.tables.files
+    }
+
+    /// Deletes the directory when the database is dropped, which is after its last read.
+    pub(super) fn delete_when_unused(&self) {
+        self.directory.delete_when_unused();
+    }
+
+    /// Returns true if the next write does not have to wait for the disk.
+    pub(super) fn has_room(&self) -> bool {
+        // A snapshot may rotate the active memtable before that write.
+        self.tables.lock().room() > 1
+    }
+
+    /// Changes rows atomically, in memory. Waits if the flushes cannot keep up.
+    pub(super) fn write(&self, change: impl FnOnce(&mut Memtable)) -> Result<(), StoreError> {
+        let mut memtables = self.tables.wait(|memtables| memtables.room() > 0)?;
+        change(&mut memtables.active);
+        if memtables.active.bytes() >= self.memtable_bytes {
+            self.tables.rotate(&mut memtables);
+        }
+        Ok(())
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if let Some(value) = self.tables.lock().get(key) {
+            return Ok(value);
+        }
+        let value = self.files().get(key).map_err(StoreError::database("read", self.path()))?;
+        Ok(value.map(Bytes::from))
+    }
+
+    /// Returns the values in the order of `keys`, with `None` for missing keys.
+    pub(super) fn get_all(
+        &self,
+        keys: impl Iterator<Item = [u8; 9]>,
+    ) -> Result<Vec<Option<Bytes>>, StoreError> {
+        let mut missing = Vec::new();
+        let memtables = self.tables.lock();
+        let in_memory = |(number, key): (usize, [u8; 9])| {
+            memtables.get(&key).unwrap_or_else(|| {
+                missing.push((number, key));
+                None
+            })
+        };
+        let mut values: Vec<_> = keys.enumerate().map(in_memory).collect();
+        drop(memtables);
+        let found = self.files().multi_get(missing.iter().map(|(_, key)| key));
+        for ((number, _), value) in missing.iter().zip(found) {
+            let value = value.map_err(StoreError::database("read", self.path()))?;
+            values[*number] = value.map(Bytes::from);
+        }
+        Ok(values)
+    }
+
+    /// Like [`get_all`](Self::get_all), but returns `None` instead of reading a file.
+    pub(super) fn get_all_from_memory(
+        &self,
+        keys: impl Iterator<Item = [u8; 9]>,
+    ) -> Option<Vec<Option<Bytes>>> {
+        let memtables = self.tables.lock();
+        keys.map(|key| memtables.get(&key)).collect()
+    }
+
+    /// Returns up to `rows_max` rows from `from` on that have the same type. The total size of
+    /// their values is at most `bytes_max`, unless the first one is larger.
+    pub(super) fn range(
+        &self,
+        from: &[u8],
+        direction: Direction,
+        rows_max: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
+        let memtables = self.tables.lock();
+        // Copies rows of the active memtable until they alone exceed a limit.
+        let (mut active, mut limit) = (Vec::new(), Limit::new(rows_max, bytes_max));
+        for row in memtables.active.iter_from(from, direction) {
+            active.push(copied(row));
+            if row.1.as_ref().is_some_and(|value| !limit.admits(value)) {
+                break;
+            }
+        }
+        let full = memtables.full.clone();
+        // Sees the files of this moment, but does not read them yet.
+        let mut stored = self.files().raw_iterator_opt(rows_of_type(from[0]));
+        drop(memtables);
+        match direction {
+            Direction::Forward => stored.seek(from),
+            Direction::Reverse => stored.seek_for_prev(from),
+        }
+
+        let mut merge = Merge::new(direction);
+        merge.add(active.into_iter());
+        full.iter().rev().for_each(|table| merge.add(table.iter_from(from, direction).map(copied)));
+        merge.add(self.stored_rows(stored, direction));
+        let mut limit = Limit::new(rows_max, bytes_max);
+        merge
+            .take_while(|row| row.as_ref().map_or(true, |(_, value)| limit.admits(value)))
+            .collect()
+    }
+
+    /// Passes all rows to `read`, in the order of their keys. Calls `started` first;
+    /// later changes do not affect the rows.
+    pub(super) fn read_all<T>(
+        &self,
+        started: impl FnOnce(),
+        read: impl FnOnce(&mut dyn Iterator<Item = Row>) -> T,
+    ) -> T {
+        let mut memtables = self.tables.lock();
+        self.tables.rotate(&mut memtables);
+        let full = memtables.full.clone();
+        let mut stored = self.files().raw_iterator_opt(Self::scan_options());
+        drop(memtables);
+        started();
+        stored.seek_to_first();
+
+        let mut merge = Merge::new(Direction::Forward);
+        full.iter().rev().for_each(|table| merge.add(table.iter().map(copied)));
+        merge.add(self.stored_rows(stored, Direction::Forward));
+        read(&mut merge)
+    }
+
+    fn stored_rows<'a>(
+        &'a self,
+        mut rows: DBRawIterator<'a>,
+        direction: Direction,
+    ) -> impl Iterator<Item = TableRow> + 'a {
+        std::iter::from_fn(move || {
+            let Some((key, value)) = rows.item() else {
+                return rows.status().err().map(StoreError::database("scan", self.path())).map(Err);
+            };
+            let row = (key.to_vec(), Some(Bytes::copy_from_slice(value)));
+            match direction {
+                Direction::Forward => rows.next(),
+                Direction::Reverse => rows.prev(),
+            }
+            Some(Ok(row))
+        })
+    }
+
+    /// Writes all changes to disk and syncs them.
+    pub(super) fn flush(&self) -> Result<(), StoreError> {
+        self.tables.flush()
+    }
+
+    /// Reads every block on disk, which verifies its checksum.
+    pub(super) fn verify(&self) -> Result<(), StoreError> {
+        let mut rows = self.files().raw_iterator_opt(Self::scan_options());
+        rows.seek_to_first();
+        while rows.valid() {
+            rows.next();
+        }
+        rows.status().map_err(StoreError::database("verify", self.path()))
+    }
+
+    pub(super) fn decode<M: Message + Default>(
+        &self,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<M, StoreError> {
+        M::decode(value).map_err(|error| {
+            StoreError::corrupt(self.path(), format!("the row at key {key:02x?}: {error}"))
+        })
+    }
+
+    /// Returns options for a full scan, which should not evict other blocks from the cache.
+    pub(super) fn scan_options() -> ReadOptions {
+        let mut reading = ReadOptions::default();
+        reading.fill_cache(false);
+        reading.set_verify_checksums(true);
+        reading.set_readahead_size(2 << 20);
+        reading
+    }
+}
+
+impl Drop for Db {
+    fn drop(&mut self) {
+        self.tables.close();
+        if let Some(thread) = self.flush_thread.take() {
+            // A panic was already reported.
+            let _ = thread.join();
+        }
+        self.files().cancel_all_background_work(true);
+    }
+}
+
+/// Limits the number and the total size of rows.
+struct Limit {
+    rows_max: usize,
+    bytes_max: usize,
+    rows: usize,
+    bytes: usize,
+}
+
+impl Limit {
+    fn new(rows_max: usize, bytes_max: usize) -> Self {
+        Self { rows_max, bytes_max, rows: 0, bytes: 0 }
+    }
+
+    /// Counts a row. Returns true if it is within the limit. The first row may have any size.
+    fn admits(&mut self, value: &[u8]) -> bool {
+        self.rows += 1;
+        self.bytes += value.len();
+        self.rows <= self.rows_max && (self.bytes <= self.bytes_max || self.rows == 1)
+    }
+}
+
+fn rows_of_type(tag: u8) -> ReadOptions {
+    let mut reading = ReadOptions::default();
+    reading.set_iterate_range([tag]..[tag + 1]);
+    reading
+}
+
+fn copied((key, value): (&Key, &Option<Bytes>)) -> TableRow {
+    Ok((key.to_vec(), value.clone()))
+}
+
+#[cfg(test)]
+mod tests;

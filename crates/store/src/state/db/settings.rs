@@ -1,0 +1,113 @@
+//! Settings of RocksDB.
+
+use std::ffi::CStr;
+
+use rocksdb::compaction_filter::{CompactionFilter, Decision};
+use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
+use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, Env, InfoLogger, LogLevel, Options};
+
+use super::pacer::Pacer;
+use crate::activity::Running;
+use crate::{ActivityKind, StateOptions};
+
+/// Number of new files that trigger a compaction.
+pub(super) const FILES_PER_COMPACTION: u8 = 8;
+/// A compaction passes its output to the disk in parts of this size, so that the fsyncs of the log
+/// never wait for a large write.
+const SYNC_BYTES: u64 = 256 << 10;
+
+/// Returns the settings for the file of a memtable. It is not compressed, because most of its rows
+/// are soon deleted.
+pub(super) fn new_file() -> Options {
+    let mut settings = Options::default();
+    settings.set_block_based_table_factory(&blocks());
+    settings.set_compression_type(DBCompressionType::None);
+    settings
+}
+
+fn blocks() -> BlockBasedOptions {
+    let mut blocks = BlockBasedOptions::default();
+    // Most tasks have no result. The filter avoids most of the disk reads for missing keys.
+    blocks.set_bloom_filter(10.0, false);
+    blocks
+}
+
+/// Returns an environment whose threads have the lowest priority. At normal priority,
+/// compactions make the slowest 1 % of requests several times slower.
+fn background() -> Env {
+    let mut env = Env::new().expect("RocksDB always has its default environment");
+    env.lower_high_priority_thread_pool_cpu_priority();
+    env.lower_thread_pool_cpu_priority();
+    env
+}
+
+pub(super) fn database(options: StateOptions, compactions: Pacer) -> Options {
+    let mut blocks = blocks();
+    blocks.set_block_cache(&Cache::new_lru_cache(options.block_cache_bytes));
+    // Keeps indexes and filters in memory outside the block cache (about 2 bytes per row). They are
+    // larger than a shard of the cache, so otherwise every read would load them from disk.
+    blocks.set_cache_index_and_filter_blocks(false);
+    let mut settings = Options::default();
+    settings.set_block_based_table_factory(&blocks);
+    settings.set_compression_type(DBCompressionType::Lz4);
+    // Payloads are mostly read in the order of their keys, so the kernel should read ahead.
+    settings.set_advise_random_on_open(false);
+    settings.set_compaction_filter_factory(PacedCompactions(compactions));
+    settings.set_bytes_per_sync(SYNC_BYTES);
+    // Keys begin with the type of the row, so a new file overlaps almost all others and a
+    // compaction rewrites them. Fewer compactions write less.
+    settings.set_level_zero_file_num_compaction_trigger(FILES_PER_COMPACTION.into());
+    // `Tables` slows down flushes instead.
+    settings.set_level_zero_slowdown_writes_trigger(i32::MAX);
+    settings.set_level_zero_stop_writes_trigger(i32::MAX);
+    settings.set_level_compaction_dynamic_level_bytes(true);
+    settings.set_max_background_jobs(2);
+    settings.set_env(&background());
+    settings.set_max_open_files(256);
+    settings.set_paranoid_checks(true);
+    settings.set_avoid_unnecessary_blocking_io(true);
+    // Without periodic statistics, an idle node writes nothing (G11).
+    settings.set_stats_dump_period_sec(0);
+    settings.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, |level, message| {
+        let message = message.trim_end();
+        match level {
+            LogLevel::Error | LogLevel::Fatal => tracing::error!(message, "database"),
+            LogLevel::Warn => tracing::warn!(message, "database"),
+            LogLevel::Debug | LogLevel::Info | LogLevel::Header => {
+                tracing::debug!(message, "database");
+            }
+        }
+    }));
+    settings
+}
+
+/// Paces compactions and records them as activities. Its filters keep all rows.
+struct PacedCompactions(Pacer);
+
+struct PacedCompaction {
+    pacer: Pacer,
+    _activity: Running,
+}
+
+impl CompactionFilterFactory for PacedCompactions {
+    type Filter = PacedCompaction;
+
+    fn create(&mut self, _: CompactionFilterContext) -> PacedCompaction {
+        PacedCompaction { pacer: self.0.clone(), _activity: ActivityKind::Compaction.start() }
+    }
+
+    fn name(&self) -> &CStr {
+        c"pacer"
+    }
+}
+
+impl CompactionFilter for PacedCompaction {
+    fn filter(&mut self, _level: u32, _key: &[u8], value: &[u8]) -> Decision {
+        self.pacer.row(value.len());
+        Decision::Keep
+    }
+
+    fn name(&self) -> &CStr {
+        c"pacer"
+    }
+}

@@ -1,0 +1,185 @@
+//! The memtables and files of a database, and the thread that turns memtables into files.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use bytes::Bytes;
+use rocksdb::properties::num_files_at_level;
+use rocksdb::{DB, IngestExternalFileOptions, SstFileWriter};
+
+use super::key::Key;
+use super::memtable::Memtable;
+use super::pacer::Pacer;
+use super::settings::{self, FILES_PER_COMPACTION};
+use crate::{ActivityKind, StoreError};
+
+/// Number of full memtables at which commits wait.
+const FULL_MAX: usize = 3;
+/// Number of new files at which compactions are urgent.
+const NEW_FILES_URGENT: u64 = 2 * FILES_PER_COMPACTION as u64;
+/// Number of new files above which each further file is delayed, so that compactions catch up.
+const NEW_FILES_DELAYED: u64 = 4 * FILES_PER_COMPACTION as u64;
+/// Delay for each file above that number.
+const DELAY: Duration = Duration::from_millis(10);
+/// Maximum delay. It is much shorter than the time after which a node considers its disk hanging.
+const DELAY_MAX: Duration = Duration::from_secs(1);
+/// Prefix of the names of files that are not part of the database yet.
+const NEW_FILE: &str = "flush-";
+
+pub(super) struct Tables {
+    pub(super) files: DB,
+    pub(super) path: PathBuf,
+    memtables: Mutex<Memtables>,
+    /// Notified when a memtable is full or flushed, and when the database closes.
+    changed: Condvar,
+    flushes: Pacer,
+    compactions: Pacer,
+}
+
+#[derive(Default)]
+pub(super) struct Memtables {
+    pub(super) active: Memtable,
+    /// Memtables that wait for their flush, oldest first.
+    pub(super) full: VecDeque<Arc<Memtable>>,
+    /// Number of memtables that were flushed.
+    flushed: usize,
+    failure: Option<rocksdb::Error>,
+    is_closed: bool,
+}
+
+impl Memtables {
+    /// Returns the newest value of a row, like [`Memtable::get`].
+    pub(super) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        let key = Key::new(key);
+        let full = || self.full.iter().rev().find_map(|table| table.get(&key));
+        self.active.get(&key).or_else(full).cloned()
+    }
+
+    /// Returns the number of memtables that can become full before commits wait.
+    pub(super) fn room(&self) -> usize {
+        FULL_MAX.saturating_sub(self.full.len())
+    }
+}
+
+impl Tables {
+    pub(super) fn new(files: DB, path: &Path, compactions: Pacer) -> Self {
+        let (memtables, changed, flushes) = Default::default();
+        Self { files, path: path.to_owned(), memtables, changed, flushes, compactions }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Memtables> {
+        self.memtables.lock().expect("nothing panics while holding the lock")
+    }
+
+    /// Waits for a condition.
+    ///
+    /// # Errors
+    /// A flush has failed, so the condition may never be met.
+    pub(super) fn wait(
+        &self,
+        condition: impl Fn(&Memtables) -> bool,
+    ) -> Result<MutexGuard<'_, Memtables>, StoreError> {
+        let is_waiting =
+            |memtables: &mut Memtables| !condition(memtables) && memtables.failure.is_none();
+        let memtables = self.changed.wait_while(self.lock(), is_waiting);
+        let memtables = memtables.expect("nothing panics while holding the lock");
+        match memtables.failure.clone() {
+            Some(error) => Err(StoreError::database("write to", &self.path)(error)),
+            None => Ok(memtables),
+        }
+    }
+
+    /// Passes the active memtable to the flush thread, and starts a new one.
+    pub(super) fn rotate(&self, memtables: &mut Memtables) {
+        if memtables.active.bytes() > 0 {
+            let next = memtables.active.next();
+            memtables.full.push_back(Arc::new(std::mem::replace(&mut memtables.active, next)));
+            self.notify(memtables);
+        }
+    }
+
+    /// Waits until all earlier changes are on disk.
+    pub(super) fn flush(&self) -> Result<(), StoreError> {
+        let mut memtables = self.lock();
+        self.rotate(&mut memtables);
+        let last = memtables.flushed + memtables.full.len();
+        drop(memtables);
+        self.wait(|memtables| memtables.flushed >= last).map(drop)
+    }
+
+    /// Makes the flush thread end after its current file.
+    pub(super) fn close(&self) {
+        let mut memtables = self.lock();
+        memtables.is_closed = true;
+        self.notify(&memtables);
+    }
+
+    fn notify(&self, memtables: &Memtables) {
+        self.flushes.set_urgent(memtables.full.len() > 1 || memtables.is_closed);
+        self.changed.notify_all();
+    }
+
+    /// Removes new files that a crash has left. They may be links to files of the database, which
+    /// the next flush would overwrite.
+    pub(super) fn remove_new_files(&self) -> io::Result<()> {
+        for file in fs::read_dir(&self.path)? {
+            let file = file?;
+            if file.file_name().to_string_lossy().starts_with(NEW_FILE) {
+                fs::remove_file(file.path())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Flushes full memtables until the database closes or a flush fails.
+    pub(super) fn run_flushes(&self) {
+        let has_work = |memtables: &Memtables| !memtables.full.is_empty() || memtables.is_closed;
+        while let Ok(memtables) = self.wait(has_work)
+            && !memtables.is_closed
+        {
+            let (table, number) = (memtables.full[0].clone(), memtables.flushed);
+            drop(memtables);
+            let _activity = ActivityKind::Flush.start();
+            let added = self.wait_for_compactions().and_then(|()| self.add_file(&table, number));
+            let mut memtables = self.lock();
+            match added {
+                Ok(()) => {
+                    memtables.full.pop_front();
+                    memtables.flushed += 1;
+                }
+                Err(error) => memtables.failure = Some(error),
+            }
+            self.notify(&memtables);
+        }
+    }
+
+    fn wait_for_compactions(&self) -> Result<(), rocksdb::Error> {
+        let new_files = self.files.property_int_value(num_files_at_level(0))?.unwrap_or(0);
+        self.compactions.set_urgent(new_files >= NEW_FILES_URGENT);
+        let excess = u32::try_from(new_files.saturating_sub(NEW_FILES_DELAYED));
+        thread::sleep(excess.map_or(DELAY_MAX, |excess| DELAY_MAX.min(excess * DELAY)));
+        Ok(())
+    }
+
+    /// Writes a memtable to a file, and adds the file to the database. It is durable on return.
+    fn add_file(&self, table: &Memtable, number: usize) -> Result<(), rocksdb::Error> {
+        let path = self.path.join(format!("{NEW_FILE}{number}"));
+        let (settings, mut pacer) = (settings::new_file(), self.flushes.clone());
+        let mut file = SstFileWriter::create(&settings);
+        file.open(&path)?;
+        for (key, value) in table.iter() {
+            match value {
+                Some(value) => file.put(key.to_vec(), value)?,
+                None => file.delete(key.to_vec())?,
+            }
+            pacer.row(value.as_ref().map_or(0, Bytes::len));
+        }
+        file.finish()?;
+        let mut adding = IngestExternalFileOptions::default();
+        adding.set_move_files(true);
+        self.files.ingest_external_file_opts(&adding, vec![&path])
+    }
+}

@@ -1,0 +1,106 @@
+use std::collections::BTreeMap;
+use std::fs;
+
+use proptest::prelude::*;
+
+use super::*;
+
+type Model = BTreeMap<Vec<u8>, Bytes>;
+
+#[derive(Clone, Debug)]
+enum Step {
+    Put(Vec<u8>, u8),
+    Delete(Vec<u8>),
+    Flush,
+    Reopen,
+}
+
+fn key() -> impl Strategy<Value = Vec<u8>> {
+    (4..7_u8, 0..6_u8, prop_oneof![Just(1), Just(20)])
+        .prop_map(|(tag, byte, length)| [vec![tag], vec![byte; length]].concat())
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        20 => (key(), any::<u8>()).prop_map(|(key, value)| Step::Put(key, value)),
+        20 => key().prop_map(Step::Delete),
+        2 => Just(Step::Flush),
+        1 => Just(Step::Reopen),
+    ]
+}
+
+fn all_rows(db: &Db) -> Model {
+    db.read_all(|| {}, |rows| rows.collect::<Result<_, _>>()).expect("the rows are readable")
+}
+
+fn check_reads(db: &Db, model: &Model, key: &[u8]) {
+    assert_eq!(db.get(key).expect("the row is readable").as_ref(), model.get(key));
+    let of_type = model.clone().into_iter().filter(|(other, _)| other[0] == key[0]);
+    let of_type: Vec<_> = of_type.collect();
+    let after = of_type.iter().filter(|(other, _)| &other[..] >= key);
+    let found = db.range(key, Direction::Forward, usize::MAX, 3).expect("the rows are readable");
+    assert!(found.iter().eq(after.take(3)), "{found:?}");
+    let before = of_type.iter().rev().filter(|(other, _)| &other[..] <= key);
+    let found = db.range(key, Direction::Reverse, 2, usize::MAX).expect("the rows are readable");
+    assert!(found.iter().eq(before.take(2)), "{found:?}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(40))]
+
+    #[test]
+    fn a_database_behaves_like_a_map(steps in prop::collection::vec((step(), key()), 0..200)) {
+        let dir = tempfile::tempdir()?;
+        let options = StateOptions { memtable_bytes: 1_000, ..StateOptions::default() };
+        let (mut db, mut model) = (Db::create(dir.path(), options)?, Model::new());
+        for (step, read) in steps {
+            match step {
+                Step::Put(key, value) => {
+                    db.write(|table| table.put(&key, vec![value].into()))?;
+                    model.insert(key, vec![value].into());
+                }
+                Step::Delete(key) => {
+                    db.write(|table| table.delete(&key))?;
+                    model.remove(&key);
+                }
+                Step::Flush => db.flush()?,
+                Step::Reopen => {
+                    db.flush()?;
+                    drop(db);
+                    db = Db::open(dir.path(), options)?;
+                }
+            }
+            check_reads(&db, &model, &read);
+        }
+        prop_assert_eq!(all_rows(&db), model);
+    }
+}
+
+#[test]
+fn a_row_that_is_deleted_before_the_flush_is_never_written() -> Result<(), StoreError> {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let db = Db::create(dir.path(), StateOptions::default())?;
+    db.write(|table| table.put(&[5, 1], "payload".into()))?;
+    db.write(|table| table.delete(&[5, 1]))?;
+    db.flush()?;
+    assert!(db.files().live_files().expect("the files can be listed").is_empty());
+    Ok(())
+}
+
+#[test]
+fn a_link_left_by_a_crash_is_not_overwritten() -> Result<(), StoreError> {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let db = Db::create(dir.path(), StateOptions::default())?;
+    db.write(|table| table.put(&[5, 1], "first".into()))?;
+    db.flush()?;
+    let files = db.files().live_files().expect("the files can be listed");
+    drop(db);
+    let file = dir.path().join(files[0].name.trim_start_matches('/'));
+    fs::hard_link(file, dir.path().join("flush-0")).expect("the file exists");
+
+    let db = Db::open(dir.path(), StateOptions::default())?;
+    db.write(|table| table.put(&[5, 2], "second".into()))?;
+    db.flush()?;
+    assert_eq!(all_rows(&db).into_values().collect::<Vec<_>>(), ["first", "second"]);
+    Ok(())
+}
