@@ -219,19 +219,14 @@ fn spawn_maintenance_loops(inner: &Inner, digests: CheckedDigests, receivers: Sn
 
 /// Stops the node if openraft fails.
 async fn watch_consensus(raft: Raft, fail_stop: FailStop, stop: CancellationToken) {
-    let mut metrics = raft.metrics();
-    loop {
-        let running = metrics.borrow_watched().running_state.clone();
-        if let Err(error) = running {
-            if !matches!(error, openraft::errors::Fatal::Stopped) {
-                fail_stop.stop(error);
-            }
-            return;
-        }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            changed = metrics.changed() => if changed.is_err() { return },
-        }
+    // This channel closes when openraft ends. Unlike `metrics`, it does not change with each entry.
+    let mut server = raft.server_metrics();
+    let ended = async { while server.changed().await.is_ok() {} };
+    if stop.run_until_cancelled(ended).await.is_some()
+        && let Err(error) = raft.metrics().borrow_watched().running_state.clone()
+        && !matches!(error, openraft::errors::Fatal::Stopped)
+    {
+        fail_stop.stop(error);
     }
 }
 

@@ -1,6 +1,7 @@
 use std::io;
-use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex, RwLock};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -9,9 +10,9 @@ use ferry_store::{LogEntry, LogId, Membership, OpenedState, Snapshot};
 use ferry_types::{LogIndex, Timestamp};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use super::apply_thread::ApplyThread;
 use super::digest::{DIGESTS_MAX, DigestRequest, DigestRequests, DigestResult};
 use super::divergence::StateChecks;
+use super::state_writer::{StateWriter, UNPOISONED, Work};
 use super::task_waiters::TaskWaiters;
 use crate::Answer;
 use crate::background::FailStop;
@@ -34,20 +35,21 @@ pub(crate) struct AppliedState {
     pub(crate) membership: (Option<LogId>, Membership),
 }
 
-pub(super) enum Job {
-    Apply(Vec<CommittedEntry>, oneshot::Sender<io::Result<()>>),
-    Install(Snapshot, oneshot::Sender<io::Result<()>>),
+enum Job {
+    Work(Work, oneshot::Sender<io::Result<()>>),
     Digest(DigestRequest),
     Stop,
 }
 
-/// Time at which the apply thread started its current step, or `None` while it is idle.
+/// Time at which the state writer started its current step, or `None` while it is idle.
 pub(super) type BusySince = Arc<Mutex<Option<Instant>>>;
 
 /// Handle to the apply thread, which runs until it is stopped or the last handle is dropped.
 #[derive(Clone)]
 pub(crate) struct Applier {
     jobs: Sender<Job>,
+    /// Owned by the apply thread, so that nothing is applied after the thread has ended.
+    writer: Weak<Mutex<StateWriter>>,
     state: Arc<RwLock<AppliedState>>,
     progress: watch::Receiver<Progress>,
     next_deadline: watch::Receiver<Option<Timestamp>>,
@@ -85,7 +87,7 @@ impl Applier {
         let (jobs, queue) = channel();
         let task_waiters = TaskWaiters::default();
         let busy_since = BusySince::default();
-        let thread = ApplyThread {
+        let writer = Arc::new(Mutex::new(StateWriter {
             digests: DigestRequests::new(store.clone()),
             store,
             state: state.clone(),
@@ -97,11 +99,10 @@ impl Applier {
             fail_stop,
             checks,
             task_waiters: task_waiters.clone(),
-        };
-        let thread =
-            std::thread::Builder::new().name("apply".into()).spawn(move || thread.run(queue))?;
+        }));
         let applier = Self {
             jobs,
+            writer: Arc::downgrade(&writer),
             state,
             progress: progress_seen,
             next_deadline: next_deadline_seen,
@@ -109,7 +110,8 @@ impl Applier {
             digests: Arc::new(Semaphore::new(DIGESTS_MAX)),
             busy_since,
         };
-        Ok((applier, thread))
+        let thread = std::thread::Builder::new().name("apply".into());
+        Ok((applier, thread.spawn(move || run_jobs(&writer, queue))?))
     }
 
     /// Returns the last applied entry and the membership at that entry.
@@ -139,15 +141,27 @@ impl Applier {
 
     /// Calls `read` with the applied state. No entry is applied during the call.
     pub(crate) fn view<R>(&self, read: impl FnOnce(&AppliedState) -> R) -> R {
-        read(&self.state.read().expect("the process ends if the apply thread panics"))
+        read(&self.state.read().expect(UNPOISONED))
     }
 
+    /// Applies entries. The previous call of this method or of `install` must have returned.
     pub(crate) async fn apply(&self, entries: Vec<CommittedEntry>) -> io::Result<()> {
-        self.run(|done| Job::Apply(entries, done)).await
+        let left = match self.writer.upgrade().as_deref().map(Mutex::try_lock) {
+            Some(Ok(mut writer)) => {
+                // Without an error, consensus would keep waiting for these entries.
+                let applied = catch_unwind(AssertUnwindSafe(|| writer.apply_quickly(entries)));
+                applied.map_err(|_| io::Error::other("applying an entry has panicked"))??
+            }
+            Some(Err(_)) | None => Some(Work::Apply(entries)),
+        };
+        match left {
+            Some(work) => self.run(work).await,
+            None => Ok(()),
+        }
     }
 
     pub(crate) async fn install(&self, snapshot: Snapshot) -> io::Result<()> {
-        self.run(|done| Job::Install(snapshot, done)).await
+        self.run(Work::Install(snapshot)).await
     }
 
     /// Requests a digest of the state at `index`, or at the current index. Returns `None` if there
@@ -169,13 +183,25 @@ impl Applier {
         let _ = self.jobs.send(Job::Stop);
     }
 
-    async fn run(
-        &self,
-        job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Job,
-    ) -> io::Result<()> {
+    async fn run(&self, work: Work) -> io::Result<()> {
         let stopped = || io::Error::other("the apply thread has stopped");
         let (done, result) = oneshot::channel();
-        self.jobs.send(job(done)).map_err(|_| stopped())?;
+        self.jobs.send(Job::Work(work, done)).map_err(|_| stopped())?;
         result.await.map_err(|_| stopped())?
+    }
+}
+
+fn run_jobs(writer: &Mutex<StateWriter>, jobs: Receiver<Job>) {
+    let writer = || writer.lock().expect(UNPOISONED);
+    for job in jobs {
+        match job {
+            Job::Work(work, done) => {
+                let result = writer().run(work);
+                // The receiver is gone if openraft has stopped before this thread.
+                let _ = done.send(result);
+            }
+            Job::Digest(request) => writer().add_digest(request),
+            Job::Stop => return,
+        }
     }
 }

@@ -1,8 +1,7 @@
-//! The thread that applies committed entries. It changes the state machine in memory, then stores
-//! the changed rows as one batch, and only then answers proposals.
+//! Applies committed entries. Changes the state machine in memory, then stores the changed rows as
+//! one batch, and only then answers proposals.
 
 use std::io;
-use std::sync::mpsc::Receiver;
 use std::sync::{Arc, RwLock};
 use std::time::Instant;
 use std::vec;
@@ -16,15 +15,18 @@ use ferry_types::{LogIndex, TaskId, Timestamp};
 use tokio::sync::{mpsc, watch};
 
 use super::answer::leased_ids;
-use super::applier::{AnswerCallback, AppliedState, BusySince, CommittedEntry, Job, Progress};
-use super::digest::DigestRequests;
+use super::applier::{AnswerCallback, AppliedState, BusySince, CommittedEntry, Progress};
+use super::digest::{DigestRequest, DigestRequests};
 use super::divergence::StateChecks;
+use super::small_batch;
 use super::task_waiters::TaskWaiters;
 use crate::background::FailStop;
 use crate::propose::clock::SharedClock;
 use crate::{Answer, LeasedTask};
 
-pub(super) struct ApplyThread {
+pub(super) const UNPOISONED: &str = "the process ends if applying an entry panics";
+
+pub(super) struct StateWriter {
     pub(super) store: State,
     pub(super) state: Arc<RwLock<AppliedState>>,
     pub(super) busy_since: BusySince,
@@ -38,9 +40,9 @@ pub(super) struct ApplyThread {
     pub(super) digests: DigestRequests,
 }
 
-/// Results of applying a batch to the state machine, which are not stored or sent yet.
+/// Results of applying a batch to the state machine, which are not sent yet.
 #[derive(Default)]
-struct AppliedBatch {
+pub(super) struct AppliedBatch {
     last: LogId,
     answers: Vec<(AnswerCallback, LogIndex, Vec<Outcome>)>,
     effects: Vec<Effect>,
@@ -52,34 +54,77 @@ struct AppliedBatch {
     is_check_due: bool,
 }
 
-impl ApplyThread {
-    pub(super) fn run(mut self, jobs: Receiver<Job>) {
-        for job in jobs {
-            match job {
-                Job::Apply(entries, done) => {
-                    let result = self.apply(entries);
-                    self.set_busy(None);
-                    self.report(&result);
-                    // The receiver is gone if openraft has stopped before this thread.
-                    let _ = done.send(result);
-                }
-                Job::Install(snapshot, done) => {
-                    let result = self.install(&snapshot);
-                    self.report(&result);
-                    let _ = done.send(result);
-                }
-                Job::Digest(request) => self.digests.add(request, self.progress.borrow().index),
-                Job::Stop => return,
-            }
-        }
+impl AppliedBatch {
+    fn leased_ids(&self) -> Vec<TaskId> {
+        self.answers.iter().flat_map(|(_, _, outcomes)| outcomes).flat_map(leased_ids).collect()
+    }
+}
+
+/// Work that may take long or wait for the disk.
+pub(super) enum Work {
+    Apply(Vec<CommittedEntry>),
+    /// Reads the payloads for a batch that is applied and stored, and sends its answers.
+    Answer(Box<AppliedBatch>),
+    Install(Snapshot),
+}
+
+impl StateWriter {
+    pub(super) fn run(&mut self, work: Work) -> io::Result<()> {
+        let result = match work {
+            Work::Apply(entries) => self.apply(entries),
+            Work::Answer(batch) => self.read_and_publish(*batch),
+            Work::Install(snapshot) => self.install(&snapshot),
+        };
+        self.finish(result)
     }
 
-    /// Stops the node if the job failed. openraft would stop as well, but with a less readable
+    /// Applies entries as far as this is quick and does not use the disk. Returns the work that is
+    /// left.
+    pub(super) fn apply_quickly(
+        &mut self,
+        entries: Vec<CommittedEntry>,
+    ) -> io::Result<Option<Work>> {
+        let Some(last) = entries.last().map(|committed| committed.entry.id.index) else {
+            return Ok(None);
+        };
+        let decoded = small_batch::decode(&entries, self.store.format_level_max());
+        let Some(decoded) = decoded.filter(|decoded| !self.would_wait(decoded, last)) else {
+            return Ok(Some(Work::Apply(entries)));
+        };
+        let batch = self.apply_and_store(&mut entries.into_iter(), decoded, last);
+        let batch = self.finish(batch)?;
+        let ids = batch.leased_ids();
+        let Some(payloads) = self.store.payloads_from_memory(&ids) else {
+            return Ok(Some(Work::Answer(Box::new(batch))));
+        };
+        self.publish(batch, &ids, payloads);
+        Ok(None)
+    }
+
+    /// Returns true if the entries would wait for a reader, a flush or the start of a digest.
+    fn would_wait(&mut self, entries: &[Entry], last: LogIndex) -> bool {
+        let Ok(before) = self.state.try_write().map(|state| state.machine.now()) else {
+            return true;
+        };
+        let times = entries.iter().map(|entry| Timestamp::from_millis(entry.at_ms));
+        self.checks.is_due(before, times.fold(before, Timestamp::max))
+            || self.digests.next(last).is_some()
+            || !self.store.has_room()
+    }
+
+    pub(super) fn add_digest(&mut self, request: DigestRequest) {
+        // The progress may lack a batch that is stored, but not answered yet.
+        let applied = self.state.read().expect(UNPOISONED).applied;
+        self.digests.add(request, applied.map_or(LogIndex::default(), |id| id.index));
+    }
+
+    /// Stops the node if the work failed. openraft would stop as well, but with a less readable
     /// message.
-    fn report(&self, result: &io::Result<()>) {
-        if let Err(error) = result {
+    fn finish<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        self.set_busy(None);
+        result.inspect_err(|error| {
             self.fail_stop.stop(error);
-        }
+        })
     }
 
     fn set_busy(&self, since: Option<Instant>) {
@@ -92,7 +137,9 @@ impl ApplyThread {
         let mut entries = entries.into_iter();
         while let Some(last) = entries.as_slice().last().map(|committed| committed.entry.id.index) {
             let end = self.digests.next(last).unwrap_or(last);
-            let (index, is_check_due) = self.apply_batch(&mut entries, end)?;
+            let batch = self.apply_and_store(&mut entries, Vec::new(), end)?;
+            let (index, is_check_due) = (batch.last.index, batch.is_check_due);
+            self.read_and_publish(batch)?;
             self.digests.reached(index);
             if is_check_due {
                 self.checks.hash(&self.store, index);
@@ -102,18 +149,32 @@ impl ApplyThread {
     }
 
     /// Applies and stores entries up to `end`, or up to the first entry after which the state must
-    /// be checked. Returns the last applied index, and true if a check is due.
-    fn apply_batch(
+    /// be checked. `decoded` contains the commands of all entries, or is empty.
+    fn apply_and_store(
         &self,
         entries: &mut vec::IntoIter<CommittedEntry>,
+        decoded: Vec<Entry>,
         end: LogIndex,
-    ) -> io::Result<(LogIndex, bool)> {
+    ) -> io::Result<AppliedBatch> {
         self.set_busy(Some(Instant::now()));
-        let batch = self.apply_entries(entries, end)?;
+        let batch = self.apply_entries(entries, decoded.into_iter(), end)?;
         self.set_busy(Some(Instant::now()));
-        let AppliedBatch { last, answers, effects, changes, membership, .. } = batch;
-        self.store.commit(last, membership.as_ref(), &changes).map_err(io::Error::other)?;
-        self.answer(answers)?;
+        let stored = self.store.commit(batch.last, batch.membership.as_ref(), &batch.changes);
+        stored.map(|()| batch).map_err(io::Error::other)
+    }
+
+    fn read_and_publish(&self, batch: AppliedBatch) -> io::Result<()> {
+        self.set_busy(Some(Instant::now()));
+        let ids = batch.leased_ids();
+        let payloads = self.store.payloads(&ids).map_err(io::Error::other)?;
+        self.publish(batch, &ids, payloads);
+        Ok(())
+    }
+
+    /// Sends the answers and the effects of a batch. `payloads` belong to the `leased` tasks.
+    fn publish(&self, batch: AppliedBatch, leased: &[TaskId], payloads: Vec<Option<Bytes>>) {
+        let AppliedBatch { last, answers, effects, changes, .. } = batch;
+        answer(answers, self.leased_tasks(leased, payloads));
         self.progress.send_modify(|progress| {
             progress.index = last.index;
             progress.bytes += batch.bytes;
@@ -128,7 +189,6 @@ impl ApplyThread {
             // The receiver is gone if the server has stopped before this thread.
             let _ = self.effects.send(effects);
         }
-        Ok((last.index, batch.is_check_due))
     }
 
     /// Applies entries to the state machine in memory. Readers see the result a moment before it is
@@ -136,10 +196,11 @@ impl ApplyThread {
     fn apply_entries(
         &self,
         entries: &mut vec::IntoIter<CommittedEntry>,
+        mut decoded: vec::IntoIter<Entry>,
         end: LogIndex,
     ) -> io::Result<AppliedBatch> {
         let mut batch = AppliedBatch::default();
-        let mut state = self.state.write().expect("only this thread locks it for writing");
+        let mut state = self.state.write().expect(UNPOISONED);
         for CommittedEntry { entry, on_applied } in entries {
             self.set_busy(Some(Instant::now()));
             let id = entry.id;
@@ -152,8 +213,8 @@ impl ApplyThread {
                 }
                 Payload::Commands(encoded) => {
                     batch.bytes += encoded.len() as u64;
-                    let entry = Entry::read(encoded, self.store.format_level_max());
-                    let entry = entry.map_err(|error| {
+                    let decode = || Entry::read(encoded, self.store.format_level_max());
+                    let entry = decoded.next().map_or_else(decode, Ok).map_err(|error| {
                         let message =
                             format!("cannot apply entry {} of the log: {error}", id.index);
                         io::Error::other(message)
@@ -188,38 +249,22 @@ impl ApplyThread {
         });
     }
 
-    /// Sends the answers of a batch. The payloads of all leased tasks are read together.
-    fn answer(&self, answers: Vec<(AnswerCallback, LogIndex, Vec<Outcome>)>) -> io::Result<()> {
-        let outcomes = || answers.iter().flat_map(|(_, _, outcomes)| outcomes);
-        let ids: Vec<TaskId> = outcomes().flat_map(leased_ids).collect();
-        let mut tasks = self.leased_tasks(&ids)?.into_iter();
-        for (callback, index, outcomes) in answers {
-            let answer = |outcome: Outcome| {
-                let leases = leased_ids(&outcome).count();
-                let leased = tasks.by_ref().take(leases).flatten().collect();
-                Answer { index, outcome, leased }
-            };
-            callback(outcomes.into_iter().map(answer).collect());
-        }
-        Ok(())
-    }
-
-    fn leased_tasks(&self, ids: &[TaskId]) -> io::Result<Vec<Option<LeasedTask>>> {
-        if ids.is_empty() {
-            return Ok(Vec::new());
-        }
-        let payloads = self.store.payloads(ids).map_err(io::Error::other)?;
-        let state = self.state.read().expect("only this thread locks it for writing");
+    fn leased_tasks(
+        &self,
+        ids: &[TaskId],
+        payloads: Vec<Option<Bytes>>,
+    ) -> Vec<Option<LeasedTask>> {
+        let state = self.state.read().expect(UNPOISONED);
         let leased = |(id, payload): (&TaskId, Option<Bytes>)| {
             Some(LeasedTask { task: state.machine.task(*id)?, payload: payload? })
         };
-        Ok(ids.iter().zip(payloads).map(leased).collect())
+        ids.iter().zip(payloads).map(leased).collect()
     }
 
     fn install(&mut self, snapshot: &Snapshot) -> io::Result<()> {
         let installed = self.store.install(snapshot).map_err(io::Error::other)?;
         let index = installed.applied.map_or(LogIndex::default(), |id| id.index);
-        let mut state = self.state.write().expect("only this thread locks it for writing");
+        let mut state = self.state.write().expect(UNPOISONED);
         *state = AppliedState {
             machine: installed.machine,
             applied: installed.applied,
@@ -234,6 +279,19 @@ impl ApplyThread {
         self.task_waiters.wake_all();
         self.digests.reached(index);
         Ok(())
+    }
+}
+
+/// Sends the answers of a batch. `leased` contains the tasks of all their leases, in order.
+fn answer(answers: Vec<(AnswerCallback, LogIndex, Vec<Outcome>)>, leased: Vec<Option<LeasedTask>>) {
+    let mut tasks = leased.into_iter();
+    for (callback, index, outcomes) in answers {
+        let answer = |outcome: Outcome| {
+            let leases = leased_ids(&outcome).count();
+            let leased = tasks.by_ref().take(leases).flatten().collect();
+            Answer { index, outcome, leased }
+        };
+        callback(outcomes.into_iter().map(answer).collect());
     }
 }
 
@@ -259,7 +317,12 @@ fn apply_commands(
 ) -> Vec<Outcome> {
     batch.majority_digest = entry.majority.take().or(batch.majority_digest.take());
     let applied = machine.apply(index, entry);
-    batch.changes.extend(applied.changes);
+    // Most batches have one entry, whose rows then need not be copied.
+    if batch.changes.is_empty() {
+        batch.changes = applied.changes;
+    } else {
+        batch.changes.extend(applied.changes);
+    }
     batch.effects.extend(applied.effects);
     applied.outcomes
 }
