@@ -245,7 +245,8 @@ impl Machine {
             expires_at: Timestamp::from_millis(expires_at_ms),
             reply: reply.reply.ok_or(format!("the cached reply {id} is empty"))?,
         };
-        let is_new = self.idempotency.namespace_mut(forwarded).insert(id, cached);
+        let namespace = self.idempotency.namespace_mut(forwarded);
+        let is_new = !namespace.contains(id) && namespace.insert(id, cached).is_none();
         if is_new {
             Ok(())
         } else {

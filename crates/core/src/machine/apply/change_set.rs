@@ -21,7 +21,8 @@ pub(crate) struct ChangeSet {
     pub(crate) results: Vec<(TaskId, Bytes)>,
     /// New reports, or `None` if the task was removed. The last one of a task counts.
     pub(crate) reports: Vec<(TaskId, Option<ReportRow>)>,
-    pub(crate) idempotency: BTreeSet<u64>,
+    /// May contain duplicates.
+    pub(crate) idempotency: Vec<u64>,
     pub(crate) limits: BTreeSet<Box<str>>,
     pub(crate) schedules: BTreeSet<Box<str>>,
     pub(crate) api_keys: BTreeSet<Box<str>>,
@@ -161,6 +162,8 @@ impl ChangeSet {
             Some(row) => Change::PutReport(row),
             None => Change::DeleteReport(id),
         }));
+        self.idempotency.sort_unstable();
+        self.idempotency.dedup();
         changes.extend(self.idempotency.into_iter().map(|number| {
             match machine.idempotency.row(number) {
                 Some(row) => Change::PutIdempotency(row),

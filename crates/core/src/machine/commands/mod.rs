@@ -153,18 +153,14 @@ impl ApplyContext<'_> {
         let cached = CachedReply { key: request.key.into(), fingerprint, expires_at, reply };
 
         let namespace = self.machine.idempotency.namespace_mut(request.forwarded);
-        if let Some(expired) = namespace.number(&cached.key) {
-            namespace.remove(expired);
-            self.changes.idempotency.insert(expired);
-        }
-        namespace.insert(number, cached);
-        self.changes.idempotency.insert(number);
+        self.changes.idempotency.extend(namespace.insert(number, cached));
+        self.changes.idempotency.push(number);
         for _ in 0..EVICTIONS_PER_INSERT_MAX {
             let Some(oldest) = namespace.oldest_above(self.limits.idempotency_keys_max) else {
                 break;
             };
             namespace.remove(oldest);
-            self.changes.idempotency.insert(oldest);
+            self.changes.idempotency.push(oldest);
             self.machine.evicted_replies += 1;
         }
     }

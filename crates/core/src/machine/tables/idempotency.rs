@@ -81,16 +81,19 @@ impl KeyNamespace {
         self.replies.len() as u64
     }
 
-    pub(crate) fn number(&self, key: &str) -> Option<u64> {
-        self.numbers.get(key).copied()
+    pub(crate) fn contains(&self, number: u64) -> bool {
+        self.replies.contains_key(&number)
     }
 
-    /// Adds a reply. Returns false if its key or number was taken.
-    pub(crate) fn insert(&mut self, number: u64, cached: CachedReply) -> bool {
-        let key_is_new = self.numbers.insert(cached.key.clone(), number).is_none();
+    /// Adds a reply with a new number. If it replaces a reply with the same key, returns the number
+    /// of that reply.
+    pub(crate) fn insert(&mut self, number: u64, cached: CachedReply) -> Option<u64> {
+        let replaced = self.numbers.insert(cached.key.clone(), number);
         self.expiries.insert((cached.expires_at, number));
-        let number_is_new = self.replies.insert(number, cached).is_none();
-        key_is_new && number_is_new
+        self.replies.insert(number, cached);
+        let (replaced, old) = self.replies.remove_entry(&replaced?)?;
+        self.expiries.remove(&(old.expires_at, replaced));
+        Some(replaced)
     }
 
     pub(crate) fn remove(&mut self, number: u64) {
