@@ -156,3 +156,42 @@ pub struct Election {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub without_leader_ms: Option<u64>,
 }
+
+/// The recent work of a node that can delay requests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ActivityList {
+    /// The id of the node that did the work.
+    pub node: NodeId,
+    /// The elections, and the last 1,000 other activities that took at least 5 ms, oldest first.
+    pub activities: Vec<ActivityDocument>,
+}
+
+/// A period in which a node did one kind of work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ActivityDocument {
+    /// The kind of work.
+    pub kind: ActivityName,
+    /// The time since the work started, in milliseconds.
+    pub age_ms: u64,
+    /// The time that the work took or has taken so far, in milliseconds.
+    pub duration_ms: u64,
+}
+
+/// A kind of work that can delay requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ActivityName {
+    /// The node wrote to its log and waited for the disk.
+    Fsync,
+    /// The node wrote recent changes of its state to a file.
+    Flush,
+    /// The node merged files of its state.
+    Compaction,
+    /// The node took a snapshot.
+    Snapshot,
+    /// The node hashed its state to compare it with the other nodes.
+    Digest,
+    /// The node waited for a new leader.
+    Election,
+}

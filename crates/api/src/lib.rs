@@ -30,6 +30,7 @@ mod task;
 mod transaction;
 mod worker;
 mod workflow;
+mod writes;
 
 pub use api_key::*;
 pub use cluster::*;
@@ -45,3 +46,4 @@ pub use task::*;
 pub use transaction::*;
 pub use worker::*;
 pub use workflow::*;
+pub use writes::*;

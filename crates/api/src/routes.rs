@@ -44,6 +44,34 @@ impl Method {
     }
 }
 
+impl Route {
+    /// Matches a path against this route. Returns the value of the placeholder, which is empty if
+    /// the route has none.
+    pub fn parameter_in<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let Some((start, end)) = self.around_placeholder() else {
+            return (path == self.path).then_some("");
+        };
+        path.strip_prefix(start)?.strip_suffix(end)
+    }
+
+    /// Returns the path with `parameter` in place of the placeholder. Valid names and ids need no
+    /// percent-encoding.
+    pub fn path_with(&self, parameter: &str) -> String {
+        match self.around_placeholder() {
+            Some((start, end)) => [start, parameter, end].concat(),
+            None => self.path.to_owned(),
+        }
+    }
+
+    fn around_placeholder(&self) -> Option<(&'static str, &'static str)> {
+        let (start, rest) = self.path.split_once('{')?;
+        Some((start, rest.split_once('}')?.1))
+    }
+}
+
+/// Routes whose requests can be sent together to [`WRITES`].
+pub const COMBINABLE: [Route; 6] = [ENQUEUE, ACK, NACK, EXTEND, RELEASE, SETTLE];
+
 impl fmt::Display for Route {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} {}", self.method.as_str(), self.path)
@@ -150,6 +178,9 @@ routes! {
     "/v1/transactions" {
         TRANSACT = Post, PerOperation;
     }
+    "/v1/writes" {
+        WRITES = Post, Access::PerWrite;
+    }
     "/v1/workflows" {
         LIST_WORKFLOWS = Get, AllQueues(Read);
         SUBMIT_WORKFLOW = Post, Queue(Produce);
@@ -196,6 +227,9 @@ routes! {
     }
     "/v1/history" {
         GET_HISTORY = Get, AllQueues(Read);
+    }
+    "/v1/activities" {
+        LIST_ACTIVITIES = Get, AnyKey;
     }
     "/v1/cluster" {
         GET_CLUSTER = Get, AnyKey;

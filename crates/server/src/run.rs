@@ -26,6 +26,10 @@ use crate::state::{NodeServices, ProcessState};
 use crate::waiters::Waiters;
 use crate::workers::{self, Workers};
 
+/// Number of combined writes in progress of which each client may have half. Its shares on three
+/// nodes together do not fill the queue of proposals.
+const COMBINED_WRITES_MAX: usize = 32_000;
+
 /// Maximum time to wait for requests in flight when the node shuts down.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to wait for the replica to stop.
@@ -116,6 +120,7 @@ pub async fn run(config: Config) -> Result<(), ServeError> {
         resources,
         waiters,
         long_requests,
+        combined_writes: Shares::half_of(COMBINED_WRITES_MAX),
         event_streams,
         event_reads: Shares::half_of(2),
         workers,

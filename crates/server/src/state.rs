@@ -110,6 +110,8 @@ pub(crate) struct NodeServices {
     pub(crate) event_streams: Arc<Shares>,
     /// Shares of the reads of event streams.
     pub(crate) event_reads: Arc<Shares>,
+    /// Shares of the combined writes in progress.
+    pub(crate) combined_writes: Arc<Shares>,
     pub(crate) workers: Arc<Workers>,
     pub(crate) firings: Arc<FiringMetrics>,
     pub(crate) history: Arc<History>,

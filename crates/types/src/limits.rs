@@ -11,6 +11,8 @@ pub const BODY_BYTES_MAX: usize = 4 << 20;
 pub const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of tasks in one enqueue request.
 pub const TASKS_PER_REQUEST_MAX: usize = 1_000;
+/// Maximum number of combined writes in one request.
+pub const WRITES_PER_REQUEST_MAX: usize = 1_000;
 /// Maximum number of tasks that one dequeue leases.
 pub const DEQUEUE_MAX: u32 = 1_000;
 /// Maximum total size of the payloads that one dequeue returns, in bytes.

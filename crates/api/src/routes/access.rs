@@ -18,6 +18,8 @@ pub enum Access {
     Listed,
     /// API keys with the permissions of all operations in the request.
     PerOperation,
+    /// Every API key. Each write in the request needs the permission of its own route.
+    PerWrite,
     /// The API key that registered the worker, and keys that may read its queues.
     ReadWorker,
     /// The API key that registered the worker, and keys with the permission `admin`.
@@ -40,6 +42,7 @@ impl Access {
             Self::PerOperation => "Needs `produce` for `enqueue`, `consume` for `ack` and `nack`, \
                                    `manage` for `cancel`, and `read` for `require`."
                 .into(),
+            Self::PerWrite => "Each write needs the permission of its own route.".into(),
             Self::ReadWorker => {
                 "Needs `read` for its queues, unless the key registered the worker.".into()
             }

@@ -48,6 +48,7 @@ impl<'a> Grants<'a> {
             | Access::AnyForQueue
             | Access::Listed
             | Access::PerOperation
+            | Access::PerWrite
             | Access::ReadWorker
             | Access::OwnWorker => return Ok(()),
             Access::Queue(permission) => {

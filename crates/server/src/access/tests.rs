@@ -73,6 +73,7 @@ impl Node {
             long_requests: Shares::half_of(config.connections_max),
             event_streams: Shares::half_of(config.connections_max),
             event_reads: Shares::half_of(2),
+            combined_writes: Shares::half_of(2),
             workers: Arc::new(Workers::default()),
             firings: Arc::new(FiringMetrics::default()),
             history: Arc::new(History::new(replica.now())),
@@ -110,7 +111,7 @@ impl Node {
     }
 
     async fn as_operator(&self, route: Route, name: &str, body: Value) -> Value {
-        let (status, response) = self.send(route, &path(route, name), OPERATOR, &body).await;
+        let (status, response) = self.send(route, &route.path_with(name), OPERATOR, &body).await;
         assert!(status < 300, "{route}: {status} {response}");
         response
     }
@@ -125,16 +126,6 @@ impl Node {
 
 fn sha256(secret: &str) -> String {
     Sha256::digest(secret).iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Replaces the parameter of a route.
-fn path(route: Route, parameter: &str) -> String {
-    match (route.path.find('{'), route.path.find('}')) {
-        (Some(start), Some(end)) => {
-            [&route.path[..start], parameter, &route.path[end + 1..]].concat()
-        }
-        _ => route.path.to_owned(),
-    }
 }
 
 /// A queue and its items, or names and ids that do not exist.
@@ -202,6 +193,10 @@ impl Target {
             routes::TRANSACT => {
                 json!({ "operations": [{ "enqueue": { "queue": queue, "payload": 1 } }] })
             }
+            routes::WRITES => {
+                let (path, body) = (routes::ENQUEUE.path_with(queue), self.body(routes::ENQUEUE));
+                json!({ "writes": [{ "path": path, "idempotency_key": queue, "body": body }] })
+            }
             routes::SUBMIT_WORKFLOW => {
                 json!({ "tasks": [{ "ref": "a", "queue": queue, "payload": 1 }] })
             }
@@ -243,8 +238,14 @@ fn expected(route: Route, granted: Option<Permission>, queue: &str) -> Expected 
         Access::Queue(_) if is_named => Expected::Forbidden,
         Access::Queue(_) => Expected::Missing,
         // The request enqueues a task.
-        Access::PerOperation if is_own && granted == Some(Permission::Produce) => Expected::Allowed,
-        Access::PerOperation | Access::AllQueues(_) | Access::Admin => Expected::Forbidden,
+        Access::PerOperation | Access::PerWrite
+            if is_own && granted == Some(Permission::Produce) =>
+        {
+            Expected::Allowed
+        }
+        Access::PerOperation | Access::PerWrite | Access::AllQueues(_) | Access::Admin => {
+            Expected::Forbidden
+        }
         Access::ReadWorker if is_own && granted == Some(Permission::Read) => Expected::Allowed,
         // The operator has registered the workers.
         Access::ReadWorker | Access::OwnWorker => Expected::Missing,
@@ -277,14 +278,15 @@ async fn every_route_needs_the_permission_in_the_table() {
     let mut count = 0;
     for &route in routes::ALL {
         for target in [&own, &other, &gone] {
-            let (path, body) = (path(route, target.parameter(route)), target.body(route));
+            let (path, body) = (route.path_with(target.parameter(route)), target.body(route));
             let (status, _) = node.send(route, &path, "", &body).await;
             if (status == 401) != (route.access != Access::Open) {
                 wrong.push(format!("{route} without a key: {status}"));
             }
             for (granted, secret) in &keys {
                 let (mut status, response) = node.send(route, &path, secret, &body).await;
-                if let Some(outcome) = response["settled"][0]["status"].as_u64() {
+                let first_status = |list: &str| response[list][0]["status"].as_u64();
+                if let Some(outcome) = first_status("settled").or(first_status("results")) {
                     status = u16::try_from(outcome).expect("a status is small");
                 }
                 let expected = expected(route, *granted, target.queue);

@@ -115,11 +115,15 @@ impl<'a> LeaderRouter<'a> {
             if self.remaining().is_zero() {
                 return Err(self.final_error(ApiError::no_leader()));
             }
-            let leader = self.leader.borrow_and_update().clone();
+            let own_id = self.own_id();
+            let leader = match &*self.leader.borrow_and_update() {
+                Some((id, _)) if *id == own_id => return Ok(Routed::Local),
+                other => other.clone(),
+            };
             match leader {
-                Some((id, _)) if id == self.own_id() => return Ok(Routed::Local),
-                // The node that forwarded the request looks for the leader again.
-                _ if self.request.forwarded.is_some() => {
+                // The node that forwarded the request looks for the leader again. So does the request
+                // that contains this one.
+                _ if self.request.forwarded.is_some() || self.request.is_part => {
                     return Err(self.final_error(ApiError::no_leader().retry_after_ms(1)));
                 }
                 _ if !self.request.may_forward && self.kind == RequestKind::Read => {

@@ -23,8 +23,8 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use bytes::Bytes;
-use ferry_api::headers as names;
 use ferry_api::routes::{self, Access};
+use ferry_api::{CombinedWrite, headers as names};
 use ferry_types::{IdempotencyKey, limits};
 use hyper::{HeaderMap, Method, Uri};
 use serde::de::DeserializeOwned;
@@ -70,6 +70,8 @@ pub(crate) struct ApiRequest {
     pub(crate) forwarded: Option<ForwardedHeaders>,
     /// False if the client sent `forward=false`.
     pub(crate) may_forward: bool,
+    /// True for one of several combined writes. They are only forwarded together.
+    pub(crate) is_part: bool,
     pub(crate) received_at: Instant,
     /// Time limit of the request, excluding the time that a dequeue waits for tasks.
     pub(crate) timeout: Duration,
@@ -119,9 +121,38 @@ impl ApiRequest {
             access,
             forwarded,
             may_forward,
+            is_part: false,
             received_at,
             timeout,
             _body_memory: reservation,
+        })
+    }
+
+    /// Returns one of the combined writes in this request as a request of its own.
+    pub(crate) fn part(&self, write: CombinedWrite, access: Access) -> Result<Self, ApiError> {
+        let CombinedWrite { path, idempotency_key, traceparent, body } = write;
+        let key = idempotency_key.parse();
+        let key = key.map_err(|invalid| ApiError::invalid_name("idempotency_key", &invalid))?;
+        let mut headers = HeaderMap::new();
+        if let Some(traceparent) = traceparent.and_then(|text| text.try_into().ok()) {
+            headers.insert(names::TRACEPARENT, traceparent);
+        }
+        Ok(Self {
+            method: Method::POST,
+            uri: path
+                .try_into()
+                .map_err(|_| ApiError::invalid("path", "must be a valid URL path"))?,
+            headers,
+            body: body.map(|body| String::from(Box::<str>::from(body))).unwrap_or_default().into(),
+            client: self.client.clone(),
+            query: Query::default(),
+            key: RequestKey::new(Some(key), None),
+            caller: self.caller.clone(),
+            access,
+            forwarded: None,
+            is_part: true,
+            _body_memory: None,
+            ..*self
         })
     }
 
@@ -131,10 +162,9 @@ impl ApiRequest {
     }
 
     /// Rejects an idempotency key on a route that does not store responses.
-    pub(crate) fn reject_key(&self) -> Result<(), ApiError> {
+    pub(crate) fn reject_key(&self, advice: &str) -> Result<(), ApiError> {
         if self.headers.contains_key(names::IDEMPOTENCY_KEY) {
-            let detail = "is not supported for changes to the cluster; remove it, and check \
-                          /v1/cluster before you repeat the request";
+            let detail = format!("is not supported for this route; remove it, and {advice}");
             return Err(ApiError::invalid(names::IDEMPOTENCY_KEY, detail));
         }
         Ok(())
@@ -142,12 +172,26 @@ impl ApiRequest {
 
     /// Parses the body, which is required.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        self.parse_body(json::parse)
+    }
+
+    /// Parses a body that contains the bodies of other requests. These are checked when they are
+    /// parsed themselves, so that one invalid payload does not affect the others.
+    pub(crate) fn json_with_bodies<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        self.parse_body(|body| match serde_json::from_slice(body) {
+            Ok(parsed) if body.trim_ascii_start().starts_with(b"{") => Ok(parsed),
+            // Explains the error.
+            Ok(_) | Err(_) => json::parse(body),
+        })
+    }
+
+    fn parse_body<T>(&self, parse: impl FnOnce(&[u8]) -> T) -> T {
         let is_large = self.body.len() >= PARSED_ASIDE_BYTES_MIN;
         // Only this runtime has other threads.
         if is_large && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
-            return block_in_place(|| json::parse(&self.body));
+            return block_in_place(|| parse(&self.body));
         }
-        json::parse(&self.body)
+        parse(&self.body)
     }
 
     /// Changes the fields of `current` that the body names (JSON merge patch, RFC 7396).

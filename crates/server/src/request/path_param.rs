@@ -58,6 +58,12 @@ impl<T: FromPath, S: Send + Sync> FromRequestParts<S> for PathParam<T> {
         let Path(text) = Path::<String>::from_request_parts(parts, state)
             .await
             .map_err(|_| ApiError::invalid(T::FIELD, "must be percent-encoded UTF-8"))?;
-        T::parse(&text).map(Self).map_err(|invalid| ApiError::invalid_name(T::FIELD, &invalid))
+        Self::parse(&text)
+    }
+}
+
+impl<T: FromPath> PathParam<T> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
+        T::parse(text).map(Self).map_err(|invalid| ApiError::invalid_name(T::FIELD, &invalid))
     }
 }

@@ -1,5 +1,7 @@
 //! Checks payloads more strictly than serde_json, which copies them without decoding them.
 
+use memchr::memchr2;
+
 /// Maximum nesting of arrays and objects.
 const DEPTH_MAX: usize = 64;
 
@@ -38,24 +40,22 @@ pub(super) fn check(text: &[u8]) -> Result<(), PayloadError> {
 /// Returns the position after the string that begins at `start`.
 fn check_string(text: &[u8], start: usize) -> Result<usize, PayloadError> {
     let mut position = start + 1;
-    while position < text.len() {
-        match text[position] {
-            b'"' => return Ok(position + 1),
-            b'\\' => {
-                let Some(unit) = escaped_unit(text, position) else {
-                    position += 2;
-                    continue;
-                };
-                let is_pair = is_high(unit) && escaped_unit(text, position + 6).is_some_and(is_low);
-                if (is_high(unit) && !is_pair) || is_low(unit) {
-                    return Err(PayloadError { position, message: "unpaired surrogate" });
-                }
-                position += if is_pair { 12 } else { 6 };
-            }
-            _ => position += 1,
+    while let Some(skipped) = text.get(position..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
+        position += skipped;
+        if text[position] == b'"' {
+            return Ok(position + 1);
         }
+        let Some(unit) = escaped_unit(text, position) else {
+            position += 2;
+            continue;
+        };
+        let is_pair = is_high(unit) && escaped_unit(text, position + 6).is_some_and(is_low);
+        if (is_high(unit) && !is_pair) || is_low(unit) {
+            return Err(PayloadError { position, message: "unpaired surrogate" });
+        }
+        position += if is_pair { 12 } else { 6 };
     }
-    Ok(position)
+    Ok(text.len())
 }
 
 fn is_high(unit: u16) -> bool {

@@ -23,6 +23,9 @@ pub(crate) const JSON_LINES: &str = "application/x-ndjson";
 /// Server-sent events.
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 
+/// Initial capacity for a body. It is enough for a task with a small payload.
+pub(crate) const BODY_BYTES_USUAL: usize = 1 << 10;
+
 /// Log index of the state that the response reflects.
 pub(crate) const INDEX: HeaderName = HeaderName::from_static(headers::FERRY_INDEX);
 /// Id of the node that served the request.
@@ -39,9 +42,20 @@ pub(crate) struct StreamingBody;
 
 /// Returns a JSON response that reflects the state at `index`.
 pub(crate) fn json<T: Serialize>(status: StatusCode, index: LogIndex, body: &T) -> Response {
-    let body = serde_json::to_vec(body).expect("API types can be written as JSON");
+    let mut text = Vec::with_capacity(BODY_BYTES_USUAL);
+    serde_json::to_writer(&mut text, body).expect("API types can be written as JSON");
+    json_text(status, index, text)
+}
+
+/// Like [`json`], for a body that is JSON already.
+pub(crate) fn json_text(status: StatusCode, index: LogIndex, text: Vec<u8>) -> Response {
     let json = HeaderValue::from_static(JSON);
-    (status, [(CONTENT_TYPE, json), (INDEX, index.get().into())], body).into_response()
+    (status, [(CONTENT_TYPE, json), (INDEX, index.get().into())], Body::from(text)).into_response()
+}
+
+/// Returns the index of the state that a response reflects.
+pub(crate) fn index(response: &Response) -> Option<LogIndex> {
+    response.headers().get(INDEX)?.to_str().ok()?.parse().ok().map(LogIndex::new)
 }
 
 /// Returns a response with status 204 that reflects the state at `index`.

@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Response};
 use ferry_api as api;
-use ferry_api::{AddNode, Digest, TransferLeader};
+use ferry_api::{ActivityList, AddNode, Digest, TransferLeader};
 use ferry_replica::{AdminError, ClusterStatus, NodeStatus, Role, StateDigest};
 use ferry_types::{LogIndex, NodeAddress, NodeId};
 use hyper::StatusCode;
@@ -12,6 +12,9 @@ use crate::operations::{LeaderRouter, RequestKind, Routed, record_change};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{self, ApiError};
 use crate::state::Services;
+
+/// Advice for clients that send an idempotency key with a change to the cluster.
+const WITHOUT_KEY: &str = "check /v1/cluster before you repeat the request";
 
 /// `GET /v1/cluster`: the status as this node sees it. Never forwarded.
 pub(super) async fn status(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
@@ -28,11 +31,22 @@ pub(super) async fn history(services: Services, request: ApiRequest) -> Result<R
     Ok(response::json(StatusCode::OK, services.replica.applied_index(), &document))
 }
 
+/// `GET /v1/activities`: recent work of this node. Never forwarded.
+pub(super) async fn activities(
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, ApiError> {
+    request.query.allow(&[])?;
+    let activities = services.history.activities(services.replica.now());
+    let document = ActivityList { node: services.config.node, activities };
+    Ok(response::json(StatusCode::OK, services.replica.applied_index(), &document))
+}
+
 /// `POST /v1/cluster/nodes`: adds a voter after it has caught up. Returns 200 if the node is a
 /// voter already.
 pub(super) async fn add(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
     request.query.allow_write(&[])?;
-    request.reject_key()?;
+    request.reject_key(WITHOUT_KEY)?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
     loop {
         if let Routed::Forwarded(response) = router.route().await? {
@@ -71,7 +85,7 @@ pub(super) async fn remove(
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
     request.query.allow_write(&[])?;
-    request.reject_key()?;
+    request.reject_key(WITHOUT_KEY)?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
     loop {
         if let Routed::Forwarded(response) = router.route().await? {
@@ -94,7 +108,7 @@ pub(super) async fn transfer(
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
     request.query.allow_write(&[])?;
-    request.reject_key()?;
+    request.reject_key(WITHOUT_KEY)?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
     loop {
         if let Routed::Forwarded(response) = router.route().await? {
@@ -118,7 +132,7 @@ pub(super) async fn snapshot(
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
     request.query.allow(&[])?;
-    request.reject_key()?;
+    request.reject_key(WITHOUT_KEY)?;
     request.expect_no_fields()?;
     if let Some(shortage) = services.resources.disk.shortage() {
         return Err(ApiError::out_of_space(services.config.node, &shortage));

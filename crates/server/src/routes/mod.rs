@@ -16,6 +16,7 @@ mod tasks;
 mod transactions;
 mod workers;
 mod workflows;
+mod writes;
 
 use std::sync::Arc;
 
@@ -61,6 +62,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::RELEASE, leases::release)
         .on(routes::FOLLOW_EVENTS, events::get)
         .on(routes::TRANSACT, transactions::post)
+        .on(routes::WRITES, writes::post)
         .on(routes::LIST_WORKFLOWS, workflows::list)
         .on(routes::SUBMIT_WORKFLOW, workflows::submit)
         .on(routes::GET_WORKFLOW, workflows::get)
@@ -82,6 +84,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::RESUME_WORKER, workers::resume)
         .on(routes::ASSIGNMENTS, workers::assignments)
         .on(routes::GET_HISTORY, cluster::history)
+        .on(routes::LIST_ACTIVITIES, cluster::activities)
         .on(routes::GET_CLUSTER, cluster::status)
         .on(routes::ADD_NODE, cluster::add)
         .on(routes::REMOVE_NODE, cluster::remove)

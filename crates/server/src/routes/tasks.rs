@@ -354,7 +354,8 @@ async fn changed_task(
     view: TaskView,
     payload: Option<Bytes>,
 ) -> Result<TaskDocument, ApiError> {
-    if payload.is_some() {
+    // With their payloads, the response to a small request with many writes could have a gigabyte.
+    if payload.is_some() || request.is_part {
         return Ok(translate::task_document(view, payload, None));
     }
     // The change was made, so the response must not say that nothing was written.

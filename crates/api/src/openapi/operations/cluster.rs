@@ -74,7 +74,7 @@ pub(super) fn workers() -> Vec<Operation> {
 }
 
 pub(super) fn cluster() -> Vec<Operation> {
-    let admin = |route, id, text| Operation::new(Kind::Admin, route, id, text);
+    let admin = |route, id, text| Operation::new(Kind::Repeatable, route, id, text);
     vec![
         local(GET_CLUSTER, "getCluster", "Get the status of the cluster, as this node sees it.")
             .returns::<ClusterStatus>(200)
@@ -87,6 +87,14 @@ pub(super) fn cluster() -> Vec<Operation> {
         )
         .query::<HistoryQuery>()
         .returns::<HistoryDocument>(200)
+        .fails(&[Code::NoLeader]),
+        local(
+            LIST_ACTIVITIES,
+            "listActivities",
+            "List recent work of this node that can delay requests, such as snapshots and slow \
+             fsyncs.",
+        )
+        .returns::<ActivityList>(200)
         .fails(&[Code::NoLeader]),
         admin(
             ADD_NODE,

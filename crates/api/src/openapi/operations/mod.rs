@@ -43,8 +43,8 @@ enum Kind {
     Stream,
     /// Handled by the node that receives the request, and never forwarded.
     Local,
-    /// Changes the cluster, and can be repeated without an idempotency key.
-    Admin,
+    /// Runs on the leader, and can be repeated without an `Idempotency-Key` header.
+    Repeatable,
 }
 
 struct Body {
@@ -93,7 +93,7 @@ impl Kind {
                 Code::ShuttingDown,
                 Code::OutcomeUnknown,
             ],
-            Self::Admin => &[Code::NoLeader, Code::ShuttingDown, Code::OutcomeUnknown],
+            Self::Repeatable => &[Code::NoLeader, Code::ShuttingDown, Code::OutcomeUnknown],
             Self::Stream => &[Code::NoLeader, Code::ShuttingDown],
             Self::Local => &[],
         }
@@ -104,7 +104,7 @@ impl Kind {
         match self {
             Self::Read => &["consistency", "min_index", "forward", "Ferry-Timeout-Ms"],
             Self::Write => &["forward", "Ferry-Timeout-Ms", "Idempotency-Key"],
-            Self::Admin | Self::Stream => &["forward", "Ferry-Timeout-Ms"],
+            Self::Repeatable | Self::Stream => &["forward", "Ferry-Timeout-Ms"],
             Self::Local => &[],
         }
     }
@@ -113,7 +113,7 @@ impl Kind {
         match self {
             Self::Read => &["Ferry-Index", "Ferry-Node", "Ferry-Stale-Ms"],
             Self::Write => &["Ferry-Index", "Ferry-Node", "Ferry-Replayed"],
-            Self::Local | Self::Admin | Self::Stream => &["Ferry-Index", "Ferry-Node"],
+            Self::Local | Self::Repeatable | Self::Stream => &["Ferry-Index", "Ferry-Node"],
         }
     }
 }
@@ -123,6 +123,7 @@ pub(super) fn all() -> Vec<Operation> {
         ("tasks", tasks::tasks()),
         ("leases", tasks::leases()),
         ("transactions", tasks::transactions()),
+        ("writes", tasks::writes()),
         ("workflows", tasks::workflows()),
         ("queues", queues::queues()),
         ("limits", queues::limits()),
@@ -275,7 +276,7 @@ impl Operation {
                 response["content"][*media_type]["schema"] = schema(schemas);
             }
         }
-        if matches!(self.kind, Kind::Write | Kind::Admin | Kind::Stream) {
+        if matches!(self.kind, Kind::Write | Kind::Repeatable | Kind::Stream) {
             let description = "With `forward=false`: the `Location` header names the leader.";
             responses.insert("307".to_owned(), json!({ "description": description }));
         }

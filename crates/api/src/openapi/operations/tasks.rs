@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 
-use super::{Operation, local, read, write};
+use super::{Kind, Operation, local, read, write};
 use crate::openapi::parameters::{EnqueueHeaders, EventsHeaders, EventsQuery, ResultHeaders};
 use crate::routes::*;
 use crate::*;
@@ -194,6 +194,20 @@ pub(super) fn transactions() -> Vec<Operation> {
         .returns::<TransactionResponse>(200)
         .fails(OF_ENQUEUE)
         .fails(OF_LEASE),
+    ]
+}
+
+pub(super) fn writes() -> Vec<Operation> {
+    let example = r#"{"writes": [
+        {"path": "/v1/queues/mail/tasks", "idempotency_key": "a", "body": {"payload": "hello"}},
+        {"path": "/v1/leases/l42.7/ack", "idempotency_key": "b"}
+    ]}"#;
+    let text = "Send several independent writes in one request. Each has its own idempotency key, \
+                status and response.";
+    vec![
+        Operation::new(Kind::Repeatable, WRITES, "combineWrites", text)
+            .body::<WritesRequest, WritesRequest>(example)
+            .returns::<WritesResponse>(200),
     ]
 }
 

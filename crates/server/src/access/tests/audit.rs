@@ -22,6 +22,7 @@ fn is_audited(route: Route) -> bool {
         | Access::AnyKey
         | Access::AnyForQueue
         | Access::Listed
+        | Access::PerWrite
         | Access::AllQueues(_)
         | Access::ReadWorker => false,
     }
@@ -48,7 +49,7 @@ async fn every_change_by_an_administrator_is_in_the_audit_log() {
             _ => {}
         }
         let is_worker = route.path.contains("{worker}");
-        let mut path = path(route, if is_worker { "w" } else { target.parameter(route) });
+        let mut path = route.path_with(if is_worker { "w" } else { target.parameter(route) });
         let mut body = target.body(route);
         if route == routes::DELETE_QUEUE {
             path.push_str("?force=true");

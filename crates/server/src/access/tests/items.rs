@@ -3,7 +3,7 @@
 use ferry_api::routes::{self, Route};
 use serde_json::{Value, json};
 
-use super::{Node, OPERATOR, Target, path, sha256};
+use super::{Node, OPERATOR, Target, sha256};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_contain_only_readable_items_and_a_deleted_key_is_rejected() {
@@ -23,7 +23,7 @@ async fn lists_contain_only_readable_items_and_a_deleted_key_is_rejected() {
         assert!(items.iter().all(|item| item[name] == "own"), "{route}: {response}");
     }
     // The responses for a hidden task and for a missing one differ only in the id.
-    let task = |id: &str| path(routes::GET_TASK, id);
+    let task = |id: &str| routes::GET_TASK.path_with(id);
     assert_eq!(get(routes::GET_TASK, &task(&own.task)).await.0, 200);
     let (_, hidden) = get(routes::GET_TASK, &task(&other.task)).await;
     let (_, missing) = get(routes::GET_TASK, &task("t999")).await;
@@ -60,7 +60,7 @@ async fn workers_and_idempotency_keys_belong_to_the_key_that_made_them() {
         node.create_key(name, json!({ "consume": ["own"], "produce": ["own"] })).await;
     }
     let send = async |route: Route, secret: &str, body: Value| {
-        node.send(route, &path(route, "shared"), secret, &body).await.0
+        node.send(route, &route.path_with("shared"), secret, &body).await.0
     };
     let settings = json!({ "queues": ["own"], "session_ms": 600_000 });
     assert_eq!(send(routes::PUT_WORKER, "first", settings.clone()).await, 201);

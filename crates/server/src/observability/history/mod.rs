@@ -4,6 +4,7 @@
 //! load of all queues from its state. The events of a step are the differences between two totals,
 //! so a new leader does not affect them.
 
+mod activities;
 mod timeline;
 
 use std::collections::VecDeque;
