@@ -75,6 +75,7 @@ mod faults {
 mod requests {
     pub(crate) mod bad_input;
     mod bad_operations;
+    mod combined_writes;
 }
 
 /// Attacks, and the replacement of keys and certificates.

@@ -1,6 +1,7 @@
 //! Sends a request to one node after another until one of them accepts or rejects it, and
 //! determines what is known about the outcome of each attempt.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,25 +9,28 @@ use ferry_api::{Code, Problem, headers};
 use ferry_types::{IdempotencyKey, limits};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use crate::client::Shared;
-use crate::{Cause, Error};
+use crate::servers::Server;
+use crate::{Cause, Client, Error, outbox};
 
 /// Pause after all servers have failed; doubled after each round up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Time that the network may take, in addition to the time limit of the node.
-const NETWORK_TIME: Duration = Duration::from_millis(500);
+pub(crate) const NETWORK_TIME: Duration = Duration::from_millis(500);
 
 /// A request that can be sent several times.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) method: Method,
-    /// Path segments without percent-encoding.
-    pub(crate) path: Vec<String>,
+    pub(crate) path: String,
     pub(crate) query: Vec<(String, String)>,
-    pub(crate) body: Option<Bytes>,
+    pub(crate) body: Option<Box<RawValue>>,
+    /// True if the call may share a request with other writes.
+    pub(crate) is_combinable: bool,
     pub(crate) retry: Retry,
     pub(crate) traceparent: Option<String>,
     /// Time that the node may wait for a task before it responds. Zero except for dequeues.
@@ -48,7 +52,8 @@ pub(crate) enum Retry {
     IfNotApplied,
 }
 
-enum Attempt {
+#[derive(Clone, Debug)]
+pub(crate) enum Attempt {
     Success(Bytes),
     Refused(Box<Problem>),
     NotWritten(Cause),
@@ -58,13 +63,29 @@ enum Attempt {
 impl Call {
     /// Sends the request. After a failure, retries it within the time limit if this is safe. The
     /// last attempt may exceed the limit, so that a retried dequeue can wait as long as requested.
-    pub(crate) async fn run(&self, shared: &Shared) -> Result<Bytes, Error> {
+    pub(crate) async fn run(self: &Arc<Self>, client: &Client) -> Result<Bytes, Error> {
+        let shared = &*client.shared;
         let mut retries = Retries::new(self);
         let deadline = retries.deadline;
         let mut server = shared.servers.preferred();
         let mut maybe_applied = false;
         loop {
-            let cause = match self.attempt(shared, &shared.servers.get(server), deadline).await {
+            let node = shared.servers.get(server);
+            let attempt = if self.is_combinable && self.bytes() <= outbox::WRITE_BYTES_MAX {
+                let deadline = Instant::now() + attempt_limit(shared, deadline);
+                let sent = shared.api_key.as_ref().map(|api_key| (api_key, api_key.header()));
+                let attempt = outbox::attempt(client, &node, self, deadline).await;
+                // `send` only reloads the API key if a whole request is forbidden.
+                if matches!(&attempt, Attempt::Refused(problem) if problem.code == Code::Forbidden)
+                    && sent.is_some_and(|(api_key, sent)| api_key.reload(&sent))
+                {
+                    continue;
+                }
+                attempt
+            } else {
+                Box::pin(self.attempt(shared, &node, deadline)).await
+            };
+            let cause = match attempt {
                 Attempt::Success(body) => {
                     shared.servers.prefer(server);
                     return Ok(body);
@@ -95,17 +116,23 @@ impl Call {
         }
     }
 
+    /// Returns the size of the parts whose length the caller determines.
+    pub(crate) fn bytes(&self) -> usize {
+        self.body.as_ref().map_or(0, |body| body.get().len())
+            + self.traceparent.as_ref().map_or(0, String::len)
+    }
+
     /// Opens a stream on the first server that accepts it. Fails if a server rejects the request or
     /// the time limit is reached.
     pub(crate) async fn open(&self, shared: &Shared) -> Result<Response, Error> {
         let mut retries = Retries::new(self);
         let mut server = shared.servers.preferred();
         loop {
-            let url = shared.servers.get(server);
+            let node = shared.servers.get(server);
             let limit = attempt_limit(shared, retries.deadline);
-            let sent = self.send(shared, |key| self.request(shared, &url, limit, key));
+            let sent = self.send(shared, |key| self.request(shared, &node.url, limit, key));
             let sent = tokio::time::timeout(limit + NETWORK_TIME, sent).await;
-            let url = || url.as_str().trim_end_matches('/').to_owned();
+            let url = || node.name();
             let cause = match sent {
                 Err(_elapsed) => Cause::Timeout { url: url() },
                 Ok(Err(error)) => Cause::from_failed(url(), &error),
@@ -113,7 +140,7 @@ impl Call {
                     shared.servers.prefer(server);
                     return Ok(response);
                 }
-                Ok(Ok(response)) => match evaluate(url(), response).await {
+                Ok(Ok(response)) => match evaluate(&node, response).await {
                     Attempt::Refused(problem) => return Err(Error::Refused(problem)),
                     Attempt::NotWritten(cause) | Attempt::Unknown(cause) => cause,
                     Attempt::Success(_) => {
@@ -166,16 +193,24 @@ impl Call {
             request = request.header(headers::TRACEPARENT, parent);
         }
         if let Some(body) = &self.body {
-            request = request.header("content-type", "application/json").body(body.clone());
+            request =
+                request.header("content-type", "application/json").body(body.get().to_owned());
         }
         request
     }
 
-    async fn attempt(&self, shared: &Shared, server: &Url, deadline: Instant) -> Attempt {
+    /// Sends the request to one node, once.
+    pub(crate) async fn attempt(
+        &self,
+        shared: &Shared,
+        server: &Server,
+        deadline: Instant,
+    ) -> Attempt {
         let limit = attempt_limit(shared, deadline);
         let timeout = limit + self.wait + NETWORK_TIME;
-        let request = |key: Option<&_>| self.request(shared, server, limit, key).timeout(timeout);
-        let url = || server.as_str().trim_end_matches('/').to_owned();
+        let request =
+            |key: Option<&_>| self.request(shared, &server.url, limit, key).timeout(timeout);
+        let url = || server.name();
         let response = match self.send(shared, request).await {
             Ok(response) => response,
             // Nothing was sent, because the connection was not established.
@@ -184,12 +219,12 @@ impl Call {
             }
             Err(error) => return Attempt::Unknown(Cause::from_failed(url(), &error)),
         };
-        evaluate(url(), response).await
+        evaluate(server, response).await
     }
 
     fn url(&self, server: &Url) -> Url {
         let mut url = server.clone();
-        url.path_segments_mut().expect("an http URL has a path").pop_if_empty().extend(&self.path);
+        url.set_path(&[server.path().trim_end_matches('/'), &self.path].concat());
         if !self.query.is_empty() {
             url.query_pairs_mut().extend_pairs(&self.query);
         }
@@ -246,7 +281,9 @@ impl Retries {
             return Err(failure);
         }
         self.failure = Some(failure);
-        tokio::time::sleep(delay).await;
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         Ok(())
     }
 }
@@ -258,20 +295,25 @@ fn attempt_limit(shared: &Shared, deadline: Instant) -> Duration {
 }
 
 /// Determines the outcome from a response.
-async fn evaluate(url: String, response: Response) -> Attempt {
-    let status = response.status();
-    let body = match response.bytes().await {
-        Ok(body) => body,
-        Err(error) => return Attempt::Unknown(Cause::from_failed(url, &error)),
-    };
-    if status.is_success() {
-        return Attempt::Success(body);
+async fn evaluate(server: &Server, response: Response) -> Attempt {
+    let status = response.status().as_u16();
+    match response.bytes().await {
+        Ok(body) => Attempt::from_response(server, status, body),
+        Err(error) => Attempt::Unknown(Cause::from_failed(server.name(), &error)),
     }
-    match serde_json::from_slice::<Problem>(&body) {
-        Ok(problem) => classify(url, problem),
-        Err(_) => {
-            let message = format!("status {status} without problem details");
-            Attempt::Unknown(Cause::Malformed { url, message })
+}
+
+impl Attempt {
+    pub(crate) fn from_response(server: &Server, status: u16, body: Bytes) -> Self {
+        if (200..300).contains(&status) {
+            return Self::Success(body);
+        }
+        match serde_json::from_slice::<Problem>(&body) {
+            Ok(problem) => classify(server.name(), problem),
+            Err(_) => {
+                let message = format!("status {status} without problem details");
+                Self::Unknown(Cause::Malformed { url: server.name(), message })
+            }
         }
     }
 }

@@ -18,6 +18,8 @@
 //! 2. Changes to the cluster's nodes are only retried if they have certainly not been applied.
 //! 3. [`Error`] distinguishes rejected requests, requests that were not applied, and requests whose
 //!    outcome is unknown.
+//! 4. Concurrent enqueues and settlements share requests. Use one client, or clones of it, for the
+//!    whole process.
 
 #![warn(missing_docs)]
 
@@ -28,6 +30,7 @@ mod call;
 mod client;
 mod error;
 mod keys;
+mod outbox;
 mod request;
 mod servers;
 mod streams;

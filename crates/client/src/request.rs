@@ -2,6 +2,7 @@ use std::fmt;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,7 +32,9 @@ pub trait Response: Sized {
 impl<T: DeserializeOwned> Response for T {
     fn read(body: &Bytes) -> Result<Self, String> {
         let body = if body.is_empty() { b"null" } else { &body[..] };
-        serde_json::from_slice(body).map_err(|error| error.to_string())
+        // One check of the whole body is faster than a check of each string.
+        let text = std::str::from_utf8(body).map_err(|error| error.to_string())?;
+        serde_json::from_str(text).map_err(|error| error.to_string())
     }
 }
 
@@ -43,6 +46,12 @@ impl<T: Response> Request<T> {
     /// Sets the time that the node may wait for a task before it responds.
     pub(crate) fn waiting(mut self, wait: Duration) -> Self {
         self.call.wait = wait;
+        self
+    }
+
+    /// Prevents the write from sharing a request with others.
+    pub(crate) fn alone(mut self) -> Self {
+        self.call.is_combinable = false;
         self
     }
 
@@ -74,12 +83,12 @@ impl<T: Response> Request<T> {
     /// # Errors
     /// See [`Error`].
     pub async fn send(self) -> Result<T, Error> {
-        let body = self.call.run(&self.client.shared).await?;
+        let call = Arc::new(self.call);
+        let body = call.run(&self.client).await?;
         T::read(&body).map_err(|message| {
-            let url = self.client.shared.servers.current();
-            let url = url.as_str().trim_end_matches('/').to_owned();
+            let url = self.client.shared.servers.current().name();
             let cause = Cause::Malformed { url, message };
-            match self.call.retry {
+            match call.retry.clone() {
                 Retry::Always => Error::Unanswered { cause },
                 Retry::WithKey(key) => Error::Unknown { key: Some(key), cause },
                 Retry::IfNotApplied => Error::Unknown { key: None, cause },

@@ -1,8 +1,26 @@
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use reqwest::Url;
 
 use crate::Error;
+use crate::outbox::Outbox;
+
+#[derive(Debug)]
+pub(crate) struct Server {
+    pub(crate) url: Url,
+    pub(crate) outbox: Outbox,
+}
+
+impl Server {
+    fn new(url: Url) -> Arc<Self> {
+        Arc::new(Self { url, outbox: Outbox::default() })
+    }
+
+    /// Returns the URL for messages.
+    pub(crate) fn name(&self) -> String {
+        self.url.as_str().trim_end_matches('/').to_owned()
+    }
+}
 
 /// URLs of the nodes. Each request is first sent to the node that responded last.
 #[derive(Debug)]
@@ -12,7 +30,7 @@ pub(crate) struct Servers {
 
 #[derive(Debug)]
 struct State {
-    urls: Vec<Url>,
+    servers: Vec<Arc<Server>>,
     /// Index of the server to try first.
     preferred: usize,
 }
@@ -24,7 +42,8 @@ impl Servers {
         if urls.is_empty() {
             return Err(Error::Invalid("no server URL is given".to_owned()));
         }
-        Ok(Self { state: Mutex::new(State { urls, preferred: 0 }) })
+        let servers = urls.into_iter().map(Server::new).collect();
+        Ok(Self { state: Mutex::new(State { servers, preferred: 0 }) })
     }
 
     pub(crate) fn preferred(&self) -> usize {
@@ -32,28 +51,28 @@ impl Servers {
     }
 
     /// Returns the server with this index, modulo the number of servers.
-    pub(crate) fn get(&self, index: usize) -> Url {
+    pub(crate) fn get(&self, index: usize) -> Arc<Server> {
         let state = self.lock();
-        state.urls[index % state.urls.len()].clone()
+        state.servers[index % state.servers.len()].clone()
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.lock().urls.len()
+        self.lock().servers.len()
     }
 
     /// Returns the server that is tried first.
-    pub(crate) fn current(&self) -> Url {
+    pub(crate) fn current(&self) -> Arc<Server> {
         self.get(self.preferred())
     }
 
     pub(crate) fn prefer(&self, index: usize) {
         let mut state = self.lock();
-        state.preferred = index % state.urls.len();
+        state.preferred = index % state.servers.len();
     }
 
     /// Returns true if a server has an `https` URL.
     pub(crate) fn use_tls(&self) -> bool {
-        self.lock().urls.iter().any(|url| url.scheme() == "https")
+        self.lock().servers.iter().any(|server| server.url.scheme() == "https")
     }
 
     /// Adds new servers. Ignores invalid URLs, because they come from the configuration of the
@@ -62,9 +81,10 @@ impl Servers {
     pub(crate) fn add<'a>(&self, texts: impl Iterator<Item = &'a str>) {
         let mut state = self.lock();
         for url in texts.filter_map(|text| parse(text).ok()) {
-            let has_known_scheme = state.urls.iter().any(|known| known.scheme() == url.scheme());
-            if has_known_scheme && !state.urls.contains(&url) {
-                state.urls.push(url);
+            let has_known_scheme =
+                state.servers.iter().any(|known| known.url.scheme() == url.scheme());
+            if has_known_scheme && state.servers.iter().all(|known| known.url != url) {
+                state.servers.push(Server::new(url));
             }
         }
     }
@@ -109,7 +129,7 @@ mod tests {
         servers.add(["http://a:1/", "http://b:2", "https://c:3", "nonsense"].into_iter());
         assert_eq!(servers.count(), 2);
         servers.prefer(3);
-        assert_eq!(servers.current().as_str(), "http://b:2/");
+        assert_eq!(servers.current().url.as_str(), "http://b:2/");
     }
 
     #[test]
@@ -117,6 +137,6 @@ mod tests {
         let servers = Servers::new(&["https://a:1".to_owned()]).expect("valid");
         servers.add(["http://a:1", "https://b:1"].into_iter());
         assert_eq!((servers.count(), servers.use_tls()), (2, true));
-        assert_eq!(servers.get(1).as_str(), "https://b:1/");
+        assert_eq!(servers.get(1).url.as_str(), "https://b:1/");
     }
 }

@@ -40,7 +40,7 @@ impl Client {
     /// The errors of [`Request::send`](crate::Request::send), and [`Error::Refused`] if the worker
     /// is not registered.
     pub async fn assignments(&self, worker: &WorkerName) -> Result<Assignments, Error> {
-        let call = self.call(routes::ASSIGNMENTS, &[worker.as_str()]);
+        let call = self.call(routes::ASSIGNMENTS, Some(worker.as_str()));
         let response = call.open(&self.shared).await?;
         Ok(Assignments { lines: Lines::new(response, ASSIGNMENTS_SILENCE_MAX) })
     }
@@ -59,7 +59,7 @@ impl Client {
         let queue = queue.map(|queue| ("queue".to_owned(), queue.to_string()));
         let after_index = after.map(|index| ("after_index".to_owned(), index.to_string()));
         let query = queue.into_iter().chain(after_index).collect();
-        let call = Call { query, ..self.call(routes::FOLLOW_EVENTS, &[]) };
+        let call = Call { query, ..self.call(routes::FOLLOW_EVENTS, None) };
         let response = call.open(&self.shared).await?;
         let index = response.headers().get(FERRY_INDEX).and_then(|value| value.to_str().ok());
         let index = index.and_then(|index| index.parse().ok()).map(LogIndex::new);

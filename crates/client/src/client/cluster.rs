@@ -1,3 +1,4 @@
+use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_api::{
@@ -19,17 +20,17 @@ impl Client {
         api_key: &ApiKeyName,
         settings: &ApiKeySettings,
     ) -> Request<ApiKeyDocument> {
-        self.write(routes::PUT_API_KEY, &[api_key.as_str()], settings)
+        self.write(routes::PUT_API_KEY, Some(api_key.as_str()), settings)
     }
 
     /// Returns an API key without its secrets.
     pub fn api_key(&self, api_key: &ApiKeyName) -> Request<ApiKeyDocument> {
-        self.read(routes::GET_API_KEY, &[api_key.as_str()], &())
+        self.read(routes::GET_API_KEY, Some(api_key.as_str()), &())
     }
 
     /// Returns a page of the API keys, sorted by name.
     pub fn api_keys(&self, page: &PageQuery) -> Request<ApiKeyList> {
-        self.read(routes::LIST_API_KEYS, &[], page)
+        self.read(routes::LIST_API_KEYS, None, page)
     }
 
     /// Deletes an API key. All nodes then reject its requests.
@@ -39,7 +40,7 @@ impl Client {
 
     /// Returns a page of the changes by administrators, oldest first.
     pub fn audit(&self, page: &PageQuery) -> Request<AuditList> {
-        self.read(routes::LIST_AUDIT, &[], page)
+        self.read(routes::LIST_AUDIT, None, page)
     }
 }
 
@@ -61,9 +62,9 @@ impl Client {
     /// # Errors
     /// [`Error::Unanswered`] if no node responded.
     pub async fn ready(&self) -> Result<bool, Error> {
-        let call = self.call(routes::READYZ, &[]);
+        let call = self.call(routes::READYZ, None);
         let (retry, timeout) = (Retry::Always, Duration::from_secs(1));
-        match (Call { retry, timeout, ..call }).run(&self.shared).await {
+        match Arc::new(Call { retry, timeout, ..call }).run(self).await {
             Ok(_) => Ok(true),
             Err(Error::Refused(_) | Error::Unanswered { cause: Cause::Problem { .. } }) => {
                 Ok(false)
@@ -84,8 +85,8 @@ impl Client {
         query: &HistoryQuery,
     ) -> Request<HistoryDocument> {
         let call = match queue {
-            Some(queue) => self.call(routes::GET_QUEUE_HISTORY, &[queue.as_str()]),
-            None => self.call(routes::GET_HISTORY, &[]),
+            Some(queue) => self.call(routes::GET_QUEUE_HISTORY, Some(queue.as_str())),
+            None => self.call(routes::GET_HISTORY, None),
         };
         self.request(Call { query: query_pairs(query), retry: Retry::Always, ..call })
     }
@@ -97,24 +98,24 @@ impl Client {
 
     /// Adds a running node. The response arrives once it is a voter.
     pub fn add_node(&self, node: &AddNode) -> Request<ClusterStatus> {
-        let call = self.call(routes::ADD_NODE, &[]);
+        let call = self.call(routes::ADD_NODE, None);
         self.request(Call { body: Some(json(node)), ..call })
     }
 
     /// Removes a node permanently.
     pub fn remove_node(&self, node: NodeId) -> Request<()> {
-        self.request(self.call(routes::REMOVE_NODE, &[&node.to_string()]))
+        self.request(self.call(routes::REMOVE_NODE, Some(&node.to_string())))
     }
 
     /// Transfers leadership to a voter. The response arrives once it is the leader.
     pub fn transfer_leader(&self, to: NodeId) -> Request<ClusterStatus> {
-        let call = self.call(routes::TRANSFER_LEADER, &[]);
+        let call = self.call(routes::TRANSFER_LEADER, None);
         self.request(Call { body: Some(json(&TransferLeader { to })), ..call })
     }
 
     /// Takes a snapshot on one node.
     pub fn snapshot(&self) -> Request<ClusterStatus> {
-        self.request(self.call(routes::TAKE_SNAPSHOT, &[]))
+        self.request(self.call(routes::TAKE_SNAPSHOT, None))
     }
 
     /// Registers a worker, or changes the settings of a registered one.
@@ -123,17 +124,17 @@ impl Client {
         worker: &WorkerName,
         settings: &WorkerSettings,
     ) -> Request<WorkerDocument> {
-        self.write(routes::PUT_WORKER, &[worker.as_str()], settings)
+        self.write(routes::PUT_WORKER, Some(worker.as_str()), settings)
     }
 
     /// Returns a worker with its leases.
     pub fn worker(&self, worker: &WorkerName) -> Request<WorkerDocument> {
-        self.read(routes::GET_WORKER, &[worker.as_str()], &())
+        self.read(routes::GET_WORKER, Some(worker.as_str()), &())
     }
 
     /// Returns a page of the workers, sorted by name.
     pub fn workers(&self, page: &PageQuery) -> Request<WorkerList> {
-        self.read(routes::LIST_WORKERS, &[], page)
+        self.read(routes::LIST_WORKERS, None, page)
     }
 
     /// Sends a heartbeat, which keeps the worker's session alive.

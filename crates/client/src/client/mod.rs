@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ferry_api::Secret;
 use ferry_api::routes::{self, Route};
 use ferry_tls::Authorities;
 use reqwest::Method;
 use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::api_key::ApiKey;
 use crate::call::{Call, Retry};
@@ -197,36 +197,36 @@ impl Client {
     fn read<T: Response>(
         &self,
         route: Route,
-        parameters: &[&str],
+        parameter: Option<&str>,
         query: &impl Serialize,
     ) -> Request<T> {
         let mut query = query_pairs(query);
         if self.shared.has_stale_reads {
             query.push(("consistency".to_owned(), "stale".to_owned()));
         }
-        let call = self.call(route, parameters);
+        let call = self.call(route, parameter);
         self.request(Call { query, retry: Retry::Always, ..call })
     }
 
     /// Builds a request for the state of the node that receives it.
     fn read_node<T: Response>(&self, route: Route) -> Request<T> {
-        self.request(Call { retry: Retry::Always, ..self.call(route, &[]) })
+        self.request(Call { retry: Retry::Always, ..self.call(route, None) })
     }
 
     /// Builds a write with a JSON body and a new idempotency key.
     fn write<T: Response>(
         &self,
         route: Route,
-        parameters: &[&str],
+        parameter: Option<&str>,
         body: &impl Serialize,
     ) -> Request<T> {
-        let call = self.call(route, parameters);
+        let call = self.call(route, parameter);
         self.request(Call { body: Some(json(body)), retry: self.new_key(), ..call })
     }
 
     /// Builds a write without a body, with a new idempotency key.
     fn act<T: Response>(&self, route: Route, parameter: &str) -> Request<T> {
-        let call = self.call(route, &[parameter]);
+        let call = self.call(route, Some(parameter));
         self.request(Call { retry: self.new_key(), ..call })
     }
 
@@ -234,17 +234,13 @@ impl Client {
         Retry::WithKey(self.shared.keys.fresh())
     }
 
-    /// Builds a call without a query, a body or a key. `parameters` replace the placeholders of the
-    /// route, in order.
-    pub(crate) fn call(&self, route: Route, parameters: &[&str]) -> Call {
-        let mut parameters = parameters.iter();
-        let segment = |segment: &str| match segment.starts_with('{') {
-            true => (*parameters.next().expect("the caller passes all parameters")).to_owned(),
-            false => segment.to_owned(),
-        };
+    /// Builds a call without a query, a body or a key. `parameter` replaces the placeholder of the
+    /// route.
+    pub(crate) fn call(&self, route: Route, parameter: Option<&str>) -> Call {
         Call {
             method: method(route.method),
-            path: route.path.split('/').skip(1).map(segment).collect(),
+            path: route.path_with(parameter.unwrap_or_default()),
+            is_combinable: routes::COMBINABLE.contains(&route),
             query: Vec::new(),
             body: None,
             retry: Retry::IfNotApplied,
@@ -270,8 +266,8 @@ fn method(method: routes::Method) -> Method {
     }
 }
 
-fn json(body: &impl Serialize) -> Bytes {
-    serde_json::to_vec(body).expect("all request types can be serialized").into()
+pub(crate) fn json(body: &impl Serialize) -> Box<RawValue> {
+    ferry_api::raw_json(body).expect("all request types can be serialized")
 }
 
 /// Converts the fields of a struct to query parameters.

@@ -14,7 +14,7 @@ use crate::call::Call;
 impl Client {
     /// Creates a queue or replaces its settings.
     pub fn put_queue(&self, queue: &QueueName, settings: &QueueSettings) -> Request<QueueDocument> {
-        self.write(routes::PUT_QUEUE, &[queue.as_str()], settings)
+        self.write(routes::PUT_QUEUE, Some(queue.as_str()), settings)
     }
 
     /// Changes some settings of a queue and keeps the others. `changes` is a JSON object with the
@@ -24,23 +24,23 @@ impl Client {
         queue: &QueueName,
         changes: &impl Serialize,
     ) -> Request<QueueDocument> {
-        self.write(routes::CHANGE_QUEUE, &[queue.as_str()], changes)
+        self.write(routes::CHANGE_QUEUE, Some(queue.as_str()), changes)
     }
 
     /// Returns a queue with its settings and statistics.
     pub fn queue(&self, queue: &QueueName) -> Request<QueueDocument> {
-        self.read(routes::GET_QUEUE, &[queue.as_str()], &())
+        self.read(routes::GET_QUEUE, Some(queue.as_str()), &())
     }
 
     /// Returns a page of the queues, sorted by name.
     pub fn queues(&self, page: &PageQuery) -> Request<QueueList> {
-        self.read(routes::LIST_QUEUES, &[], page)
+        self.read(routes::LIST_QUEUES, None, page)
     }
 
     /// Deletes a queue. A queue with unfinished or dead tasks is only deleted if `force` is set.
     pub fn delete_queue(&self, queue: &QueueName, force: bool) -> Request<()> {
         let query = force.then(|| ("force".to_owned(), "true".to_owned()));
-        let call = self.call(routes::DELETE_QUEUE, &[queue.as_str()]);
+        let call = self.call(routes::DELETE_QUEUE, Some(queue.as_str()));
         self.request(Call { query: query.into_iter().collect(), retry: self.new_key(), ..call })
     }
 
@@ -56,33 +56,33 @@ impl Client {
 
     /// Deletes the ready, the dead or all tasks of a queue, except leased ones.
     pub fn purge(&self, queue: &QueueName, state: PurgedState) -> Request<Purged> {
-        self.write(routes::PURGE, &[queue.as_str()], &PurgeRequest { state })
+        self.write(routes::PURGE, Some(queue.as_str()), &PurgeRequest { state })
     }
 
     /// Makes the matching dead tasks of a queue ready again and resets their attempts. A dry run
     /// only counts them.
     pub fn redrive(&self, queue: &QueueName, request: &RedriveRequest) -> Request<Redriven> {
-        self.write(routes::REDRIVE, &[queue.as_str()], request)
+        self.write(routes::REDRIVE, Some(queue.as_str()), request)
     }
 
     /// Forecasts waiting times and the number of workers needed.
     pub fn forecast(&self, queue: &QueueName, query: &ForecastQuery) -> Request<ForecastDocument> {
-        self.read(routes::FORECAST, &[queue.as_str()], query)
+        self.read(routes::FORECAST, Some(queue.as_str()), query)
     }
 
     /// Creates or replaces a limit.
     pub fn put_limit(&self, limit: &LimitName, settings: &LimitSettings) -> Request<LimitDocument> {
-        self.write(routes::PUT_LIMIT, &[limit.as_str()], settings)
+        self.write(routes::PUT_LIMIT, Some(limit.as_str()), settings)
     }
 
     /// Returns a limit and the number of leases that count towards it.
     pub fn limit(&self, limit: &LimitName) -> Request<LimitDocument> {
-        self.read(routes::GET_LIMIT, &[limit.as_str()], &())
+        self.read(routes::GET_LIMIT, Some(limit.as_str()), &())
     }
 
     /// Returns a page of the limits, sorted by name.
     pub fn limits(&self, page: &PageQuery) -> Request<LimitList> {
-        self.read(routes::LIST_LIMITS, &[], page)
+        self.read(routes::LIST_LIMITS, None, page)
     }
 
     /// Deletes a limit. This also affects tasks that are already enqueued.
@@ -96,17 +96,17 @@ impl Client {
         schedule: &ScheduleName,
         settings: &ScheduleSettings,
     ) -> Request<ScheduleDocument> {
-        self.write(routes::PUT_SCHEDULE, &[schedule.as_str()], settings)
+        self.write(routes::PUT_SCHEDULE, Some(schedule.as_str()), settings)
     }
 
     /// Returns a schedule with its next and latest firings.
     pub fn schedule(&self, schedule: &ScheduleName) -> Request<ScheduleDocument> {
-        self.read(routes::GET_SCHEDULE, &[schedule.as_str()], &())
+        self.read(routes::GET_SCHEDULE, Some(schedule.as_str()), &())
     }
 
     /// Returns a page of the schedules, sorted by name.
     pub fn schedules(&self, page: &PageQuery) -> Request<ScheduleList> {
-        self.read(routes::LIST_SCHEDULES, &[], page)
+        self.read(routes::LIST_SCHEDULES, None, page)
     }
 
     /// Deletes a schedule. The tasks that it has enqueued stay.

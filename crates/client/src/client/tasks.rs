@@ -16,44 +16,45 @@ use crate::Request;
 impl Client {
     /// Enqueues a task. The response contains its id and state.
     pub fn enqueue(&self, queue: &QueueName, task: NewTask) -> Request<TaskDocument> {
-        let body = EnqueueRequest::One(Box::new(task));
-        self.write(routes::ENQUEUE, &[queue.as_str()], &body)
+        let request = self.write(routes::ENQUEUE, Some(queue.as_str()), &task);
+        // Only a separate request returns the payload of a task that exists already.
+        if task.unique.is_some() { request.alone() } else { request }
     }
 
     /// Enqueues 1 to 1,000 tasks atomically.
     pub fn enqueue_many(&self, queue: &QueueName, tasks: Vec<NewTask>) -> Request<EnqueuedTasks> {
         let body = EnqueueRequest::Many(TaskBatch { tasks });
-        self.write(routes::ENQUEUE, &[queue.as_str()], &body)
+        self.write(routes::ENQUEUE, Some(queue.as_str()), &body)
     }
 
     /// Returns a task with its payload and, after an ack, its result.
     pub fn task(&self, task: TaskId) -> Request<TaskDocument> {
-        self.read(routes::GET_TASK, &[&task.to_string()], &())
+        self.read(routes::GET_TASK, Some(&task.to_string()), &())
     }
 
     /// Returns the latest events of a task, oldest first.
     pub fn task_history(&self, task: TaskId) -> Request<TaskHistory> {
-        self.read(routes::GET_TASK_HISTORY, &[&task.to_string()], &())
+        self.read(routes::GET_TASK_HISTORY, Some(&task.to_string()), &())
     }
 
     /// Returns a page of the matching tasks, without leasing them.
     pub fn tasks(&self, query: &TasksQuery) -> Request<TaskList> {
-        self.read(routes::LIST_TASKS, &[], query)
+        self.read(routes::LIST_TASKS, None, query)
     }
 
     /// Returns the errors of failed attempts, latest first. Similar errors are counted together.
     pub fn failures(&self, query: &FailuresQuery) -> Request<FailureList> {
-        self.read(routes::LIST_FAILURES, &[], query)
+        self.read(routes::LIST_FAILURES, None, query)
     }
 
     /// Cancels, retries, runs or deletes all tasks that match a filter. A dry run only counts them.
     pub fn change_tasks(&self, request: &ChangeTasksRequest) -> Request<ChangedTasks> {
-        self.write(routes::CHANGE_TASKS, &[], request)
+        self.write(routes::CHANGE_TASKS, None, request)
     }
 
     /// Changes the payload, priority or time of a task that no worker has started.
     pub fn change_task(&self, task: TaskId, request: &ChangeTaskRequest) -> Request<TaskDocument> {
-        self.write(routes::CHANGE_TASK, &[&task.to_string()], request)
+        self.write(routes::CHANGE_TASK, Some(&task.to_string()), request)
     }
 
     /// Cancels a task. Its worker is notified when it next extends or settles the lease.
@@ -73,49 +74,49 @@ impl Client {
 
     /// Settles the leases in `request.settle`, then leases ready tasks of `request.queues`.
     pub fn dequeue(&self, request: &DequeueRequest) -> Request<DequeueResponse> {
-        let dequeue = self.write(routes::DEQUEUE, &[], request);
+        let dequeue = self.write(routes::DEQUEUE, None, request);
         dequeue.waiting(Duration::from_millis(request.wait_ms))
     }
 
     /// Completes a task and stores its result.
     pub fn ack(&self, lease: LeaseId, request: &AckRequest) -> Request<Settled> {
-        self.write(routes::ACK, &[&lease.to_string()], request)
+        self.write(routes::ACK, Some(&lease.to_string()), request)
     }
 
     /// Reports a failed attempt. The task is retried after its backoff, or dead after its last
     /// attempt.
     pub fn nack(&self, lease: LeaseId, request: &NackRequest) -> Request<Settled> {
-        self.write(routes::NACK, &[&lease.to_string()], request)
+        self.write(routes::NACK, Some(&lease.to_string()), request)
     }
 
     /// Extends a lease. The response also says if the task was cancelled.
     pub fn extend(&self, lease: LeaseId, request: &ExtendRequest) -> Request<Extended> {
-        self.write(routes::EXTEND, &[&lease.to_string()], request)
+        self.write(routes::EXTEND, Some(&lease.to_string()), request)
     }
 
     /// Returns a task to its queue, at its old position and without counting the attempt.
     pub fn release(&self, lease: LeaseId, request: &ReleaseRequest) -> Request<Settled> {
-        self.write(routes::RELEASE, &[&lease.to_string()], request)
+        self.write(routes::RELEASE, Some(&lease.to_string()), request)
     }
 
     /// Settles 1 to 1,000 leases independently of each other.
     pub fn settle(&self, settle: Vec<Settlement>) -> Request<SettleResponse> {
-        self.write(routes::SETTLE, &[], &SettleRequest { settle })
+        self.write(routes::SETTLE, None, &SettleRequest { settle })
     }
 
     /// Submits a workflow atomically.
     pub fn submit_workflow(&self, request: &WorkflowRequest) -> Request<SubmittedWorkflow> {
-        self.write(routes::SUBMIT_WORKFLOW, &[], request)
+        self.write(routes::SUBMIT_WORKFLOW, None, request)
     }
 
     /// Lists workflows, newest first.
     pub fn workflows(&self, page: &PageQuery) -> Request<WorkflowList> {
-        self.read(routes::LIST_WORKFLOWS, &[], page)
+        self.read(routes::LIST_WORKFLOWS, None, page)
     }
 
     /// Returns the progress of a workflow and a page of its graph.
     pub fn workflow(&self, workflow: WorkflowId, page: &PageQuery) -> Request<WorkflowDocument> {
-        self.read(routes::GET_WORKFLOW, &[&workflow.to_string()], page)
+        self.read(routes::GET_WORKFLOW, Some(&workflow.to_string()), page)
     }
 
     /// Cancels the unfinished tasks of a workflow.

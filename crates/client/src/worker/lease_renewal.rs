@@ -21,6 +21,8 @@ pub(super) async fn run(
 ) -> Option<Outcome> {
     let lease = task.lease.as_ref()?;
     let outcome = tokio::select! {
+        // Handlers that finish at once need no timers.
+        biased;
         outcome = work => outcome,
         () = renew_until_lost(client, task, lease) => return None,
     };

@@ -4,7 +4,7 @@
 //! cluster assigns to it (`assignment_stream`). It also sends dequeues for queues that do not
 //! assign their tasks (`registered`).
 //!
-//! 1. A plain worker settles a task together with its next dequeue: one round trip per task.
+//! 1. A plain worker settles its finished tasks and fills all free slots with one dequeue.
 //! 2. The lease is extended each time a third of its duration has passed while the handler runs. If
 //!    the lease is lost, the handler is dropped, because another worker may already run the task.
 //!    Each extension also contains the progress and the log of the task.
@@ -28,12 +28,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_api::{
-    AckRequest, Action, Code, NackRequest, ReleaseRequest, Report, SettledItem, TaskDocument,
-    WorkerSettings,
+    AckRequest, Action, Code, NackRequest, ReleaseRequest, Report, SettledItem, Settlement,
+    TaskDocument, WorkerSettings,
 };
 use ferry_types::{QueueName, WorkerName};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::JoinError;
 
 use crate::{Client, Error};
 use pull_loop::PullLoop;
@@ -185,33 +184,25 @@ impl Worker {
         if let Some(registration) = self.registration.clone() {
             return Registered::new(self, handler, registration).run(stop).await;
         }
-        let (stopping, stopped) = watch::channel(false);
-        let (worker, handler) = (Arc::new(self), Arc::new(handler));
-        let mut loops = JoinSet::new();
-        for _ in 0..worker.concurrency {
-            let pull_loop = PullLoop::new(worker.clone(), handler.clone(), stopped.clone());
-            loops.spawn(pull_loop.run());
-        }
-        let mut stop = std::pin::pin!(stop);
-        let mut outcome = Ok(());
-        let mut is_running = true;
-        loop {
-            tokio::select! {
-                () = &mut stop, if is_running => {
-                    is_running = false;
-                    stopping.send_replace(true);
-                }
-                ended = loops.join_next() => match ended {
-                    None => return outcome,
-                    Some(Ok(Ok(()))) => {}
-                    Some(Ok(Err(error))) => {
-                        stopping.send_replace(true);
-                        outcome = outcome.and(Err(error));
-                    }
-                    Some(Err(panic)) => std::panic::resume_unwind(panic.into_panic()),
-                }
-            }
-        }
+        PullLoop::new(self, handler).run(stop).await
+    }
+
+    /// Runs the handler for a task. Returns `None` if the lease was lost.
+    async fn handle<F: Future<Output = Outcome>>(
+        &self,
+        task: TaskDocument,
+        handler: impl FnOnce(RunningTask) -> F,
+    ) -> Option<Settlement> {
+        let lease = task.lease.as_ref()?.id;
+        let task = RunningTask::new(task);
+        self.report(Event::Started(&task));
+        let Some(outcome) = lease_renewal::run(&self.client, &task, handler(task.clone())).await
+        else {
+            self.report(Event::LeaseLost(&task));
+            return None;
+        };
+        self.report(Event::Handled(&task, &outcome));
+        Some(Settlement { lease, action: outcome.into() })
     }
 
     fn report(&self, event: Event<'_>) {
@@ -249,6 +240,11 @@ impl Worker {
         tokio::time::sleep(RETRY_PAUSE).await;
         Ok(())
     }
+}
+
+/// Returns the result of a spawned future and propagates its panic.
+fn joined<T>(ended: Result<T, JoinError>) -> T {
+    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 
 impl fmt::Debug for Worker {

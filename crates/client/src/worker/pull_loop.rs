@@ -1,19 +1,46 @@
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferry_api::{DequeueRequest, SettledItem, Settlement, TaskDocument};
-use tokio::sync::watch;
+use ferry_api::{Action, DequeueRequest, SettledItem, Settlement, TaskDocument};
+use ferry_types::limits::{BODY_BYTES_MAX, DEQUEUE_MAX, TASKS_PER_REQUEST_MAX};
+use tokio::task::{JoinSet, yield_now};
 
-use super::{Event, Outcome, RunningTask, Worker, lease_renewal};
+use super::{Event, Outcome, RunningTask, Worker, joined};
 use crate::Error;
 
-/// Handles one task after another. Each dequeue also settles the previous task.
+/// Runs a worker that is not registered. Each dequeue settles all finished tasks and asks for as
+/// many new ones as there are free slots.
+///
+/// One dequeue at a time waits for tasks. Tasks that finish in the meantime are settled by a second
+/// dequeue, which does not wait.
 pub(super) struct PullLoop<H> {
     worker: Arc<Worker>,
     handler: Arc<H>,
-    stopped: watch::Receiver<bool>,
-    /// Settlement of the previous task, until the cluster has answered it.
-    pending: Option<Settlement>,
+    /// Slots that neither run a handler nor are reserved by a dequeue.
+    free_slots: usize,
+    /// Settlements that are not sent yet, oldest first.
+    finished: VecDeque<Settlement>,
+    handlers: JoinSet<Option<Settlement>>,
+    /// Contains at most one dequeue.
+    waiting: JoinSet<Dequeued>,
+    /// Contains at most one dequeue.
+    immediate: JoinSet<Dequeued>,
+    /// Settlements of a worker that is stopping.
+    settling: JoinSet<Result<(), Error>>,
+    /// The result of the worker, as soon as it is stopping.
+    outcome: Option<Result<(), Error>>,
+}
+
+/// The result of a dequeue.
+#[derive(Default)]
+struct Dequeued {
+    slots: usize,
+    tasks: Vec<TaskDocument>,
+    /// Settlements of a dequeue that has failed.
+    unsettled: Vec<Settlement>,
+    /// The result of the worker, if it has to stop.
+    outcome: Option<Result<(), Error>>,
 }
 
 impl<H, F> PullLoop<H>
@@ -21,95 +48,159 @@ where
     H: Fn(RunningTask) -> F + Send + Sync + 'static,
     F: Future<Output = Outcome> + Send + 'static,
 {
-    pub(super) fn new(
-        worker: Arc<Worker>,
-        handler: Arc<H>,
-        stopped: watch::Receiver<bool>,
-    ) -> Self {
-        Self { worker, handler, stopped, pending: None }
+    pub(super) fn new(worker: Worker, handler: H) -> Self {
+        Self {
+            free_slots: worker.concurrency,
+            worker: Arc::new(worker),
+            handler: Arc::new(handler),
+            finished: VecDeque::new(),
+            handlers: JoinSet::new(),
+            waiting: JoinSet::new(),
+            immediate: JoinSet::new(),
+            settling: JoinSet::new(),
+            outcome: None,
+        }
     }
 
-    /// Runs until the worker is stopped or, if configured, until the queues are empty.
-    pub(super) async fn run(mut self) -> Result<(), Error> {
-        while !self.is_stopped() {
-            match self.worker.client.dequeue(&self.request()).await {
-                Ok(mut response) => {
-                    self.settled(&response.settled);
-                    match response.tasks.pop() {
-                        Some(task) => self.pending = self.handle(task).await,
-                        None if self.is_finished().await? => return Ok(()),
-                        None => {}
-                    }
-                }
-                Err(error) => {
-                    if let Err(rejection) = self.worker.pause_before_retry(error).await {
-                        // The rejected dequeue has not settled the previous task either.
-                        return self.settle_pending().await.and(Err(rejection));
-                    }
-                }
+    /// Runs until `stop` completes or, if configured, until the queues are empty. Then finishes the
+    /// running handlers.
+    pub(super) async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), Error> {
+        let mut stop = std::pin::pin!(stop);
+        loop {
+            match self.outcome {
+                None => self.start_dequeue(),
+                Some(_) => self.settle_separately(),
+            }
+            tokio::select! {
+                biased;
+                () = &mut stop, if self.outcome.is_none() => self.stop(Ok(())),
+                Some(dequeued) = self.waiting.join_next() => self.receive(joined(dequeued)),
+                Some(dequeued) = self.immediate.join_next() => self.receive(joined(dequeued)),
+                Some(settled) = self.settling.join_next() => self.stop(joined(settled)),
+                Some(handled) = self.handlers.join_next() => self.collect(joined(handled)).await,
+                else => return self.outcome.unwrap_or(Ok(())),
             }
         }
-        self.settle_pending().await
     }
 
-    fn request(&self) -> DequeueRequest {
-        let worker = &self.worker;
-        DequeueRequest {
+    /// Stops taking tasks. The first error becomes the result of the worker.
+    fn stop(&mut self, outcome: Result<(), Error>) {
+        self.outcome = Some(self.outcome.take().unwrap_or(Ok(())).and(outcome));
+    }
+
+    fn start_dequeue(&mut self) {
+        let may_wait = self.waiting.is_empty();
+        let can_send = may_wait || (self.immediate.is_empty() && !self.finished.is_empty());
+        if self.free_slots == 0 || !can_send {
+            return;
+        }
+        let settle = self.take_settlements();
+        // Each remaining settlement keeps its slot, so that a later dequeue sends it.
+        let slots = (self.free_slots - self.finished.len()).min(DEQUEUE_MAX as usize);
+        self.free_slots -= slots;
+        let worker = self.worker.clone();
+        let request = DequeueRequest {
             queues: worker.queues.clone(),
-            max: 1,
-            wait_ms: worker.wait_ms(),
+            max: slots as u32,
+            wait_ms: if may_wait && self.finished.is_empty() { worker.wait_ms() } else { 0 },
             lease_ms: worker.lease.map(millis),
             worker: worker.name.clone(),
-            settle: self.pending.iter().cloned().collect(),
-        }
-    }
-
-    /// Runs the handler for a task. Releases the task if the worker was stopped during the dequeue.
-    async fn handle(&self, task: TaskDocument) -> Option<Settlement> {
-        let (worker, lease) = (&self.worker, task.lease.as_ref()?.id);
-        if self.is_stopped() {
-            return Some(Settlement { lease, action: Outcome::Released.into() });
-        }
-        let task = RunningTask::new(task);
-        worker.report(Event::Started(&task));
-        let handled = (self.handler)(task.clone());
-        let Some(outcome) = lease_renewal::run(&worker.client, &task, handled).await else {
-            worker.report(Event::LeaseLost(&task));
-            return None;
+            settle,
         };
-        worker.report(Event::Handled(&task, &outcome));
-        Some(Settlement { lease, action: outcome.into() })
+        let dequeues = if may_wait { &mut self.waiting } else { &mut self.immediate };
+        dequeues.spawn(async move { Dequeued { slots, ..dequeue(&worker, request).await } });
     }
 
-    /// Settles the last task with a separate request, because no dequeue follows.
-    async fn settle_pending(mut self) -> Result<(), Error> {
-        if let Some(settlement) = self.pending.take() {
-            let client = &self.worker.client;
-            // Waits for an unreachable cluster, because the task would run again otherwise.
-            let response = client.settle(vec![settlement]).timeout(client.shared.timeout).await?;
-            self.settled(&response.settled);
+    /// Takes as many settlements as fit in a request, and at least one if there is any.
+    fn take_settlements(&mut self) -> Vec<Settlement> {
+        let mut bytes = 0;
+        let fits = |settlement: &&Settlement| {
+            let is_first = bytes == 0;
+            bytes += json_bytes(settlement);
+            is_first || bytes <= BODY_BYTES_MAX / 2
+        };
+        let count = self.finished.iter().take(TASKS_PER_REQUEST_MAX).take_while(fits).count();
+        self.finished.drain(..count).collect()
+    }
+
+    /// Starts a handler for each task. Releases the tasks if the worker is stopping.
+    fn receive(&mut self, Dequeued { slots, tasks, unsettled, outcome }: Dequeued) {
+        self.free_slots += slots.saturating_sub(tasks.len());
+        self.finished.extend(unsettled);
+        if let Some(outcome) = outcome {
+            self.stop(outcome);
         }
-        Ok(())
-    }
-
-    fn settled(&mut self, items: &[SettledItem]) {
-        self.pending = None;
-        items.iter().for_each(|item| self.worker.report(Event::Settled(item)));
-    }
-
-    async fn is_finished(&self) -> Result<bool, Error> {
-        if !self.worker.until_empty {
-            return Ok(false);
-        }
-        match self.worker.survey_queues().await {
-            Ok(survey) => Ok(survey.are_empty),
-            Err(error) => self.worker.report_retry(error).map(|()| false),
+        for task in tasks {
+            if self.outcome.is_none() {
+                let (worker, handler) = (self.worker.clone(), self.handler.clone());
+                self.handlers.spawn(async move { worker.handle(task, &*handler).await });
+            } else if let Some(lease) = task.lease {
+                let action = Outcome::Released.into();
+                self.finished.push_back(Settlement { lease: lease.id, action });
+            }
         }
     }
 
-    fn is_stopped(&self) -> bool {
-        *self.stopped.borrow()
+    /// Frees the slot of a handler, and the slots of all handlers that finish at the same time.
+    async fn collect(&mut self, first: Option<Settlement>) {
+        let mut next = Some(first);
+        while let Some(settlement) = next {
+            self.free_slots += 1;
+            self.finished.extend(settlement);
+            next = self.handlers.try_join_next().map(joined);
+            if next.is_none() && !self.handlers.is_empty() {
+                yield_now().await;
+                next = self.handlers.try_join_next().map(joined);
+            }
+        }
     }
+
+    /// Sends each settlement as its own write, so that an invalid one does not affect the others.
+    fn settle_separately(&mut self) {
+        for settlement in self.finished.drain(..) {
+            let worker = self.worker.clone();
+            self.settling.spawn(async move {
+                let client = &worker.client;
+                // Waits for an unreachable cluster, because the task would run again otherwise.
+                let response = client.settle(vec![settlement]).timeout(client.shared.timeout).await;
+                response.map(|response| report_settled(&worker, &response.settled))
+            });
+        }
+    }
+}
+
+async fn dequeue(worker: &Worker, request: DequeueRequest) -> Dequeued {
+    let response = match worker.client.dequeue(&request).await {
+        Ok(response) => response,
+        Err(error) => {
+            let outcome = worker.pause_before_retry(error).await.err().map(Err);
+            return Dequeued { unsettled: request.settle, outcome, ..Dequeued::default() };
+        }
+    };
+    report_settled(worker, &response.settled);
+    let mut outcome = None;
+    if worker.until_empty && response.tasks.is_empty() {
+        outcome = match worker.survey_queues().await {
+            Ok(survey) => survey.are_empty.then_some(Ok(())),
+            Err(error) => worker.report_retry(error).err().map(Err),
+        };
+    }
+    Dequeued { tasks: response.tasks, outcome, ..Dequeued::default() }
+}
+
+fn report_settled(worker: &Worker, items: &[SettledItem]) {
+    items.iter().for_each(|item| worker.report(Event::Settled(item)));
+}
+
+/// Returns the size of a settlement in a request. For a plain ack, this is an upper bound.
+fn json_bytes(settlement: &Settlement) -> usize {
+    const ACK_BYTES_MAX: usize = 100;
+    if let Action::Ack(ack) = &settlement.action
+        && ack.report.is_none()
+    {
+        return ACK_BYTES_MAX + ack.result.as_ref().map_or(0, |result| result.get().len());
+    }
+    crate::client::json(settlement).get().len()
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use ferry_api::{DequeueRequest, Settlement, TaskDocument};
 use ferry_types::{LeaseId, QueueName};
 use tokio::sync::mpsc;
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::JoinSet;
 
 use super::assignment_stream::AssignmentStream;
 use super::queue_survey::QueueSurvey;
 use super::registration::{self, Registration};
-use super::{Event, Outcome, RunningTask, Worker, lease_renewal};
+use super::{Event, Outcome, RunningTask, Worker, joined};
 use crate::Error;
 
 /// Number of settled leases to remember: ten times the maximum number of leases of a worker.
@@ -175,17 +175,10 @@ where
         if !self.known.insert(lease) {
             return;
         }
-        let task = RunningTask::new(task);
         let (worker, handler) = (self.worker.clone(), self.handler.clone());
         self.handlers.spawn(async move {
-            worker.report(Event::Started(&task));
-            let handled = handler(task.clone());
-            match lease_renewal::run(&worker.client, &task, handled).await {
-                None => worker.report(Event::LeaseLost(&task)),
-                Some(outcome) => {
-                    worker.report(Event::Handled(&task, &outcome));
-                    settle(&worker, Settlement { lease, action: outcome.into() }).await;
-                }
+            if let Some(settlement) = worker.handle(task, &*handler).await {
+                settle(&worker, settlement).await;
             }
             lease
         });
@@ -235,11 +228,6 @@ where
             self.known.remove(&oldest);
         }
     }
-}
-
-/// Returns the result of a spawned future and propagates its panic.
-fn joined<T>(ended: Result<T, JoinError>) -> T {
-    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 
 /// Sends a settlement until the cluster accepts or rejects it.

@@ -1,4 +1,5 @@
 use std::ops::Deref;
+use std::sync::Arc;
 
 use ferry_api::{Report, TaskDocument};
 use serde::Serialize;
@@ -10,14 +11,14 @@ use crate::Error;
 /// the lease is extended and when the attempt ends.
 #[derive(Clone, Debug)]
 pub struct RunningTask {
-    document: TaskDocument,
+    document: Arc<TaskDocument>,
     report: watch::Sender<Report>,
 }
 
 impl RunningTask {
     /// Creates a task for a test of a handler. A [`Worker`](super::Worker) creates its own.
     pub fn new(document: TaskDocument) -> Self {
-        Self { document, report: watch::Sender::default() }
+        Self { document: Arc::new(document), report: watch::Sender::default() }
     }
 
     /// Reports the progress: any value whose JSON form has up to 1 KiB.

@@ -1,5 +1,6 @@
 //! Tests of the client and the worker against an HTTP server with scripted responses and faults.
 
+mod combined;
 mod fake_server;
 mod outcomes;
 mod registered;

@@ -88,6 +88,24 @@ async fn tasks_are_settled_with_the_next_dequeue() {
 }
 
 #[tokio::test]
+async fn one_dequeue_settles_and_fills_all_slots() {
+    let server = FakeServer::start(|number, request| match number {
+        0 => dequeued(request, &(0..100).map(|task| leased(task, 60_000)).collect::<Vec<_>>()),
+        1 => dequeued(request, &[]),
+        _ => queue(0),
+    });
+    let server = server.await;
+    let handler = |_| async { Outcome::Done(AckRequest::default()) };
+    let run = worker(&server).concurrency(100).until_empty().run(handler, std::future::pending());
+    run.await.expect("the queue becomes empty");
+    let sizes = |seen: &Seen| {
+        let request: DequeueRequest = serde_json::from_str(&seen.body).ok()?;
+        Some((request.settle.len(), request.max))
+    };
+    assert_eq!(server.seen().iter().filter_map(sizes).collect::<Vec<_>>(), [(0, 100), (100, 100)]);
+}
+
+#[tokio::test]
 async fn a_stopped_worker_settles_its_last_task() {
     let server = FakeServer::start(|_, request| {
         if request.line.ends_with("/settle") {
