@@ -3,6 +3,7 @@
 1. Every write has an idempotency key, which its retries share, so it takes effect only once.
 2. If the cluster rejects a request, the error is raised at once. Other failures are retried on the
    next node until the timeout, with a growing delay after each round.
+3. Concurrent enqueues and settlements share requests.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import secrets
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Generator, Iterable
-from dataclasses import dataclass
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -25,13 +26,9 @@ from urllib.parse import quote
 
 import httpx
 
-from ferry_queue.errors import (
-    ClusterUnavailable,
-    FerryError,
-    LeaseLost,
-    OutcomeUnknown,
-    RequestRejected,
-)
+from ferry_queue.aio.attempt import RESPONSE_DELAY, Answer, AttemptFailed, Request, error_from
+from ferry_queue.aio.outbox import Outbox, is_combinable
+from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown, RequestRejected
 
 SERVER_DEFAULT = "http://127.0.0.1:7101"
 # Delays between rounds of retries, in seconds.
@@ -39,18 +36,6 @@ DELAY_FIRST = 0.05
 DELAY_MAX = 0.5
 # Time that one node has to answer before the next one is tried, in seconds.
 NODE_TIMEOUT = 5.0
-# Extra time for the response to arrive after the node has timed out, in seconds.
-RESPONSE_DELAY = 0.5
-
-# Problem codes after which a retry can succeed.
-NOT_WRITTEN = {
-    "no_leader",
-    "shutting_down",
-    "too_many_connections",
-    "too_many_requests",
-    "request_timeout",
-}
-MAYBE_WRITTEN = {"outcome_unknown", "index_not_reached"}
 
 log = logging.getLogger("ferry_queue.client")
 
@@ -79,24 +64,6 @@ class Servers:
     def prefer(self, index: int) -> None:
         """Makes later requests try this node first."""
         self.preferred = index % len(self.urls)
-
-
-@dataclass
-class Answer:
-    """A successful response: its JSON document, and the log index that it reflects."""
-
-    document: Any
-    index: int
-
-
-class AttemptFailed(Exception):
-    """An attempt failed, but a retry may succeed."""
-
-    def __init__(self, cause: str, *, maybe_written: bool, retry_after: float = 0.0) -> None:
-        self.maybe_written = maybe_written
-        # Seconds after which the node accepts requests of this client again.
-        self.retry_after = retry_after
-        super().__init__(cause)
 
 
 class ApiKey(httpx.Auth):
@@ -173,6 +140,7 @@ class Client:
         self.http = httpx.AsyncClient(limits=limits, verify=tls, auth=ApiKey(api_key))
         self._key_prefix = f"p{secrets.token_hex(16)}"
         self._key_numbers = itertools.count(1)
+        self._outboxes = {url: Outbox(partial(self._attempt, url)) for url in self.servers.urls}
 
     async def read(
         self,
@@ -182,18 +150,18 @@ class Client:
         headers: dict[str, str] | None = None,
     ) -> Answer:
         """Sends a GET request. The node may delay its answer by `wait` seconds."""
-        return await self._send("GET", api_path(path, query), None, dict(headers or {}), wait, None)
+        request = Request("GET", api_path(path, query), wait=wait, headers=headers or {})
+        return await self._send(request)
 
     async def write(self, method: str, *path: str, body: Any = None, wait: float = 0.0) -> Answer:
         """Sends a request with an idempotency key, so that it takes effect only once."""
         key = f"{self._key_prefix}.{next(self._key_numbers)}"
-        headers = {"idempotency-key": key}
-        content = None if body is None else encode(body)
-        return await self._send(method, api_path(path), content, headers, wait, key)
+        content = b"" if body is None else encode(body)
+        return await self._send(Request(method, api_path(path), content, key, wait))
 
     async def post(self, *path: str) -> Answer:
         """Sends a POST request that needs no idempotency key, such as a heartbeat."""
-        return await self._send("POST", api_path(path), None, {}, 0.0, None)
+        return await self._send(Request("POST", api_path(path)))
 
     async def read_streams(self, read: Callable[[str], Awaitable[None]]) -> None:
         """Calls `read` with the URL of one node after another, until cancelled.
@@ -215,29 +183,21 @@ class Client:
 
     async def aclose(self) -> None:
         """Closes all connections."""
+        for outbox in self._outboxes.values():
+            await outbox.aclose()
         await self.http.aclose()
 
-    async def _send(
-        self,
-        method: str,
-        path: str,
-        content: bytes | None,
-        headers: dict[str, str],
-        wait: float,
-        key: str | None,
-    ) -> Answer:
+    async def _send(self, request: Request) -> Answer:
         deadline = time.monotonic() + self.timeout
         delay = DELAY_FIRST
         first = self.servers.preferred
         maybe_written = False
-        if content is not None:
-            headers["content-type"] = "application/json"
         for index in itertools.count(first):
-            time_left = max(deadline - time.monotonic(), 0.001)
+            limit = min(max(deadline - time.monotonic(), 0.001), NODE_TIMEOUT)
             url = self.servers.url(index)
             retry_after = 0.0
             try:
-                answer = await self._attempt(method, url, path, content, headers, time_left, wait)
+                answer = await self._attempt_combined(url, request, limit)
             except AttemptFailed as failure:
                 maybe_written = maybe_written or failure.maybe_written
                 retry_after = failure.retry_after
@@ -253,28 +213,37 @@ class Client:
                 pause, delay = delay, min(delay * 2, DELAY_MAX)
             pause = max(pause, retry_after)
             if time.monotonic() + pause >= deadline:
-                if key is not None and maybe_written:
-                    raise OutcomeUnknown(cause, key)
+                if request.key is not None and maybe_written:
+                    raise OutcomeUnknown(cause, request.key)
                 raise ClusterUnavailable(cause)
             await asyncio.sleep(pause)
         raise AssertionError("itertools.count() never ends")
 
-    async def _attempt(
-        self,
-        method: str,
-        url: str,
-        path: str,
-        content: bytes | None,
-        headers: dict[str, str],
-        time_left: float,
-        wait: float,
-    ) -> Answer:
-        limit = min(time_left, NODE_TIMEOUT)
-        headers["ferry-timeout-ms"] = str(max(int(limit * 1000), 1))
-        timeout = httpx.Timeout(limit + RESPONSE_DELAY, read=limit + wait + RESPONSE_DELAY)
+    async def _attempt_combined(self, url: str, request: Request, limit: float) -> Answer:
+        """Makes an attempt, if possible together with other writes."""
+        if is_combinable(request):
+            try:
+                return await self._outboxes[url].attempt(request, limit)
+            except RequestRejected as error:
+                # The file with the API key is only read again if a whole request is forbidden.
+                if error.code != "forbidden":
+                    raise
+        return await self._attempt(url, request, limit)
+
+    async def _attempt(self, url: str, request: Request, limit: float) -> Answer:
+        headers = {**request.headers, "ferry-timeout-ms": str(max(int(limit * 1000), 1))}
+        if request.key is not None:
+            headers["idempotency-key"] = request.key
+        if request.content:
+            headers["content-type"] = "application/json"
+        timeout = httpx.Timeout(limit + RESPONSE_DELAY, read=limit + request.wait + RESPONSE_DELAY)
         try:
             response = await self.http.request(
-                method, url + path, content=content, headers=headers, timeout=timeout
+                request.method,
+                url + request.path,
+                content=request.content,
+                headers=headers,
+                timeout=timeout,
             )
         except httpx.TransportError as error:
             # Without a connection, nothing was sent.
@@ -286,29 +255,10 @@ class Client:
         if response.is_success:
             document = response.json() if response.content else None
             return Answer(document, int(response.headers.get("ferry-index", 0)))
-        raise error_from(response)
-
-
-def error_from(response: httpx.Response) -> AttemptFailed | RequestRejected:
-    """Returns the exception for an unsuccessful response."""
-    try:
-        problem = response.json()
-        code = problem["code"]
-    except (ValueError, KeyError, TypeError):
-        cause = f"status {response.status_code} without a problem document"
-        return AttemptFailed(cause, maybe_written=True)
-    if code in NOT_WRITTEN or code in MAYBE_WRITTEN:
-        cause = f"{code}: {problem.get('detail', '')}"
-        wait = problem.get("retry_after_ms", 0) / 1000 if code == "too_many_requests" else 0.0
-        return AttemptFailed(cause, maybe_written=code in MAYBE_WRITTEN, retry_after=wait)
-    if code == "unauthorized":
-        problem["detail"] = (
-            "the cluster needs a valid API key; set FERRY_API_KEY_FILE or the argument `api_key`, "
-            "and check that the key was not deleted and has not expired"
-        )
-    if code in ("lease_lost", "lease_not_found"):
-        return LeaseLost(problem)
-    return RequestRejected(problem)
+        problem = None
+        with contextlib.suppress(ValueError):
+            problem = response.json()
+        raise error_from(response.status_code, problem)
 
 
 def api_path(segments: Iterable[str], query: dict[str, Any] | None = None) -> str:

@@ -1,0 +1,74 @@
+"""A request, and the possible results of sending it to one node."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from ferry_queue.errors import LeaseLost, RequestRejected
+
+# Extra time for the response to arrive after the node has timed out, in seconds.
+RESPONSE_DELAY = 0.5
+
+# Problem codes after which a retry can succeed.
+NOT_WRITTEN = {
+    "no_leader",
+    "shutting_down",
+    "too_many_connections",
+    "too_many_requests",
+    "request_timeout",
+}
+MAYBE_WRITTEN = {"outcome_unknown", "index_not_reached"}
+
+
+@dataclass
+class Request:
+    """A request that can be sent several times."""
+
+    method: str
+    path: str
+    content: bytes = b""
+    # The idempotency key of a write.
+    key: str | None = None
+    # Time by which the node may delay its answer, in seconds.
+    wait: float = 0.0
+    headers: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass
+class Answer:
+    """A successful response: its JSON document, and the log index that it reflects."""
+
+    document: Any
+    index: int
+
+
+class AttemptFailed(Exception):
+    """An attempt failed, but a retry may succeed."""
+
+    def __init__(self, cause: str, *, maybe_written: bool, retry_after: float = 0.0) -> None:
+        self.maybe_written = maybe_written
+        # Seconds after which the node accepts requests of this client again.
+        self.retry_after = retry_after
+        super().__init__(cause)
+
+
+def error_from(status: int, problem: Any) -> AttemptFailed | RequestRejected:
+    """Returns the exception for an unsuccessful response."""
+    try:
+        code = problem["code"]
+    except (KeyError, TypeError):
+        cause = f"status {status} without a problem document"
+        return AttemptFailed(cause, maybe_written=True)
+    if code in NOT_WRITTEN or code in MAYBE_WRITTEN:
+        cause = f"{code}: {problem.get('detail', '')}"
+        wait = problem.get("retry_after_ms", 0) / 1000 if code == "too_many_requests" else 0.0
+        return AttemptFailed(cause, maybe_written=code in MAYBE_WRITTEN, retry_after=wait)
+    if code == "unauthorized":
+        problem["detail"] = (
+            "the cluster needs a valid API key; set FERRY_API_KEY_FILE or the argument `api_key`, "
+            "and check that the key was not deleted and has not expired"
+        )
+    if code in ("lease_lost", "lease_not_found"):
+        return LeaseLost(problem)
+    return RequestRejected(problem)
