@@ -41,7 +41,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "test-certificates",
         ],
     ),
-    ("bench", &["types", "api", "tls"]),
+    ("bench", &["types", "api", "tls", "client"]),
     ("bench-peers", &["bench"]),
     ("cli", &["types", "api", "client", "server", "bench"]),
 ];

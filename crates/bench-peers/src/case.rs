@@ -11,17 +11,28 @@ pub(crate) struct Case {
     pub(crate) scenario: Scenario,
     concurrency: usize,
     batch: usize,
-    /// True if workers wait until their acks are confirmed. Not every protocol supports this.
-    pub(crate) awaits_acks: bool,
+    /// Tasks per second in the mixed scenario.
+    rate: f64,
+    pub(crate) mode: Mode,
+}
+
+/// The way in which producers and workers use a system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Default,
+    /// Workers wait until their acks are confirmed. Ferry always does this, and RabbitMQ cannot.
+    AwaitedAcks,
+    /// All producers and workers share one client. They always do this with RabbitMQ and NATS.
+    SharedClient,
 }
 
 const fn case(name: &'static str, scenario: Scenario, concurrency: usize, batch: usize) -> Case {
-    Case { name, scenario, concurrency, batch, awaits_acks: false }
+    Case { name, scenario, concurrency, batch, rate: 1_000.0, mode: Mode::Default }
 }
 
 /// All cases in the order in which they run. The memory of waiting tasks is measured early, because
 /// a process that has already grown may reuse its memory.
-pub(crate) const CASES: [Case; 10] = [
+pub(crate) const CASES: [Case; 13] = [
     case("enqueue-1", Scenario::Enqueue, 1, 1),
     case("memory", Scenario::Backlog, 16, 1),
     case("enqueue-64", Scenario::Enqueue, 64, 1),
@@ -29,8 +40,11 @@ pub(crate) const CASES: [Case; 10] = [
     case("batch", Scenario::Batch, 16, 100),
     case("drain-64", Scenario::Drain, 64, 1),
     case("drain-by-100", Scenario::Drain, 16, 100),
-    Case { awaits_acks: true, ..case("drain-by-100-awaited", Scenario::Drain, 16, 100) },
+    Case { mode: Mode::AwaitedAcks, ..case("drain-by-100-awaited", Scenario::Drain, 16, 100) },
     case("mixed", Scenario::Mixed, 16, 1),
+    Case { rate: 5_000.0, ..case("mixed-5000", Scenario::Mixed, 16, 1) },
+    Case { mode: Mode::SharedClient, ..case("client-drain-64", Scenario::Drain, 64, 1) },
+    Case { mode: Mode::SharedClient, ..case("client-enqueue-64", Scenario::Enqueue, 64, 1) },
     case("failover", Scenario::Failover, 16, 1),
 ];
 
@@ -42,7 +56,7 @@ impl Case {
         Plan {
             concurrency: self.concurrency,
             batch: self.batch,
-            rate: 1_000.0,
+            rate: self.rate,
             warmup: WARMUP,
             duration,
             payload_bytes: 256,

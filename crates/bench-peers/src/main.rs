@@ -17,7 +17,7 @@ mod report;
 mod runner;
 mod system;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -50,6 +50,9 @@ struct Arguments {
     /// Replace the results in this Markdown file, if all systems and scenarios are measured
     #[arg(long, value_name = "FILE")]
     document: Option<PathBuf>,
+    /// Write a chart to this SVG file, if all systems and scenarios are measured
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
     /// Ferry executable
     #[arg(long, value_name = "FILE")]
     ferry: PathBuf,
@@ -118,8 +121,10 @@ async fn compare(arguments: &Arguments) -> Result<(), RequestError> {
     println!("{text}");
     if let Some(path) = &arguments.json {
         let runs = serde_json::to_string_pretty(&results).map_err(RequestError::new)?;
-        let written = std::fs::write(path, runs + "\n");
-        written.map_err(|error| RequestError::new(format!("{}: {error}", path.display())))?;
+        write(path, &(runs + "\n"))?;
+    }
+    if let Some(path) = arguments.chart.as_ref().filter(|_| arguments.is_complete()) {
+        write(path, &report::chart(&results))?;
     }
     match &arguments.document {
         Some(path) if !arguments.is_complete() => {
@@ -130,4 +135,9 @@ async fn compare(arguments: &Arguments) -> Result<(), RequestError> {
         Some(path) => report::replace_in_document(path, &text),
         None => Ok(()),
     }
+}
+
+fn write(path: &Path, text: &str) -> Result<(), RequestError> {
+    let written = std::fs::write(path, text);
+    written.map_err(|error| RequestError::new(format!("{}: {error}", path.display())))
 }

@@ -1,11 +1,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ferry_bench::{Bench, Ferry, Outcome, RequestError, Target, Usage};
+use ferry_bench::{Bench, Ferry, Outcome, RequestError, SharedClient, Target, Usage};
 
 use crate::Arguments;
-use crate::case::Case;
+use crate::case::{Case, Mode};
 use crate::nats::Nats;
 use crate::rabbitmq::RabbitMq;
 use crate::report::Results;
@@ -46,41 +47,52 @@ impl<'a> Runner<'a> {
         let port = self.arguments.first_port;
         match system {
             System::Ferry => {
-                let ferry = Ferry::start(&self.arguments.ferry, false).await?;
-                self.run_cases(round, system, ferry, None).await;
+                let ferry = Arc::new(Ferry::start(&self.arguments.ferry, false).await?);
+                let client = SharedClient::new(ferry.clone(), Default::default()).await?;
+                self.run_cases(round, system, ferry, Some((Mode::SharedClient, client))).await;
             }
             System::Rabbitmq => {
                 let cluster = RabbitMq::start(&self.arguments.rabbitmq, &folder, port).await?;
-                self.run_cases(round, system, cluster, None).await;
+                self.run_cases(round, system, Arc::new(cluster), None::<(_, RabbitMq)>).await;
             }
             System::Nats | System::NatsDefault => {
                 let syncs_always = system == System::Nats;
                 let nats = Nats::start(&self.arguments.nats, &folder, port, syncs_always).await?;
                 let awaiting_acks = nats.awaiting_acks();
-                self.run_cases(round, system, nats, Some(awaiting_acks)).await;
+                self.run_cases(
+                    round,
+                    system,
+                    Arc::new(nats),
+                    Some((Mode::AwaitedAcks, awaiting_acks)),
+                )
+                .await;
             }
         }
         // The servers have exited and no longer write to the folder.
         fs::remove_dir_all(&folder).map_err(|error| cannot_use(&folder, &error))
     }
 
-    /// Runs the selected cases. `awaiting_acks` replaces the target in cases that await acks.
-    async fn run_cases<T: Target>(
+    /// Runs the selected cases. `variant` replaces the target in the cases of its mode.
+    async fn run_cases(
         &mut self,
         round: u32,
         system: System,
-        target: T,
-        awaiting_acks: Option<T>,
+        target: Arc<impl Target>,
+        variant: Option<(Mode, impl Target)>,
     ) {
         let processes = target.processes().await;
-        let (bench, awaiting_acks) = (Bench::new(target), awaiting_acks.map(Bench::new));
+        let bench = Bench::new(target);
+        let variant = variant.map(|(mode, target)| (mode, Bench::new(Arc::new(target))));
         for case in self.arguments.cases() {
-            let outcome = if case.awaits_acks && system == System::Rabbitmq {
-                Err(RequestError::new("the protocol does not confirm acks"))
-            } else {
-                wait_until_idle(&processes).await;
-                let awaiting_acks = awaiting_acks.as_ref().filter(|_| case.awaits_acks);
-                self.run_case(awaiting_acks.unwrap_or(&bench), system, &case).await
+            wait_until_idle(&processes).await;
+            let outcome = match &variant {
+                Some((mode, bench)) if *mode == case.mode => {
+                    self.run_case(bench, system, &case).await
+                }
+                _ if case.mode == Mode::AwaitedAcks && system == System::Rabbitmq => {
+                    Err(RequestError::new("the protocol does not confirm acks"))
+                }
+                _ => self.run_case(&bench, system, &case).await,
             };
             let (title, name) = (system.title(), case.name);
             match &outcome {

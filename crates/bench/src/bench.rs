@@ -25,8 +25,8 @@ pub enum Outcome {
 }
 
 impl<T: Target> Bench<T> {
-    pub fn new(target: T) -> Self {
-        Self { target: Arc::new(target), queues: Mutex::default() }
+    pub fn new(target: Arc<T>) -> Self {
+        Self { target, queues: Mutex::default() }
     }
 
     /// Runs a scenario and deletes its queues. If the future is dropped, the queues remain until
@@ -70,7 +70,7 @@ impl<T: Target> Bench<T> {
             Scenario::Enqueue => throughput::enqueue(self, plan, listener).await,
             Scenario::Batch => throughput::batch(self, plan, listener).await,
             Scenario::Drain => throughput::drain(self, plan, listener).await,
-            Scenario::Mixed => mixed::run(self, plan, listener).await,
+            Scenario::Mixed | Scenario::Pauses => mixed::run(self, scenario, plan, listener).await,
             Scenario::Backlog => backlog::run(self, plan, listener).await,
             Scenario::Failover => {
                 return failover::run(self, plan, listener).await.map(Outcome::Failover);

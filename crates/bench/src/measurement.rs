@@ -1,6 +1,6 @@
 use serde::Serialize;
 
-use crate::{Latencies, Percentiles, Plan, Records, ServerCost, TICK};
+use crate::{Latencies, Pause, Percentiles, Plan, Records, ServerCost, TICK};
 
 /// Quantiles at which a latency curve has points.
 const CURVE: [f64; 14] =
@@ -43,6 +43,9 @@ pub struct Measurement {
     /// CPU time of this program per 1,000 tasks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_cpu_seconds_per_1000: Option<f64>,
+    /// Periods in which tasks were delayed, in the pauses scenario.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pauses: Option<Vec<Pause>>,
     /// Latency by quantile.
     pub latency_curve: Vec<CurvePoint>,
     /// Tasks per second in each tenth of a second.
@@ -79,6 +82,7 @@ impl Measurement {
             server: None,
             resident_bytes_per_waiting_task_and_node: None,
             client_cpu_seconds_per_1000: None,
+            pauses: None,
             latency_curve: curve(&records.latencies),
             rate_over_time: rates(&records.ticks, seconds),
         }

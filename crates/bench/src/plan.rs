@@ -3,7 +3,7 @@ use std::time::Duration;
 /// Parameters of a scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Number of producers, and of workers, if the scenario has them. They share no connections.
+    /// Number of producers, and of workers, if the scenario has them.
     pub concurrency: usize,
     /// Maximum number of tasks per request.
     pub batch: usize,
@@ -67,8 +67,8 @@ pub type Listener<'a> = &'a (dyn Fn(Progress) + Sync);
 
 /// Highest expected rates of a drain in tasks per second, without and with batches. They determine
 /// how many tasks are enqueued before the drain.
-const DRAIN_RATE_MAX: f64 = 25_000.0;
-const BATCH_DRAIN_RATE_MAX: f64 = 120_000.0;
+const DRAIN_RATE_MAX: f64 = 50_000.0;
+const BATCH_DRAIN_RATE_MAX: f64 = 200_000.0;
 
 impl Plan {
     /// Returns the number of tasks to enqueue before a drain: `tasks` or an estimate, but at least

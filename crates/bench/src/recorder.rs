@@ -1,7 +1,8 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::{Latencies, RequestError};
+use crate::pauses::Delays;
+use crate::{Latencies, NodeActivity, Pause, RequestError};
 
 /// Time between data points in the throughput graph.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -20,6 +21,7 @@ pub(crate) struct Records {
     ended: Option<Instant>,
     /// Latencies of the tasks enqueued or dequeued during the measurement.
     pub(crate) latencies: Latencies,
+    delays: Delays,
     /// Number of these tasks in each [`TICK`] of the measurement.
     pub(crate) ticks: Vec<u64>,
     /// Number of all tasks, including those before and after the measurement.
@@ -50,7 +52,9 @@ impl Recorder {
         records.done += tasks as u64;
         let (Some(started), None) = (records.started, records.ended) else { return };
         records.latencies.add(latency, tasks);
-        let tick = started.elapsed().as_millis() / TICK.as_millis();
+        let now = Instant::now();
+        records.delays.add(now, latency, tasks as u64);
+        let tick = (now - started).as_millis() / TICK.as_millis();
         let tick = usize::try_from(tick).expect("no run lasts long enough to overflow a usize");
         if records.ticks.len() <= tick {
             records.ticks.resize(tick + 1, 0);
@@ -86,6 +90,11 @@ impl Recorder {
 }
 
 impl Records {
+    /// Returns the pauses during the measurement, or `None` if it has not started.
+    pub(crate) fn pauses(&self, activities: &[NodeActivity]) -> Option<Vec<Pause>> {
+        Some(self.delays.explain(self.started?, activities))
+    }
+
     pub(crate) fn duration(&self) -> Duration {
         let end = self.ended.unwrap_or_else(Instant::now);
         self.started.map(|started| end.saturating_duration_since(started)).unwrap_or_default()

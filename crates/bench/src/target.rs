@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::TaskSource;
+use crate::{NodeActivity, TaskSource};
 
 /// A system that can be measured.
 ///
@@ -37,6 +37,11 @@ pub trait Target: Send + Sync + 'static {
 
     /// Returns the process ids of the nodes, or an empty list if they do not run on this machine.
     fn processes(&self) -> impl Future<Output = Vec<u32>> + Send;
+
+    /// Returns recent work of the nodes that can delay requests, if the system reports it.
+    fn activities(&self) -> impl Future<Output = Result<Vec<NodeActivity>, RequestError>> + Send {
+        async { Ok(Vec::new()) }
+    }
 
     /// Kills the leader of the queue with SIGKILL. Does not wait for a new leader.
     ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use ferry_api::Secret;
-use ferry_client::{Cause, Client, read_api_key};
+use ferry_client::{Cause, Client, ClientBuilder, read_api_key};
 use ferry_types::Timestamp;
 
 use crate::bench::Bench;
@@ -210,8 +210,13 @@ impl Global {
 
     fn connect(&self, timeout: Duration) -> Result<Client, Failure> {
         let timeout = self.timeout_ms.map_or(timeout, Duration::from_millis);
-        let mut builder = Client::builder().servers(self.server.iter().cloned()).timeout(timeout);
-        builder = builder.connect_timeout(CONNECT_TIMEOUT.min(timeout)).stale_reads(self.stale);
+        let builder = self.credentials()?.servers(self.server.iter().cloned()).timeout(timeout);
+        Ok(builder.connect_timeout(CONNECT_TIMEOUT.min(timeout)).stale_reads(self.stale).build()?)
+    }
+
+    /// Returns the settings of a client with the API key and the authority.
+    pub(crate) fn credentials(&self) -> Result<ClientBuilder, Failure> {
+        let mut builder = Client::builder();
         // The client notices changes of the files.
         if let Some(path) = self.api_key_file() {
             builder = builder.api_key_file(path);
@@ -221,7 +226,7 @@ impl Global {
         if let Some(path) = &self.authority {
             builder = builder.authority(path);
         }
-        Ok(builder.build()?)
+        Ok(builder)
     }
 }
 

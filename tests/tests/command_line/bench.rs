@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use ferry_tests::{Client, Cluster, ferry, ferry_command};
+use ferry_tests::{Client, Cluster, ferry, ferry_command, wait};
 use serde_json::Value;
 
 /// Options for short runs. The tests check that results are plausible, not that they are precise.
@@ -182,4 +182,33 @@ async fn invalid_options_are_rejected_before_measuring() {
         assert_eq!(ran.code, Some(1), "{line}: {}", ran.stderr);
         assert!(ran.stderr.contains(words), "{line}: {}", ran.stderr);
     }
+}
+
+#[tokio::test]
+async fn a_shared_client_needs_fewer_requests_than_tasks() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.client(cluster.leader().await);
+    let arguments = ["enqueue", "drain", "--client", "--tasks", "20000"];
+    let found = measurements(leader.base(), &arguments).await;
+    let metrics = leader.get("/metrics").await.text;
+    for (measurement, route) in found.iter().zip(["/v1/writes", "/v1/dequeue"]) {
+        let labels = format!("route=\"{route}\",status=\"200\"}} ");
+        let requests = metrics.lines().find_map(|line| line.split_once(&labels)?.1.parse().ok());
+        let requests: u64 = requests.expect("the route was used");
+        assert!(10 * requests < tasks_in_all(measurement), "{requests} requests: {measurement}");
+    }
+}
+
+#[tokio::test]
+async fn a_pause_is_listed_with_its_cause() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.client(cluster.leader().await);
+    let arguments = ["pauses", "--client", "--json", "--seconds", "5", "--warmup", "0"];
+    let kill = async {
+        wait::until("the load", async || accepted(&leader).await > 20).await;
+        cluster.kill_leader().await;
+    };
+    let (output, ()) = tokio::join!(bench(leader.base(), &arguments), kill);
+    let pauses = output.ok().json_lines()[0]["measurements"][0]["pauses"].to_string();
+    assert!(pauses.contains("election on node"), "{pauses}");
 }

@@ -46,7 +46,8 @@ pub(crate) fn conditions(arguments: &Arguments) -> String {
     ));
     lines.push(
         "Client: one thread of `ferry-bench-peers` for all systems, connected to the leader. Ferry: \
-         HTTP/1.1, one connection per producer or worker. RabbitMQ: AMQP 0-9-1, one channel each on a \
+         HTTP/1.1, one connection per producer or worker, or the Rust client in the rows \
+         \"through one client\". RabbitMQ: AMQP 0-9-1, one channel each on a \
          shared connection. NATS: a shared connection; a single message acks a task and requests the \
          next one."
             .to_owned(),

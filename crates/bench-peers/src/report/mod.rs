@@ -1,5 +1,6 @@
 //! The report: test conditions, and a table of medians that compares the systems.
 
+mod chart;
 mod conditions;
 mod results;
 mod rows;
@@ -12,6 +13,7 @@ use ferry_bench::RequestError;
 
 use crate::case::Case;
 use crate::system::System;
+pub(crate) use chart::chart;
 pub(crate) use conditions::conditions;
 pub(crate) use results::Results;
 use results::error_count;

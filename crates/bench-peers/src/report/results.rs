@@ -107,6 +107,7 @@ pub(super) mod tests {
             server: None,
             resident_bytes_per_waiting_task_and_node: None,
             client_cpu_seconds_per_1000: None,
+            pauses: None,
             latency_curve: Vec::new(),
             rate_over_time: Vec::new(),
         }])

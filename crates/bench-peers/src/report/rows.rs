@@ -30,9 +30,10 @@ use Goal::{AtLeast, AtMost, Within};
 /// Bytes that each node may write per task over its life: six times its payload of 256 bytes.
 const DISK_BYTES_MAX: f64 = 6.0 * 256.0;
 
-const RATE: Value = |outcome| Some(measurement(outcome)?.rate);
+pub(super) const RATE: Value = |outcome| Some(measurement(outcome)?.rate);
 const P50_MS: Value = |outcome| Some(measurement(outcome)?.latency_us?.p50 as f64 / 1_000.0);
 const P99_MS: Value = |outcome| Some(measurement(outcome)?.latency_us?.p99 as f64 / 1_000.0);
+const P999_MS: Value = |outcome| Some(measurement(outcome)?.latency_us?.p999 as f64 / 1_000.0);
 const CPU_SECONDS: Value = |outcome| Some(server(outcome)?.cpu_seconds_per_1000);
 const CLIENT_CPU_SECONDS: Value = |outcome| measurement(outcome)?.client_cpu_seconds_per_1000;
 const CONTEXT_SWITCHES: Value = |outcome| Some(server(outcome)?.context_switches_per_task);
@@ -72,18 +73,24 @@ const fn total(title: &'static str, value: Value, goals: &'static [Goal]) -> Row
 /// The rows in the order of the table.
 #[rustfmt::skip]
 pub(super) const ROWS: &[Row] = &[
-    row("enqueue C = 1, p50 ms", &["enqueue-1"], P50_MS, &[AtMost(0.7, Rabbitmq)]),
+    row("enqueue C = 1, p50 ms", &["enqueue-1"], P50_MS, &[AtMost(0.5, Rabbitmq)]),
     row("enqueue C = 1, tasks/s", &["enqueue-1"], RATE, &[]),
-    row("enqueue C = 64, tasks/s", &["enqueue-64"], RATE, &[AtLeast(2.5, Rabbitmq), AtLeast(10.0, Nats)]),
+    row("enqueue C = 64, tasks/s", &["enqueue-64"], RATE, &[AtLeast(2.8, Rabbitmq), AtLeast(10.0, Nats)]),
     row("enqueue C = 64, p50 ms", &["enqueue-64"], P50_MS, &[]),
     row("enqueue C = 64, p99 ms", &["enqueue-64"], P99_MS, &[]),
-    row("enqueue C = 256, tasks/s", &["enqueue-256"], RATE, &[AtLeast(2.5, Rabbitmq), AtLeast(10.0, Nats)]),
+    row("enqueue C = 256, tasks/s", &["enqueue-256"], RATE, &[AtLeast(2.8, Rabbitmq), AtLeast(10.0, Nats)]),
+    row("enqueue C = 64 through one client, tasks/s", &["client-enqueue-64"], RATE, &[AtLeast(0.8, NatsDefault)]),
     row("batch or pipeline, C = 16, tasks/s", &["batch"], RATE, &[AtLeast(5.0, Rabbitmq)]),
     row("drain C = 64 one at a time, tasks/s", &["drain-64"], RATE, &[AtLeast(2.5, Rabbitmq), AtLeast(1.2, NatsDefault)]),
+    row("drain C = 64 through one client, tasks/s", &["client-drain-64"], RATE, &[AtLeast(1.0, NatsDefault)]),
     row("drain C = 16 by 100, tasks/s", &["drain-by-100"], RATE, &[AtLeast(3.0, Rabbitmq)]),
     row("drain C = 16 by 100, acks confirmed, tasks/s", &["drain-by-100-awaited"], RATE, &[AtLeast(4.0, Nats), AtLeast(4.0, NatsDefault)]),
     row("mixed at 1,000 tasks/s, p50 ms", &["mixed"], P50_MS, &[AtMost(0.8, Rabbitmq)]),
     row("mixed at 1,000 tasks/s, p99 ms", &["mixed"], P99_MS, &[]),
+    row("mixed at 5,000 tasks/s, p50 ms", &["mixed-5000"], P50_MS, &[]),
+    row("mixed at 5,000 tasks/s, p99 ms", &["mixed-5000"], P99_MS, &[Within(6.0)]),
+    row("mixed at 5,000 tasks/s, p99.9 ms", &["mixed-5000"], P999_MS, &[Within(12.0)]),
+    row("server CPU ms per task, enqueue C = 1", &["enqueue-1"], CPU_SECONDS, &[Within(0.5)]),
     row("server CPU s per 1,000 tasks, enqueue C = 64", &["enqueue-64"], CPU_SECONDS, &[AtMost(0.5, Rabbitmq)]),
     row("server CPU s per 1,000 tasks, drain C = 64", &["drain-64"], CPU_SECONDS, &[AtMost(0.5, Rabbitmq)]),
     row("client CPU s per 1,000 tasks, enqueue C = 64", &["enqueue-64"], CLIENT_CPU_SECONDS, &[]),

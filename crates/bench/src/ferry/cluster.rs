@@ -5,16 +5,18 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ferry_api::{AssignPolicy, ClusterStatus, NodeStatus, QueueSettings, routes};
+use ferry_api::routes::Route;
+use ferry_api::{ActivityList, AssignPolicy, ClusterStatus, NodeStatus, QueueSettings, routes};
 use hyper::Method;
+use serde::de::DeserializeOwned;
 
 use super::connection::{Connection, Response};
 use super::dev_cluster::{DevCluster, is_ready};
 use super::server::Server;
 use super::transport::Transport;
 use super::workload::Workload;
-use super::{FerryProducer, FerryWorker, path};
-use crate::{RequestError, Target};
+use super::{FerryProducer, FerryWorker};
+use crate::{NodeActivity, RequestError, Target};
 
 /// Lease duration; longer than any scenario, so that no lease expires.
 const LEASE: Duration = Duration::from_secs(3_600);
@@ -102,6 +104,15 @@ impl Ferry {
         }
     }
 
+    /// Returns the URLs of all nodes, beginning with the leader.
+    pub(super) async fn urls_from_leader(&self) -> Result<Vec<String>, RequestError> {
+        let status = self.status_with_leader().await?;
+        let leader = status.nodes.iter().find(|node| Some(node.id) == status.leader);
+        let mut urls: Vec<_> = self.servers.iter().map(ToString::to_string).collect();
+        urls.sort_by_key(|url| leader.is_none_or(|leader| leader.http != *url));
+        Ok(urls)
+    }
+
     /// Connects to the leader, or to another node if the leader is unknown or does not respond.
     async fn open_connection(&self) -> Result<Connection, RequestError> {
         let (status, responding) = self.status().await?;
@@ -148,11 +159,11 @@ impl Target for Ferry {
         let settings = self.workload.settings();
         let settings = QueueSettings { lease_ms, result_retention_ms: 0, ..settings };
         let body = serde_json::to_vec(&settings).expect("queue settings can be written as JSON");
-        self.send(Method::PUT, &path(routes::PUT_QUEUE, queue), body.into()).await.map(drop)
+        self.send(Method::PUT, &routes::PUT_QUEUE.path_with(queue), body.into()).await.map(drop)
     }
 
     async fn delete_queue(&self, queue: &str) -> Result<(), RequestError> {
-        let path = format!("{}?force=true", path(routes::DELETE_QUEUE, queue));
+        let path = format!("{}?force=true", routes::DELETE_QUEUE.path_with(queue));
         self.send(Method::DELETE, &path, Bytes::new()).await.map(drop)
     }
 
@@ -185,6 +196,23 @@ impl Target for Ferry {
         if are_local { pids.into_iter().collect() } else { Vec::new() }
     }
 
+    async fn activities(&self) -> Result<Vec<NodeActivity>, RequestError> {
+        let mut all = Vec::new();
+        for server in &self.servers {
+            // A node that has died during the measurement cannot report anything.
+            let Ok(connection) = Connection::open(server, &self.transport).await else { continue };
+            let ActivityList { node, activities } =
+                get(connection, server, routes::LIST_ACTIVITIES).await?;
+            let now = Instant::now();
+            all.extend(activities.iter().filter_map(|activity| {
+                let start = now.checked_sub(Duration::from_millis(activity.age_ms))?;
+                let period = start..start + Duration::from_millis(activity.duration_ms);
+                Some(NodeActivity { name: format!("{} on node {node}", activity.kind), period })
+            }));
+        }
+        Ok(all)
+    }
+
     async fn kill_leader(&self, _: &str) -> Result<(), RequestError> {
         let status = self.status_with_leader().await?;
         let leader = status.leader.ok_or_else(|| RequestError::new("there is no leader"))?;
@@ -212,9 +240,15 @@ impl Target for Ferry {
 }
 
 async fn status_of(server: &Server, transport: &Transport) -> Result<ClusterStatus, RequestError> {
-    let mut connection = Connection::open(server, transport).await?;
-    let response =
-        connection.send(Method::GET, routes::GET_CLUSTER.path, None, Bytes::new()).await?;
+    get(Connection::open(server, transport).await?, server, routes::GET_CLUSTER).await
+}
+
+async fn get<T: DeserializeOwned>(
+    mut connection: Connection,
+    server: &Server,
+    route: Route,
+) -> Result<T, RequestError> {
+    let response = connection.send(Method::GET, route.path, None, Bytes::new()).await?;
     serde_json::from_slice(&response.body)
         .map_err(|error| RequestError::new(format!("invalid response from {server}: {error}")))
 }

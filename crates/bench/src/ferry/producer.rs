@@ -6,7 +6,6 @@ use ferry_api::routes;
 use hyper::Method;
 
 use super::connection::Connection;
-use super::path;
 use super::workload::Workload;
 use crate::{Producer, RequestError, TaskSource};
 
@@ -19,7 +18,7 @@ pub struct FerryProducer {
 
 impl FerryProducer {
     pub(super) fn new(connection: Connection, queue: &str, workload: Arc<Workload>) -> Self {
-        Self { connection, path: path(routes::ENQUEUE, queue), workload }
+        Self { connection, path: routes::ENQUEUE.path_with(queue), workload }
     }
 
     async fn post(&mut self, key: Option<&str>, body: Bytes) -> Result<(), RequestError> {

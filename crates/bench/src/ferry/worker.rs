@@ -6,7 +6,6 @@ use hyper::Method;
 
 use super::connection::{Connection, LineStream};
 use super::leases::{LeasedTask, Leases, Settlements};
-use super::path;
 use crate::{RequestError, Worker};
 
 /// Session duration of a registered worker. The worker's open stream keeps the session alive.
@@ -29,7 +28,7 @@ enum TaskStream {
 
 impl FerryWorker {
     pub(super) fn new(connection: Connection, queue: &str, max: usize) -> Self {
-        let source = TaskStream::Dequeue { path: path(routes::DEQUEUE_FROM_QUEUE, queue) };
+        let source = TaskStream::Dequeue { path: routes::DEQUEUE_FROM_QUEUE.path_with(queue) };
         Self { connection, source, max, settlements: Settlements::default() }
     }
 
@@ -48,9 +47,9 @@ impl FerryWorker {
             ..WorkerSettings::default()
         };
         let body = serde_json::to_vec(&settings).expect("worker settings can be written as JSON");
-        let worker_path = path(routes::PUT_WORKER, name);
+        let worker_path = routes::PUT_WORKER.path_with(name);
         connection.send(Method::PUT, &worker_path, None, body.into()).await?;
-        let lines = stream.stream(&path(routes::ASSIGNMENTS, name)).await?;
+        let lines = stream.stream(&routes::ASSIGNMENTS.path_with(name)).await?;
         let source = TaskStream::Assignments { worker_path, lines };
         Ok(Self { connection, source, max: slots, settlements: Settlements::default() })
     }

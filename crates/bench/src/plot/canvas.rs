@@ -1,14 +1,14 @@
 use std::fmt::Write;
 
 /// SVG document under construction.
-pub(super) struct Canvas {
+pub struct Canvas {
     svg: String,
 }
 
 const FONT: &str = "font-family=\"system-ui, 'DejaVu Sans', sans-serif\"";
 
 impl Canvas {
-    pub(super) fn new(width: f64, height: f64) -> Self {
+    pub fn new(width: f64, height: f64) -> Self {
         let svg = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
              width=\"{width}\" height=\"{height}\" {FONT} font-size=\"13\" fill=\"#222\">\n\
@@ -17,15 +17,20 @@ impl Canvas {
         Self { svg }
     }
 
-    pub(super) fn title(&mut self, x: f64, y: f64, text: &str) {
+    pub fn title(&mut self, x: f64, y: f64, text: &str) {
         let text = escaped(text);
         self.add(&format!(
             "<text x=\"{x}\" y=\"{y}\" font-size=\"20\" font-weight=\"600\">{text}</text>"
         ));
     }
 
+    pub fn heading(&mut self, (x, y): (f64, f64), text: &str) {
+        let text = escaped(text);
+        self.add(&format!("<text x=\"{x}\" y=\"{y}\" font-weight=\"600\">{text}</text>"));
+    }
+
     /// Draws text. `anchor` (`start`, `middle` or `end`) is the part of the text at the point.
-    pub(super) fn text(&mut self, (x, y): (f64, f64), anchor: &str, text: &str) {
+    pub fn text(&mut self, (x, y): (f64, f64), anchor: &str, text: &str) {
         let text = escaped(text);
         self.add(&format!(
             "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{text}</text>"
@@ -33,14 +38,14 @@ impl Canvas {
     }
 
     /// Draws text that reads from bottom to top, centred at a point.
-    pub(super) fn rotated(&mut self, (x, y): (f64, f64), text: &str) {
+    pub fn rotated(&mut self, (x, y): (f64, f64), text: &str) {
         let text = escaped(text);
         self.add(&format!(
             "<text transform=\"translate({x:.1} {y:.1}) rotate(-90)\" text-anchor=\"middle\">{text}</text>"
         ));
     }
 
-    pub(super) fn line(
+    pub fn line(
         &mut self,
         (x1, y1): (f64, f64),
         (x2, y2): (f64, f64),
@@ -55,7 +60,7 @@ impl Canvas {
     }
 
     /// Draws a line through all points.
-    pub(super) fn curve(&mut self, points: &[(f64, f64)], colour: &str, dash: &str) {
+    pub fn curve(&mut self, points: &[(f64, f64)], colour: &str, dash: &str) {
         let points: Vec<_> = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
         self.add(&format!(
             "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\" \
@@ -64,7 +69,7 @@ impl Canvas {
         ));
     }
 
-    pub(super) fn into_svg(mut self) -> String {
+    pub fn into_svg(mut self) -> String {
         self.svg.push_str("</svg>\n");
         self.svg
     }

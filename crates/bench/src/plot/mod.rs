@@ -6,7 +6,7 @@ mod canvas;
 mod panel;
 
 use crate::Measurement;
-use canvas::Canvas;
+pub use canvas::Canvas;
 use panel::{Curve, Panel};
 
 const WIDTH: f64 = 1_040.0;

@@ -83,8 +83,7 @@ pub(super) async fn dequeue<T: Target>(
     recorder: &Arc<Recorder>,
 ) -> Result<JoinSet<()>, RequestError> {
     let mut loops = JoinSet::new();
-    for _ in 0..count {
-        let mut worker = target.worker(queue, max).await?;
+    for mut worker in workers(target, queue, count, max).await? {
         let (target, queue, recorder) = (target.clone(), queue.to_owned(), recorder.clone());
         loops.spawn(async move {
             while !recorder.is_closed() {
@@ -102,6 +101,20 @@ pub(super) async fn dequeue<T: Target>(
         });
     }
     Ok(loops)
+}
+
+/// Connects all workers before the first one starts.
+pub(super) async fn workers<T: Target>(
+    target: &Arc<T>,
+    queue: &str,
+    count: usize,
+    max: usize,
+) -> Result<Vec<T::Worker>, RequestError> {
+    let mut workers = Vec::new();
+    for _ in 0..count {
+        workers.push(target.worker(queue, max).await?);
+    }
+    Ok(workers)
 }
 
 /// Records an error, pauses and reconnects. Returns the old connection if reconnecting fails.

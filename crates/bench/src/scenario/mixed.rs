@@ -8,7 +8,8 @@ use super::load::{self, reconnected};
 use super::measure::{TaskBounds, measure};
 use super::pacer::Pacer;
 use crate::{
-    Bench, Listener, Measurement, Payloads, Plan, Producer, Recorder, RequestError, Target, Worker,
+    Bench, Listener, Measurement, Payloads, Plan, Producer, Recorder, RequestError, Scenario,
+    Target, Worker,
 };
 
 const DEQUEUE_WAIT: Duration = Duration::from_millis(500);
@@ -17,6 +18,7 @@ const DEQUEUE_WAIT: Duration = Duration::from_millis(500);
 /// task was due to be enqueued until a worker receives it, so it includes delays of the producer.
 pub(crate) async fn run<T: Target>(
     bench: &Bench<T>,
+    scenario: Scenario,
     plan: &Plan,
     listener: Listener<'_>,
 ) -> Result<Vec<Measurement>, RequestError> {
@@ -27,8 +29,7 @@ pub(crate) async fn run<T: Target>(
     let payloads = Arc::new(Payloads::new(payload_bytes));
     let mut loops = JoinSet::new();
     let load = Load { target: target.clone(), queue: queue.clone(), recorder: recorder.clone() };
-    for _ in 0..plan.concurrency {
-        let worker = target.worker(&queue, plan.batch).await?;
+    for worker in load::workers(target, &queue, plan.concurrency, plan.batch).await? {
         loops.spawn(load.clone().dequeue(worker, plan.batch));
     }
     let mut producers = Vec::new();
@@ -40,7 +41,13 @@ pub(crate) async fn run<T: Target>(
         let pacer = Pacer::new(start, index, plan.concurrency, plan.rate)?;
         loops.spawn(load.clone().enqueue(producer, pacer, payloads.clone()));
     }
-    measure(target, &[("mixed", recorder)], plan, loops, TaskBounds::default(), listener).await
+    let recorders = [(scenario.as_str(), recorder.clone())];
+    let mut measured =
+        measure(target, &recorders, plan, loops, TaskBounds::default(), listener).await?;
+    if scenario == Scenario::Pauses {
+        measured[0].pauses = recorder.snapshot().pauses(&target.activities().await?);
+    }
+    Ok(measured)
 }
 
 struct Load<T> {

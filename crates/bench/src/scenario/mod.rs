@@ -22,6 +22,8 @@ pub enum Scenario {
     Drain,
     /// Producers and workers at a fixed rate. Measures the latency from enqueue to delivery.
     Mixed,
+    /// The load of `Mixed`. Lists all pauses above 10 ms with their causes.
+    Pauses,
     /// Producers and workers while many tasks are waiting.
     Backlog,
     /// Producers while the leader is killed.
@@ -35,6 +37,7 @@ impl Scenario {
             Self::Batch => "batch",
             Self::Drain => "drain",
             Self::Mixed => "mixed",
+            Self::Pauses => "pauses",
             Self::Backlog => "backlog",
             Self::Failover => "failover",
         }

@@ -1,13 +1,16 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use ferry_bench::{
-    Bench as Runner, Ferry, Plan, Progress, RequestError, Scenario, Transport, Workload,
+    Bench as Runner, Ferry, Plan, Progress, RequestError, Scenario, SharedClient, Target,
+    Transport, Workload,
 };
+use ferry_client::Client;
 use ferry_types::limits;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
@@ -23,6 +26,8 @@ use crate::interrupts::Interrupts;
   ferry bench --cluster                              all standard scenarios on a temporary cluster
   ferry bench enqueue --concurrency 1,16,64,256
   ferry bench drain --batch 100 --seconds 30
+  ferry bench enqueue drain --client
+  ferry bench pauses --rate 5000 --seconds 60
   ferry bench failover backlog --cluster
   ferry bench enqueue --plot enqueue.svg --json > enqueue.json
   ferry bench drain --queue '{\"fair\": true}' --task '{\"key\": \"k{\x1b[0mn}\"}'
@@ -57,7 +62,7 @@ pub(crate) struct Bench {
     /// Number of tasks to enqueue before drain [default: enough for the whole measurement]
     #[arg(long, value_name = "N", value_parser = positive(100_000_000))]
     tasks: Option<u64>,
-    /// Tasks per second in mixed
+    /// Tasks per second in mixed and pauses
     #[arg(long, value_name = "R", default_value = "1000", value_parser = rate)]
     rate: f64,
     /// Number of waiting tasks in backlog; one run for each value
@@ -83,6 +88,9 @@ pub(crate) struct Bench {
                 to 999"
     )]
     task: Option<String>,
+    /// Send all requests through one Rust client, as an application does
+    #[arg(long, conflicts_with_all = ["http2", "queue", "task"])]
+    client: bool,
     /// Use HTTP/2 instead of HTTP/1.1
     #[arg(long)]
     http2: bool,
@@ -122,12 +130,33 @@ impl Bench {
         if self.scenarios.contains(&ScenarioName::Failover) && !self.cluster {
             return Err(Failure::new("failover kills nodes and therefore requires --cluster"));
         }
+        let needs_connections =
+            |name| matches!(name, &ScenarioName::Backlog | &ScenarioName::Failover);
+        if self.client && self.scenarios.iter().any(needs_connections) {
+            return Err(Failure::new(
+                "backlog and failover need separate connections; run them without --client",
+            ));
+        }
         // Created before the measurements, so that a wrong path is reported at once.
         let plot = self.plot.as_deref().map(create).transpose()?;
         let workload =
             Workload::new(self.queue.as_deref(), self.task.as_deref()).map_err(failed)?;
-        let target = self.target(global).await?.with_workload(workload);
-        let bench = Runner::new(target);
+        let cluster = Arc::new(self.target(global).await?.with_workload(workload));
+        if !self.client {
+            return self.report(Runner::new(cluster), plot, global).await;
+        }
+        let settings = if self.cluster { Client::builder() } else { global.credentials()? };
+        let client = SharedClient::new(cluster, settings).await.map_err(failed)?;
+        self.report(Runner::new(Arc::new(client)), plot, global).await
+    }
+
+    /// Runs the scenarios and prints their results.
+    async fn report(
+        &self,
+        bench: Runner<impl Target>,
+        plot: Option<File>,
+        global: &Global,
+    ) -> Result<(), Failure> {
         let mut report = Report::new(self.http2);
         // After a signal, queues and temporary clusters must be removed before the process exits.
         let mut interrupts = Interrupts::listen()?;
@@ -161,7 +190,11 @@ impl Bench {
         Ferry::start(&executable?, self.http2).await.map_err(failed)
     }
 
-    async fn measure(&self, bench: &Runner<Ferry>, report: &mut Report) -> Result<(), Failure> {
+    async fn measure(
+        &self,
+        bench: &Runner<impl Target>,
+        report: &mut Report,
+    ) -> Result<(), Failure> {
         let concurrency: Vec<_> = self.concurrency.iter().map(|&count| to_usize(count)).collect();
         for run in runs(&self.scenarios, &concurrency, self.batch.map(to_usize)) {
             for plan in self.plans(run) {
@@ -194,6 +227,7 @@ impl Bench {
             | Scenario::Batch
             | Scenario::Drain
             | Scenario::Mixed
+            | Scenario::Pauses
             | Scenario::Failover => vec![plan],
         }
     }

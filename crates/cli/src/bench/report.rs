@@ -1,4 +1,4 @@
-use ferry_bench::{Failover, Measurement, Outcome, Percentiles};
+use ferry_bench::{Failover, Measurement, Outcome, Pause, Percentiles};
 use serde::Serialize;
 
 use crate::output::{Table, cell};
@@ -58,6 +58,9 @@ impl Report {
             failover_table(&self.failovers),
             samples.collect(),
         ];
+        parts.extend(
+            self.measurements.iter().filter_map(|run| run.pauses.as_deref()).map(pause_table),
+        );
         parts.retain(|part| !part.is_empty());
         parts.join("\n")
     }
@@ -118,6 +121,26 @@ fn usage_table(measurements: &[Measurement]) -> String {
             cell(waiting.map(|bytes| format!("{bytes:.0}"))),
         ]);
         table.row(row);
+    }
+    table.into_text()
+}
+
+fn pause_table(pauses: &[Pause]) -> String {
+    if pauses.is_empty() {
+        return "No task took longer than 10 ms.\n".to_owned();
+    }
+    let mut table = Table::new(&["START S", "LONGEST MS", "TASKS", "CAUSE"]);
+    for Pause { at_seconds, longest_ms, tasks, causes } in pauses {
+        let cause = match causes.is_empty() {
+            true => "unknown; the machine may have been busy".to_owned(),
+            false => Vec::from_iter(causes.iter().cloned()).join(", "),
+        };
+        table.row(vec![
+            format!("{at_seconds:.3}"),
+            format!("{longest_ms:.1}"),
+            tasks.to_string(),
+            cause,
+        ]);
     }
     table.into_text()
 }

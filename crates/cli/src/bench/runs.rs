@@ -14,6 +14,8 @@ pub(super) enum ScenarioName {
     Drain,
     /// Producers and workers at a fixed rate; measures latency from enqueue to delivery
     Mixed,
+    /// Like mixed; lists each pause above 10 ms with its time and cause
+    Pauses,
     /// Producers and workers while many tasks are waiting (see --waiting)
     Backlog,
     /// Producers while the leader is killed; requires --cluster
@@ -46,6 +48,7 @@ impl ScenarioName {
             Self::Batch => run(Scenario::Batch, 16, BATCH),
             Self::Drain => run(Scenario::Drain, 64, 1),
             Self::Mixed => run(Scenario::Mixed, 16, 1),
+            Self::Pauses => run(Scenario::Pauses, 16, 1),
             Self::Backlog => run(Scenario::Backlog, 16, 1),
             Self::Failover => run(Scenario::Failover, 16, 1),
         }
