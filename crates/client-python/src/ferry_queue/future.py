@@ -31,7 +31,9 @@ class TaskFuture(concurrent.futures.Future[Any]):
             return True
         if self.running() or self.done() or not run(self._task.cancel()):
             return False
-        return super().cancel()
+        # Another thread may have seen the cancellation first and still be running the callbacks.
+        with self._state_lock:
+            return super().cancel()
 
     def change(self, **changes: Any) -> None:
         """Changes the task like `aio.Task.change`."""
