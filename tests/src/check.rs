@@ -1,199 +1,22 @@
-//! Checkers that panic if a history violates one of Ferry's guarantees.
-//!
-//! An empty history violates nothing, so [`drained`] first checks that the run had enough activity.
+//! Panics if the checkers of `ferry-prove` find a violation.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-
+pub use ferry_prove::check::Minimum;
+use ferry_prove::{History, check};
 use serde_json::Value;
-
-use crate::{AttemptResult, Call, FaultKind, Grant, History, Operation, Outcome};
-
-/// Minimum activity for the result of a run to be meaningful.
-#[derive(Clone, Copy, Debug)]
-pub struct Minimum {
-    /// Number of successful enqueues.
-    pub enqueues: usize,
-    /// Number of successful acks.
-    pub acks: usize,
-    /// A kind of fault, and the minimum number of such faults.
-    pub faults: (FaultKind, usize),
-}
 
 /// Runs all checks for a workload that has emptied its queue. `tasks` are the final task documents.
 pub fn drained(history: &History, tasks: &[Value], minimum: Minimum) {
-    at_least(history, minimum);
-    let calls = history.calls();
-    no_task_lost(&calls, tasks);
-    no_unknown_or_duplicate_task(&calls, tasks);
-    tokens_increase(&calls);
-    leases_do_not_overlap(&calls);
-    one_ack_per_task(&calls);
-    indexes_never_decrease(&calls);
-}
-
-/// Checks that the run had enough operations and faults.
-pub fn at_least(history: &History, minimum: Minimum) {
-    let calls = history.calls();
-    let count = |is_wanted: fn(&Operation) -> bool| {
-        let done = calls.iter().filter(|call| call.outcome == Outcome::Ok);
-        done.filter(|call| is_wanted(&call.operation)).count()
-    };
-    let (kind, wanted) = minimum.faults;
-    let faults = history.faults().iter().filter(|fault| fault.kind == kind).count();
-    let enqueues = count(|operation| matches!(operation, Operation::Enqueue { .. }));
-    let acks = count(|operation| matches!(operation, Operation::Ack { .. }));
-    assert!(enqueues >= minimum.enqueues, "only {enqueues} enqueues succeeded");
-    assert!(acks >= minimum.acks, "only {acks} acks succeeded");
-    assert!(faults >= wanted, "only {faults} faults happened");
-}
-
-/// Checks that every acknowledged enqueue led to a task that succeeded.
-pub fn no_task_lost(calls: &[Call], tasks: &[Value]) {
-    let states: HashMap<_, _> = tasks
-        .iter()
-        .filter_map(|task| Some((task["id"].as_str()?, task["state"].as_str()?)))
-        .collect();
-    for call in calls.iter().filter(|call| call.outcome == Outcome::Ok) {
-        let Operation::Enqueue { payload, task: Some(task) } = &call.operation else { continue };
-        let state = states.get(task.as_str());
-        assert_eq!(state, Some(&"succeeded"), "{task} with {payload} was acknowledged: {call:?}");
+    assert_none(&check::at_least(history, minimum));
+    for property in check::properties(&history.calls(), tasks) {
+        assert_none(&property.violations);
     }
 }
 
-/// Checks that a client enqueued every task, that no task was enqueued twice, and that each task
-/// has the id that its client received.
-pub fn no_unknown_or_duplicate_task(calls: &[Call], tasks: &[Value]) {
-    let mut enqueued = BTreeMap::new();
-    for call in calls {
-        let Operation::Enqueue { payload, task } = &call.operation else { continue };
-        let previous = enqueued.insert(payload.as_str(), task.as_deref());
-        assert!(previous.is_none(), "the workload used the payload {payload} twice");
-    }
-    let text = |task: &Value, field: &str| match task[field].as_str() {
-        Some(text) => text.to_owned(),
-        None => panic!("{field} is missing in {task}"),
-    };
-    let present = tasks.iter().map(|task| (text(task, "id"), text(task, "payload")));
-    let grants = grants(calls).into_iter();
-    let delivered = grants.map(|(_, grant)| (grant.task.clone(), grant.payload.clone()));
-    let mut ids: BTreeMap<String, String> = BTreeMap::new();
-    for (task, payload) in present.chain(delivered) {
-        match enqueued.get(payload.as_str()) {
-            None => panic!("no client enqueued {task} with {payload}"),
-            Some(Some(id)) => {
-                assert_eq!(*id, task, "{payload} was acknowledged under another id");
-            }
-            Some(None) => {}
-        }
-        let first = ids.entry(payload.clone()).or_insert_with(|| task.clone());
-        assert_eq!(*first, task, "{payload} was enqueued twice");
-    }
-}
-
-/// Checks that no token is used twice, and that later leases have larger tokens.
-pub fn tokens_increase(calls: &[Call]) {
-    let mut seen = BTreeSet::new();
-    let mut by_return: Vec<_> = grants(calls);
-    for (_, grant) in &by_return {
-        assert!(seen.insert(grant.token), "token {} was granted twice", grant.token);
-    }
-    let mut by_call = by_return.clone();
-    by_return.sort_by_key(|(call, _)| call.returned);
-    by_call.sort_by_key(|(call, _)| call.called);
-    let mut returned = by_return.iter().peekable();
-    let mut largest = 0;
-    for (call, grant) in &by_call {
-        while let Some((_, earlier)) =
-            returned.next_if(|(earlier, _)| earlier.returned < call.called)
-        {
-            largest = largest.max(earlier.token);
-        }
-        assert!(grant.token > largest, "{grant:?} came after token {largest} was granted");
-    }
-}
-
-/// Checks that a task is leased again only after the deadline of its previous lease. The workload
-/// never nacks or releases a lease, so no task can return to the queue earlier.
-pub fn leases_do_not_overlap(calls: &[Call]) {
-    for leases in grants_by_task(calls).values() {
-        for pair in leases.windows(2) {
-            let (older, newer) = (pair[0], pair[1]);
-            assert!(newer.granted_ms >= older.expires_ms, "{newer:?} overlaps {older:?}");
-            assert!(newer.attempt > older.attempt, "{newer:?} follows {older:?}");
-        }
-    }
-}
-
-/// Checks that each task is acked under one lease only, and is never leased again.
-pub fn one_ack_per_task(calls: &[Call]) {
-    let grants = grants_by_task(calls);
-    let mut acked: BTreeMap<&str, u64> = BTreeMap::new();
-    for call in calls.iter().filter(|call| call.outcome == Outcome::Ok) {
-        let Operation::Ack { task, token } = &call.operation else { continue };
-        let first = acked.entry(task).or_insert(*token);
-        assert_eq!(first, token, "{task} was completed under two leases");
-    }
-    for (task, token) in acked {
-        let leases = grants.get(task).map(Vec::as_slice).unwrap_or_default();
-        let is_leased = leases.iter().any(|grant| grant.token == token);
-        assert!(is_leased, "{task} was acked without a lease");
-        let last = leases.iter().map(|grant| grant.token).max();
-        assert_eq!(last, Some(token), "{task} was leased after its completion");
-    }
-}
-
-/// Checks that no call returns a smaller log index than a call that ended before it began.
-pub fn indexes_never_decrease(calls: &[Call]) {
-    let mut by_return: Vec<_> = calls.iter().filter(|call| call.outcome == Outcome::Ok).collect();
-    let mut by_call = by_return.clone();
-    by_return.sort_by_key(|call| call.returned);
-    by_call.sort_by_key(|call| call.called);
-    let mut returned = by_return.iter().peekable();
-    let mut largest = None;
-    for call in by_call {
-        while let Some(earlier) = returned.next_if(|earlier| earlier.returned < call.called) {
-            largest = largest.max(earlier.index);
-        }
-        assert!(call.index >= largest, "index {largest:?} was returned before {call:?}");
-    }
-}
-
-/// Checks that requests failed only on faulty nodes, and only during the fault. A node that was
-/// asked to stop may also answer 503.
+/// Checks that requests failed only on faulty nodes, and only during the fault.
 pub fn only_faulty_nodes_fail(history: &History) {
-    let faults = history.faults();
-    for call in history.calls() {
-        for attempt in &call.attempts {
-            let fault = faults.iter().find(|fault| {
-                let ends_after = fault.until.is_none_or(|until| attempt.span.0 <= until);
-                fault.node == attempt.node && fault.from <= attempt.span.1 && ends_after
-            });
-            let is_allowed = match (attempt.result, fault.map(|fault| fault.kind)) {
-                (AttemptResult::Status(503), Some(FaultKind::Terminated)) => true,
-                (AttemptResult::Status(status), _) => status < 500,
-                (AttemptResult::Failure(_), fault) => fault.is_some(),
-            };
-            assert!(is_allowed, "{attempt:?} in {call:?}");
-        }
-    }
+    assert_none(&check::only_faulty_nodes_fail(history));
 }
 
-fn grants(calls: &[Call]) -> Vec<(&Call, &Grant)> {
-    let mut found = Vec::new();
-    for call in calls {
-        if let Operation::Dequeue { grants } = &call.operation {
-            found.extend(grants.iter().map(|grant| (call, grant)));
-        }
-    }
-    found
-}
-
-/// Returns the leases of each task, ordered by token.
-fn grants_by_task(calls: &[Call]) -> BTreeMap<&str, Vec<&Grant>> {
-    let mut tasks: BTreeMap<&str, Vec<&Grant>> = BTreeMap::new();
-    for (_, grant) in grants(calls) {
-        tasks.entry(&grant.task).or_default().push(grant);
-    }
-    tasks.values_mut().for_each(|leases| leases.sort_by_key(|grant| grant.token));
-    tasks
+fn assert_none(violations: &[String]) {
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }

@@ -11,7 +11,6 @@ mod binary;
 mod client;
 mod cluster;
 mod dev;
-mod history;
 mod node;
 mod ports;
 mod replicas;
@@ -24,13 +23,11 @@ pub use binary::{CommandOutput, RunningCommand, ferry, ferry_command, repository
 pub use client::{Client, Lease, millis};
 pub use cluster::{Cluster, ClusterBuilder};
 pub use dev::Dev;
-pub use history::{
-    Attempt, AttemptResult, Call, Fault, FaultKind, Grant, History, Operation, Outcome,
-};
+pub use ferry_prove::{Failure, FaultKind};
 pub use node::{Node, bytes_under, files_under, log_segments};
 pub use ports::Ports;
 pub use replicas::assert_replicas_equal;
-pub use request::{Answer, Failure, Request};
+pub use request::{Answer, Request};
 pub use secure::SecureCluster;
 pub use streams::{AssignmentStream, Event, EventStream};
 pub use workload::{RunningWorkload, Workload};

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use ferry_prove::Failure;
 use reqwest::Method;
 use reqwest::header::HeaderMap;
 use serde_json::Value;
@@ -8,15 +9,6 @@ use crate::streams::{AssignmentStream, EventStream};
 
 /// Maximum time for which a test can read from a stream.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The reason why a request got no answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// The connection failed, so the server has not received the request.
-    NotSent,
-    /// The connection broke or the timeout passed. The server may have received the request.
-    Unknown,
-}
 
 /// An HTTP request that has not been sent.
 #[must_use = "a request does nothing until it is sent"]
@@ -82,9 +74,7 @@ impl Request {
 
     /// Sends the request, and returns an error if there is no answer.
     pub async fn attempt(self) -> Result<Answer, Failure> {
-        let classify = |error: reqwest::Error| {
-            if error.is_connect() { Failure::NotSent } else { Failure::Unknown }
-        };
+        let classify = |error: reqwest::Error| Failure::from(&error);
         let response = self.builder.send().await.map_err(classify)?;
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let text = response.text().await.map_err(classify)?;

@@ -44,8 +44,3 @@ pub async fn holds(what: &str, span: Duration, mut check: impl AsyncFnMut() -> R
 pub async fn work(span: Duration) {
     tokio::time::sleep(span).await;
 }
-
-/// Delays the retry of a failed request, so that a client does not spin on a closed port.
-pub(crate) async fn before_retry() {
-    tokio::time::sleep(POLL_INTERVAL).await;
-}

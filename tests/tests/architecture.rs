@@ -43,7 +43,8 @@ const CRATES: &[(&str, &[&str])] = &[
     ),
     ("bench", &["types", "api", "tls", "client"]),
     ("bench-peers", &["bench"]),
-    ("cli", &["types", "api", "client", "server", "bench"]),
+    ("prove", &["types", "tls", "bench"]),
+    ("cli", &["types", "api", "client", "server", "bench", "prove"]),
 ];
 
 /// The crates that may use each heavy dependency. A dependency with few users is easy to upgrade.
@@ -53,7 +54,7 @@ const HEAVY_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("rustls", &["tls"]),
     ("rcgen", &["cli", "test-certificates"]),
     ("axum", &["server"]),
-    ("reqwest", &["client"]),
+    ("reqwest", &["client", "prove"]),
     ("clap", &["cli", "bench-peers"]),
     ("hdrhistogram", &["bench"]),
 ];

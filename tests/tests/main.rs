@@ -5,7 +5,6 @@
 //! process.
 
 mod architecture;
-mod checkers;
 
 /// Settings and operations of queues, and the rules that determine the next task.
 mod queues {
@@ -90,6 +89,7 @@ mod command_line {
     mod commands;
     mod incidents;
     mod messages;
+    mod prove;
     mod setup;
 }
 

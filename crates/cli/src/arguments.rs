@@ -1,5 +1,6 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
@@ -17,6 +18,7 @@ use crate::dev::Dev;
 use crate::failure::Failure;
 use crate::history::History;
 use crate::output::Output;
+use crate::prove::Prove;
 use crate::setup::Setup;
 use crate::work::Work;
 
@@ -46,6 +48,7 @@ Examples:
   ferry work numbers --drain -- wc -c      run a command for each task
   ferry cluster                            show the nodes and the leader
   ferry bench                              measure throughput and latency
+  ferry prove                              check that a cluster loses nothing when nodes fail
 
 Exit codes: 0 success, 1 failure, 2 invalid command line, 3 outcome unknown.";
 
@@ -66,9 +69,7 @@ pub(crate) struct Global {
         help_heading = "Global options",
         value_name = "URL",
         env = "FERRY_SERVER",
-        value_delimiter = ',',
-        default_value = "http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103",
-        hide_default_value = true
+        value_delimiter = ','
     )]
     server: Vec<String>,
     /// Certificates in PEM format of the authority that signs those of the nodes [default: the
@@ -140,6 +141,7 @@ pub(crate) enum ClientCommand {
     ApiKeys(ApiKeys),
     Audit(Audit),
     Bench(Bench),
+    Prove(Prove),
 }
 
 impl Global {
@@ -148,7 +150,14 @@ impl Global {
     }
 
     pub(crate) fn servers(&self) -> &[String] {
-        &self.server
+        static DEV: LazyLock<[String; 3]> =
+            LazyLock::new(|| [7101, 7102, 7103].map(|port| format!("http://127.0.0.1:{port}")));
+        if self.has_servers() { &self.server } else { &*DEV }
+    }
+
+    /// Returns true if the user has named a cluster.
+    pub(crate) fn has_servers(&self) -> bool {
+        !self.server.is_empty()
     }
 
     /// Returns a client for short requests.
@@ -210,7 +219,7 @@ impl Global {
 
     fn connect(&self, timeout: Duration) -> Result<Client, Failure> {
         let timeout = self.timeout_ms.map_or(timeout, Duration::from_millis);
-        let builder = self.credentials()?.servers(self.server.iter().cloned()).timeout(timeout);
+        let builder = self.credentials()?.servers(self.servers()).timeout(timeout);
         Ok(builder.connect_timeout(CONNECT_TIMEOUT.min(timeout)).stale_reads(self.stale).build()?)
     }
 
@@ -259,6 +268,7 @@ impl ClientCommand {
             Self::Cluster(cluster) => cluster.run(global).await,
             Self::ApiKeys(api_keys) => api_keys.run(global).await,
             Self::Audit(audit) => audit.run(global).await,
+            Self::Prove(prove) => prove.run(global).await,
             Self::Bench(bench) => bench.run(global).await,
         }
     }
@@ -296,97 +306,4 @@ pub(crate) fn resource(text: &str) -> Result<(String, u64), String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use clap::CommandFactory;
-
-    use super::*;
-
-    #[test]
-    fn argument_definitions_are_valid() {
-        Arguments::command().debug_assert();
-    }
-
-    #[test]
-    fn global_options_may_come_before_or_after_the_command() {
-        for line in ["ferry --json queues show a", "ferry queues show a --json"] {
-            let arguments =
-                Arguments::try_parse_from(line.split(' ')).expect("the command line is valid");
-            assert!(arguments.global.json, "{line}");
-        }
-        for line in ["ferry dev kill 2 --data-dir d", "ferry dev --data-dir d kill 2"] {
-            assert!(Arguments::try_parse_from(line.split(' ')).is_ok(), "{line}");
-        }
-        let line = "ferry queues --server http://a:1,http://b:2";
-        let arguments =
-            Arguments::try_parse_from(line.split(' ')).expect("the command line is valid");
-        assert_eq!(arguments.global.server, ["http://a:1", "http://b:2"]);
-    }
-
-    #[test]
-    fn times_have_a_unit_or_are_in_milliseconds() {
-        for (text, expected) in
-            [("500", 500), ("30s", 30_000), ("5m", 300_000), ("1h 30m", 5_400_000)]
-        {
-            assert_eq!(millis(text), Ok(expected));
-        }
-        assert!(["soon", "-5s", "5x", ""].iter().all(|text| millis(text).is_err()));
-    }
-
-    #[test]
-    fn invalid_command_lines_exit_with_code_2() {
-        for line in [
-            "ferry enqueue",
-            "ferry enqueue ../etc x",
-            "ferry ack t7",
-            "ferry tasks show l7.1",
-            "ferry tasks --state asleep",
-            "ferry tasks cancel l7.1",
-            "ferry tasks cancel t7 --queue mail",
-            "ferry tasks delete t7",
-            "ferry tasks set t7",
-            "ferry tasks set t7 --delay 5s --run-at 2026-01-31T12:00:00Z",
-            "ferry tasks --older-than 5",
-            "ferry queues purge mail",
-            "ferry queues put mail --assign push",
-            "ferry queues put mail --assign spread=",
-            "ferry queues purge mail leased",
-            "ferry queues redrive mail --label novalue",
-            "ferry work mail",
-            "ferry work mail --timeout 5 -- cat",
-            "ferry completions",
-            "ferry work -- cat",
-            "ferry work mail --slots 0 -- cat",
-            "ferry work mail --slots 2 --concurrency 2 -- cat",
-            "ferry work mail --resources cpu -- cat",
-            "ferry work mail --labels novalue -- cat",
-            "ferry workers show a/b",
-            "ferry workers drain",
-            "ferry enqueue mail x --label novalue",
-            "ferry enqueue mail x --priority 10",
-            "ferry enqueue mail x --depends-on l7.1",
-            "ferry enqueue mail x --unique-ms 5",
-            "ferry enqueue mail x --on-conflict replace",
-            "ferry enqueue mail x --run-on-dependency-failure",
-            "ferry limits put smtp --max-concurrency 1",
-            "ferry limits put smtp --type send --burst 1",
-            "ferry limits show a/b",
-            "ferry workflows show t7",
-            "ferry workflows submit",
-            "ferry forecast",
-            "ferry forecast mail --slo-ms soon",
-            "ferry dev --nodes 0",
-            "ferry setup 10.0.0.1",
-            "ferry setup --cluster production",
-            "ferry setup --cluster a/b 10.0.0.1",
-            "ferry setup renew --new-authority --finish",
-            "ferry queues --api-key ferry_secret",
-            "ferry api-keys create billing",
-            "ferry api-keys create billing --read * --expires-at 2020-01-01T00:00:00Z",
-            "ferry bench sprint",
-            "ferry frobnicate",
-        ] {
-            let error = Arguments::try_parse_from(line.split(' ')).expect_err(line);
-            assert_eq!(error.exit_code(), 2, "{line}");
-        }
-    }
-}
+mod tests;

@@ -17,6 +17,7 @@ mod history;
 mod interrupts;
 mod output;
 mod payload;
+mod prove;
 mod secret;
 mod setup;
 mod work;

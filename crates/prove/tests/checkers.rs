@@ -1,10 +1,9 @@
 //! Tests the checkers themselves: each must find the violations that it is meant to find.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use ferry_tests::check::{self, Minimum};
-use ferry_tests::{
+use ferry_prove::check::{self, Minimum};
+use ferry_prove::{
     Attempt, AttemptResult, Call, Failure, FaultKind, Grant, History, Operation, Outcome,
 };
 use serde_json::{Value, json};
@@ -12,75 +11,77 @@ use serde_json::{Value, json};
 #[test]
 fn a_correct_history_passes() {
     let calls = vec![enqueue(1, "a", "t1"), dequeue(2, "t1", "a", 7), ack(3, "t1", 7)];
-    check::no_task_lost(&calls, &[task("t1", "a", "succeeded")]);
-    check::no_unknown_or_duplicate_task(&calls, &[task("t1", "a", "succeeded")]);
-    check::tokens_increase(&calls);
-    check::leases_do_not_overlap(&calls);
-    check::one_ack_per_task(&calls);
-    check::indexes_never_decrease(&calls);
+    let properties = check::properties(&calls, &[task("t1", "a", "succeeded")]);
+    assert!(properties.iter().all(|property| property.violations.is_empty()), "{properties:?}");
+}
+
+#[test]
+fn a_different_state_is_found() {
+    assert!(check::states_are_equal(&["a", "a"].map(String::from)).is_empty());
+    finds("node 3", check::states_are_equal(&["a", "a", "b"].map(String::from)));
 }
 
 #[test]
 fn an_empty_history_fails() {
     let minimum = Minimum { enqueues: 1, acks: 0, faults: (FaultKind::Killed, 0) };
-    finds("only 0 enqueues", || check::at_least(&History::default(), minimum));
+    finds("only 0 enqueues", check::at_least(&History::default(), minimum));
     let minimum = Minimum { enqueues: 0, acks: 0, faults: (FaultKind::Killed, 1) };
-    finds("only 0 faults", || check::at_least(&History::default(), minimum));
+    finds("only 0 faults", check::at_least(&History::default(), minimum));
 }
 
 #[test]
 fn a_lost_task_is_found() {
     let calls = vec![enqueue(1, "a", "t1"), enqueue(2, "b", "t2")];
-    finds("t2", || check::no_task_lost(&calls, &[task("t1", "a", "succeeded")]));
+    finds("t2", check::no_task_lost(&calls, &[task("t1", "a", "succeeded")]));
     let tasks = [task("t1", "a", "succeeded"), task("t2", "b", "ready")];
-    finds("t2", || check::no_task_lost(&calls, &tasks));
+    finds("t2", check::no_task_lost(&calls, &tasks));
 }
 
 #[test]
 fn an_unknown_task_is_found() {
     let calls = vec![enqueue(1, "a", "t1"), dequeue(2, "t9", "x", 7)];
-    finds("no client enqueued t9", || check::no_unknown_or_duplicate_task(&calls, &[]));
+    finds("no client enqueued t9", check::no_unknown_or_duplicate_task(&calls, &[]));
 }
 
 #[test]
 fn a_duplicate_enqueue_is_found() {
     let calls = vec![enqueue(1, "a", "t1")];
     let tasks = [task("t1", "a", "ready"), task("t2", "a", "ready")];
-    finds("another id", || check::no_unknown_or_duplicate_task(&calls, &tasks));
+    finds("another id", check::no_unknown_or_duplicate_task(&calls, &tasks));
     let unknown = Call { outcome: Outcome::Unknown, ..enqueue(1, "a", "") };
     let calls =
         vec![Call { operation: Operation::Enqueue { payload: "a".into(), task: None }, ..unknown }];
-    finds("enqueued twice", || check::no_unknown_or_duplicate_task(&calls, &tasks));
+    finds("enqueued twice", check::no_unknown_or_duplicate_task(&calls, &tasks));
 }
 
 #[test]
 fn a_decreasing_or_repeated_token_is_found() {
     let calls = vec![dequeue(1, "t1", "a", 7), dequeue(2, "t2", "b", 6)];
-    finds("after token 7", || check::tokens_increase(&calls));
+    finds("after token 7", check::tokens_increase(&calls));
     let calls = vec![dequeue(1, "t1", "a", 7), dequeue(2, "t2", "b", 7)];
-    finds("granted twice", || check::tokens_increase(&calls));
+    finds("granted twice", check::tokens_increase(&calls));
 }
 
 #[test]
 fn overlapping_leases_are_found() {
     let calls = vec![dequeue(1, "t1", "a", 7), dequeue(2, "t1", "a", 8)];
-    finds("overlaps", || check::leases_do_not_overlap(&calls));
+    finds("overlaps", check::leases_do_not_overlap(&calls));
 }
 
 #[test]
 fn a_second_completion_is_found() {
     let grants = [dequeue(1, "t1", "a", 7), dequeue(50, "t1", "a", 8)];
     let twice = [&grants[..], &[ack(60, "t1", 7), ack(61, "t1", 8)]].concat();
-    finds("under two leases", || check::one_ack_per_task(&twice));
+    finds("under two leases", check::one_ack_per_task(&twice));
     let late = [&grants[..], &[ack(60, "t1", 7)]].concat();
-    finds("after its completion", || check::one_ack_per_task(&late));
-    finds("without a lease", || check::one_ack_per_task(&[ack(1, "t1", 7)]));
+    finds("after its completion", check::one_ack_per_task(&late));
+    finds("without a lease", check::one_ack_per_task(&[ack(1, "t1", 7)]));
 }
 
 #[test]
 fn a_decreasing_index_is_found() {
     let older = Call { index: Some(1), ..enqueue(2, "b", "t2") };
-    finds("index Some(100)", || check::indexes_never_decrease(&[enqueue(1, "a", "t1"), older]));
+    finds("index Some(100)", check::indexes_never_decrease(&[enqueue(1, "a", "t1"), older]));
 }
 
 #[test]
@@ -94,11 +95,12 @@ fn an_error_of_a_healthy_node_is_found() {
         history.record(Call { attempts, ..enqueue(1, "a", "t1") });
         history
     };
-    check::only_faulty_nodes_fail(&failed(1, AttemptResult::Failure(Failure::NotSent)));
+    let at_victim = failed(1, AttemptResult::Failure(Failure::NotSent));
+    assert!(check::only_faulty_nodes_fail(&at_victim).is_empty());
     let at_survivor = failed(2, AttemptResult::Failure(Failure::Unknown));
-    finds("node: 2", || check::only_faulty_nodes_fail(&at_survivor));
+    finds("node: 2", check::only_faulty_nodes_fail(&at_survivor));
     let rejected = failed(1, AttemptResult::Status(503));
-    finds("503", || check::only_faulty_nodes_fail(&rejected));
+    finds("503", check::only_faulty_nodes_fail(&rejected));
 }
 
 #[test]
@@ -110,11 +112,8 @@ fn a_write_gap_extends_to_the_ends_of_the_window() {
     assert_eq!(history.longest_write_gap(at(0), at(90)).as_millis(), 49);
 }
 
-/// Checks that the checker panics with a message that contains `text`.
-fn finds(text: &str, checker: impl FnOnce()) {
-    let panic = catch_unwind(AssertUnwindSafe(checker)).expect_err("the checker found nothing");
-    let message = panic.downcast_ref::<String>().map(String::as_str).unwrap_or_default();
-    assert!(message.contains(text), "{text:?} is not in the message: {message}");
+fn finds(text: &str, violations: Vec<String>) {
+    assert!(violations.iter().any(|found| found.contains(text)), "no {text:?} in {violations:?}");
 }
 
 fn at(millis: u64) -> Duration {

@@ -1,7 +1,16 @@
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use crate::Failure;
+use serde::Serialize;
+
+/// The reason why a request got no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The connection failed, so the server has not received the request.
+    NotSent,
+    /// The connection broke or the timeout passed. The server may have received the request.
+    Unknown,
+}
 
 /// A lease that a dequeue returned.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,8 +96,9 @@ pub struct Call {
     pub attempts: Vec<Attempt>,
 }
 
-/// The effect of a signal that a test sends to a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A way in which a node fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum FaultKind {
     /// SIGKILL.
     Killed,
@@ -96,30 +106,53 @@ pub enum FaultKind {
     Terminated,
     /// SIGSTOP.
     Paused,
+    /// Clients can reach the node, but the other nodes cannot.
+    CutOff,
+    /// The node and all others are killed, and their disks lose all data that was not synced.
+    PowerLost,
 }
 
-/// A period during which a node was down or unresponsive because of a signal.
+impl FaultKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Killed => "killed",
+            Self::Terminated => "shut down",
+            Self::Paused => "frozen",
+            Self::CutOff => "cut off",
+            Self::PowerLost => "power lost",
+        }
+    }
+}
+
+/// A period during which a node was down or unresponsive.
 #[derive(Clone, Copy, Debug)]
 pub struct Fault {
     pub kind: FaultKind,
     /// The node's id.
     pub node: u64,
-    /// Time of the signal.
+    /// Start of the fault.
     pub from: Duration,
     /// Time when the node was ready again, or `None` until then.
     pub until: Option<Duration>,
 }
 
-/// The calls and the faults of one test run. All times are relative to its start.
+/// The calls and the faults of one run. All times are relative to its start.
 pub struct History {
     origin: Instant,
     calls: Mutex<Vec<Call>>,
+    /// Times at which enqueues were acknowledged.
+    enqueued_at: Mutex<Vec<Duration>>,
     faults: Mutex<Vec<Fault>>,
 }
 
 impl Default for History {
     fn default() -> Self {
-        Self { origin: Instant::now(), calls: Mutex::default(), faults: Mutex::default() }
+        Self {
+            origin: Instant::now(),
+            calls: Mutex::default(),
+            enqueued_at: Mutex::default(),
+            faults: Mutex::default(),
+        }
     }
 }
 
@@ -130,6 +163,9 @@ impl History {
     }
 
     pub fn record(&self, call: Call) {
+        if is_acknowledged_enqueue(&call) {
+            lock(&self.enqueued_at).push(call.returned);
+        }
         lock(&self.calls).push(call);
     }
 
@@ -139,14 +175,19 @@ impl History {
     }
 
     pub fn acknowledged_enqueues(&self) -> usize {
-        lock(&self.calls).iter().filter(|call| is_acknowledged_enqueue(call)).count()
+        lock(&self.enqueued_at).len()
+    }
+
+    /// Returns the longest time before or between acknowledged enqueues.
+    pub(crate) fn longest_interruption(&self) -> Duration {
+        let last = lock(&self.enqueued_at).last().copied();
+        self.longest_write_gap(Duration::ZERO, last.unwrap_or_default())
     }
 
     /// Returns the longest time between `from` and `until` without an acknowledged enqueue.
     pub fn longest_write_gap(&self, from: Duration, until: Duration) -> Duration {
-        let calls = lock(&self.calls);
-        let writes = calls.iter().filter(|call| is_acknowledged_enqueue(call));
-        let times = writes.map(|call| call.returned).filter(|time| (from..until).contains(time));
+        let enqueued_at = lock(&self.enqueued_at);
+        let times = enqueued_at.iter().copied().filter(|time| (from..until).contains(time));
         let mut times: Vec<_> = times.chain([from, until]).collect();
         times.sort();
         times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
@@ -162,6 +203,12 @@ impl History {
         let mut faults = lock(&self.faults);
         let last = faults.iter_mut().rev().find(|fault| fault.node == node);
         last.expect("the node had a fault").until = Some(now);
+    }
+
+    /// Returns true if the node has not recovered from its last fault.
+    pub(crate) fn is_faulty(&self, node: u64) -> bool {
+        let faults = lock(&self.faults);
+        faults.iter().rfind(|fault| fault.node == node).is_some_and(|fault| fault.until.is_none())
     }
 
     /// Returns all faults in the order of their start.

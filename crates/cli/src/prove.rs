@@ -1,0 +1,152 @@
+use std::cell::Cell;
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use ferry_prove::{FaultSummary, History, LocalCluster, Server, Subject, Verdict};
+
+use crate::arguments::Global;
+use crate::failure::Failure;
+use crate::interrupts::Interrupts;
+use crate::output::Table;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Check that a cluster loses nothing when its nodes fail
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ferry prove
+  ferry prove --minutes 10 --nodes 5
+  sudo ferry prove --power-loss
+  ferry prove --server https://a:7101,https://b:7101,https://c:7101
+
+Starts a temporary cluster, and repeatedly kills, freezes and cuts off its leader under load. Then \
+checks everything that the clients have seen, and writes a report with a timeline.
+
+With --server or FERRY_SERVER, checks that cluster instead and causes no faults. It enqueues up to \
+500 tasks per second in a temporary queue (prove-...).
+
+The exit code is 0 only if every property held and the run had enough tasks and faults.")]
+pub(crate) struct Prove {
+    /// Duration of the load, in minutes
+    #[arg(long, value_name = "M", default_value = "1", value_parser = minutes)]
+    minutes: Duration,
+    /// Number of nodes in the temporary cluster [default: 3]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=7))]
+    nodes: Option<u8>,
+    /// Simulate power losses of all nodes instead of the other faults; needs root privileges
+    #[arg(long)]
+    power_loss: bool,
+    /// File for the HTML report
+    #[arg(long, value_name = "FILE", default_value = "ferry-prove.html")]
+    report: PathBuf,
+}
+
+/// Longer runs would finish more tasks than a cluster keeps by default.
+fn minutes(text: &str) -> Result<Duration, &'static str> {
+    let minutes = text.parse::<f64>().ok().filter(|minutes| (0.0..=30.0).contains(minutes));
+    let minutes = minutes.ok_or("must be a number of minutes, 0 to 30")?;
+    Ok(Duration::from_secs_f64(60.0 * minutes))
+}
+
+impl Prove {
+    pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        if global.has_servers() && (self.power_loss || self.nodes.is_some()) {
+            return Err(Failure::new(
+                "--nodes and --power-loss need a temporary cluster; remove --server and FERRY_SERVER",
+            ));
+        }
+        // Created first, so that a wrong path is reported at once.
+        let report = File::create(&self.report).map_err(|error| self.cannot_write(&error))?;
+        if global.has_servers() {
+            let verdict = self.judge(Subject::Existing(servers(global)?), report).await?;
+            return self.show(&verdict, global);
+        }
+        let (executable, nodes) = (std::env::current_exe()?, self.nodes.unwrap_or(3));
+        eprintln!("Starting a temporary cluster of {nodes} nodes.");
+        let cluster = LocalCluster::start(&executable, nodes, self.power_loss).await;
+        let mut cluster = cluster.map_err(failed)?;
+        let verdict = self.judge(Subject::Local(&mut cluster), report).await;
+        let has_held =
+            |verdict: &Verdict| verdict.properties.iter().all(|it| it.violations.is_empty());
+        if !verdict.as_ref().is_ok_and(has_held) {
+            eprintln!("The logs and data of the nodes are in {}.", cluster.keep_files().display());
+        }
+        self.show(&verdict?, global)
+    }
+
+    /// Runs the load and writes the report. The first interrupt ends the load early.
+    async fn judge(&self, subject: Subject<'_>, mut report: File) -> Result<Verdict, Failure> {
+        let (mut interrupts, is_interrupted) = (Interrupts::listen()?, Cell::new(false));
+        let interrupted_twice = async {
+            interrupts.next().await;
+            eprintln!("Checking the calls so far. Press Ctrl-C again to quit.");
+            is_interrupted.set(true);
+            interrupts.next().await;
+        };
+        let mut next_progress = PROGRESS_INTERVAL;
+        let is_over = |history: &History| {
+            if history.now() >= next_progress {
+                next_progress += PROGRESS_INTERVAL;
+                let (now, end) = (history.now().as_secs(), self.minutes.as_secs());
+                let (tasks, faults) = (history.acknowledged_enqueues(), history.faults().len());
+                eprintln!("{:4} of {end} s: {tasks} tasks, {faults} faults", now.min(end));
+            }
+            history.now() >= self.minutes || is_interrupted.get()
+        };
+        let (verdict, history) = tokio::select! {
+            judged = ferry_prove::run(subject, is_over) => judged.map_err(failed)?,
+            () = interrupted_twice => return Err(Failure::new("interrupted")),
+        };
+        let page = ferry_prove::report(&verdict, &history);
+        report.write_all(page.as_bytes()).map_err(|error| self.cannot_write(&error))?;
+        Ok(verdict)
+    }
+
+    fn show(&self, verdict: &Verdict, global: &Global) -> Result<(), Failure> {
+        global.output().show(verdict, |verdict| {
+            format!("\n{} The report is in {}.\n", text(verdict), self.report.display())
+        })?;
+        if verdict.passed { Ok(()) } else { Err(Failure::new("the run did not pass")) }
+    }
+
+    fn cannot_write(&self, error: &io::Error) -> Failure {
+        Failure::new(format!("cannot write {}: {error}", self.report.display()))
+    }
+}
+
+fn servers(global: &Global) -> Result<Vec<Server>, Failure> {
+    let authority = global.authority()?;
+    let authorization = global.api_key()?.map(|secret| secret.authorization());
+    let server = |(id, url): (u64, &String)| {
+        Server::new(id, url, authority.as_deref(), authorization.as_deref()).map_err(failed)
+    };
+    (1..).zip(global.servers()).map(server).collect()
+}
+
+fn text(verdict: &Verdict) -> String {
+    let mut faults = Table::new(&["FAULT", "COUNT", "MEDIAN INTERRUPTION", "P90", "LONGEST"]);
+    for FaultSummary { kind, count, median_ms, p90_ms, max_ms } in &verdict.faults {
+        let mut row = vec![kind.name().to_owned(), count.to_string()];
+        row.extend([median_ms, p90_ms, max_ms].map(|millis| format!("{millis} ms")));
+        faults.row(row);
+    }
+    let mut properties = Table::new(&["PROPERTY", "VIOLATIONS"]);
+    for property in &verdict.properties {
+        properties.row(vec![property.name.to_owned(), property.violations.len().to_string()]);
+    }
+    let mut parts = vec![
+        verdict.totals() + "\n",
+        faults.into_text(),
+        properties.into_text(),
+        verdict.headline(),
+    ];
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+fn failed(error: ferry_prove::Error) -> Failure {
+    Failure::new(error.to_string())
+}

@@ -1,0 +1,71 @@
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
+use std::process::Command;
+
+use nix::errno::Errno;
+use nix::libc;
+
+const IMAGE_BYTES: u64 = 4 << 30;
+/// `EXT4_IOC_SHUTDOWN` stops a file system at once.
+const SHUTDOWN: libc::Ioctl = 0x8004_587d_u32 as libc::Ioctl;
+/// `EXT4_GOING_FLAGS_NOLOGFLUSH`: writes neither the data nor the journal first.
+const WITHOUT_FLUSH: u32 = 2;
+
+/// An ext4 file system in a file, which can lose its power. Needs root privileges.
+pub(super) struct Disk {
+    /// The directory at which the file system is mounted.
+    path: PathBuf,
+}
+
+impl Disk {
+    pub(super) fn create(path: PathBuf) -> io::Result<Self> {
+        fs::create_dir(&path)?;
+        let disk = Self { path };
+        File::create(disk.image())?.set_len(IMAGE_BYTES)?;
+        run(Command::new("mkfs.ext4").arg("-q").arg(disk.image()))?;
+        disk.mount()?;
+        Ok(disk)
+    }
+
+    /// Discards everything that was not synced. No process may use the disk.
+    #[expect(unsafe_code, reason = "there is no safe wrapper for this system call")]
+    pub(super) fn lose_power(&self) -> io::Result<()> {
+        let directory = File::open(&self.path)?;
+        // SAFETY: the descriptor is open, and the kernel only reads the 32 bits of the flags.
+        Errno::result(unsafe { libc::ioctl(directory.as_raw_fd(), SHUTDOWN, &WITHOUT_FLUSH) })?;
+        drop(directory);
+        self.unmount()?;
+        self.mount()
+    }
+
+    fn mount(&self) -> io::Result<()> {
+        // Without periodic commits, a missing fsync is not hidden.
+        run(Command::new("mount").args(["-o", "loop,commit=300"]).arg(self.image()).arg(&self.path))
+    }
+
+    fn unmount(&self) -> io::Result<()> {
+        run(Command::new("umount").arg(&self.path))
+    }
+
+    fn image(&self) -> PathBuf {
+        self.path.with_extension("img")
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        // Fails if the disk could not be mounted.
+        let _ = self.unmount();
+    }
+}
+
+fn run(command: &mut Command) -> io::Result<()> {
+    let message = match command.output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        Err(error) => format!("{}: {error}", command.get_program().display()),
+    };
+    Err(io::Error::other(message))
+}

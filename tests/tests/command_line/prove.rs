@@ -1,0 +1,65 @@
+//! `ferry prove` passes only if enough happened and nothing was lost.
+
+use ferry_tests::{Cluster, ferry_command, wait};
+use serde_json::{Value, json};
+
+/// Runs `ferry prove`. Returns its verdict and its report.
+async fn prove(arguments: &[&str]) -> (Value, String) {
+    let folder = tempfile::tempdir().expect("the temporary folder is writable");
+    let mut command = ferry_command(&["prove", "--json"]);
+    command.args(arguments).current_dir(&folder).env("TMPDIR", folder.path());
+    let output = tokio::process::Command::from(command).output().await.expect("ferry starts");
+    let verdict = serde_json::from_slice(&output.stdout);
+    let verdict: Value = verdict.unwrap_or_else(|_| panic!("{output:?}"));
+    assert_eq!(verdict["passed"], output.status.success());
+    let files = ferry_tests::files_under(folder.path());
+    let [(report, _)] = &files[..] else { panic!("files are left after {verdict}") };
+    (verdict, std::fs::read_to_string(report).expect("the report is text"))
+}
+
+#[tokio::test]
+async fn a_local_cluster_survives_every_kind_of_fault() {
+    let (verdict, report) = prove(&["--minutes", "0.4"]).await;
+    assert_eq!(verdict["passed"], true, "{verdict}");
+    assert_ne!(verdict["rejected_calls"], 0, "no ack was late");
+    for (fault, kind) in [(1, "paused"), (2, "cut_off")] {
+        let fault = &verdict["faults"][fault];
+        assert_eq!(fault["kind"], kind);
+        // These faults are only noticed after an election timeout.
+        assert!(fault["max_ms"].as_u64() >= Some(400), "the fault had no effect: {fault}");
+    }
+    assert!(report.contains("Passed") && report.contains(": cut off</title>"));
+}
+
+#[tokio::test]
+async fn a_run_without_faults_is_inconclusive() {
+    let (verdict, report) = prove(&["--minutes", "0"]).await;
+    assert_eq!(verdict["passed"], false);
+    assert!(report.contains("Inconclusive"), "{verdict}");
+}
+
+#[tokio::test]
+async fn tasks_that_vanish_from_an_existing_cluster_are_reported() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let arguments = ["--minutes", "0.1", "--server", client.base()];
+    let lose_tasks = async {
+        let find = async || {
+            let queues = client.get("/v1/queues").await.body;
+            Some(queues["queues"][0]["queue"].as_str()?.to_owned())
+        };
+        let queue = wait::for_value("the queue", wait::TIMEOUT, find).await;
+        client.post(&format!("/v1/queues/{queue}/pause"), json!({})).await.expect(200);
+        wait::until("waiting tasks", async || client.count(&queue, "ready").await >= 5).await;
+        let purge = json!({"state": "ready"});
+        client.post(&format!("/v1/queues/{queue}/purge"), purge).await.expect(200);
+        client.post(&format!("/v1/queues/{queue}/resume"), json!({})).await.expect(200);
+    };
+    let ((verdict, report), ()) = tokio::join!(prove(&arguments), lose_tasks);
+    let lost = verdict["properties"][0]["violations"].as_array().map(Vec::len);
+    assert!(
+        lost >= Some(5) && verdict["passed"] == false && report.contains("Failed"),
+        "{verdict}"
+    );
+    assert_eq!(client.get("/v1/queues").await.body["queues"], json!([]));
+}
