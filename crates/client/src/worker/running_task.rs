@@ -48,9 +48,13 @@ impl RunningTask {
         (report.progress.is_some() || !report.log.is_empty()).then(|| report.clone())
     }
 
-    /// Returns a receiver that notices later reports.
+    /// Returns a receiver that notices all reports, including those before this call.
     pub(super) fn subscribe(&self) -> watch::Receiver<Report> {
-        self.report.subscribe()
+        let mut reports = self.report.subscribe();
+        if self.report().is_some() {
+            reports.mark_changed();
+        }
+        reports
     }
 }
 
