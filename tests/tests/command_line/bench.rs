@@ -205,7 +205,7 @@ async fn a_pause_is_listed_with_its_cause() {
     let leader = cluster.client(cluster.leader().await);
     let arguments = ["pauses", "--client", "--json", "--seconds", "5", "--warmup", "0"];
     let kill = async {
-        wait::until("the load", async || accepted(&leader).await > 20).await;
+        wait::until("the load", async || leader.get("/v1/queues").await.index() > 40).await;
         cluster.kill_leader().await;
     };
     let (output, ()) = tokio::join!(bench(leader.base(), &arguments), kill);

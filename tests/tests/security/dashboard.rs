@@ -45,8 +45,9 @@ async fn a_session_has_the_permissions_of_its_key_on_every_node() {
     assert_eq!((answer.status, answer.header("location")), (303, Some("/login?next=%2Fqueues")));
     // The browser sends the session only if a page of the node itself asks for the page.
     let link = first.request("GET", "/queues").header("sec-fetch-site", "cross-site");
-    let answer = link.header("sec-fetch-mode", "navigate").send().await;
-    assert!(answer.status == 200 && answer.text.contains("0; url=/queues"), "{}", answer.text);
+    let link = link.header("sec-fetch-mode", "navigate").header("sec-fetch-dest", "document");
+    let answer = link.send().await;
+    assert!(answer.status == 200 && answer.text.contains("0; url=&#x2f;queues"), "{}", answer.text);
     assert_eq!(log_in(&first, "wrong").await.status, 401);
     let answer = log_in(&first, &viewer).await;
     assert_eq!((answer.status, answer.header("location")), (303, Some("/queues")));

@@ -34,6 +34,7 @@ fn cases() -> Vec<Case> {
     let settle = r#"{"settle": [{FIELDS}]}"#;
     let operation = r#"{"operations": [{"OPERATION": {FIELDS}}]}"#;
     let payload = r#""payload": 1"#;
+    let write = r#""path": "/v1/leases/settle", "idempotency_key": "k""#;
     vec![
         case("QueueSettings", "{FIELDS}", "", "", queue),
         case("RetryPolicy", r#"{"retry": {FIELDS}}"#, RETRY, "retry.", queue),
@@ -44,6 +45,7 @@ fn cases() -> Vec<Case> {
         case("Unique", r#"{"payload": 1, "unique": {FIELDS}}"#, UNIQUE, "unique.", task),
         case("EnqueueOperation", operation, ENQUEUE, "operations[0].enqueue.", transaction),
         case("WorkflowTask", r#"{"tasks": [{FIELDS}]}"#, MEMBER, "tasks[0].", workflow),
+        case("CombinedWrite", r#"{"writes": [{FIELDS}]}"#, write, "writes[0].", writes),
         case("WorkerSettings", "{FIELDS}", "", "", worker),
         case("ScheduleSettings", "{FIELDS}", SCHEDULE, "", schedule),
         case("NackOperation", operation, r#""lease": "l1.1""#, "operations[0].nack.", transaction),
@@ -306,6 +308,10 @@ fn task(body: &str) -> Read {
 
 fn batch(body: &str) -> Read {
     debug_text(parse::<api::TaskBatch>(body)?.check(Timestamp::from_millis(0)))
+}
+
+fn writes(body: &str) -> Read {
+    debug_text(parse::<api::WritesRequest>(body)?.check())
 }
 
 fn transaction(body: &str) -> Read {
