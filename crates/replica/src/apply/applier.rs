@@ -152,7 +152,7 @@ impl Applier {
                 let applied = catch_unwind(AssertUnwindSafe(|| writer.apply_quickly(entries)));
                 applied.map_err(|_| io::Error::other("applying an entry has panicked"))??
             }
-            Some(Err(_)) | None => Some(Work::Apply(entries)),
+            Some(Err(_)) | None => Some(Work::Apply(entries, Vec::new())),
         };
         match left {
             Some(work) => self.run(work).await,

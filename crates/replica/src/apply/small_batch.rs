@@ -11,19 +11,23 @@ const BYTES_MAX: usize = 32 << 10;
 /// requests and appends while the apply thread works.
 const TASKS_MAX: usize = 32;
 
-/// Returns the commands of each entry if the batch is small.
-pub(super) fn decode(entries: &[CommittedEntry], format_level_max: u32) -> Option<Vec<Entry>> {
-    let (mut bytes_left, mut tasks_left) = (BYTES_MAX, TASKS_MAX);
+/// Decodes the first entries, as long as they contain commands and are not too large together.
+pub(super) fn decode(entries: &[CommittedEntry], format_level_max: u32) -> Vec<Entry> {
+    let mut bytes_left = BYTES_MAX;
     let decode = |committed: &CommittedEntry| {
         let Payload::Commands(encoded) = &committed.entry.payload else { return None };
         bytes_left = bytes_left.checked_sub(encoded.len())?;
-        let entry = Entry::read(encoded.clone(), format_level_max).ok()?;
-        let tasks: usize = entry.proposals.iter().map(tasks).sum::<Option<_>>()?;
-        // An entry without commands exists for deadlines, of which there may be many.
-        tasks_left = tasks_left.checked_sub(tasks).filter(|_| tasks > 0)?;
-        Some(entry)
+        Entry::read(encoded.clone(), format_level_max).ok()
     };
-    entries.iter().map(decode).collect()
+    entries.iter().map_while(decode).collect()
+}
+
+/// Returns true if all entries were decoded, and change only a few tasks.
+pub(super) fn is_small(entries: &[CommittedEntry], decoded: &[Entry]) -> bool {
+    let tasks: Option<usize> = decoded.iter().flat_map(|entry| &entry.proposals).map(tasks).sum();
+    // An entry without commands exists for deadlines, of which there may be many.
+    let have_commands = decoded.iter().all(|entry| !entry.proposals.is_empty());
+    decoded.len() == entries.len() && have_commands && tasks.is_some_and(|tasks| tasks <= TASKS_MAX)
 }
 
 /// Returns the number of tasks in a frequent command. Other commands can change a whole queue.
@@ -56,7 +60,8 @@ mod tests {
                 LogEntry { id: LogId::default(), payload: Payload::Commands(encoded.into()) };
             CommittedEntry { entry, on_applied: None }
         };
-        decode(&commands.iter().map(committed).collect::<Vec<_>>(), level).is_some()
+        let entries: Vec<_> = commands.iter().map(committed).collect();
+        super::is_small(&entries, &decode(&entries, level))
     }
 
     #[test]

@@ -62,7 +62,8 @@ impl AppliedBatch {
 
 /// Work that may take long or wait for the disk.
 pub(super) enum Work {
-    Apply(Vec<CommittedEntry>),
+    /// Applies entries, of which the first ones may be decoded already.
+    Apply(Vec<CommittedEntry>, Vec<Entry>),
     /// Reads the payloads for a batch that is applied and stored, and sends its answers.
     Answer(Box<AppliedBatch>),
     Install(Snapshot),
@@ -71,7 +72,7 @@ pub(super) enum Work {
 impl StateWriter {
     pub(super) fn run(&mut self, work: Work) -> io::Result<()> {
         let result = match work {
-            Work::Apply(entries) => self.apply(entries),
+            Work::Apply(entries, decoded) => self.apply(entries, decoded),
             Work::Answer(batch) => self.read_and_publish(*batch),
             Work::Install(snapshot) => self.install(&snapshot),
         };
@@ -88,10 +89,10 @@ impl StateWriter {
             return Ok(None);
         };
         let decoded = small_batch::decode(&entries, self.store.format_level_max());
-        let Some(decoded) = decoded.filter(|decoded| !self.would_wait(decoded, last)) else {
-            return Ok(Some(Work::Apply(entries)));
-        };
-        let batch = self.apply_and_store(&mut entries.into_iter(), decoded, last);
+        if !small_batch::is_small(&entries, &decoded) || self.would_wait(&decoded, last) {
+            return Ok(Some(Work::Apply(entries, decoded)));
+        }
+        let batch = self.apply_and_store(&mut entries.into_iter(), &mut decoded.into_iter(), last);
         let batch = self.finish(batch)?;
         let ids = batch.leased_ids();
         let Some(payloads) = self.store.payloads_from_memory(&ids) else {
@@ -133,11 +134,11 @@ impl StateWriter {
 
     /// Applies entries as one batch. The batch is split where the state must be hashed between two
     /// entries.
-    fn apply(&mut self, entries: Vec<CommittedEntry>) -> io::Result<()> {
-        let mut entries = entries.into_iter();
+    fn apply(&mut self, entries: Vec<CommittedEntry>, decoded: Vec<Entry>) -> io::Result<()> {
+        let (mut entries, mut decoded) = (entries.into_iter(), decoded.into_iter());
         while let Some(last) = entries.as_slice().last().map(|committed| committed.entry.id.index) {
             let end = self.digests.next(last).unwrap_or(last);
-            let batch = self.apply_and_store(&mut entries, Vec::new(), end)?;
+            let batch = self.apply_and_store(&mut entries, &mut decoded, end)?;
             let (index, is_check_due) = (batch.last.index, batch.is_check_due);
             self.read_and_publish(batch)?;
             self.digests.reached(index);
@@ -149,15 +150,15 @@ impl StateWriter {
     }
 
     /// Applies and stores entries up to `end`, or up to the first entry after which the state must
-    /// be checked. `decoded` contains the commands of all entries, or is empty.
+    /// be checked. `decoded` contains the commands of the first entries.
     fn apply_and_store(
         &self,
         entries: &mut vec::IntoIter<CommittedEntry>,
-        decoded: Vec<Entry>,
+        decoded: &mut vec::IntoIter<Entry>,
         end: LogIndex,
     ) -> io::Result<AppliedBatch> {
         self.set_busy(Some(Instant::now()));
-        let batch = self.apply_entries(entries, decoded.into_iter(), end)?;
+        let batch = self.apply_entries(entries, decoded, end)?;
         self.set_busy(Some(Instant::now()));
         let stored = self.store.commit(batch.last, batch.membership.as_ref(), &batch.changes);
         stored.map(|()| batch).map_err(io::Error::other)
@@ -196,7 +197,7 @@ impl StateWriter {
     fn apply_entries(
         &self,
         entries: &mut vec::IntoIter<CommittedEntry>,
-        mut decoded: vec::IntoIter<Entry>,
+        decoded: &mut vec::IntoIter<Entry>,
         end: LogIndex,
     ) -> io::Result<AppliedBatch> {
         let mut batch = AppliedBatch::default();
