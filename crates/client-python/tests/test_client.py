@@ -264,3 +264,20 @@ def test_functions_are_found_by_name() -> None:
     for name in ("json:nothing", "no.such.module:f", "nothing", "", "json:"):
         with pytest.raises(LookupError):
             functions.resolve(name)
+
+
+def test_closing_the_client_keeps_the_outcome_of_a_waiting_retry_unknown() -> None:
+    async def run(url: str) -> None:
+        client = Client(url)
+        written = asyncio.create_task(client.write("POST", "leases", "l1.1", "ack"))
+        # Waits until the first attempt has been queued and sent, and its retry is queued. The
+        # outbox has no event for this.
+        for is_queued in (True, False, True):
+            while bool(client._outboxes[url]._waiting) != is_queued:
+                assert not written.done()
+                await asyncio.sleep(0)
+        await client.aclose()
+        await written
+
+    with fake_node([DROP]) as (url, _), pytest.raises(OutcomeUnknown, match="was closed"):
+        asyncio.run(run(url))

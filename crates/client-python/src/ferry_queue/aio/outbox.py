@@ -8,13 +8,13 @@ so each write keeps its own idempotency key, time limit and retries.
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from ferry_queue.aio.attempt import RESPONSE_DELAY, Answer, AttemptFailed, Request, error_from
-from ferry_queue.errors import ClusterUnavailable, OutcomeUnknown
 
 COMBINABLE = re.compile(r"/v1/(queues/[\w.-]{1,80}/tasks|leases/[\w./]+)")
 # Size above which a write is sent separately, so that it does not delay others.
@@ -23,7 +23,10 @@ WRITE_BYTES_MAX = 64 << 10
 REQUEST_BYTES_MAX = 1 << 20
 WRITES_MAX = 1_000
 
-CLOSED = "the client was closed"
+
+def closed(*, maybe_written: bool) -> AttemptFailed:
+    """Returns a failure that is never retried."""
+    return AttemptFailed("the client was closed", maybe_written=maybe_written, retry_after=math.inf)
 
 
 def is_combinable(request: Request) -> bool:
@@ -82,7 +85,7 @@ class Outbox:
     async def aclose(self) -> None:
         """Makes all unfinished writes fail."""
         for write in self._waiting:
-            write.finish(ClusterUnavailable(CLOSED))
+            write.finish(closed(maybe_written=False))
         if self._sender is not None:
             self._sender.cancel()
             await asyncio.wait([self._sender])
@@ -99,7 +102,7 @@ class Outbox:
                     write.finish(error)
             except asyncio.CancelledError:
                 for write in writes:
-                    write.finish(OutcomeUnknown(CLOSED, str(write.request.key)))
+                    write.finish(closed(maybe_written=True))
                 raise
             now = time.monotonic()
             for write in self._waiting:
