@@ -105,7 +105,7 @@ pub enum FaultKind {
     /// SIGTERM.
     Terminated,
     /// SIGSTOP.
-    Paused,
+    Frozen,
     /// Clients can reach the node, but the other nodes cannot.
     CutOff,
     /// The node and all others are killed, and their disks lose all data that was not synced.
@@ -117,7 +117,7 @@ impl FaultKind {
         match self {
             Self::Killed => "killed",
             Self::Terminated => "shut down",
-            Self::Paused => "frozen",
+            Self::Frozen => "frozen",
             Self::CutOff => "cut off",
             Self::PowerLost => "power lost",
         }

@@ -57,7 +57,7 @@ fn fault_row(FaultSummary { kind, count, median_ms, p90_ms, max_ms }: &FaultSumm
 fn bar_colour(kind: FaultKind) -> &'static str {
     match kind {
         FaultKind::Killed | FaultKind::Terminated | FaultKind::PowerLost => "#ffc9c6",
-        FaultKind::Paused => "#c3ecd9",
+        FaultKind::Frozen => "#c3ecd9",
         FaultKind::CutOff => "#fbe7a2",
     }
 }

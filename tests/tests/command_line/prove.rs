@@ -22,7 +22,7 @@ async fn a_local_cluster_survives_every_kind_of_fault() {
     let (verdict, report) = prove(&["--minutes", "0.4"]).await;
     assert_eq!(verdict["passed"], true, "{verdict}");
     assert_ne!(verdict["rejected_calls"], 0, "no ack was late");
-    for (fault, kind) in [(1, "paused"), (2, "cut_off")] {
+    for (fault, kind) in [(1, "frozen"), (2, "cut_off")] {
         let fault = &verdict["faults"][fault];
         assert_eq!(fault["kind"], kind);
         // These faults are only noticed after an election timeout.

@@ -15,7 +15,7 @@ async fn a_hanging_leader_is_replaced_and_no_task_is_lost() {
     let mut load = load.producers(8).workers(8).start();
     load.wait_for_enqueues(200).await;
     let from = load.history().now();
-    load.history().fault_begins(FaultKind::Paused, leader);
+    load.history().fault_begins(FaultKind::Frozen, leader);
     cluster.node(leader).pause();
     cluster.leader_other_than(leader).await;
     load.wait_for_enqueues(300).await;
@@ -27,7 +27,7 @@ async fn a_hanging_leader_is_replaced_and_no_task_is_lost() {
     load.wait_for_enqueues(200).await;
 
     let tasks = load.finish(&cluster).await;
-    let minimum = Minimum { enqueues: 700, acks: 700, faults: (FaultKind::Paused, 1) };
+    let minimum = Minimum { enqueues: 700, acks: 700, faults: (FaultKind::Frozen, 1) };
     check::drained(load.history(), &tasks, minimum);
     check::only_faulty_nodes_fail(load.history());
     assert!(gap < Duration::from_secs(3), "no write for {gap:?}");

@@ -86,8 +86,8 @@ impl LocalCluster {
 
     /// Returns the faults that a run repeats, in order.
     pub(crate) fn faults(&self) -> &'static [FaultKind] {
-        use FaultKind::{CutOff, Killed, Paused, PowerLost};
-        if self.disks.is_empty() { &[Killed, Paused, Killed, CutOff, Killed] } else { &[PowerLost] }
+        use FaultKind::{CutOff, Frozen, Killed, PowerLost};
+        if self.disks.is_empty() { &[Killed, Frozen, Killed, CutOff, Killed] } else { &[PowerLost] }
     }
 
     /// Waits until all nodes are ready and agree on the leader. Returns its id.
@@ -121,7 +121,7 @@ impl LocalCluster {
         match kind {
             FaultKind::Killed => self.node(id).signal(Signal::SIGKILL),
             FaultKind::Terminated => self.node(id).signal(Signal::SIGTERM),
-            FaultKind::Paused => self.node(id).signal(Signal::SIGSTOP),
+            FaultKind::Frozen => self.node(id).signal(Signal::SIGSTOP),
             FaultKind::CutOff => {
                 self.network.cut_off(Some(id));
                 Ok(())
@@ -138,7 +138,7 @@ impl LocalCluster {
     pub(crate) fn repair(&mut self, kind: FaultKind, id: u64) -> io::Result<()> {
         match kind {
             FaultKind::Killed | FaultKind::Terminated => self.node(id).start()?,
-            FaultKind::Paused => self.node(id).signal(Signal::SIGCONT)?,
+            FaultKind::Frozen => self.node(id).signal(Signal::SIGCONT)?,
             FaultKind::CutOff => self.network.cut_off(None),
             FaultKind::PowerLost => {}
         }
