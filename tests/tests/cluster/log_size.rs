@@ -116,3 +116,12 @@ async fn indexes(leader: &Client) -> Vec<Value> {
     let nodes = cluster["nodes"].as_array().expect("the field is a list");
     nodes.iter().map(|node| node["last_log_index"].clone()).collect()
 }
+
+#[tokio::test]
+async fn a_snapshot_causes_no_warning() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.client(1).enqueue_many("mail", 10).await;
+    cluster.client(1).post("/v1/cluster/snapshot", json!({})).await.expect(200);
+    let log = cluster.node(1).log();
+    assert!(!log.contains("WARN"), "{log}");
+}

@@ -15,6 +15,8 @@ pub(super) const FILES_PER_COMPACTION: u8 = 8;
 /// A compaction passes its output to the disk in parts of this size, so that the fsyncs of the log
 /// never wait for a large write.
 const SYNC_BYTES: u64 = 256 << 10;
+/// RocksDB logs these warnings for all files that it has not written itself.
+const EXPECTED_WARNINGS: [&str; 2] = ["Tail prefetch size", "without unique ID"];
 
 /// Returns the settings for the file of a memtable. It is not compressed, because most of its rows
 /// are soon deleted.
@@ -72,8 +74,10 @@ pub(super) fn database(options: StateOptions, compactions: Pacer) -> Options {
         let message = message.trim_end();
         match level {
             LogLevel::Error | LogLevel::Fatal => tracing::error!(message, "database"),
-            LogLevel::Warn => tracing::warn!(message, "database"),
-            LogLevel::Debug | LogLevel::Info | LogLevel::Header => {
+            LogLevel::Warn if !EXPECTED_WARNINGS.iter().any(|text| message.contains(text)) => {
+                tracing::warn!(message, "database")
+            }
+            LogLevel::Warn | LogLevel::Debug | LogLevel::Info | LogLevel::Header => {
                 tracing::debug!(message, "database");
             }
         }
