@@ -16,8 +16,9 @@ use super::connection::invalid;
 pub type PeerStream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// Time without traffic after which the kernel checks that the other node still responds.
-const KEEPALIVE_TIME: Duration = Duration::from_secs(15);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// If a node loses its power while it installs a snapshot, the leader waits this long to retry.
+const KEEPALIVE_TIME: Duration = Duration::from_secs(5);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after which the kernel closes a connection whose other end accepts no data. Long enough for
 /// a slow disk that receives a snapshot.
 const USER_TIMEOUT: Duration = Duration::from_secs(30);
