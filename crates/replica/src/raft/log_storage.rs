@@ -150,3 +150,36 @@ impl RaftLogStorage<Config> for LogStorage {
         flushed.await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use ferry_store::LogOptions;
+    use ferry_types::NodeId;
+
+    use super::*;
+
+    /// A node that forgets a vote can help to elect two leaders. Random faults rarely reveal this.
+    #[tokio::test]
+    async fn a_vote_is_confirmed_only_when_it_is_on_disk() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let cluster = "test".parse().expect("the name is valid");
+        let identity = Identity::open(dir.path(), &cluster, NodeId::new(1)).expect("it is empty");
+        identity.record_vote().expect("the disk works");
+        let open = || Log::open(&dir.path().join("log"), LogOptions::default()).expect("no damage");
+        let mut storage = LogStorage::new(open(), identity.into());
+        let (unblock, blocked) = std::sync::mpsc::channel::<()>();
+        let block_writer = Box::new(move |_| _ = blocked.recv());
+        storage.log.append(Vec::new(), block_writer).expect("the disk works");
+
+        let vote = openraft::Vote::new(7, 2);
+        let mut saving = Box::pin(storage.save_vote(&vote));
+        let early = tokio::time::timeout(Duration::from_millis(200), &mut saving).await;
+        assert!(early.is_err(), "the vote was confirmed while the disk was busy");
+        drop(unblock);
+        saving.await.expect("the disk works");
+        drop(storage);
+        assert_eq!(open().state().vote, Some(convert::stored_vote(&vote)));
+    }
+}
