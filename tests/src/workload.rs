@@ -16,7 +16,8 @@ impl Workload {
             producers: 4,
             workers: 4,
             lease_ms: 30_000,
-            has_late_acks: false,
+            interval: ferry_prove::Workload::SHORT_INTERVAL,
+            is_varied: false,
         })
     }
 

@@ -17,12 +17,13 @@ const CRATES: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("forecast", &[]),
     ("test-certificates", &[]),
-    ("core", &["types"]),
+    ("fuzz", &[]),
+    ("core", &["types", "fuzz"]),
     ("api", &["types"]),
     ("tls", &["types", "test-certificates"]),
-    ("store", &["types", "core"]),
+    ("store", &["types", "core", "fuzz"]),
     ("client", &["types", "api", "tls", "test-certificates"]),
-    ("replica", &["types", "core", "store", "tls", "test-certificates"]),
+    ("replica", &["types", "core", "store", "tls", "test-certificates", "fuzz"]),
     ("scheduler", &[]),
     ("dashboard", &["types", "api"]),
     (
@@ -44,6 +45,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("bench", &["types", "api", "tls", "client"]),
     ("bench-peers", &["bench"]),
     ("prove", &["types", "tls", "bench"]),
+    ("sim", &["server", "prove"]),
     ("cli", &["types", "api", "client", "server", "bench", "prove"]),
 ];
 
@@ -55,7 +57,7 @@ const HEAVY_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("rcgen", &["cli", "test-certificates"]),
     ("axum", &["server"]),
     ("reqwest", &["client", "prove"]),
-    ("clap", &["cli", "bench-peers"]),
+    ("clap", &["cli", "bench-peers", "sim"]),
     ("hdrhistogram", &["bench"]),
 ];
 

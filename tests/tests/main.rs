@@ -63,6 +63,7 @@ mod cluster {
 
 /// Killed, paused and failing nodes.
 mod faults {
+    mod bit_flips;
     mod disk_full;
     mod fail_stop;
     mod failover;
@@ -75,6 +76,7 @@ mod requests {
     pub(crate) mod bad_input;
     mod bad_operations;
     mod combined_writes;
+    mod fuzz;
 }
 
 /// Attacks, and the replacement of keys and certificates.

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use ferry_prove::FaultKind::{self, CutOff, Frozen, Killed};
 use ferry_prove::{FaultSummary, History, LocalCluster, Server, Subject, Verdict};
 
 use crate::arguments::Global;
@@ -19,11 +21,12 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 #[command(after_help = "Examples:
   ferry prove
   ferry prove --minutes 10 --nodes 5
-  sudo ferry prove --power-loss
+  sudo ferry prove --faults power-lost,disk-hung,firewalled
   ferry prove --server https://a:7101,https://b:7101,https://c:7101
 
 Starts a temporary cluster, and repeatedly kills, freezes and cuts off its leader under load. Then \
-checks everything that the clients have seen, and writes a report with a timeline.
+checks everything that the clients have seen, and writes a report with a timeline. Faults of disks, \
+power losses and the firewall need root privileges.
 
 With --server or FERRY_SERVER, checks that cluster instead and causes no faults. It enqueues up to \
 500 tasks per second in a temporary queue (prove-...).
@@ -36,12 +39,16 @@ pub(crate) struct Prove {
     /// Number of nodes in the temporary cluster [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=7))]
     nodes: Option<u8>,
-    /// Simulate power losses of all nodes instead of the other faults; needs root privileges
-    #[arg(long)]
-    power_loss: bool,
+    /// Faults to repeat, separated by commas [default: killed,frozen,killed,cut-off,killed]
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = fault())]
+    faults: Option<Vec<FaultKind>>,
     /// File for the HTML report
     #[arg(long, value_name = "FILE", default_value = "ferry-prove.html")]
     report: PathBuf,
+}
+
+fn fault() -> impl TypedValueParser<Value = FaultKind> {
+    PossibleValuesParser::new(FaultKind::NAMES).try_map(|name| name.parse::<FaultKind>())
 }
 
 /// Longer runs would finish more tasks than a cluster keeps by default.
@@ -53,9 +60,9 @@ fn minutes(text: &str) -> Result<Duration, &'static str> {
 
 impl Prove {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        if global.has_servers() && (self.power_loss || self.nodes.is_some()) {
+        if global.has_servers() && (self.faults.is_some() || self.nodes.is_some()) {
             return Err(Failure::new(
-                "--nodes and --power-loss need a temporary cluster; remove --server and FERRY_SERVER",
+                "--nodes and --faults need a temporary cluster; remove --server and FERRY_SERVER",
             ));
         }
         // Created first, so that a wrong path is reported at once.
@@ -66,7 +73,8 @@ impl Prove {
         }
         let (executable, nodes) = (std::env::current_exe()?, self.nodes.unwrap_or(3));
         eprintln!("Starting a temporary cluster of {nodes} nodes.");
-        let cluster = LocalCluster::start(&executable, nodes, self.power_loss).await;
+        let faults = self.faults.clone().unwrap_or(vec![Killed, Frozen, Killed, CutOff, Killed]);
+        let cluster = LocalCluster::start(&executable, nodes, faults).await;
         let mut cluster = cluster.map_err(failed)?;
         let verdict = self.judge(Subject::Local(&mut cluster), report).await;
         let has_held =

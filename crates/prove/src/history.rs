@@ -37,6 +37,14 @@ pub enum Operation {
         /// The task's id, if the call succeeded.
         task: Option<String>,
     },
+    /// A confirmed enqueue that is sent again with the same idempotency key.
+    Repeat {
+        /// The id in the first response.
+        first: String,
+        task: Option<String>,
+    },
+    /// A read of the queue's counts.
+    Read { tasks: usize, unfinished: usize, leased: usize },
     Dequeue {
         /// The leases; empty if the call failed.
         grants: Vec<Grant>,
@@ -97,7 +105,19 @@ pub struct Call {
 }
 
 /// A way in which a node fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    strum::EnumString,
+    strum::VariantNames,
+)]
+#[strum(serialize_all = "kebab-case")]
 #[serde(rename_all = "snake_case")]
 pub enum FaultKind {
     /// SIGKILL.
@@ -110,16 +130,31 @@ pub enum FaultKind {
     CutOff,
     /// The node and all others are killed, and their disks lose all data that was not synced.
     PowerLost,
+    /// Like `CutOff`, but a firewall resets the connections.
+    Firewalled,
+    DiskHung,
+    DiskSlow,
+    DiskFull,
+    /// The node's clock changes by an hour, and the node becomes the leader.
+    ClockJumped,
 }
 
 impl FaultKind {
+    /// The names that `parse` accepts.
+    pub const NAMES: &[&str] = <Self as strum::VariantNames>::VARIANTS;
+
     pub fn name(self) -> &'static str {
         match self {
             Self::Killed => "killed",
-            Self::Terminated => "shut down",
+            Self::Terminated => "terminated",
             Self::Frozen => "frozen",
             Self::CutOff => "cut off",
             Self::PowerLost => "power lost",
+            Self::Firewalled => "firewalled",
+            Self::DiskHung => "disk hung",
+            Self::DiskSlow => "disk slow",
+            Self::DiskFull => "disk full",
+            Self::ClockJumped => "clock jumped",
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Checks Ferry's guarantees from the outside. `ferry prove` and the cluster tests use this crate.
+//! Checks Ferry's guarantees from the outside. `ferry prove`, the simulator and the cluster tests
+//! use this crate.
 //!
 //! A [`Workload`] sends requests and records them in a [`History`]. Meanwhile, [`run`] causes faults
 //! in a [`LocalCluster`]. The functions in [`check`] then search the history for violations, and a
@@ -6,6 +7,7 @@
 
 pub mod check;
 
+mod experiment;
 mod history;
 mod local;
 mod report;
@@ -16,6 +18,7 @@ mod workload;
 
 use std::time::{Duration, Instant};
 
+pub use experiment::{Experiment, Limits, common_leader};
 pub use history::{
     Attempt, AttemptResult, Call, Failure, Fault, FaultKind, Grant, History, Operation, Outcome,
 };
@@ -46,12 +49,12 @@ async fn wait_for<T>(
     timeout: Duration,
     mut find: impl AsyncFnMut() -> Option<T>,
 ) -> Result<T, Error> {
-    let deadline = Instant::now() + timeout;
-    while Instant::now() < deadline {
+    let start = Instant::now();
+    while start.elapsed() < timeout {
         if let Some(value) = find().await {
             return Ok(value);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL.max(start.elapsed() / 10)).await;
     }
     Err(Error(format!("timed out after {} seconds while waiting for {what}", timeout.as_secs())))
 }

@@ -58,7 +58,9 @@ fn bar_colour(kind: FaultKind) -> &'static str {
     match kind {
         FaultKind::Killed | FaultKind::Terminated | FaultKind::PowerLost => "#ffc9c6",
         FaultKind::Frozen => "#c3ecd9",
-        FaultKind::CutOff => "#fbe7a2",
+        FaultKind::CutOff | FaultKind::Firewalled => "#fbe7a2",
+        FaultKind::DiskHung | FaultKind::DiskSlow | FaultKind::DiskFull => "#dcd3f7",
+        FaultKind::ClockJumped => "#d9dde3",
     }
 }
 

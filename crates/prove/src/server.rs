@@ -54,26 +54,36 @@ impl Server {
         Ok(Self { id, url: url.trim_end_matches('/').to_owned(), http })
     }
 
-    /// Sends a write of the workload.
-    pub(crate) async fn post(
+    /// Sends a request of the workload. It is a read if it has no body.
+    pub(crate) async fn send(
         &self,
         path: &str,
-        key: &str,
-        body: &Value,
+        key: Option<&str>,
+        body: Option<&Value>,
     ) -> Result<Answer, Failure> {
-        let request = self.request(Method::POST, path).header("idempotency-key", key).json(body);
+        let mut request = match body {
+            Some(body) => self.request(Method::POST, path).json(body),
+            None => self.request(Method::GET, path),
+        };
+        if let Some(key) = key {
+            request = request.header("idempotency-key", key);
+        }
         send(request).await.map_err(|error| Failure::from(&error))
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Result<Value, Error> {
+    pub async fn get(&self, path: &str) -> Result<Value, Error> {
         self.expect_success(self.request(Method::GET, path)).await
+    }
+
+    pub async fn post(&self, path: &str, body: &Value) -> Result<Value, Error> {
+        self.expect_success(self.request(Method::POST, path).json(body)).await
     }
 
     pub(crate) async fn put(&self, path: &str, body: &Value) -> Result<Value, Error> {
         self.expect_success(self.request(Method::PUT, path).json(body)).await
     }
 
-    pub(crate) async fn delete(&self, path: &str) -> Result<Value, Error> {
+    pub async fn delete(&self, path: &str) -> Result<Value, Error> {
         self.expect_success(self.request(Method::DELETE, path)).await
     }
 

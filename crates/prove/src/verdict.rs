@@ -1,7 +1,6 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::check::{self, Minimum};
 use crate::{FaultKind, History, Outcome};
@@ -47,18 +46,8 @@ pub struct FaultSummary {
 
 impl Verdict {
     /// Judges a run that has emptied its queue. It must contain each of the `planned` faults.
-    pub(crate) fn new(
-        history: &History,
-        tasks: &[Value],
-        digests: Option<&[String]>,
-        planned: &[FaultKind],
-    ) -> Self {
+    pub(crate) fn new(history: &History, properties: Vec<Property>, planned: &[FaultKind]) -> Self {
         let calls = history.calls();
-        let mut properties = check::properties(&calls, tasks);
-        properties.extend(digests.map(|digests| Property {
-            name: "All nodes end with the same state",
-            violations: check::states_are_equal(digests),
-        }));
         let planned: BTreeSet<_> = planned.iter().copied().collect();
         let minimum = |faults| Minimum { enqueues: TASKS_MIN, acks: TASKS_MIN, faults };
         // Without planned faults, only the numbers of calls are checked.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ferry_prove::check::{self, Minimum};
 use ferry_prove::{
-    Attempt, AttemptResult, Call, Failure, FaultKind, Grant, History, Operation, Outcome,
+    Attempt, AttemptResult, Call, Failure, FaultKind, Grant, History, Limits, Operation, Outcome,
 };
 use serde_json::{Value, json};
 
@@ -110,6 +110,82 @@ fn a_write_gap_extends_to_the_ends_of_the_window() {
     history.record(enqueue(40, "b", "t2"));
     assert_eq!(history.longest_write_gap(at(0), at(50)).as_millis(), 30);
     assert_eq!(history.longest_write_gap(at(0), at(90)).as_millis(), 49);
+}
+
+#[test]
+fn a_repeat_with_another_result_is_found() {
+    let repeat =
+        |task: &str| [call(1, Operation::Repeat { first: "t1".into(), task: Some(task.into()) })];
+    assert!(check::repeats_return_the_same_task(&repeat("t1")).is_empty());
+    finds("t1 was not returned", check::repeats_return_the_same_task(&repeat("t2")));
+}
+
+#[test]
+fn a_wrong_count_is_found() {
+    let tasks = [task("t1", "a", "ready"), task("t2", "b", "ready")];
+    let violations = |count| {
+        let read = call(2, Operation::Read { tasks: count, unfinished: 0, leased: 0 });
+        check::reads_match_their_index(
+            &[enqueue(1, "a", "t1"), read, enqueue(4, "b", "t2")],
+            &tasks,
+        )
+    };
+    finds("missed a task", violations(0));
+    assert!(violations(1).is_empty());
+    finds("before it was enqueued", violations(2));
+    finds("do not exist", violations(3));
+}
+
+#[test]
+fn an_overtaking_task_is_found() {
+    let tasks = ["t1", "t2"].map(|id| json!({"id": id, "key": "k", "finished_at": time(5)}));
+    let calls = |second| [dequeue(1, "t1", "a", 1), dequeue(second, "t2", "b", 2)];
+    assert!(check::keys_keep_their_order(&calls(5_000), &tasks).is_empty());
+    finds("overtook", check::keys_keep_their_order(&calls(4_999), &tasks));
+}
+
+#[test]
+fn an_early_task_is_found() {
+    let tasks = [json!({"id": "t1", "enqueued_at": time(1), "labels": {"delay_ms": "700"}})];
+    assert!(check::no_task_runs_early(&[dequeue(1_700, "t1", "a", 1)], &tasks).is_empty());
+    finds("1 ms early", check::no_task_runs_early(&[dequeue(1_699, "t1", "a", 1)], &tasks));
+}
+
+#[test]
+fn unsteady_time_is_found() {
+    let violations = |real_ms, seconds| {
+        let task = |id, at| json!({"id": id, "enqueued_at": time(at)});
+        let calls = [enqueue(0, "a", "t1"), enqueue(real_ms, "b", "t2")];
+        check::time_is_steady(&calls, &[task("t1", 5), task("t2", seconds)])
+    };
+    assert!(violations(40_000, 45).is_empty());
+    finds("jumped", violations(1, 45));
+    finds("jumped", violations(1, 4));
+    finds("stood still", violations(40_000, 5));
+}
+
+#[test]
+fn an_exceeded_limit_is_found() {
+    let read = [call(1, Operation::Read { tasks: 9, unfinished: 5, leased: 2 })];
+    assert!(check::limits_hold(&read, Limits { tasks: 5, leases: 2 }).is_empty());
+    finds("exceeds", check::limits_hold(&read, Limits { tasks: 4, leases: 2 }));
+    finds("exceeds", check::limits_hold(&read, Limits { tasks: 5, leases: 1 }));
+}
+
+#[test]
+fn a_missing_or_repeated_firing_is_found() {
+    let violations = |seconds: &[u8]| {
+        let tasks: Vec<_> = seconds.iter().map(|at| json!({"firing": {"at": time(*at)}})).collect();
+        check::schedule_fires_once(&tasks, 1_000, 4_000)
+    };
+    assert!(violations(&[1, 2, 3]).is_empty());
+    for wrong in [&[1, 3][..], &[1, 2], &[1, 2, 2, 3]] {
+        finds("follows", violations(wrong));
+    }
+}
+
+fn time(seconds: u8) -> String {
+    format!("1970-01-01T00:00:{seconds:02}Z")
 }
 
 fn finds(text: &str, violations: Vec<String>) {

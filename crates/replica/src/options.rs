@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ferry_core::command::TableLimits;
+use ferry_store::LogOptions;
 use ferry_tls::Certificates;
 use ferry_types::{ClusterId, NodeAddress, NodeId};
 
@@ -35,6 +36,8 @@ pub struct ReplicaOptions {
     pub snapshot_bytes: u64,
     /// Number of log entries that are kept after a snapshot, for nodes that lag behind.
     pub log_entries_kept: u64,
+    pub log: LogOptions,
+    pub memtable_bytes: usize,
     /// Replicated time between two comparisons of the nodes' states.
     pub state_check_interval: Duration,
     /// Format levels that this node reads: [`ferry_core::FORMAT_LEVELS`], except in tests.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ferry_core::Effect;
-use ferry_store::{Identity, Log, LogId, LogOptions, OpenedState, State, StateOptions};
+use ferry_store::{Identity, Log, LogId, OpenedState, State, StateOptions};
 use ferry_types::GroupId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
@@ -240,10 +240,13 @@ async fn open_data_dir(
         let group = options.data_dir.join(format!("group-{}", GroupId::FIRST));
         let log_dir = group.join("log");
         identity.check_log(&log_dir)?;
-        let log = Log::open(&log_dir, LogOptions::default())?;
-        let format_level_max = *options.format_levels.end();
-        let opened =
-            State::open(&group, StateOptions { format_level_max, ..StateOptions::default() })?;
+        let log = Log::open(&log_dir, options.log)?;
+        let state_options = StateOptions {
+            memtable_bytes: options.memtable_bytes,
+            format_level_max: *options.format_levels.end(),
+            ..StateOptions::default()
+        };
+        let opened = State::open(&group, state_options)?;
         check_no_gap(group, &log, &opened)?;
         // After a power failure the log may end before the state: entries are applied once a
         // majority has synced them, and the state may reach this node's disk first. openraft then

@@ -36,4 +36,4 @@ pub use config::{
     Config, ConfigKey, ConfigProblem, ConfigProblems, ConfigSource, Fallback, KEYS, Kind,
     LogFormat, Protection,
 };
-pub use run::{ServeError, run};
+pub use run::{ServeError, run, run_with};

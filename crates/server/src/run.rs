@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_core::Effect;
-use ferry_replica::{Replica, StartError};
+use ferry_replica::{Replica, ReplicaOptions, StartError};
 use ferry_tls::{Certificates, TlsError};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -67,13 +67,26 @@ pub enum ServeError {
 /// # Errors
 /// See [`ServeError`]. After `Fatal`, the caller must exit without waiting for background tasks.
 pub async fn run(config: Config) -> Result<(), ServeError> {
+    run_with(config, |_| {}).await
+}
+
+/// Like [`run`], but `adjust` can change options that have no setting. The simulator uses this to
+/// make rare events frequent.
+///
+/// # Errors
+/// See [`run`].
+pub async fn run_with(
+    config: Config,
+    adjust: impl FnOnce(&mut ReplicaOptions),
+) -> Result<(), ServeError> {
     logging::start(&config).map_err(ServeError::Telemetry)?;
     raise_open_file_limit();
     let stopped = stop_signal()?;
     warn_about_open_ports(&config.protection);
     let certificates =
         config.protection.certificates.clone().map(Certificates::load).transpose()?;
-    let replica_options = config.replica_options(certificates.clone());
+    let mut replica_options = config.replica_options(certificates.clone());
+    adjust(&mut replica_options);
     let credentials = Credentials::new(certificates, &config.protection);
     let process = ProcessState::new(config.node, Hosts::from_config(&config), credentials);
     let closing = CancellationToken::new();

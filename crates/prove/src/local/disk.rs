@@ -5,7 +5,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use nix::errno::Errno;
+use nix::fcntl::posix_fallocate;
 use nix::libc;
+
+use super::run;
 
 const IMAGE_BYTES: u64 = 4 << 30;
 /// `EXT4_IOC_SHUTDOWN` stops a file system at once.
@@ -13,7 +16,7 @@ const SHUTDOWN: libc::Ioctl = 0x8004_587d_u32 as libc::Ioctl;
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`: writes neither the data nor the journal first.
 const WITHOUT_FLUSH: u32 = 2;
 
-/// An ext4 file system in a file, which can lose its power. Needs root privileges.
+/// An ext4 file system in a file, which can fail. Needs root privileges.
 pub(super) struct Disk {
     /// The directory at which the file system is mounted.
     path: PathBuf,
@@ -40,6 +43,24 @@ impl Disk {
         self.mount()
     }
 
+    /// Blocks all writes. Even SIGKILL cannot end a process that waits for one.
+    pub(super) fn freeze(&self) -> io::Result<()> {
+        run(Command::new("fsfreeze").arg("--freeze").arg(&self.path))
+    }
+
+    pub(super) fn thaw(&self) -> io::Result<()> {
+        run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.path))
+    }
+
+    /// Uses all free space until the returned file is closed.
+    pub(super) fn fill(&self) -> io::Result<File> {
+        let filler = tempfile::tempfile_in(&self.path)?;
+        match posix_fallocate(&filler, 0, IMAGE_BYTES.cast_signed()) {
+            Ok(()) | Err(Errno::ENOSPC) => Ok(filler),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     fn mount(&self) -> io::Result<()> {
         // Without periodic commits, a missing fsync is not hidden.
         run(Command::new("mount").args(["-o", "loop,commit=300"]).arg(self.image()).arg(&self.path))
@@ -59,13 +80,4 @@ impl Drop for Disk {
         // Fails if the disk could not be mounted.
         let _ = self.unmount();
     }
-}
-
-fn run(command: &mut Command) -> io::Result<()> {
-    let message = match command.output() {
-        Ok(output) if output.status.success() => return Ok(()),
-        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        Err(error) => format!("{}: {error}", command.get_program().display()),
-    };
-    Err(io::Error::other(message))
 }

@@ -1,26 +1,26 @@
 //! A temporary cluster on this machine, and the faults that it can have.
 
 mod disk;
-mod network;
+mod faults;
+mod namespaces;
+mod proxies;
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use self::disk::Disk;
-use self::network::Network;
-use crate::{Error, FaultKind, Server, wait_for};
+use self::namespaces::Namespaces;
+use self::proxies::Proxies;
+use crate::{Error, FaultKind, Server};
 
-/// Time in which a cluster without faults must become ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// With frequent snapshots and a short log, faults also interrupt snapshots and their transfer.
 const SETTINGS: [&str; 4] =
     ["serve", "--cluster=prove", "--snapshot-entries=1000", "--log-entries-kept=100"];
@@ -32,46 +32,86 @@ pub struct LocalCluster {
     disks: Vec<Disk>,
     network: Network,
     directory: TempDir,
+    /// The faults that a run repeats, in order.
+    pub(crate) faults: Vec<FaultKind>,
+}
+
+enum Network {
+    Proxies(Proxies),
+    Namespaces(Namespaces),
 }
 
 struct Node {
     server: Server,
     command: Command,
     process: Option<Child>,
+    /// The file with the error of the clock, in seconds.
+    clock: PathBuf,
 }
 
 impl LocalCluster {
-    /// Starts a cluster. The kernel kills its nodes when the calling thread ends.
+    /// Starts a cluster that can have these faults. It must be used on the calling thread, and the
+    /// kernel kills its nodes when that thread ends.
     ///
     /// # Errors
-    /// The cluster does not start, or `can_lose_power` is set without root privileges.
-    pub async fn start(executable: &Path, nodes: u8, can_lose_power: bool) -> Result<Self, Error> {
+    /// The cluster does not start, or a fault needs privileges or programs that are missing.
+    pub async fn start(
+        executable: &Path,
+        nodes: u8,
+        faults: Vec<FaultKind>,
+    ) -> Result<Self, Error> {
+        use FaultKind::{DiskFull, DiskHung, DiskSlow, PowerLost};
         let failed = Error::cannot::<io::Error>("start a cluster");
         let directory =
             tempfile::Builder::new().prefix("ferry-prove-").tempdir().map_err(&failed)?;
-        let mut cluster =
-            Self { nodes: Vec::new(), disks: Vec::new(), network: Network::default(), directory };
+        let network = if faults.contains(&FaultKind::Firewalled) {
+            let failed =
+                Error::cannot("create a firewall, which needs nftables and root privileges");
+            Network::Namespaces(Namespaces::new().map_err(failed)?)
+        } else {
+            Network::Proxies(Proxies::default())
+        };
+        let has_disks =
+            faults.iter().any(|it| matches!(it, PowerLost | DiskHung | DiskSlow | DiskFull));
+        let mut cluster = Self { nodes: Vec::new(), disks: Vec::new(), network, directory, faults };
         let mut members = Vec::new();
         for id in 1..=nodes {
-            let (http, peer) = (address(7_300, id), address(7_400, id));
-            let proxy = cluster.network.add(id.into(), peer).await.map_err(&failed)?;
-            members.push(format!("{id}@http://{http}@{proxy}"));
             let folder = cluster.directory.path().join(format!("node-{id}"));
-            if can_lose_power {
+            if has_disks {
                 let cannot_mount = Error::cannot("mount a disk, which needs root privileges");
                 cluster.disks.push(Disk::create(folder.clone()).map_err(cannot_mount)?);
             }
-            let mut command = serve(executable, &folder).map_err(&failed)?;
-            command.args([format!("--node={id}"), format!("--http-listen={http}")]);
-            command.args([format!("--peer-listen={peer}"), format!("--peer-advertise={proxy}")]);
-            let server = Server::new(id.into(), &format!("http://{http}"), None, None)?;
-            cluster.nodes.push(Node { server, command, process: None });
+            members.push(cluster.add_node(id, executable, &folder).await.map_err(&failed)?);
         }
         for node in &mut cluster.nodes {
             node.command.args(["--members", &members.join(";")]);
-            node.start().map_err(&failed)?;
+            node.start(&cluster.network).map_err(&failed)?;
         }
         Ok(cluster)
+    }
+
+    /// Prepares a node. Returns its part of the setting `members`.
+    async fn add_node(&mut self, id: u8, executable: &Path, folder: &Path) -> io::Result<String> {
+        let (mut command, clock) = (serve(executable, folder)?, folder.with_extension("clock"));
+        let (mut http, mut peer) = (address(7_300, id), address(7_400, id));
+        let advertised = match &mut self.network {
+            Network::Proxies(proxies) => proxies.add(id.into(), peer).await?,
+            Network::Namespaces(namespaces) => {
+                http.set_ip(namespaces.add(id)?.into());
+                peer.set_ip(http.ip());
+                command.args(["--allow-plaintext", "--allow-anonymous"]);
+                peer
+            }
+        };
+        command.args([format!("--node={id}"), format!("--http-listen={http}")]);
+        command.args([format!("--peer-listen={peer}"), format!("--peer-advertise={advertised}")]);
+        if self.faults.contains(&FaultKind::ClockJumped) {
+            use_fake_clock(&mut command, &clock)?;
+        }
+        let server = Server::new(id.into(), &format!("http://{http}"), None, None);
+        let server = server.map_err(io::Error::other)?;
+        self.nodes.push(Node { server, command, process: None, clock });
+        Ok(format!("{id}@http://{http}@{advertised}"))
     }
 
     /// Stops the nodes without deleting their logs and data. Returns the directory with these files.
@@ -83,77 +123,24 @@ impl LocalCluster {
     pub(crate) fn servers(&self) -> Vec<Server> {
         self.nodes.iter().map(|node| node.server.clone()).collect()
     }
+}
 
-    /// Returns the faults that a run repeats, in order.
-    pub(crate) fn faults(&self) -> &'static [FaultKind] {
-        use FaultKind::{CutOff, Frozen, Killed, PowerLost};
-        if self.disks.is_empty() { &[Killed, Frozen, Killed, CutOff, Killed] } else { &[PowerLost] }
-    }
-
-    /// Waits until all nodes are ready and agree on the leader. Returns its id.
-    pub(crate) async fn wait_for_leader(&self) -> Result<u64, Error> {
-        wait_for("all nodes to follow one leader", READY_TIMEOUT, async || {
-            let mut leaders = Vec::new();
-            for Node { server, .. } in &self.nodes {
-                server.get("/readyz").await.ok()?;
-                leaders.push(server.get("/v1/cluster").await.ok()?["leader"].as_u64()?);
-            }
-            leaders.iter().all(|leader| *leader == leaders[0]).then_some(leaders[0])
-        })
-        .await
-    }
-
-    /// Waits until all nodes have applied the same entries. Returns the digests of their states.
-    pub(crate) async fn digests(&self) -> Result<Vec<String>, Error> {
-        wait_for("all nodes to reach the same log index", READY_TIMEOUT, async || {
-            let mut digests = Vec::new();
-            for node in &self.nodes {
-                digests.push(node.server.get("/v1/cluster/digest").await.ok()?);
-            }
-            let have_one_index = digests.iter().all(|it| it["index"] == digests[0]["index"]);
-            have_one_index.then(|| digests.iter().map(|it| it["digest"].to_string()).collect())
-        })
-        .await
-    }
-
-    /// Causes a fault of a node. A power loss affects all nodes, and they restart at once.
-    pub(crate) fn cause(&mut self, kind: FaultKind, id: u64) -> io::Result<()> {
-        match kind {
-            FaultKind::Killed => self.node(id).signal(Signal::SIGKILL),
-            FaultKind::Terminated => self.node(id).signal(Signal::SIGTERM),
-            FaultKind::Frozen => self.node(id).signal(Signal::SIGSTOP),
-            FaultKind::CutOff => {
-                self.network.cut_off(Some(id));
-                Ok(())
-            }
-            FaultKind::PowerLost => {
-                self.nodes.iter().try_for_each(|node| node.signal(Signal::SIGKILL))?;
-                self.nodes.iter_mut().try_for_each(Node::wait)?;
-                self.disks.iter().try_for_each(Disk::lose_power)?;
-                self.nodes.iter_mut().try_for_each(Node::start)
-            }
+impl Drop for LocalCluster {
+    fn drop(&mut self) {
+        for disk in &self.disks {
+            // Fails unless the disk is frozen.
+            let _ = disk.thaw();
         }
-    }
-
-    pub(crate) fn repair(&mut self, kind: FaultKind, id: u64) -> io::Result<()> {
-        match kind {
-            FaultKind::Killed | FaultKind::Terminated => self.node(id).start()?,
-            FaultKind::Frozen => self.node(id).signal(Signal::SIGCONT)?,
-            FaultKind::CutOff => self.network.cut_off(None),
-            FaultKind::PowerLost => {}
-        }
-        Ok(())
-    }
-
-    fn node(&mut self, id: u64) -> &mut Node {
-        self.nodes.iter_mut().find(|node| node.server.id == id).expect("the id is that of a member")
     }
 }
 
 impl Node {
-    fn start(&mut self) -> io::Result<()> {
+    fn start(&mut self, network: &Network) -> io::Result<()> {
         self.wait()?;
-        self.process = Some(self.command.spawn()?);
+        self.process = Some(match network {
+            Network::Proxies(_) => self.command.spawn()?,
+            Network::Namespaces(all) => all.inside(self.server.id, || self.command.spawn())?,
+        });
         Ok(())
     }
 
@@ -196,4 +183,21 @@ fn serve(executable: &Path, folder: &Path) -> io::Result<Command> {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).process_group(0);
     ferry_bench::die_with_parent(&mut command);
     Ok(command)
+}
+
+fn use_fake_clock(command: &mut Command, clock: &Path) -> io::Result<()> {
+    let (source, library) = (clock.with_extension("c"), clock.with_extension("so"));
+    fs::write(&source, include_str!("clock.c"))?;
+    run(Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]))?;
+    command.env("LD_PRELOAD", library).env("CLOCK_ERROR_FILE", clock);
+    fs::write(clock, "0")
+}
+
+fn run(command: &mut Command) -> io::Result<()> {
+    let message = match command.output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        Err(error) => format!("{}: {error}", command.get_program().display()),
+    };
+    Err(io::Error::other(message))
 }

@@ -158,6 +158,8 @@ fn options(
         snapshot_entries: 200,
         snapshot_bytes: 64 << 20,
         log_entries_kept: 100,
+        log: crate::LogOptions::default(),
+        memtable_bytes: crate::StateOptions::default().memtable_bytes,
         state_check_interval: Duration::from_secs(3_600),
         format_levels: FORMAT_LEVELS,
         table_limits: TableLimits {

@@ -137,6 +137,8 @@ mod tests {
             snapshot_entries: count,
             snapshot_bytes: 1 << 20,
             log_entries_kept: count,
+            log: crate::LogOptions::default(),
+            memtable_bytes: crate::StateOptions::default().memtable_bytes,
             state_check_interval: Duration::from_secs(3_600),
             format_levels: FORMAT_LEVELS,
             table_limits: TableLimits {

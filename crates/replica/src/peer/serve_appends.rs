@@ -99,3 +99,55 @@ fn append_request(frame: Frame) -> io::Result<(LeaderInfo, AppendEntriesRequest<
     let committed = request.leader_commit.map_or(0, |id| id.index);
     Ok((LeaderInfo { at, committed, received: Instant::now() }, request))
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use ferry_fuzz::Format;
+    use ferry_types::GroupId;
+    use tokio_util::codec::{Decoder, Encoder};
+
+    use super::*;
+    use crate::wire::{FrameCodec, SnapshotFile, StatusReply, TransferRequest, VoteRequest};
+
+    fn corpus() -> [Body; 6] {
+        let encodings = include_str!("../../../store/tests/golden/encodings.txt");
+        let entries = ferry_fuzz::hex_lines(encodings, "entry").into_iter().map(Bytes::from);
+        let entries: Vec<_> = entries.collect();
+        let id = LogEntry::decode(entries[0].clone()).expect("the entry is valid").id;
+        let vote = ferry_store::Vote { term: id.term, node: id.node, committed: true }.into();
+        let (last, members) = (Some(id.into()), [(1, "a:1".to_owned())].into());
+        [
+            Body::Append(AppendRequest {
+                vote,
+                previous: last,
+                committed: last,
+                entries,
+                at_ms: 1,
+            }),
+            Body::Appended(AppendReply { matching: last, conflict: last, higher: Some(vote) }),
+            Body::Vote(VoteRequest { vote, last, is_transfer: true }),
+            Body::Transfer(TransferRequest { from: vote, to: 1, last }),
+            Body::StatusIs(StatusReply { term: 1, last, members, ..StatusReply::default() }),
+            Body::SnapshotFile(SnapshotFile { name: "CURRENT".into(), bytes: 1, crc32: 2 }),
+        ]
+    }
+
+    #[test]
+    fn fuzzed_frames_are_decoded_or_rejected() {
+        let corpus = corpus().map(|body| encode_frame(body).body.to_vec());
+        ferry_fuzz::run(Format::Protobuf, &corpus, 100_000, |input| {
+            let (mut codec, mut wire) = (FrameCodec::default(), BytesMut::from(input));
+            // Without a header, the first bytes are taken for a length.
+            let _ = codec.decode(&mut wire);
+            assert!(wire.capacity() < 2 << 20, "memory was reserved for a false length");
+            wire.clear();
+            let frame = Frame { group: GroupId::FIRST, body: input.to_vec().into() };
+            codec.encode(frame, &mut wire).expect("the frame is small");
+            let frame = codec.decode(&mut wire).ok().flatten().expect("the frame is complete");
+            let Ok(body) = decode_frame(frame.clone()) else { return false };
+            assert_eq!(decode_frame(encode_frame(body.clone())).ok().as_ref(), Some(&body));
+            !matches!(body, Body::Append(_)) || append_request(frame).is_ok()
+        });
+    }
+}

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use ferry_core::FORMAT_LEVELS;
 use ferry_core::command::TableLimits;
-use ferry_replica::{Bootstrap, ReplicaOptions};
+use ferry_replica::{Bootstrap, LogOptions, ReplicaOptions, StateOptions};
 use ferry_tls::Certificates;
 use ferry_types::{ClusterId, NodeAddress, NodeId};
 
@@ -115,6 +115,8 @@ impl Config {
             snapshot_entries: self.snapshot_entries,
             snapshot_bytes: self.snapshot_bytes,
             log_entries_kept: self.log_entries_kept,
+            log: LogOptions::default(),
+            memtable_bytes: StateOptions::default().memtable_bytes,
             state_check_interval: STATE_CHECK_INTERVAL,
             format_levels: FORMAT_LEVELS,
             table_limits: self.table_limits,

@@ -228,3 +228,5 @@ impl Log {
 
 #[cfg(test)]
 mod fsync_tests;
+#[cfg(test)]
+mod fuzz_tests;

@@ -103,7 +103,7 @@ impl IncomingSnapshot {
 }
 
 /// Returns true for names that RocksDB may use and that cannot leave the directory.
-fn is_file_name(name: &str) -> bool {
+pub(super) fn is_file_name(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     !name.is_empty() && name.len() <= 100 && !name.starts_with('.') && name.bytes().all(allowed)
 }

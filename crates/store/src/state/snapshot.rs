@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::db::Db;
+use super::incoming::is_file_name;
 use super::keyspace::{APPLIED_KEY, MEMBERSHIP_KEY};
 use crate::directory::{self, OwnedDir};
 use crate::row::{LogIdRow, StoredMembershipRow};
@@ -116,7 +117,7 @@ impl Snapshot {
 
     /// Returns the total size of the files.
     pub fn bytes(&self) -> u64 {
-        self.files().iter().map(|file| file.bytes).sum()
+        self.files().iter().map(|file| file.bytes).fold(0, u64::saturating_add)
     }
 
     /// Opens a file of the snapshot.
@@ -173,6 +174,9 @@ impl Snapshot {
         else {
             return Err(StoreError::corrupt(&dir.manifest(), "the file is missing"));
         };
+        if !files.iter().all(|file| is_file_name(&file.name)) {
+            return Err(StoreError::corrupt(&dir.manifest(), "a file name is invalid"));
+        }
         let meta = SnapshotMeta { last: last.map(LogId::from), membership: membership.into() };
         let files = files
             .into_iter()
@@ -262,5 +266,29 @@ fn sync_and_sum(path: &Path) -> io::Result<u32> {
             0 => return Ok(sum.finalize()),
             length => sum.update(&buffer[..length]),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferry_fuzz::Format;
+
+    use super::*;
+
+    #[test]
+    fn fuzzed_manifests_are_read_or_reported() {
+        let encodings = include_str!("../../tests/golden/encodings.txt");
+        let corpus = ferry_fuzz::hex_lines(encodings, "manifest");
+        let dir = tempfile::tempdir_in("/dev/shm").expect("the directory is writable");
+        ferry_fuzz::run(Format::Protobuf, &corpus, 20_000, |input| {
+            let content = [&crc32fast::hash(input).to_be_bytes(), input].concat();
+            fs::write(dir.path().join("manifest"), content).expect("the directory is writable");
+            let Ok(snapshot) = Snapshot::open_existing(1, dir.path().into()) else { return false };
+            for SnapshotFile { name, bytes, .. } in snapshot.files() {
+                assert!(snapshot.bytes() >= *bytes);
+                assert!(snapshot.open(name).is_err(), "{name:?} is outside the snapshot");
+            }
+            true
+        });
     }
 }

@@ -103,7 +103,21 @@ impl Record {
             return Ok(None);
         }
         stream.advance(HEADER_BYTES);
-        Self::parse(kind, stream.split_to(length)).map(Some)
+        let record = Self::parse(kind, stream.split_to(length))?;
+        if record.ids().iter().flatten().any(|id| id.index.get() == u64::MAX) {
+            return Err("a record has an impossible index".into());
+        }
+        Ok(Some(record))
+    }
+
+    /// Returns the entries after which the record can make the log continue.
+    fn ids(&self) -> [Option<LogId>; 2] {
+        match self {
+            Self::Head(head) => [head.state.purged, head.state.last],
+            Self::Entry(LogEntry { id, .. }) | Self::Purged(id) => [Some(*id), None],
+            Self::Truncated(keep) => [*keep, None],
+            Self::Vote(_) | Self::Committed(_) => [None, None],
+        }
     }
 
     fn parse(kind: u8, body: Bytes) -> Result<Self, String> {

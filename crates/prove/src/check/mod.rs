@@ -18,6 +18,17 @@ macro_rules! require {
     };
 }
 
+mod order;
+
+pub(crate) use order::millis;
+pub use order::{
+    keys_keep_their_order, limits_hold, no_task_runs_early, reads_match_their_index,
+    repeats_return_the_same_task, schedule_fires_once, time_is_steady,
+};
+
+/// The name of the only property that can depend on the clocks of the nodes.
+pub const STEADY_TIME: &str = "Time neither jumps nor stands still";
+
 /// Minimum activity for the result of a run to be meaningful.
 #[derive(Clone, Copy, Debug)]
 pub struct Minimum {
@@ -39,6 +50,11 @@ pub fn properties(calls: &[Call], tasks: &[Value]) -> Vec<Property> {
         ("No task has two leases at a time", leases_do_not_overlap(calls)),
         ("Fencing tokens always increase", tokens_increase(calls)),
         ("No response reflects an outdated state", indexes_never_decrease(calls)),
+        ("Reads count exactly the stored tasks", reads_match_their_index(calls, tasks)),
+        ("A repeated request returns the same task", repeats_return_the_same_task(calls)),
+        ("Tasks with the same key run in order", keys_keep_their_order(calls, tasks)),
+        ("No delayed task runs early", no_task_runs_early(calls, tasks)),
+        (STEADY_TIME, time_is_steady(calls, tasks)),
     ];
     checked.map(|(name, violations)| Property { name, violations }).into()
 }

@@ -21,17 +21,17 @@ struct Handshake {
 
 /// One proxy in front of the peer port of each node. The proxies stop when this is dropped.
 #[derive(Default)]
-pub(super) struct Network {
+pub(super) struct Proxies {
     cut_off: watch::Sender<Option<u64>>,
-    proxies: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
-impl Network {
+impl Proxies {
     /// Starts the proxy for a node, and returns its address.
     pub(super) async fn add(&mut self, node: u64, target: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind((target.ip(), 0)).await?;
         let (address, cut_off) = (listener.local_addr()?, self.cut_off.subscribe());
-        self.proxies.spawn(async move {
+        self.tasks.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((caller, _)) = listener.accept().await {
                 connections.spawn(connect(caller, node, target, cut_off.clone()));

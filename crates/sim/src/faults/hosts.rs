@@ -1,0 +1,99 @@
+//! Faults of processes, clocks and disks.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::{Incident, let_it_last};
+use crate::cluster::{CHECK_INTERVAL, Crash};
+use crate::kernel::{self, Disk, HostId, Space};
+use crate::random;
+
+/// Two clocks differ by less than the retention of the keys of forwarded requests.
+const CLOCK_ERROR_MAX_MS: i64 = 120_000;
+
+impl Incident<'_> {
+    pub(super) async fn crash(&self, crash: Crash) {
+        self.keep_down(self.host, crash, self.expect_failover()).await;
+    }
+
+    pub(super) async fn crash_all(&self, crash: Crash) {
+        let crash = |host| self.keep_down(host, crash, sleep(random::millis(15..4_000)));
+        join_all(self.cluster.hosts().into_iter().map(crash)).await;
+    }
+
+    /// Stops the disk at a random step of an operation with many syncs, and then crashes the node.
+    pub(super) async fn crash_midway(&self) {
+        let (kinds, step) = ([Crash::Kill, Crash::PowerLoss], random::below(24) as u8);
+        if random::one_in(2) {
+            // The node then recovers its files, and often receives a snapshot.
+            self.crash(random::pick(&kinds)).await;
+            self.disk(|disk| disk.hangs_after = Some(2 * step));
+            sleep(4 * CHECK_INTERVAL).await;
+        } else {
+            self.disk(|disk| disk.hangs_after = Some(step));
+            let _ = timeout(CHECK_INTERVAL, self.request_snapshot()).await;
+        }
+        self.disk(|disk| (disk.hangs_after, disk.is_hanging) = (None, false));
+        self.keep_down(self.host, random::pick(&kinds), let_it_last()).await;
+    }
+
+    async fn keep_down(&self, host: HostId, crash: Crash, until: impl Future<Output = ()>) {
+        self.cluster.crash(host, crash);
+        self.cluster.node(host).holds += 1;
+        until.await;
+        self.cluster.node(host).holds -= 1;
+        self.cluster.start_node(host);
+    }
+
+    pub(super) async fn freeze(&self) {
+        let Some(id) = self.cluster.node(self.host).process.as_ref().map(|it| it.id) else {
+            return;
+        };
+        kernel::with(|kernel| kernel.set_frozen(id, true));
+        self.expect_failover().await;
+        kernel::with(|kernel| kernel.set_frozen(id, false));
+    }
+
+    /// Sets a wrong time, which stays until the next jump.
+    pub(super) fn change_clock(&self) {
+        kernel::with(|kernel| {
+            let error_ms = kernel.random.i64(-CLOCK_ERROR_MAX_MS..CLOCK_ERROR_MAX_MS);
+            kernel.hosts[self.host].clock_error_ms = error_ms;
+        });
+    }
+
+    pub(super) async fn slow_down_disk(&self) {
+        let delay = random::millis(60..2_000);
+        self.disk(|disk| disk.delay = delay);
+        let_it_last().await;
+        self.disk(|disk| disk.delay = Duration::ZERO);
+    }
+
+    pub(super) async fn hang_disk(&self) {
+        self.disk(|disk| disk.is_hanging = true);
+        self.expect_failover().await;
+        self.disk(|disk| disk.is_hanging = false);
+    }
+
+    pub(super) async fn fail_sync(&self) {
+        self.disk(|disk| disk.fails_next_sync = true);
+        self.expect_failover().await;
+        self.disk(|disk| disk.fails_next_sync = false);
+        // Reveals data that only seems to be on disk.
+        if random::one_in(2) {
+            self.keep_down(self.host, Crash::PowerLoss, async {}).await;
+        }
+    }
+
+    pub(super) async fn fill_disk(&self, space: Space) {
+        self.disk(|disk| disk.space = space);
+        let_it_last().await;
+        self.disk(|disk| disk.space = Space::Plenty);
+    }
+
+    fn disk(&self, change: impl FnOnce(&mut Disk)) {
+        kernel::with(|kernel| change(&mut kernel.hosts[self.host].disk));
+    }
+}

@@ -1,0 +1,201 @@
+//! Causes faults and repairs them. Up to three faults overlap.
+
+mod hosts;
+mod network;
+mod operator;
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::cluster::{CHECK_INTERVAL, Cluster, Crash};
+use crate::kernel::{HostId, Space};
+use crate::{random, timeline};
+
+/// Time in which the other nodes must accept writes after the fault of a single node.
+const FAILOVER_TIME: Duration = Duration::from_secs(8);
+
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    clap::ValueEnum,
+    strum::Display,
+)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub(crate) enum Fault {
+    /// A node is killed
+    Kill,
+    /// All nodes are killed
+    KillAll,
+    /// A host loses its power
+    PowerLoss,
+    /// All hosts lose their power
+    PowerLossAll,
+    /// A node crashes in the middle of a snapshot, a flush or a start
+    CrashMidway,
+    /// A process is suspended
+    Freeze,
+    /// A wall clock changes by up to four minutes
+    ClockJump,
+    /// A node is cut off from all others
+    Isolate,
+    /// The nodes form two groups
+    Split,
+    /// A node can only send, or only receive
+    OneWay,
+    /// Only one node reaches both of two groups
+    Bridge,
+    /// Each node reaches only its neighbours
+    Ring,
+    /// Packets of a node are delayed and lost
+    SlowNetwork,
+    /// Each sync takes up to two seconds longer
+    SlowDisk,
+    /// Syncs do not return
+    HungDisk,
+    /// A sync fails, and its data stays in the cache
+    FailedSync,
+    /// A disk is almost full, or writes fail
+    FullDisk,
+    /// One bit of a file changes
+    BitFlip,
+    /// A node restarts with an empty disk
+    WipeDisk,
+    /// A node restarts with its identity, but without its log and state
+    LoseLog,
+    /// The operator removes a node and adds a new one
+    ReplaceNode,
+    /// The operator moves the leadership
+    TransferLeader,
+    /// The operator requests a snapshot
+    Snapshot,
+    /// A node restarts with a higher format level
+    Upgrade,
+}
+
+/// One occurrence of a fault.
+struct Incident<'a> {
+    cluster: &'a Cluster,
+    /// The main victim.
+    host: HostId,
+    /// The other hosts, in random order.
+    others: Vec<HostId>,
+    /// True if the cluster was healthy before, and has no other fault.
+    is_alone: bool,
+}
+
+/// Causes random faults for some time. All of them are repaired on return.
+pub(crate) async fn run(cluster: &Cluster, faults: &[Fault], duration: Duration) {
+    let (end, at_once) = (Instant::now() + duration, random::pick(&[1, 2, 3]));
+    let operator = Mutex::new(());
+    let cause_faults = async |_| {
+        while Instant::now() < end {
+            sleep(random::millis(500..16_000)).await;
+            let is_alone = at_once == 1 && random::one_in(2);
+            if is_alone {
+                cluster.wait_until_healthy().await;
+            }
+            Incident::new(cluster, is_alone).await.run(random::pick(faults), &operator).await;
+        }
+    };
+    join_all((0..at_once).map(&cause_faults)).await;
+}
+
+impl<'a> Incident<'a> {
+    /// Chooses the victim. In most cases, it is the leader.
+    async fn new(cluster: &'a Cluster, is_alone: bool) -> Self {
+        let mut others = cluster.hosts();
+        others.sort_by_cached_key(|_| random::below(1_000));
+        let mut host = others[0];
+        if random::one_in(2)
+            && let Ok(Ok(status)) =
+                timeout(2 * CHECK_INTERVAL, cluster.server(host).get("/v1/cluster")).await
+        {
+            let is_leader = |host: &HostId| status["leader"] == cluster.node(*host).id;
+            host = others.iter().copied().find(is_leader).unwrap_or(host);
+        }
+        others.retain(|other| *other != host);
+        Self { cluster, host, others, is_alone }
+    }
+
+    async fn run(self, fault: Fault, operator: &Mutex<()>) {
+        let Self { cluster, host, .. } = self;
+        // A cluster only survives the loss of one disk at a time.
+        let loses_disk =
+            matches!(fault, Fault::BitFlip | Fault::WipeDisk | Fault::LoseLog | Fault::ReplaceNode);
+        let Ok(_busy) = loses_disk.then(|| operator.try_lock()).transpose() else { return };
+        tracing::info!("{fault} begins on host {host}");
+        timeline::record(|outcome| *outcome.faults.entry(fault).or_default() += 1);
+        match fault {
+            Fault::Kill => self.crash(Crash::Kill).await,
+            Fault::KillAll => self.crash_all(Crash::Kill).await,
+            Fault::PowerLoss => self.crash(Crash::PowerLoss).await,
+            Fault::PowerLossAll => self.crash_all(Crash::PowerLoss).await,
+            Fault::CrashMidway => self.crash_midway().await,
+            Fault::Freeze => self.freeze().await,
+            Fault::ClockJump => self.change_clock(),
+            Fault::Isolate => self.isolate().await,
+            Fault::Split => self.split().await,
+            Fault::OneWay => self.cut_one_way().await,
+            Fault::Bridge => self.bridge().await,
+            Fault::Ring => self.ring().await,
+            Fault::SlowNetwork => self.slow_down_network().await,
+            Fault::SlowDisk => self.excused(self.slow_down_disk()).await,
+            Fault::HungDisk => self.excused(self.hang_disk()).await,
+            Fault::FailedSync => self.excused(self.fail_sync()).await,
+            Fault::FullDisk if random::one_in(2) => self.fill_disk(Space::Low).await,
+            Fault::FullDisk => self.excused(self.fill_disk(Space::Exhausted)).await,
+            Fault::BitFlip => self.flip_bit().await,
+            Fault::WipeDisk => self.delete_files("").await,
+            Fault::LoseLog => self.delete_files("group-1").await,
+            Fault::ReplaceNode => self.replace_node().await,
+            Fault::TransferLeader => self.transfer_leader().await,
+            Fault::Snapshot => self.request_snapshot().await,
+            Fault::Upgrade => {
+                cluster.node(host).format_level = 2;
+                self.crash(Crash::Kill).await;
+            }
+        }
+        tracing::info!("{fault} ends on host {host}");
+    }
+
+    /// Lets a fault of the victim last. If it is the only one, the others must accept writes (G9).
+    async fn expect_failover(&self) {
+        let (server, task) = (self.cluster.server(self.others[0]), json!({"payload": 0}));
+        let write = async {
+            while server.post("/v1/queues/probes/tasks", &task).await.is_err() {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        if self.is_alone && timeout(FAILOVER_TIME, write).await.is_err() {
+            timeline::fail(format!("the fault of host {} has stopped all writes", self.host));
+        }
+        let_it_last().await;
+    }
+
+    /// Allows the victim to stop with an error during a fault (G10).
+    async fn excused(&self, fault: impl Future<Output = ()>) {
+        self.cluster.node(self.host).excuses += 1;
+        if let Some(process) = &mut self.cluster.node(self.host).process {
+            process.may_stop = true;
+        }
+        fault.await;
+        self.cluster.node(self.host).excuses -= 1;
+    }
+}
+
+async fn let_it_last() {
+    let least = random::pick(&[15, 1_000]);
+    sleep(random::millis(least..16_000)).await;
+}

@@ -1,0 +1,61 @@
+//! Runs whole Ferry clusters under random faults in simulated time. A seed determines a run
+//! completely, so every failure can be repeated. `docs/evidence.md` shows how to use it.
+//!
+//! - [`libc`] and [`kernel`] simulate the operating system. They know nothing about Ferry.
+//! - [`cluster`] runs unchanged nodes on it, and [`faults`] harms them.
+//! - [`run`] adds the workload and the checks of `ferry prove`, and writes a [`timeline`].
+//! - [`batch`] runs many seeds, each in its own process.
+
+mod batch;
+mod cluster;
+mod faults;
+mod kernel;
+mod libc;
+mod random;
+mod run;
+mod timeline;
+
+use std::ops::Range;
+use std::process::ExitCode;
+
+use clap::Parser;
+
+/// Hides the warning that simulated nodes cannot measure their memory.
+const LOG: &str = "info,openraft=off,ferry_server::observability=off";
+
+/// Run Ferry clusters under random faults in simulated time
+#[derive(Parser)]
+#[command(bin_name = "scripts/sim")]
+struct Arguments {
+    /// Run the seeds from A up to, but not including, B; stop at the first violation
+    #[arg(long, value_name = "A..B", value_parser = range, default_value = "0..100")]
+    seeds: Range<u64>,
+    /// Run one seed and print its timeline
+    #[arg(long, value_name = "N", conflicts_with_all = ["seeds", "minutes"])]
+    seed: Option<u64>,
+    /// Start no further seeds after this time
+    #[arg(long, value_name = "N")]
+    minutes: Option<u32>,
+    /// Use only these faults, separated by commas [default: each seed chooses some]
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    faults: Vec<faults::Fault>,
+    /// Messages of the nodes to show in the timeline, as in the setting `log`
+    #[arg(long, value_name = "FILTER", default_value = LOG)]
+    log: tracing_subscriber::filter::Targets,
+    /// Print only the result, as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+fn range(text: &str) -> Result<Range<u64>, &'static str> {
+    let range = text.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
+    range.filter(|range| !range.is_empty()).ok_or("must be a range such as 0..100")
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    match arguments.seed {
+        Some(seed) => run::run(seed, arguments),
+        None => batch::run(&arguments),
+    }
+}

@@ -1,0 +1,92 @@
+//! One seed: start a cluster, cause faults under load, repair everything, and check the history.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use ferry_prove::check::STEADY_TIME;
+use ferry_prove::{Error, Experiment, Limits, Workload};
+use nix::sys::resource::{Resource, setrlimit};
+use tokio::time::timeout;
+
+use crate::cluster::Cluster;
+use crate::faults::{self, Fault};
+use crate::{Arguments, kernel, libc, random, timeline};
+
+/// Time during which new faults begin.
+const FAULT_TIME: Duration = Duration::from_secs(120);
+/// Time after the last repair in which all nodes must follow one leader.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
+/// A run that takes longer is stuck.
+const RUN_TIME_MAX: Duration = Duration::from_secs(400);
+/// Ends a run in which a thread loops without waiting.
+const CPU_SECONDS_MAX: u64 = 120;
+
+pub(crate) fn run(seed: u64, Arguments { faults, log, json, .. }: Arguments) -> ExitCode {
+    let directory = match tempfile::Builder::new().prefix("ferry-sim-").tempdir_in("/dev/shm") {
+        Ok(directory) => directory.keep(),
+        Err(error) => {
+            eprintln!("cannot create a directory in /dev/shm: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    timeline::start(log, json, directory.clone());
+    // Fails only if the limit is already lower.
+    let _ = setrlimit(Resource::RLIMIT_CPU, CPU_SECONDS_MAX, CPU_SECONDS_MAX);
+    libc::stay_on_this_core();
+    // This thread already has random keys for hash tables, so the simulation needs a new one.
+    let simulation = std::thread::spawn(move || {
+        kernel::boot(seed);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.expect("the simulation provides all resources");
+        match runtime.block_on(async { timeout(RUN_TIME_MAX, simulate(directory, faults)).await }) {
+            Ok(Ok(())) => timeline::end(),
+            Ok(Err(error)) => timeline::fail(error),
+            Err(_) => timeline::fail("the cluster is stuck"),
+        }
+    });
+    simulation.join().unwrap_or(ExitCode::FAILURE)
+}
+
+async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Error> {
+    // Some bugs only appear if certain faults are frequent and others absent.
+    let rarity = random::pick(&[1, 3, 6]);
+    while faults.is_empty() {
+        faults.extend(Fault::value_variants().iter().filter(|_| random::one_in(rarity)));
+    }
+    let cluster = Cluster::start(directory)?;
+    let workload = Workload {
+        queue: "tasks".into(),
+        servers: cluster.servers.clone(),
+        producers: 3,
+        workers: 2,
+        interval: Duration::from_millis(random::pick(&[150, 600, 1_000, 2_000, 2_000, 3_000])),
+        lease_ms: random::pick(&[2_000, 5_000]),
+        is_varied: true,
+    };
+    let limits = Limits { tasks: random::pick(&[8, 100]), leases: random::pick(&[3, 20]) };
+    let mut experiment = Experiment::start(workload, limits, true).await?;
+    let under_faults = async {
+        faults::run(&cluster, &faults, FAULT_TIME).await;
+        tracing::info!("all faults are repaired");
+        if timeout(RECOVERY_TIME, cluster.wait_until_healthy()).await.is_err() {
+            timeline::fail("the nodes have no common leader, although all faults are repaired");
+        }
+        experiment.load.wait_for_enqueues(5).await?;
+        experiment.finish().await
+    };
+    let mut properties = tokio::select! {
+        properties = under_faults => properties?,
+        never = cluster.supervise() => match never {},
+    };
+    timeline::record(|outcome| outcome.calls = experiment.load.history().calls().len());
+    // A restarted node uses its own clock until it hears from a leader (decision 5).
+    properties.retain(|it| it.name != STEADY_TIME || !cluster.has_started_with_wrong_clock());
+    for property in properties {
+        if let Some(first) = property.violations.first() {
+            timeline::fail(format!("\"{}\" does not hold: {first}", property.name));
+        }
+    }
+    Ok(())
+}
