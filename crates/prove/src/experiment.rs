@@ -9,7 +9,7 @@ use crate::{Error, Property, RunningWorkload, Server, Workload, wait_for};
 const RETENTION_MS: u64 = 3_600_000;
 const FIRING_INTERVAL_MS: u64 = 5_000;
 /// Time in which a cluster without faults must become ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Limits of the queue of an experiment.
 #[derive(Clone, Copy, Debug)]

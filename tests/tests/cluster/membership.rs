@@ -64,6 +64,19 @@ async fn the_last_voter_cannot_be_removed() {
 }
 
 #[tokio::test]
+async fn leadership_is_not_transferred_to_a_node_that_lags() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let (client, lagging) = (cluster.client(leader), cluster.others(leader)[0]);
+    let term = client.get("/v1/cluster").await.body["term"].take();
+    cluster.node(lagging).kill();
+    client.enqueue("mail", json!({"payload": 1})).await;
+    let answer = client.post("/v1/cluster/transfer-leader", json!({"to": lagging})).await;
+    answer.expect_problem(409, "wrong_state");
+    assert_eq!(client.get("/v1/cluster").await.body["term"], term, "there was an election");
+}
+
+#[tokio::test]
 async fn leadership_can_be_transferred() {
     let cluster = Cluster::start(3).await;
     for _ in 0..3 {

@@ -6,8 +6,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::{Disk, LocalCluster, Network, Node};
-use crate::experiment::wait_for_leader;
-use crate::{Error, FaultKind, RunningWorkload};
+use crate::experiment::{READY_TIMEOUT, wait_for_leader};
+use crate::{Error, FaultKind, RunningWorkload, wait_for};
 
 /// Time in which a node notices that its disk is full or hangs.
 const NOTICE_TIME: Duration = Duration::from_secs(4);
@@ -70,7 +70,10 @@ impl LocalCluster {
             FaultKind::ClockJumped => {
                 fs::write(&self.nodes[at].clock, ["3600", "-3600"][round % 2])?;
                 let (server, body) = (&self.nodes[at].server, json!({"to": id}));
-                let transferred = server.post("/v1/cluster/transfer-leader", &body).await;
+                // The node may still be catching up after the previous fault.
+                let transfer =
+                    async || server.post("/v1/cluster/transfer-leader", &body).await.ok();
+                let transferred = wait_for("the node to lead", READY_TIMEOUT, transfer).await;
                 transferred.map_err(std::io::Error::other)?;
             }
         }

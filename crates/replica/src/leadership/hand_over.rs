@@ -1,18 +1,20 @@
 //! Planned leadership transfers.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferry_types::NodeId;
+use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 
+use crate::raft::Config;
 use crate::{AdminError, Replica, Role};
 
 /// Time that a leader waits until its successor is elected.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Replica {
-    /// Transfers leadership to a voter, and waits until this node learns that the voter leads. Only
-    /// the leader can do this.
+    /// Transfers leadership to a voter once it has caught up, and waits until this node learns that
+    /// the voter leads. Only the leader can do this.
     ///
     /// # Errors
     /// See [`AdminError`].
@@ -28,7 +30,24 @@ impl Replica {
         if to.get() == server.id {
             return Ok(());
         }
-        raft.trigger().transfer_leader(to.get()).await.map_err(|_| AdminError::Stopped)?;
+        // The leader accepts no writes during a transfer, and a voter that lags cannot be elected.
+        let (start, last) = (Instant::now(), raft.metrics().borrow_watched().last_log_index);
+        let has_caught_up = |metrics: &RaftMetrics<Config>| {
+            let matching = metrics.replication.as_ref().and_then(|all| *all.get(&to.get())?);
+            matching.map(|id| id.index) >= last
+        };
+        let waited = raft.wait(Some(timeout / 2)).metrics(has_caught_up, "the successor").await;
+        waited.map_err(|_| AdminError::NotCaughtUp { id: to })?;
+        self.transfer_now(to, timeout.saturating_sub(start.elapsed())).await
+    }
+
+    async fn transfer_now(&self, to: NodeId, timeout: Duration) -> Result<(), AdminError> {
+        self.inner
+            .raft
+            .trigger()
+            .transfer_leader(to.get())
+            .await
+            .map_err(|_| AdminError::Stopped)?;
         let mut leader = self.leader();
         let leads = leader.wait_for(|now| now.as_ref().is_some_and(|(id, _)| *id == to));
         match tokio::time::timeout(timeout, leads).await {
@@ -50,7 +69,7 @@ impl Replica {
             .filter(|node| node.role == Role::Follower && node.reachable)
             .max_by_key(|node| node.last_log_index);
         let Some(successor) = successor else { return };
-        match self.transfer_leader(successor.id, HAND_OVER_TIMEOUT).await {
+        match self.transfer_now(successor.id, HAND_OVER_TIMEOUT).await {
             Ok(()) => tracing::info!(to = %successor.id, "leadership transferred"),
             Err(AdminError::OutcomeUnknown) => {
                 tracing::info!(to = %successor.id, "leadership transfer not confirmed yet");

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use ferry_replica::{ProposeError, ReadError};
+use ferry_replica::{AdminError, ProposeError, ReadError};
 use ferry_types::{NodeAddress, NodeId};
 use hyper::StatusCode;
 use hyper::header::{HeaderValue, LOCATION};
@@ -267,7 +267,7 @@ impl<'a> LeaderRouter<'a> {
             Err(ForwardError::OutcomeUnknown) => match self.kind {
                 RequestKind::Read | RequestKind::Stream => {}
                 RequestKind::Write => self.mark_written(),
-                RequestKind::Admin => return Err(ApiError::outcome_unknown()),
+                RequestKind::Admin => return Err(AdminError::OutcomeUnknown.into()),
             },
         }
         self.pause().await;
