@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use crate::Arguments;
 use crate::faults::Fault;
 use crate::timeline::Outcome;
+use crate::{Arguments, libc};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -30,8 +30,10 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     let Arguments { seeds, minutes, .. } = arguments;
     let (next, (sender, outcomes)) = (&AtomicU64::new(seeds.start), mpsc::channel());
     thread::scope(|scope| {
-        for sender in vec![sender; thread::available_parallelism().map_or(1, usize::from)] {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        for (core, sender) in vec![sender; cores].into_iter().enumerate() {
             scope.spawn(move || {
+                libc::use_one_core(core);
                 let taken = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
                 let mut taken = taken.take_while(|seed| *seed < seeds.end);
                 taken.try_for_each(|seed| sender.send((seed, run_seed(seed, arguments))).ok())

@@ -14,10 +14,8 @@ use crate::cluster::Cluster;
 use crate::faults::{self, Fault};
 use crate::{Arguments, kernel, libc, random, timeline};
 
-/// Time during which new faults begin.
+/// Time during which new faults begin. Runs with a high load are shorter, because they cost more.
 const FAULT_TIME: Duration = Duration::from_secs(120);
-/// Time after the last repair in which all nodes must follow one leader.
-const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// A run that takes longer is stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(400);
 /// Ends a run in which a thread loops without waiting.
@@ -34,7 +32,7 @@ pub(crate) fn run(seed: u64, Arguments { faults, log, json, .. }: Arguments) -> 
     timeline::start(log, json, directory.clone());
     // Fails only if the limit is already lower.
     let _ = setrlimit(Resource::RLIMIT_CPU, CPU_SECONDS_MAX, CPU_SECONDS_MAX);
-    libc::stay_on_this_core();
+    libc::use_one_core(0);
     // This thread already has random keys for hash tables, so the simulation needs a new one.
     let simulation = std::thread::spawn(move || {
         kernel::boot(seed);
@@ -65,14 +63,11 @@ async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Erro
         lease_ms: random::pick(&[2_000, 5_000]),
         is_varied: true,
     };
+    let fault_time = FAULT_TIME.min(200 * workload.interval);
     let limits = Limits { tasks: random::pick(&[8, 100]), leases: random::pick(&[3, 20]) };
     let mut experiment = Experiment::start(workload, limits, true).await?;
     let under_faults = async {
-        faults::run(&cluster, &faults, FAULT_TIME).await;
-        tracing::info!("all faults are repaired");
-        if timeout(RECOVERY_TIME, cluster.wait_until_healthy()).await.is_err() {
-            timeline::fail("the nodes have no common leader, although all faults are repaired");
-        }
+        faults::run(&cluster, &faults, fault_time).await;
         experiment.load.wait_for_enqueues(5).await?;
         experiment.finish().await
     };

@@ -9,15 +9,20 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::{CHECK_INTERVAL, Cluster, Crash};
 use crate::kernel::{HostId, Space};
 use crate::{random, timeline};
 
+/// Time after the last repair in which all nodes must follow one leader.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// Time in which the other nodes must accept writes after the fault of a single node.
 const FAILOVER_TIME: Duration = Duration::from_secs(8);
+
+/// Notified when the cluster is about to change. Bugs are most likely if a second fault hits then.
+static CHANGE: Notify = Notify::const_new();
 
 #[derive(
     Clone,
@@ -101,19 +106,26 @@ pub(crate) async fn run(cluster: &Cluster, faults: &[Fault], duration: Duration)
     let operator = Mutex::new(());
     let cause_faults = async |_| {
         while Instant::now() < end {
-            sleep(random::millis(500..16_000)).await;
+            pause().await;
             let is_alone = at_once == 1 && random::one_in(2);
             if is_alone {
-                cluster.wait_until_healthy().await;
+                expect_recovery(cluster).await;
             }
             Incident::new(cluster, is_alone).await.run(random::pick(faults), &operator).await;
         }
     };
     join_all((0..at_once).map(&cause_faults)).await;
+    expect_recovery(cluster).await;
+}
+
+async fn expect_recovery(cluster: &Cluster) {
+    if timeout(RECOVERY_TIME, cluster.wait_until_healthy()).await.is_err() {
+        timeline::fail("a node is not ready, although all faults are repaired");
+    }
 }
 
 impl<'a> Incident<'a> {
-    /// Chooses the victim. In most cases, it is the leader.
+    /// Chooses the victim. It is the leader in more than half of the cases.
     async fn new(cluster: &'a Cluster, is_alone: bool) -> Self {
         let mut others = cluster.hosts();
         others.sort_by_cached_key(|_| random::below(1_000));
@@ -137,6 +149,7 @@ impl<'a> Incident<'a> {
         let Ok(_busy) = loses_disk.then(|| operator.try_lock()).transpose() else { return };
         tracing::info!("{fault} begins on host {host}");
         timeline::record(|outcome| *outcome.faults.entry(fault).or_default() += 1);
+        CHANGE.notify_waiters();
         match fault {
             Fault::Kill => self.crash(Crash::Kill).await,
             Fault::KillAll => self.crash_all(Crash::Kill).await,
@@ -168,6 +181,7 @@ impl<'a> Incident<'a> {
             }
         }
         tracing::info!("{fault} ends on host {host}");
+        CHANGE.notify_waiters();
     }
 
     /// Lets a fault of the victim last. If it is the only one, the others must accept writes (G9).
@@ -193,6 +207,15 @@ impl<'a> Incident<'a> {
         fault.await;
         self.cluster.node(self.host).excuses -= 1;
     }
+}
+
+/// Waits for the right moment for the next fault.
+async fn pause() {
+    if random::one_in(2) {
+        return sleep(random::millis(500..16_000)).await;
+    }
+    let _ = timeout(random::millis(4_000..16_000), CHANGE.notified()).await;
+    sleep(random::millis(1..128)).await;
 }
 
 async fn let_it_last() {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Incident, let_it_last};
+use super::{CHANGE, Incident, let_it_last};
 use crate::cluster::{CHECK_INTERVAL, Crash, peer_address, url};
 use crate::{kernel, random, timeline};
 
@@ -79,6 +79,7 @@ impl Incident<'_> {
     async fn remove_node(&self) {
         let id = self.cluster.node(self.host).id;
         let path = format!("/v1/cluster/nodes/{id}");
+        CHANGE.notify_waiters();
         while let Err(error) = self.cluster.server(random::pick(&self.others)).delete(&path).await
             && !error.to_string().contains("there is no node")
         {
@@ -98,6 +99,7 @@ impl Incident<'_> {
         let id = cluster.node(host).id;
         let node = json!({"id": id, "http": url(host), "peer": peer_address(host)});
         let other = || cluster.server(random::pick(&self.others));
+        CHANGE.notify_waiters();
         while let Err(error) = other().post("/v1/cluster/nodes", &node).await {
             tracing::info!("node {id} is not added yet: {error}");
             sleep(2 * CHECK_INTERVAL).await;

@@ -11,6 +11,8 @@
 
 use nix::errno::Errno;
 use nix::libc;
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::unistd::Pid;
 
 /// Defines C functions. Outside a simulation, or if the condition after `where` is false, they call
 /// the function of the C library. Their bodies can call it as `real`.
@@ -50,16 +52,17 @@ fn fail<T: From<i8>>(error: Errno) -> T {
     T::from(-1)
 }
 
-/// Keeps this thread and its future threads on one core, which makes switching much faster.
-pub(crate) fn stay_on_this_core() {
-    // SAFETY: zeros are a valid empty set, and the pointers are valid during the calls. Failures
-    // only affect the speed.
+/// Keeps this thread and its future threads on one of its cores, which makes switching much faster.
+pub(crate) fn use_one_core(position: usize) {
+    let (this, mut one) = (Pid::from_raw(0), CpuSet::new());
+    let allowed = sched_getaffinity(this).unwrap_or_default();
+    let mut cores = (0..CpuSet::count()).filter(|core| allowed.is_set(*core) == Ok(true));
+    // Failures only affect the speed.
+    let _ = one.set(cores.nth(position).unwrap_or(0)).and_then(|()| sched_setaffinity(this, &one));
+    // SAFETY: the pointer is valid during the call.
     unsafe {
-        let mut cores = std::mem::zeroed();
-        libc::CPU_SET(libc::sched_getcpu().max(0) as usize, &mut cores);
-        libc::sched_setaffinity(0, size_of_val(&cores), &cores);
-        libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 });
-    }
+        libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 })
+    };
 }
 
 /// Ends the process without destructors, because those of RocksDB would wait for stopped threads.
