@@ -187,6 +187,16 @@ fn tests_wait_for_conditions_and_none_is_ignored() {
     }
 }
 
+/// `scripts/planted-bugs` takes too long to run for every change.
+#[test]
+fn planted_bugs_still_fit_the_source() {
+    let patches = files_under(&repository().join("tests/planted"));
+    let mut git = std::process::Command::new("git");
+    git.args(["apply", "--check"]).args(patches.iter().map(|(path, _)| path));
+    let status = git.current_dir(repository()).status().expect("git is installed");
+    assert!(status.success(), "update the patches in tests/planted");
+}
+
 #[test]
 fn every_package_inherits_the_lints() {
     let crates = crate_names();

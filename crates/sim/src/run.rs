@@ -14,10 +14,20 @@ use crate::cluster::Cluster;
 use crate::faults::{self, Fault};
 use crate::{Arguments, kernel, libc, random, timeline};
 
-/// Time during which new faults begin. Runs with a high load are shorter, because they cost more.
-const FAULT_TIME: Duration = Duration::from_secs(120);
+/// Milliseconds between the enqueues of a producer, and seconds during which new faults begin. Most
+/// runs have a light load, because that allows more faults in the same real time.
+const LOADS: [(u64, u64); 8] = [
+    (150, 30),
+    (600, 60),
+    (2_000, 120),
+    (2_000, 120),
+    (3_000, 180),
+    (3_000, 180),
+    (4_000, 180),
+    (4_000, 180),
+];
 /// A run that takes longer is stuck.
-const RUN_TIME_MAX: Duration = Duration::from_secs(400);
+const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 /// Ends a run in which a thread loops without waiting.
 const CPU_SECONDS_MAX: u64 = 120;
 
@@ -54,20 +64,20 @@ async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Erro
         faults.extend(Fault::value_variants().iter().filter(|_| random::one_in(rarity)));
     }
     let cluster = Cluster::start(directory)?;
+    let (interval_ms, seconds) = random::pick(&LOADS);
     let workload = Workload {
         queue: "tasks".into(),
         servers: cluster.servers.clone(),
         producers: 3,
         workers: 2,
-        interval: Duration::from_millis(random::pick(&[150, 600, 1_000, 2_000, 2_000, 3_000])),
+        interval: Duration::from_millis(interval_ms),
         lease_ms: random::pick(&[2_000, 5_000]),
         is_varied: true,
     };
-    let fault_time = FAULT_TIME.min(200 * workload.interval);
     let limits = Limits { tasks: random::pick(&[8, 100]), leases: random::pick(&[3, 20]) };
     let mut experiment = Experiment::start(workload, limits, true).await?;
     let under_faults = async {
-        faults::run(&cluster, &faults, fault_time).await;
+        faults::run(&cluster, &faults, Duration::from_secs(seconds)).await;
         experiment.load.wait_for_enqueues(5).await?;
         experiment.finish().await
     };

@@ -46,9 +46,8 @@ pub(crate) struct Outcome {
 /// Collects the messages of all nodes, and makes any panic end the run.
 pub(crate) fn start(filter: Targets, is_json: bool, directory: PathBuf) {
     TIMELINE.get_or_init(|| Timeline { is_json, directory, outcome: Mutex::default() });
-    if !is_json {
-        tracing_subscriber::registry().with(Printer).with(filter).init();
-    }
+    let filter = if is_json { Targets::new() } else { filter };
+    tracing_subscriber::registry().with(Printer).with(filter).init();
     std::panic::set_hook(Box::new(|panic| {
         if !kernel::is_active() {
             eprintln!("the simulator {panic}");

@@ -34,3 +34,8 @@ fn every_property_holds_under_every_fault() {
     assert_eq!(totals["faults"].as_object().map(serde_json::Map::len), Some(24), "{totals}");
     assert!(totals["calls"].as_u64() > Some(10_000), "{totals}");
 }
+
+#[test]
+fn a_node_catches_up_after_a_power_loss_during_a_snapshot() {
+    simulate("--seeds 0..4 --faults crash-midway");
+}

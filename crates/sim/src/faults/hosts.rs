@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::{Incident, let_it_last};
+use super::{Incident, expect_recovery, let_it_last};
 use crate::cluster::{CHECK_INTERVAL, Crash};
 use crate::kernel::{self, Disk, HostId, Space};
 use crate::random;
@@ -28,15 +28,22 @@ impl Incident<'_> {
         let (kinds, step) = ([Crash::Kill, Crash::PowerLoss], random::below(24) as u8);
         if random::one_in(2) {
             // The node then recovers its files, and often receives a snapshot.
-            self.crash(random::pick(&kinds)).await;
-            self.disk(|disk| disk.hangs_after = Some(2 * step));
+            let purge_logs = async {
+                self.expect_failover().await;
+                join_all(self.others.iter().map(|host| self.request_snapshot(*host))).await;
+            };
+            self.keep_down(self.host, random::pick(&kinds), purge_logs).await;
+            self.disk(|disk| disk.hangs_after = Some(step));
             sleep(4 * CHECK_INTERVAL).await;
         } else {
             self.disk(|disk| disk.hangs_after = Some(step));
-            let _ = timeout(CHECK_INTERVAL, self.request_snapshot()).await;
+            let _ = timeout(CHECK_INTERVAL, self.request_snapshot(self.host)).await;
         }
         self.disk(|disk| (disk.hangs_after, disk.is_hanging) = (None, false));
-        self.keep_down(self.host, random::pick(&kinds), let_it_last()).await;
+        self.keep_down(self.host, random::pick(&kinds), async {}).await;
+        if self.is_alone {
+            expect_recovery(self.cluster).await;
+        }
     }
 
     async fn keep_down(&self, host: HostId, crash: Crash, until: impl Future<Output = ()>) {

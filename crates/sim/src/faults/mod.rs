@@ -174,7 +174,7 @@ impl<'a> Incident<'a> {
             Fault::LoseLog => self.delete_files("group-1").await,
             Fault::ReplaceNode => self.replace_node().await,
             Fault::TransferLeader => self.transfer_leader().await,
-            Fault::Snapshot => self.request_snapshot().await,
+            Fault::Snapshot => self.request_snapshot(host).await,
             Fault::Upgrade => {
                 cluster.node(host).format_level = 2;
                 self.crash(Crash::Kill).await;

@@ -8,25 +8,26 @@ use tokio::time::sleep;
 
 use super::{CHANGE, Incident, let_it_last};
 use crate::cluster::{CHECK_INTERVAL, Crash, peer_address, url};
-use crate::{kernel, random, timeline};
+use crate::kernel::{self, HostId};
+use crate::{random, timeline};
 
 impl Incident<'_> {
     pub(super) async fn transfer_leader(&self) {
         let body = json!({"to": self.cluster.node(self.others[0]).id});
-        self.post("/v1/cluster/transfer-leader", &body).await;
+        self.post(self.host, "/v1/cluster/transfer-leader", &body).await;
     }
 
-    pub(super) async fn request_snapshot(&self) {
-        self.post("/v1/cluster/snapshot", &json!({})).await;
+    pub(super) async fn request_snapshot(&self, host: HostId) {
+        self.post(host, "/v1/cluster/snapshot", &json!({})).await;
     }
 
-    async fn post(&self, path: &str, body: &Value) {
-        if let Err(error) = self.cluster.server(self.host).post(path, body).await {
+    async fn post(&self, host: HostId, path: &str, body: &Value) {
+        if let Err(error) = self.cluster.server(host).post(path, body).await {
             tracing::info!("{path} failed: {error}");
         }
     }
 
-    /// Damages a file. The node may stop or continue, but clients must not notice.
+    /// Damages a file. The node may continue unless this hits its log, but clients must not notice.
     pub(super) async fn flip_bit(&self) {
         let flip = |data_dir: &Path| {
             let path = random::pick(&files_in(data_dir));
@@ -34,20 +35,19 @@ impl Incident<'_> {
             let at = bytes.len() * random::below(1_000) / 1_000;
             bytes[at] ^= 1 << random::below(8);
             tracing::info!("a bit flips in {}", path.display());
-            fs::write(path, bytes).expect("the file exists");
+            fs::write(&path, bytes).expect("the file exists");
+            path.to_string_lossy().contains("/segments/0")
         };
-        self.damage(flip, let_it_last()).await;
+        self.damage(flip).await;
     }
 
     /// Deletes a part of the data directory. The node must not take part in the cluster again.
     pub(super) async fn delete_files(&self, part: &str) {
-        let check = async {
-            sleep(6 * CHECK_INTERVAL).await;
-            if self.cluster.server(self.host).get("/readyz").await.is_ok() {
-                timeline::fail(format!("host {} has lost its log, but is ready", self.host));
-            }
+        let delete = |data_dir: &Path| {
+            empty(&data_dir.join(part));
+            true
         };
-        self.damage(|data_dir| empty(&data_dir.join(part)), check).await;
+        self.damage(delete).await;
     }
 
     pub(super) async fn replace_node(&self) {
@@ -56,11 +56,17 @@ impl Incident<'_> {
         self.add_node().await;
     }
 
-    async fn damage(&self, change: impl FnOnce(&Path), observe: impl Future<Output = ()>) {
+    /// Lets the node run with damaged files, and then replaces it. `change` returns true if the node
+    /// must refuse to work.
+    async fn damage(&self, change: impl FnOnce(&Path) -> bool) {
+        let Self { cluster, host, .. } = *self;
         let run_damaged = async {
-            self.change_files(change);
-            self.cluster.node(self.host).is_damaged = true;
-            observe.await;
+            let must_refuse = self.change_files(change);
+            cluster.node(host).is_damaged = true;
+            let_it_last().await;
+            if must_refuse && cluster.server(host).get("/readyz").await.is_ok() {
+                timeline::fail(format!("host {host} is ready, although its log is incomplete"));
+            }
             self.remove_node().await;
         };
         self.excused(run_damaged).await;
@@ -68,12 +74,13 @@ impl Incident<'_> {
     }
 
     /// Restarts the node with changed files.
-    fn change_files(&self, change: impl FnOnce(&Path)) {
+    fn change_files<T>(&self, change: impl FnOnce(&Path) -> T) -> T {
         self.cluster.crash(self.host, Crash::Kill);
         let data_dir = self.cluster.node(self.host).data_dir();
-        change(&data_dir);
+        let result = change(&data_dir);
         kernel::with(|kernel| kernel.files.sync_tree(&data_dir)).expect("the files can be read");
         self.cluster.start_node(self.host);
+        result
     }
 
     async fn remove_node(&self) {
