@@ -25,8 +25,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
   ferry prove --server https://a:7101,https://b:7101,https://c:7101
 
 Starts a temporary cluster, and repeatedly kills, freezes and cuts off its leader under load. Then \
-checks everything that the clients have seen, and writes a report with a timeline. Faults of disks, \
-power losses and the firewall need root privileges.
+checks everything that the clients have seen, and writes a report with a timeline. Disk, power and \
+firewall faults need root privileges.
 
 With --server or FERRY_SERVER, checks that cluster instead and causes no faults. It enqueues up to \
 500 tasks per second in a temporary queue (prove-...).
@@ -39,7 +39,8 @@ pub(crate) struct Prove {
     /// Number of nodes in the temporary cluster [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=7))]
     nodes: Option<u8>,
-    /// Faults to repeat, separated by commas [default: killed,frozen,killed,cut-off,killed]
+    /// Faults to repeat, separated by commas; each happens at least once
+    /// [default: killed,frozen,killed,cut-off,killed]
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = fault())]
     faults: Option<Vec<FaultKind>>,
     /// File for the HTML report
@@ -102,7 +103,8 @@ impl Prove {
                 let (tasks, faults) = (history.acknowledged_enqueues(), history.faults().len());
                 eprintln!("{:4} of {end} s: {tasks} tasks, {faults} faults", now.min(end));
             }
-            history.now() >= self.minutes || is_interrupted.get()
+            let has_all_faults = history.faults().len() >= self.faults.as_ref().map_or(0, Vec::len);
+            (history.now() >= self.minutes && has_all_faults) || is_interrupted.get()
         };
         let (verdict, history) = tokio::select! {
             judged = ferry_prove::run(subject, is_over) => judged.map_err(failed)?,

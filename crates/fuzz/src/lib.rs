@@ -2,7 +2,7 @@
 //! and JSON, so many of its inputs pass the parser and reach the code behind it.
 //!
 //! By default, a test tries the same inputs each time. With `FERRY_FUZZ_SECONDS`, it tries new ones
-//! for that long. `FERRY_FUZZ_SEED` repeats such a run.
+//! for that long. To repeat such a run, also set `FERRY_FUZZ_SEED`.
 
 mod mutate;
 
@@ -71,7 +71,11 @@ struct Input {
 impl Drop for Input {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("FERRY_FUZZ_SEED={} failed at b\"{}\"", self.seed, self.bytes.escape_ascii());
+            eprintln!(
+                "the run with FERRY_FUZZ_SEED={} failed at b\"{}\"",
+                self.seed,
+                self.bytes.escape_ascii()
+            );
         }
     }
 }

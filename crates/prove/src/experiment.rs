@@ -7,7 +7,7 @@ use crate::{Error, Property, RunningWorkload, Server, Workload, wait_for};
 
 /// Longer than any run, because the finished tasks are compared with the history at the end.
 const RETENTION_MS: u64 = 3_600_000;
-const FIRING_INTERVAL_MS: u64 = 5_000;
+const FIRING_INTERVAL_MS: usize = 5_000;
 /// Time in which a cluster without faults must become ready.
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -24,18 +24,19 @@ pub struct Experiment {
     servers: Vec<Server>,
     queue: String,
     limits: Limits,
-    /// True if nobody else uses the cluster. The experiment then also checks a schedule and the
-    /// states of the nodes, which needs all permissions.
-    owns_cluster: bool,
+    /// Only set if the experiment owns the cluster.
+    first_firing_ms: Option<u64>,
 }
 
 impl Experiment {
-    /// Creates the queue and starts the workload.
+    /// Creates the queue and starts the workload. If the experiment owns the cluster, it also checks
+    /// a schedule and the states of the nodes.
     ///
     /// # Errors
     /// The cluster cannot be used.
     pub async fn start(load: Workload, limits: Limits, owns_cluster: bool) -> Result<Self, Error> {
         let (servers, queue) = (load.servers.clone(), load.queue.clone());
+        let mut first_firing_ms = None;
         if owns_cluster {
             wait_for_leader(&servers).await?;
             servers[0].put("/v1/queues/firings", &json!({})).await?;
@@ -45,7 +46,9 @@ impl Experiment {
                 "queue": "firings",
                 "task": {"payload": 0},
             });
-            servers[0].put("/v1/schedules/firings", &schedule).await?;
+            let schedule = servers[0].put("/v1/schedules/firings", &schedule).await?;
+            let missing = || Error("the new schedule has no next firing".into());
+            first_firing_ms = Some(millis(&schedule["next_at"]).ok_or_else(missing)?);
         }
         let settings = json!({
             "result_retention_ms": RETENTION_MS,
@@ -54,7 +57,7 @@ impl Experiment {
             "max_lost_leases": 0,
         });
         servers[0].put(&format!("/v1/queues/{queue}"), &settings).await?;
-        Ok(Self { load: load.start(), servers, queue, limits, owns_cluster })
+        Ok(Self { load: load.start(), servers, queue, limits, first_firing_ms })
     }
 
     /// Empties the queue and checks the history.
@@ -68,8 +71,8 @@ impl Experiment {
         let mut properties = check::properties(&calls, &all_tasks(server, queue).await?);
         let mut add = |name, violations| properties.push(Property { name, violations });
         add("No limit of the queue is exceeded", check::limits_hold(&calls, self.limits));
-        if self.owns_cluster {
-            add("A schedule fires once per interval", check_schedule(server).await?);
+        if let Some(first_ms) = self.first_firing_ms {
+            add("A schedule fires once per interval", check_schedule(server, first_ms).await?);
             let digests = digests(&self.servers).await?;
             add("All nodes end with the same state", check::states_are_equal(&digests));
         } else {
@@ -109,13 +112,15 @@ async fn digests(servers: &[Server]) -> Result<Vec<String>, Error> {
     .await
 }
 
-/// Deletes the schedule and checks its tasks.
-async fn check_schedule(server: &Server) -> Result<Vec<String>, Error> {
-    let next_ms = millis(&server.get("/v1/schedules/firings").await?["next_at"]);
+/// Waits for one more firing, deletes the schedule and checks its tasks.
+async fn check_schedule(server: &Server, first_ms: u64) -> Result<Vec<String>, Error> {
+    let next_ms = async || millis(&server.get("/v1/schedules/firings").await.ok()?["next_at"]);
+    let before = next_ms().await;
+    let later = async || next_ms().await.filter(|next| Some(*next) > before);
+    let end_ms = wait_for("the schedule to fire", READY_TIMEOUT, later).await?;
     server.delete("/v1/schedules/firings").await?;
-    let mut tasks = all_tasks(server, "firings").await?;
-    tasks.retain(|task| millis(&task["firing"]["at"]) < next_ms);
-    Ok(check::schedule_fires_once(&tasks, FIRING_INTERVAL_MS, next_ms.unwrap_or(0)))
+    let tasks = all_tasks(server, "firings").await?;
+    Ok(check::schedule_fires_once(&tasks, FIRING_INTERVAL_MS, first_ms..end_ms))
 }
 
 async fn all_tasks(server: &Server, queue: &str) -> Result<Vec<Value>, Error> {

@@ -176,11 +176,11 @@ fn an_exceeded_limit_is_found() {
 fn a_missing_or_repeated_firing_is_found() {
     let violations = |seconds: &[u8]| {
         let tasks: Vec<_> = seconds.iter().map(|at| json!({"firing": {"at": time(*at)}})).collect();
-        check::schedule_fires_once(&tasks, 1_000, 4_000)
+        check::schedule_fires_once(&tasks, 1_000, 1_000..4_000)
     };
     assert!(violations(&[1, 2, 3]).is_empty());
-    for wrong in [&[1, 3][..], &[1, 2], &[1, 2, 2, 3]] {
-        finds("follows", violations(wrong));
+    for wrong in [&[1, 3][..], &[], &[2, 3], &[1, 2], &[1, 2, 2, 3]] {
+        finds("it fired at", violations(wrong));
     }
 }
 

@@ -33,7 +33,7 @@ struct Arguments {
     /// Run one seed and print its timeline
     #[arg(long, value_name = "N", conflicts_with_all = ["seeds", "minutes"])]
     seed: Option<u64>,
-    /// Start no further seeds after this time
+    /// Start no further seeds after N minutes
     #[arg(long, value_name = "N")]
     minutes: Option<u32>,
     /// Use only these faults, separated by commas [default: each seed chooses some]

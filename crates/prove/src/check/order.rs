@@ -1,6 +1,7 @@
 //! Checkers for order, time and limits. They expect the final tasks in the order of their ids.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use ferry_types::Timestamp;
@@ -104,13 +105,19 @@ pub fn limits_hold(calls: &[Call], limits: Limits) -> Vec<String> {
     found
 }
 
-/// Checks that a schedule has enqueued exactly one of the `tasks` for each interval until `end_ms`.
+/// Checks that a schedule has enqueued exactly one of the `tasks` for each interval of a period.
 #[must_use]
-pub fn schedule_fires_once(tasks: &[Value], every_ms: u64, end_ms: u64) -> Vec<String> {
-    let times: Vec<_> = tasks.iter().map(|task| millis(&task["firing"]["at"])).collect();
-    let times: Vec<_> = times.into_iter().map(Option::unwrap_or_default).chain([end_ms]).collect();
-    let wrong = times.windows(2).filter(|pair| pair[1] != pair[0] + every_ms);
-    wrong.map(|pair| format!("the firing at {} ms follows that at {}", pair[1], pair[0])).collect()
+pub fn schedule_fires_once(tasks: &[Value], every_ms: usize, period_ms: Range<u64>) -> Vec<String> {
+    let mut found = Vec::new();
+    let times = tasks.iter().filter_map(|task| millis(&task["firing"]["at"]));
+    let times: Vec<_> = times.filter(|time| *time < period_ms.end).collect();
+    let expected: Vec<_> = period_ms.step_by(every_ms).collect();
+    require!(
+        found,
+        !times.is_empty() && times == expected,
+        "it fired at {times:?}, not {expected:?}"
+    );
+    found
 }
 
 /// Returns a time of the API in milliseconds.

@@ -3,10 +3,8 @@
 use std::time::{Duration, Instant};
 
 use ferry_types::NodeId;
-use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::raft::Config;
 use crate::{AdminError, Replica, Role};
 
 /// Time that a leader waits until its successor is elected.
@@ -31,14 +29,28 @@ impl Replica {
             return Ok(());
         }
         // The leader accepts no writes during a transfer, and a voter that lags cannot be elected.
-        let (start, last) = (Instant::now(), raft.metrics().borrow_watched().last_log_index);
-        let has_caught_up = |metrics: &RaftMetrics<Config>| {
-            let matching = metrics.replication.as_ref().and_then(|all| *all.get(&to.get())?);
-            matching.map(|id| id.index) >= last
-        };
-        let waited = raft.wait(Some(timeout / 2)).metrics(has_caught_up, "the successor").await;
-        waited.map_err(|_| AdminError::NotCaughtUp { id: to })?;
+        let start = Instant::now();
+        let caught_up = tokio::time::timeout(timeout / 2, self.wait_for_catch_up(to)).await;
+        caught_up.map_err(|_| AdminError::NotCaughtUp { id: to })??;
         self.transfer_now(to, timeout.saturating_sub(start.elapsed())).await
+    }
+
+    /// Waits until a voter lags by less than an election timeout.
+    async fn wait_for_catch_up(&self, voter: NodeId) -> Result<(), AdminError> {
+        let mut metrics = self.inner.raft.metrics();
+        let (mut round_start, mut goal) = (Instant::now(), metrics.borrow_watched().last_log_index);
+        loop {
+            let now = metrics.borrow_watched().clone();
+            let leader = now.current_leader.map(NodeId::new);
+            let matching = now.replication.ok_or(AdminError::NotLeader { leader })?;
+            if matching.get(&voter.get()).copied().flatten().map(|id| id.index) < goal {
+                metrics.changed().await.map_err(|_| AdminError::Stopped)?;
+            } else if round_start.elapsed() < self.inner.options.election.0 {
+                return Ok(());
+            } else {
+                (round_start, goal) = (Instant::now(), now.last_log_index);
+            }
+        }
     }
 
     async fn transfer_now(&self, to: NodeId, timeout: Duration) -> Result<(), AdminError> {

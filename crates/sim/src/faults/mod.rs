@@ -43,9 +43,9 @@ pub(crate) enum Fault {
     Kill,
     /// All nodes are killed
     KillAll,
-    /// A host loses its power
+    /// A host loses power
     PowerLoss,
-    /// All hosts lose their power
+    /// All hosts lose power
     PowerLossAll,
     /// A node crashes in the middle of a snapshot, a flush or a start
     CrashMidway,

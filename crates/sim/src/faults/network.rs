@@ -84,6 +84,7 @@ impl Incident<'_> {
         set(link);
         until.await;
         set(Link::default());
+        tracing::info!("these links work again: {}", names.join(" "));
     }
 }
 

@@ -42,6 +42,7 @@ pub(crate) enum SyncKind {
 /// Makes a file or a directory durable. Other threads run in the meantime.
 pub(crate) fn sync(file: RawFd, kind: SyncKind) -> nix::Result<()> {
     let (host, duration) = with(|kernel| (kernel.host(), kernel.begin_sync(kind)));
+    let pending = with(|kernel| kernel.files.begin_sync(file)).expect("the file can be read");
     wait(Event::Disk(host), Some(duration));
     while with(|kernel| kernel.disk().is_hanging && !kernel.is_dead()) {
         wait(Event::Disk(host), Some(HANG_INTERVAL));
@@ -54,7 +55,7 @@ pub(crate) fn sync(file: RawFd, kind: SyncKind) -> nix::Result<()> {
             kernel.files.fail_sync(file).expect("the file can be read");
             return Err(Errno::EIO);
         }
-        kernel.files.sync(file).expect("the file can be read");
+        kernel.files.finish_sync(pending);
         Ok(())
     })
 }

@@ -22,6 +22,8 @@ type FileId = u64;
 
 #[derive(Clone, Default)]
 struct Content {
+    /// Higher for content that was read later.
+    version: u64,
     bytes: Vec<u8>,
     entries: BTreeMap<OsString, Entry>,
 }
@@ -32,22 +34,31 @@ struct Entry {
     is_directory: bool,
 }
 
+pub(super) struct PendingSync(FileId, Content);
+
 #[derive(Default)]
 pub(crate) struct Files {
     /// By inode number. tmpfs never reuses these numbers.
     ids: BTreeMap<u64, FileId>,
     last_id: FileId,
+    last_version: u64,
     synced: BTreeMap<FileId, Content>,
     /// Pages whose sync has failed. Linux keeps them in the cache, but does not write them again.
     abandoned: BTreeSet<(FileId, usize)>,
 }
 
 impl Files {
-    pub(super) fn sync(&mut self, file: RawFd) -> io::Result<()> {
+    /// Reads the content that a sync makes durable. Later changes are not part of it.
+    pub(super) fn begin_sync(&mut self, file: RawFd) -> io::Result<PendingSync> {
         let (Entry { id, .. }, mut content) = self.read(&path_of(file))?;
         self.revert_abandoned(id, &mut content.bytes);
-        self.synced.insert(id, content);
-        Ok(())
+        Ok(PendingSync(id, content))
+    }
+
+    pub(super) fn finish_sync(&mut self, PendingSync(id, content): PendingSync) {
+        if self.synced.get(&id).is_none_or(|synced| synced.version < content.version) {
+            self.synced.insert(id, content);
+        }
     }
 
     /// Makes everything in a directory durable.
@@ -100,7 +111,7 @@ impl Files {
         let (are_names_written, is_some_data_written) = (random.bool(), random.bool());
         self.write_tree(root, to, &mut BTreeMap::new(), &mut |files, id| {
             let mut content = files.synced.get(&id).cloned().unwrap_or_default();
-            if let Some(Content { mut bytes, entries }) = cache.remove(&id) {
+            if let Some(Content { mut bytes, entries, .. }) = cache.remove(&id) {
                 files.revert_abandoned(id, &mut bytes);
                 if is_some_data_written {
                     write_partially(&mut content.bytes, &bytes, random.fork());
@@ -129,7 +140,9 @@ impl Files {
     }
 
     fn read(&mut self, path: &Path) -> io::Result<(Entry, Content)> {
-        let (metadata, mut content) = (fs::metadata(path)?, Content::default());
+        self.last_version += 1;
+        let mut content = Content { version: self.last_version, ..Content::default() };
+        let metadata = fs::metadata(path)?;
         if metadata.is_dir() {
             for child in fs::read_dir(path)? {
                 let child = child?;
@@ -166,7 +179,7 @@ impl Files {
         if let Some(original) = written.insert(id, path.to_owned()) {
             return fs::hard_link(original, path);
         }
-        let Content { bytes, entries } = content_of(self, id);
+        let Content { bytes, entries, .. } = content_of(self, id);
         if is_directory { fs::create_dir(path) } else { fs::write(path, bytes) }?;
         // Threads of the killed process may still sync the original.
         self.ids.retain(|_, other| *other != id);

@@ -1,6 +1,7 @@
 //! The file operations that can fail, take time or make data durable. All others are real.
 
 use std::ffi::CStr;
+use std::ops::Range;
 
 use nix::errno::Errno;
 use nix::libc::{self, c_char, c_int, c_void};
@@ -20,15 +21,12 @@ replace! { real;
             kernel::with(|kernel| kernel.notify(file));
             return length.cast_signed();
         }
-        if space() == Space::Exhausted { fail(Errno::ENOSPC) } else { real(file, data, length) }
+        let at = libc::lseek(file, 0, libc::SEEK_CUR).max(0) as usize;
+        begin_write(file, at..at + length).map_or_else(fail, |()| real(file, data, length))
     }
 
     fn pwrite64(file: c_int, data: *const c_void, length: usize, at: usize) -> isize {
-        if space() == Space::Exhausted {
-            return fail(Errno::ENOSPC);
-        }
-        kernel::with(|kernel| kernel.files.overwrite(file, at..at + length));
-        real(file, data, length, at)
+        begin_write(file, at..at + length).map_or_else(fail, |()| real(file, data, length, at))
     }
 
     fn fsync(file: c_int) -> c_int {
@@ -50,6 +48,14 @@ replace! { real;
         (*out).f_bfree = (*out).f_bavail;
         result
     }
+}
+
+fn begin_write(file: c_int, bytes: Range<usize>) -> nix::Result<()> {
+    if space() == Space::Exhausted {
+        return Err(Errno::ENOSPC);
+    }
+    kernel::with(|kernel| kernel.files.overwrite(file, bytes));
+    Ok(())
 }
 
 fn space() -> Space {
