@@ -39,3 +39,8 @@ fn every_property_holds_under_every_fault() {
 fn a_node_catches_up_after_a_power_loss_during_a_snapshot() {
     simulate("--seeds 0..4 --faults crash-midway");
 }
+
+#[test]
+fn an_interrupted_first_start_survives_a_later_power_loss() {
+    simulate("--seeds 0..4 --faults replace-node,power-loss-all");
+}

@@ -25,13 +25,13 @@ pub(crate) fn create(dir: &Path) -> Result<(), StoreError> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         result => result.map_err(StoreError::io("create", dir))?,
     }
-    sync_name(dir)
+    sync(parent(dir))
 }
 
-/// Makes the name of a directory durable. This is also necessary for an existing directory, because
-/// the process that created it may have been killed before this step.
-pub(crate) fn sync_name(dir: &Path) -> Result<(), StoreError> {
-    sync(parent(dir))
+/// Creates a directory, or makes the entries of an existing one durable. The previous process may
+/// have been killed before it synced them, so they could still vanish in a power failure.
+pub(crate) fn open(dir: &Path) -> Result<(), StoreError> {
+    if dir.is_dir() { sync(dir) } else { create(dir) }
 }
 
 fn parent(dir: &Path) -> &Path {
@@ -109,7 +109,7 @@ pub(crate) struct DirLock {
 impl DirLock {
     /// Locks the directory and creates it if necessary. Returns `None` if it is already locked.
     pub(crate) fn acquire(claimed: &Path) -> Result<Option<Self>, StoreError> {
-        create(claimed)?;
+        open(claimed)?;
         let path = claimed.join(LOCK);
         let file = OpenOptions::new()
             .create(true)

@@ -46,6 +46,15 @@ impl Incident<'_> {
         }
     }
 
+    /// Kills a new node while it creates its files, and starts it again.
+    pub(super) async fn interrupt_first_start(&self) {
+        let step = random::below(16) as u8;
+        self.disk(|disk| disk.hangs_after = Some(step));
+        sleep(CHECK_INTERVAL).await;
+        self.disk(|disk| (disk.hangs_after, disk.is_hanging) = (None, false));
+        self.keep_down(self.host, Crash::Kill, async {}).await;
+    }
+
     async fn keep_down(&self, host: HostId, crash: Crash, until: impl Future<Output = ()>) {
         self.cluster.crash(host, crash);
         self.cluster.node(host).holds += 1;

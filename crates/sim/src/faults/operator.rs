@@ -103,6 +103,9 @@ impl Incident<'_> {
         cluster.node(host).format_level = 2;
         self.change_files(empty);
         cluster.node(host).is_damaged = false;
+        if random::one_in(2) {
+            self.interrupt_first_start().await;
+        }
         let id = cluster.node(host).id;
         let node = json!({"id": id, "http": url(host), "peer": peer_address(host)});
         let other = || cluster.server(random::pick(&self.others));

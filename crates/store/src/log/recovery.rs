@@ -15,14 +15,13 @@ use super::segments::segment::Segment;
 use super::segments::segment_files::{LastSegment, SegmentFiles};
 use super::writer::SegmentWriter;
 use super::{LogOptions, LogState};
-use crate::{StoreError, directory, state};
+use crate::{StoreError, state};
 
 /// Opens the log, checks that it is complete and syncs it.
 pub(super) fn open(
     log_dir: &Path,
     options: LogOptions,
 ) -> Result<(LogBuffer, SegmentWriter), StoreError> {
-    directory::create(log_dir)?;
     let last_segment = LastSegment::new(log_dir);
     let recorded_last = last_segment.read()?;
     let (mut files, numbers) = SegmentFiles::open(&log_dir.join("segments"), options.file_bytes())?;
@@ -63,10 +62,6 @@ fn create(
     // The log of a group is created before its state. If only the state exists, the log was lost.
     if log_dir.parent().is_some_and(state::exists) {
         return Err(StoreError::corrupt(log_dir, "the log is missing, although the state exists"));
-    }
-    // Syncs the names of the log's directory and of its group's directory.
-    for created in log_dir.ancestors().take(2) {
-        directory::sync_name(created)?;
     }
     let number = 1;
     let file = Arc::new(files.create(number)?);

@@ -26,6 +26,7 @@ pub(crate) struct CurrentRow {
 impl Layout {
     pub(super) fn open(group: &Path) -> Result<Self, StoreError> {
         let layout = Self { group: group.to_owned(), next: AtomicU64::new(1) };
+        directory::open(group)?;
         directory::create(&layout.states())?;
         directory::create(&layout.snapshots())?;
         let taken = [layout.numbers(&layout.states())?, layout.numbers(&layout.snapshots())?];

@@ -21,7 +21,7 @@ pub(crate) struct SegmentFiles {
 impl SegmentFiles {
     /// Opens the directory. Returns the numbers of its segments in ascending order.
     pub(crate) fn open(dir: &Path, file_bytes: u64) -> Result<(Self, Vec<u32>), StoreError> {
-        directory::create(dir)?;
+        directory::open(dir)?;
         let (mut spares, mut segments) = (Vec::new(), Vec::new());
         for name in directory::names(dir)? {
             match name.strip_suffix(SUFFIX).map(|stem| (stem, stem.strip_prefix(SPARE))) {
