@@ -9,6 +9,7 @@ import asyncio
 import base64
 import contextlib
 import math
+import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -22,6 +23,8 @@ EXTEND_AFTER = 1 / 3
 REPORT_INTERVAL = 10.0
 # Longest wait of one dequeue request, in seconds.
 DEQUEUE_WAIT_MAX = 5.0
+# Time in which a dequeue normally returns tasks that are ready, in seconds.
+DEQUEUE_TIME = 0.5
 
 
 class Lease:
@@ -110,11 +113,13 @@ class Consumer:
         self._lease_seconds = lease_seconds
         # Cancelled dequeues that the cluster may still answer, and releases of their tasks.
         self._cancelled: set[asyncio.Task[Any]] = set()
+        self._last_dequeue = 0.0
 
     async def dequeue(
         self, queues: Sequence[str], limit: int, wait: float = DEQUEUE_WAIT_MAX
     ) -> list[Lease]:
         """Leases up to `limit` tasks; waits up to `wait` seconds, at most 5, for the first one."""
+        self._last_dequeue = time.monotonic()
         request = asyncio.get_running_loop().create_task(self._request(queues, limit, wait))
         try:
             return await asyncio.shield(request)
@@ -137,6 +142,10 @@ class Consumer:
 
     async def aclose(self) -> None:
         """Releases tasks that cancelled dequeues have leased."""
+        if self._cancelled:
+            # A dequeue that was just sent could lease tasks after the search below.
+            left = self._last_dequeue + DEQUEUE_TIME - time.monotonic()
+            await asyncio.wait(self._cancelled, timeout=max(left, 0))
         cancelled = list(self._cancelled)
         for request in cancelled:
             request.cancel()
