@@ -11,9 +11,9 @@ use std::fmt::Write;
 use ferry_api::{Code, routes};
 use serde_json::Value;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/api.md");
+const PAGE: &str = "../../docs/api.md";
 
-const SECURITY_PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security.md");
+const SECURITY_PAGE: &str = "../../docs/security.md";
 /// The generated section, which is the last one of the page.
 const ROUTES_HEADING: &str = "## Permission of each route\n";
 
