@@ -42,5 +42,5 @@ fn a_node_catches_up_after_a_power_loss_during_a_snapshot() {
 
 #[test]
 fn an_interrupted_first_start_survives_a_later_power_loss() {
-    simulate("--seeds 0..4 --faults replace-node,power-loss-all");
+    simulate("--seeds 10..14 --faults replace-node,power-loss-all");
 }
