@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use ferry_api::QueueList;
 use futures::future::join_all;
-use http::Request;
+use http::{Request, Uri};
 use minijinja::value::Serde;
 use minijinja::{Value, context};
 
@@ -242,7 +242,7 @@ fn parameters<'a>(pattern: &'static str, path: &'a str) -> Option<BTreeMap<&'sta
             (Some(expected), Some(segment)) => {
                 let name = expected.strip_prefix('{').and_then(|name| name.strip_suffix('}'));
                 match name {
-                    Some(name) if !segment.is_empty() => _ = parameters.insert(name, segment),
+                    Some(name) if is_value(segment) => _ = parameters.insert(name, segment),
                     _ if expected == segment => {}
                     _ => return None,
                 }
@@ -250,6 +250,11 @@ fn parameters<'a>(pattern: &'static str, path: &'a str) -> Option<BTreeMap<&'sta
             _ => return None,
         }
     }
+}
+
+/// Returns true if a part of a path can also be used in a query, which allows fewer characters.
+fn is_value(segment: &str) -> bool {
+    !segment.is_empty() && Uri::try_from(format!("/?{segment}")).is_ok()
 }
 
 /// Waits until this node has applied a change, so that the next page shows it.

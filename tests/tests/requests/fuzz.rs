@@ -44,3 +44,10 @@ async fn fuzzed_requests_cause_no_server_error() {
     cluster.node(1).kill();
     cluster.restart(1).await;
 }
+
+#[tokio::test]
+async fn a_quote_in_the_path_of_a_page_is_not_found() {
+    let cluster = Cluster::start(1).await;
+    let response = send(cluster.client(1).base().trim_start_matches("http://"), b"GET /queues/\"");
+    assert!(response.starts_with("HTTP/1.1 404"), "{response}");
+}
