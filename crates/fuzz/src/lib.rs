@@ -1,5 +1,5 @@
 //! A mutation fuzzer for tests, which needs no nightly toolchain. It knows the structure of protobuf
-//! and JSON, so many of its inputs pass the parser and reach the code behind it.
+//! and JSON, so its inputs also test the code that runs after parsing.
 //!
 //! By default, a test tries the same inputs each time. With `FERRY_FUZZ_SECONDS`, it tries new ones
 //! for that long. To repeat such a run, also set `FERRY_FUZZ_SEED`.
