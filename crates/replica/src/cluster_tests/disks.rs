@@ -96,8 +96,7 @@ async fn a_node_that_lost_its_log_does_not_start() {
     let dir = tempfile::tempdir().expect("a directory");
     let (replica, options) = start_alone(&dir).await;
     enqueue_many(&replica, 1).await;
-    replica.shutdown().await;
-    drop(replica);
+    close(replica, &dir).await;
     fs::remove_dir_all(dir.path().join("group-1")).expect("remove the group");
     for _ in 0..2 {
         let refusal = Replica::start(options.clone()).await.err().expect("the log is missing");
@@ -119,8 +118,7 @@ async fn a_state_ahead_of_its_log_is_saved_as_a_snapshot() {
     copy(&log, &synced);
     enqueue_many(&replica, 10).await;
     let applied = replica.applied_index().get();
-    replica.shutdown().await;
-    drop(replica);
+    close(replica, &dir).await;
     fs::remove_dir_all(&log).expect("remove the log");
     fs::rename(&synced, &log).expect("restore the synced log");
 

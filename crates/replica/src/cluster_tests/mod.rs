@@ -1,6 +1,7 @@
 //! Tests with several replicas in one process, on real disks and sockets.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ impl Cluster {
     async fn stop_node(&mut self, id: NodeId) -> TempDir {
         let (node, dir) = self.nodes.remove(&id).expect("a node of the cluster");
         node.hand_over().await;
-        node.shutdown().await;
+        close(node, &dir).await;
         dir
     }
 
@@ -120,6 +121,24 @@ async fn run(options: ReplicaOptions) -> Result<Replica, StartError> {
     let (replica, mut effects, _) = Replica::start(options).await?;
     tokio::spawn(async move { while effects.recv().await.is_some() {} });
     Ok(replica)
+}
+
+/// Stops a node, and waits until this process can open its data directory again. Tasks of openraft
+/// and a running digest may use the files for a moment after the shutdown.
+async fn close(node: Replica, dir: &TempDir) {
+    node.shutdown().await;
+    drop(node);
+    let dir = dir.path().canonicalize().expect("the directory exists");
+    let open_file = || {
+        let descriptors = fs::read_dir("/proc/self/fd").expect("Linux lists the open files");
+        let mut files = descriptors.filter_map(|link| fs::read_link(link.ok()?.path()).ok());
+        files.find(|file| file.starts_with(&dir))
+    };
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    while let Some(file) = open_file() {
+        assert!(tokio::time::Instant::now() < deadline, "{} stays open", file.display());
+        tokio::task::yield_now().await;
+    }
 }
 
 fn free_address() -> NodeAddress {
