@@ -7,6 +7,7 @@
 mod key;
 mod memtable;
 mod merge;
+mod new_file;
 mod pacer;
 mod settings;
 mod tables;
@@ -53,7 +54,11 @@ impl Db {
     }
 
     pub(super) fn open(path: &Path, options: StateOptions) -> Result<Self, StoreError> {
-        let db = Self::new(path, options, |settings| DB::open(&settings, path));
+        let open = || Self::new(path, options, |settings| DB::open(&settings, path));
+        let db = match open() {
+            Err(error) if new_file::restore(path, &error)? => open(),
+            opened => opened,
+        };
         db.map_err(StoreError::database("open", path))?.into_writable()
     }
 
@@ -81,7 +86,7 @@ impl Db {
 
     fn into_writable(mut self) -> Result<Self, StoreError> {
         let tables = self.tables.clone();
-        tables.remove_new_files().map_err(StoreError::io("clean up", self.path()))?;
+        new_file::remove_leftovers(self.path())?;
         tables.lock().active = Memtable::after(self.highest_keys()?);
         let thread = thread::Builder::new().name("flush".into());
         let thread = thread.spawn(move || tables.run_flushes());

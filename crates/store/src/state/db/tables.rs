@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::thread;
 use std::time::Duration;
-use std::{fs, io, thread};
 
 use bytes::Bytes;
 use rocksdb::properties::num_files_at_level;
@@ -12,6 +12,7 @@ use rocksdb::{DB, IngestExternalFileOptions, SstFileWriter};
 
 use super::key::Key;
 use super::memtable::Memtable;
+use super::new_file;
 use super::pacer::Pacer;
 use super::settings::{self, FILES_PER_COMPACTION};
 use crate::{ActivityKind, StoreError};
@@ -26,8 +27,6 @@ const NEW_FILES_DELAYED: u64 = 4 * FILES_PER_COMPACTION as u64;
 const DELAY: Duration = Duration::from_millis(10);
 /// Maximum delay. It is much shorter than the time after which a node considers its disk hanging.
 const DELAY_MAX: Duration = Duration::from_secs(1);
-/// Prefix of the names of files that are not part of the database yet.
-const NEW_FILE: &str = "flush-";
 
 pub(super) struct Tables {
     pub(super) files: DB,
@@ -122,18 +121,6 @@ impl Tables {
         self.changed.notify_all();
     }
 
-    /// Removes new files that a crash has left. They may be links to files of the database, which
-    /// the next flush would overwrite.
-    pub(super) fn remove_new_files(&self) -> io::Result<()> {
-        for file in fs::read_dir(&self.path)? {
-            let file = file?;
-            if file.file_name().to_string_lossy().starts_with(NEW_FILE) {
-                fs::remove_file(file.path())?;
-            }
-        }
-        Ok(())
-    }
-
     /// Flushes full memtables until the database closes or a flush fails.
     pub(super) fn run_flushes(&self) {
         let has_work = |memtables: &Memtables| !memtables.full.is_empty() || memtables.is_closed;
@@ -166,7 +153,7 @@ impl Tables {
 
     /// Writes a memtable to a file, and adds the file to the database. It is durable on return.
     fn add_file(&self, table: &Memtable, number: usize) -> Result<(), rocksdb::Error> {
-        let path = self.path.join(format!("{NEW_FILE}{number}"));
+        let path = new_file::path(&self.path, number);
         let (settings, mut pacer) = (settings::new_file(), self.flushes.clone());
         let mut file = SstFileWriter::create(&settings);
         file.open(&path)?;

@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 
 use proptest::prelude::*;
 
@@ -87,16 +88,46 @@ fn a_row_that_is_deleted_before_the_flush_is_never_written() -> Result<(), Store
     Ok(())
 }
 
+/// Creates a database with one row, closes it, and returns the file that contains the row.
+fn create_with_row(dir: &Path, value: &'static str) -> Result<PathBuf, StoreError> {
+    let db = Db::create(dir, StateOptions::default())?;
+    db.write(|table| table.put(&[5, 1], value.into()))?;
+    db.flush()?;
+    let files = db.files().live_files().expect("the files can be listed");
+    Ok(dir.join(files[0].name.trim_start_matches('/')))
+}
+
+#[test]
+fn the_file_of_a_failed_flush_is_restored() -> Result<(), StoreError> {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = create_with_row(dir.path(), "first")?;
+    fs::rename(file, new_file::path(dir.path(), 0)).expect("the file exists");
+
+    let db = Db::open(dir.path(), StateOptions::default())?;
+    assert_eq!(all_rows(&db).into_values().collect::<Vec<_>>(), ["first"]);
+    Ok(())
+}
+
+#[test]
+fn a_lost_file_is_not_replaced_by_another_of_the_same_size() -> Result<(), StoreError> {
+    let [dir, other] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    fs::remove_file(create_with_row(dir.path(), "first")?).expect("the file exists");
+    let file = create_with_row(other.path(), "other")?;
+    fs::rename(file, new_file::path(dir.path(), 0)).expect("the file exists");
+
+    let error = Db::open(dir.path(), StateOptions::default()).err().expect("a file is missing");
+    assert!(
+        matches!(&error, StoreError::Corrupt { what, .. } if what.contains("unique ID")),
+        "{error}"
+    );
+    Ok(())
+}
+
 #[test]
 fn a_link_left_by_a_crash_is_not_overwritten() -> Result<(), StoreError> {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let db = Db::create(dir.path(), StateOptions::default())?;
-    db.write(|table| table.put(&[5, 1], "first".into()))?;
-    db.flush()?;
-    let files = db.files().live_files().expect("the files can be listed");
-    drop(db);
-    let file = dir.path().join(files[0].name.trim_start_matches('/'));
-    fs::hard_link(file, dir.path().join("flush-0")).expect("the file exists");
+    let file = create_with_row(dir.path(), "first")?;
+    fs::hard_link(file, new_file::path(dir.path(), 0)).expect("the file exists");
 
     let db = Db::open(dir.path(), StateOptions::default())?;
     db.write(|table| table.put(&[5, 2], "second".into()))?;
