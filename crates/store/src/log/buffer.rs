@@ -326,6 +326,10 @@ impl LogBuffer {
         }
         self.tail.end = at + bytes as u64;
         self.apply(record, location(self.tail.number, at, bytes));
+        let next = self.state.last.map(|last| last.index.get() + 1);
+        if !self.index.is_empty() && next != Some(self.index.end()) {
+            return Err("a record contradicts the entries before it".into());
+        }
         self.mark_durable(self.tail.number, self.tail.end);
         Ok(())
     }

@@ -1,13 +1,17 @@
 //! Opens logs whose checksums are correct, but whose records are not.
 
 use std::fs;
+use std::path::Path;
 
 use bytes::{Buf, BufMut};
 use ferry_fuzz::Format;
+use ferry_types::LogIndex;
 use prost::Message;
 
+use super::segments::record::Record;
 use super::segments::sector::{self, SECTOR_BYTES, Sector};
 use super::{Log, LogOptions};
+use crate::{LogId, StoreError};
 
 /// The records of a segment, in a form that the fuzzer can change.
 #[derive(Message)]
@@ -40,6 +44,35 @@ fn golden_records() -> Records {
     Records { records }
 }
 
+fn stream_of(records: &[RawRecord]) -> Vec<u8> {
+    let mut stream = Vec::new();
+    for RawRecord { kind, body } in records {
+        stream.put_u8(*kind as u8);
+        stream.put_u32(body.len() as u32);
+        stream.extend(body);
+    }
+    stream
+}
+
+/// Replaces the records of a log, and opens it.
+fn open_with(dir: &Path, stream: &[u8]) -> Result<Log, StoreError> {
+    let segment = dir.join("segments/0000000001.log");
+    fs::write(segment, sector::encode(1, 0, 0, stream)).expect("the directory is writable");
+    Log::open(dir, LogOptions::default())
+}
+
+#[test]
+fn a_truncation_that_contradicts_the_log_is_reported() {
+    let dir = tempfile::tempdir().expect("the directory is writable");
+    drop(Log::open(dir.path(), LogOptions::default()).expect("a new log opens"));
+    // The term is older than that of the purged entry 0, so entry 1 could be appended again.
+    let keep = LogId { index: LogIndex::new(1), ..LogId::default() };
+    let mut stream = stream_of(&golden_records().records);
+    stream.extend(Record::Truncated(Some(keep)).encode());
+    let error = open_with(dir.path(), &stream).err().expect("the log is corrupt").to_string();
+    assert!(error.contains("contradicts the entries before it"), "{error}");
+}
+
 #[test]
 fn fuzzed_records_are_read_or_reported() {
     let dir = tempfile::tempdir_in("/dev/shm").expect("the directory is writable");
@@ -47,14 +80,8 @@ fn fuzzed_records_are_read_or_reported() {
     ferry_fuzz::run(Format::Protobuf, &[golden_records().encode_to_vec()], 10_000, |input| {
         let mut stream = Vec::new();
         let records = Records::decode(input).inspect_err(|_| stream.extend(input));
-        for RawRecord { kind, body } in records.unwrap_or_default().records {
-            stream.put_u8(kind as u8);
-            stream.put_u32(body.len() as u32);
-            stream.extend(body);
-        }
-        let segment = dir.path().join("segments/0000000001.log");
-        fs::write(segment, sector::encode(1, 0, 0, &stream)).expect("the directory is writable");
-        let log = Log::open(dir.path(), LogOptions::default());
+        stream.extend(stream_of(&records.unwrap_or_default().records));
+        let log = open_with(dir.path(), &stream);
         let Ok(entries) = log.and_then(|log| log.read(0, u64::MAX, None)) else { return false };
         for pair in entries.windows(2) {
             assert_eq!(pair[0].id.index.get() + 1, pair[1].id.index.get(), "the log has a gap");
