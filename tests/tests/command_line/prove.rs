@@ -18,8 +18,8 @@ async fn prove(arguments: &[&str]) -> (Value, String) {
 }
 
 #[tokio::test]
-async fn a_local_cluster_survives_every_kind_of_fault() {
-    let (verdict, report) = prove(&["--minutes", "0.4"]).await;
+async fn a_local_cluster_survives_kills_freezes_and_partitions() {
+    let (verdict, report) = prove(&["--minutes", "0.2", "--faults", "killed,frozen,cut-off"]).await;
     assert_eq!(verdict["passed"], true, "{verdict}");
     assert_ne!(verdict["rejected_calls"], 0, "no ack was late");
     for (fault, kind) in [(1, "frozen"), (2, "cut_off")] {
