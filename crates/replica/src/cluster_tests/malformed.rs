@@ -129,7 +129,15 @@ async fn malformed_messages_change_nothing() {
     let count = count.map_or(MESSAGES, |count| count.parse().expect("a number"));
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
+    // The identity files of a new cluster change until its membership contains all disks.
+    let wait = leader.inner.raft.wait(Some(TIMEOUT));
+    wait.metrics(|it| it.membership_config.nodes().all(|(_, node)| node.disk.is_some()), "disks")
+        .await
+        .expect("the disks are recorded");
+    let first = leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
+    for (replica, _) in cluster.nodes.values() {
+        replica.applied(first.index, TIMEOUT).await.expect("the entry is replicated");
+    }
     let faulty = cluster.other_than(leader);
     let handshake = &faulty.inner.reads.peers.handshake;
     let others = cluster.nodes.values().map(|(node, _)| node);
