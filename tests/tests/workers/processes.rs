@@ -84,12 +84,13 @@ async fn an_interrupted_worker_keeps_its_session_until_its_last_task_ends() {
     let client = cluster.client(cluster.others(leader)[0]);
     client.put_queue("video", json!({"assign": "best_fit", "max_attempts": 1})).await;
     let folder = tempfile::tempdir().expect("the temporary folder is writable");
-    let file = folder.path().join("finish");
-    let script = format!("until [ -e {} ]; do sleep 0.02; done", file.display());
+    let file = folder.path().join("running");
+    let script = format!("touch {0}; while [ -e {0} ]; do sleep 0.02; done", file.display());
     let id = client.enqueue("video", json!({"payload": 1})).await;
     let worker =
         start_worker(&client, &["video"], "w", &["--slots", "2", "--session-ms", "1000"], &script);
-    client.wait_for_state(&id, "leased").await;
+    // The task is leased before the worker receives it, and an idle worker would exit at once.
+    wait::until("the command to start", async || file.exists()).await;
     worker.interrupt();
     let is_draining = async || {
         let worker = client.get("/v1/workers/w").await;
@@ -109,7 +110,7 @@ async fn an_interrupted_worker_keeps_its_session_until_its_last_task_ends() {
         }
     })
     .await;
-    std::fs::write(&file, "").expect("the folder exists");
+    fs::remove_file(&file).expect("the file exists");
     worker.wait().await.ok();
     let task = client.task(&id).await;
     assert_eq!((&task["state"], &task["attempt"]), (&json!("succeeded"), &json!(1)));
