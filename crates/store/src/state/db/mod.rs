@@ -55,11 +55,7 @@ impl Db {
 
     pub(super) fn open(path: &Path, options: StateOptions) -> Result<Self, StoreError> {
         let open = || Self::new(path, options, |settings| DB::open(&settings, path));
-        let db = match open() {
-            Err(error) if new_file::restore(path, &error)? => open(),
-            opened => opened,
-        };
-        db.map_err(StoreError::database("open", path))?.into_writable()
+        new_file::open_or_restore(path, open)?.into_writable()
     }
 
     /// Opens an existing database without writing to its directory.

@@ -24,20 +24,29 @@ pub(super) fn remove_leftovers(database: &Path) -> Result<(), StoreError> {
     removed.map_err(StoreError::io("clean up", database))
 }
 
-/// Restores the file of a failed flush if `error` says that the database lacks a file. Returns
-/// true if it did.
+/// Calls `open`. If the database lacks a file, restores that of a failed flush and tries again.
 ///
 /// If the fsync of its manifest fails, RocksDB deletes its own link to the new file, although the
 /// manifest may already name it. The manifest also contains the unique id of each file, so RocksDB
 /// rejects the restored file if another one is missing.
-pub(super) fn restore(database: &Path, error: &rocksdb::Error) -> Result<bool, StoreError> {
+pub(super) fn open_or_restore<T>(
+    database: &Path,
+    open: impl Fn() -> Result<T, rocksdb::Error>,
+) -> Result<T, StoreError> {
+    let error = match open() {
+        Ok(opened) => return Ok(opened),
+        Err(error) => error,
+    };
     let name = error.as_ref().split(['/', ':', ' ']).rfind(|word| word.ends_with(".sst"));
     let missing = name.map(|name| database.join(name)).filter(|file| !file.exists());
     let (Some(missing), [leftover]) = (missing, &leftovers(database)?[..]) else {
-        return Ok(false);
+        return Err(StoreError::database("open", database)(error));
     };
     tracing::warn!(file = %missing.display(), "restoring the file of a failed flush");
     fs::hard_link(leftover, &missing).map_err(StoreError::io("restore", &missing))?;
     directory::sync(database)?;
-    Ok(true)
+    open().or_else(|error| {
+        fs::remove_file(&missing).map_err(StoreError::io("clean up", database))?;
+        Err(StoreError::database("open", database)(error))
+    })
 }

@@ -111,7 +111,8 @@ fn the_file_of_a_failed_flush_is_restored() -> Result<(), StoreError> {
 #[test]
 fn a_lost_file_is_not_replaced_by_another_of_the_same_size() -> Result<(), StoreError> {
     let [dir, other] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    fs::remove_file(create_with_row(dir.path(), "first")?).expect("the file exists");
+    let lost = create_with_row(dir.path(), "first")?;
+    fs::remove_file(&lost).expect("the file exists");
     let file = create_with_row(other.path(), "other")?;
     fs::rename(file, new_file::path(dir.path(), 0)).expect("the file exists");
 
@@ -120,6 +121,7 @@ fn a_lost_file_is_not_replaced_by_another_of_the_same_size() -> Result<(), Store
         matches!(&error, StoreError::Corrupt { what, .. } if what.contains("unique ID")),
         "{error}"
     );
+    assert!(!lost.exists());
     Ok(())
 }
 
