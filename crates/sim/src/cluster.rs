@@ -33,7 +33,7 @@ pub(crate) struct Node {
     /// Number of faults that prevent a restart.
     pub(crate) holds: usize,
     /// Number of current faults that allow the node to stop.
-    pub(crate) excuses: usize,
+    pub(crate) reasons_to_stop: usize,
     /// True if a fault has changed its files.
     pub(crate) is_damaged: bool,
     pub(crate) process: Option<Process>,
@@ -44,7 +44,7 @@ pub(crate) struct Node {
 
 pub(crate) struct Process {
     pub(crate) id: ProcessId,
-    /// True if the node had an excuse at any time since this process started.
+    /// True if the node had a reason to stop at any time since this process started.
     pub(crate) may_stop: bool,
     /// Receives the error with which the process ends.
     error: mpsc::Receiver<String>,
@@ -179,7 +179,7 @@ impl Cluster {
         let (config, level) = (self.config(host, &node), node.format_level);
         let (sender, error) = mpsc::channel();
         let id = kernel::spawn(host, move || serve(config, level, &sender));
-        node.process = Some(Process { id, may_stop: node.excuses > 0, error });
+        node.process = Some(Process { id, may_stop: node.reasons_to_stop > 0, error });
     }
 
     fn config(&self, host: HostId, node: &Node) -> Config {

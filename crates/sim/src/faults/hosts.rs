@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::{Incident, expect_recovery, let_it_last};
+use super::{Incident, expect_recovery, wait_before_repair};
 use crate::cluster::{CHECK_INTERVAL, Crash};
 use crate::kernel::{self, Disk, HostId, Space};
 use crate::random;
@@ -83,7 +83,7 @@ impl Incident<'_> {
     pub(super) async fn slow_down_disk(&self) {
         let delay = random::millis(60..2_000);
         self.disk(|disk| disk.delay = delay);
-        let_it_last().await;
+        wait_before_repair().await;
         self.disk(|disk| disk.delay = Duration::ZERO);
     }
 
@@ -105,7 +105,7 @@ impl Incident<'_> {
 
     pub(super) async fn fill_disk(&self, space: Space) {
         self.disk(|disk| disk.space = space);
-        let_it_last().await;
+        wait_before_repair().await;
         self.disk(|disk| disk.space = Space::Plenty);
     }
 

@@ -164,11 +164,11 @@ impl<'a> Incident<'a> {
             Fault::Bridge => self.bridge().await,
             Fault::Ring => self.ring().await,
             Fault::SlowNetwork => self.slow_down_network().await,
-            Fault::SlowDisk => self.excused(self.slow_down_disk()).await,
-            Fault::HungDisk => self.excused(self.hang_disk()).await,
-            Fault::FailedSync => self.excused(self.fail_sync()).await,
+            Fault::SlowDisk => self.with_stop_allowed(self.slow_down_disk()).await,
+            Fault::HungDisk => self.with_stop_allowed(self.hang_disk()).await,
+            Fault::FailedSync => self.with_stop_allowed(self.fail_sync()).await,
             Fault::FullDisk if random::one_in(2) => self.fill_disk(Space::Low).await,
-            Fault::FullDisk => self.excused(self.fill_disk(Space::Exhausted)).await,
+            Fault::FullDisk => self.with_stop_allowed(self.fill_disk(Space::Exhausted)).await,
             Fault::BitFlip => self.flip_bit().await,
             Fault::WipeDisk => self.delete_files("").await,
             Fault::LoseLog => self.delete_files("group-1").await,
@@ -184,7 +184,7 @@ impl<'a> Incident<'a> {
         CHANGE.notify_waiters();
     }
 
-    /// Lets a fault of the victim last. If it is the only one, the others must accept writes (G9).
+    /// Waits during a fault. If there is no second one, the other nodes must accept writes (G9).
     async fn expect_failover(&self) {
         let (server, task) = (self.cluster.server(self.others[0]), json!({"payload": 0}));
         let write = async {
@@ -195,17 +195,17 @@ impl<'a> Incident<'a> {
         if self.is_alone && timeout(FAILOVER_TIME, write).await.is_err() {
             timeline::fail(format!("the fault of host {} has stopped all writes", self.host));
         }
-        let_it_last().await;
+        wait_before_repair().await;
     }
 
     /// Allows the victim to stop with an error during a fault (G10).
-    async fn excused(&self, fault: impl Future<Output = ()>) {
-        self.cluster.node(self.host).excuses += 1;
+    async fn with_stop_allowed(&self, fault: impl Future<Output = ()>) {
+        self.cluster.node(self.host).reasons_to_stop += 1;
         if let Some(process) = &mut self.cluster.node(self.host).process {
             process.may_stop = true;
         }
         fault.await;
-        self.cluster.node(self.host).excuses -= 1;
+        self.cluster.node(self.host).reasons_to_stop -= 1;
     }
 }
 
@@ -218,7 +218,7 @@ async fn pause() {
     sleep(random::millis(1..128)).await;
 }
 
-async fn let_it_last() {
+async fn wait_before_repair() {
     let least = random::pick(&[15, 1_000]);
     sleep(random::millis(least..16_000)).await;
 }

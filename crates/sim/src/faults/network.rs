@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{Incident, let_it_last};
+use super::{Incident, wait_before_repair};
 use crate::kernel::{self, HostId, Link, LinkState};
 use crate::{random, timeline};
 
@@ -30,31 +30,31 @@ impl Incident<'_> {
 
     pub(super) async fn split(&self) {
         let group = |position| position < 2;
-        self.change_links(cut(), |from, to| group(from) != group(to), let_it_last()).await;
+        self.change_links(cut(), |from, to| group(from) != group(to), wait_before_repair()).await;
     }
 
     pub(super) async fn cut_one_way(&self) {
         let can_send = random::one_in(2);
         let is_cut = |from, to| if can_send { to == 0 } else { from == 0 };
-        self.change_links(cut(), is_cut, let_it_last()).await;
+        self.change_links(cut(), is_cut, wait_before_repair()).await;
     }
 
     pub(super) async fn bridge(&self) {
         let bridge = self.others.len() / 2;
         let is_cut = |from: usize, to| from.min(to) < bridge && bridge < from.max(to);
-        self.change_links(cut(), is_cut, let_it_last()).await;
+        self.change_links(cut(), is_cut, wait_before_repair()).await;
     }
 
     /// Gives each of five nodes a different majority. With three nodes, one link is cut.
     pub(super) async fn ring(&self) {
         let is_cut = |from: usize, to| matches!(from.abs_diff(to), 2 | 3);
-        self.change_links(cut(), is_cut, let_it_last()).await;
+        self.change_links(cut(), is_cut, wait_before_repair()).await;
     }
 
     pub(super) async fn slow_down_network(&self) {
         let (extra_latency_max, loss_percent) = (random::millis(30..2_000), random::pick(&[0, 20]));
         let link = Link { extra_latency_max, loss_percent, ..Link::default() };
-        self.change_links(link, |from, to| from == 0 || to == 0, let_it_last()).await;
+        self.change_links(link, |from, to| from == 0 || to == 0, wait_before_repair()).await;
     }
 
     /// Changes some links for a while. `is_changed` gets the positions of the sender and the

@@ -2,14 +2,18 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::{CHANGE, Incident, let_it_last};
+use super::{CHANGE, Incident, wait_before_repair};
 use crate::cluster::{CHECK_INTERVAL, Crash, peer_address, url};
 use crate::kernel::{self, HostId};
 use crate::{random, timeline};
+
+/// Time in which a node with intact files usually becomes ready.
+const START_TIME: Duration = Duration::from_secs(4);
 
 impl Incident<'_> {
     pub(super) async fn transfer_leader(&self) {
@@ -52,7 +56,7 @@ impl Incident<'_> {
 
     pub(super) async fn replace_node(&self) {
         self.remove_node().await;
-        let_it_last().await;
+        wait_before_repair().await;
         self.add_node().await;
     }
 
@@ -63,14 +67,25 @@ impl Incident<'_> {
         let run_damaged = async {
             let must_refuse = self.change_files(change);
             cluster.node(host).is_damaged = true;
-            let_it_last().await;
-            if must_refuse && cluster.server(host).get("/readyz").await.is_ok() {
-                timeline::fail(format!("host {host} is ready, although its log is incomplete"));
+            if must_refuse {
+                self.expect_not_ready().await;
             }
+            wait_before_repair().await;
             self.remove_node().await;
         };
-        self.excused(run_damaged).await;
+        self.with_stop_allowed(run_damaged).await;
         self.add_node().await;
+    }
+
+    async fn expect_not_ready(&self) {
+        let becomes_ready = async {
+            while self.cluster.server(self.host).get("/readyz").await.is_err() {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        if timeout(START_TIME, becomes_ready).await.is_ok() {
+            timeline::fail(format!("host {} is ready, although its log is incomplete", self.host));
+        }
     }
 
     /// Restarts the node with changed files.
