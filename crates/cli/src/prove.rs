@@ -1,5 +1,6 @@
 use std::cell::Cell;
 use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use crate::interrupts::Interrupts;
 use crate::output::Table;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const DEFAULT_FAULTS: &[FaultKind] = &[Killed, Frozen, Killed, CutOff, Killed];
 
 /// Check that a cluster loses nothing when its nodes fail
 #[derive(Debug, Args)]
@@ -69,25 +71,39 @@ impl Prove {
         // Created first, so that a wrong path is reported at once.
         let report = File::create(&self.report).map_err(|error| self.cannot_write(&error))?;
         if global.has_servers() {
-            let verdict = self.judge(Subject::Existing(servers(global)?), report).await?;
+            let subject = Subject::Existing(servers(global)?);
+            let queue = format!("prove-{:x}", RandomState::new().hash_one(0));
+            eprintln!(
+                "Using the temporary queue {queue}. If the run is aborted, delete it yourself."
+            );
+            let verdict = self.judge(subject, &queue, report).await?;
             return self.show(&verdict, global);
         }
         let (executable, nodes) = (std::env::current_exe()?, self.nodes.unwrap_or(3));
         eprintln!("Starting a temporary cluster of {nodes} nodes.");
-        let faults = self.faults.clone().unwrap_or(vec![Killed, Frozen, Killed, CutOff, Killed]);
-        let cluster = LocalCluster::start(&executable, nodes, faults).await;
+        let cluster = LocalCluster::start(&executable, nodes, self.faults().to_vec()).await;
         let mut cluster = cluster.map_err(failed)?;
-        let verdict = self.judge(Subject::Local(&mut cluster), report).await;
-        let has_held =
-            |verdict: &Verdict| verdict.properties.iter().all(|it| it.violations.is_empty());
+        let verdict = self.judge(Subject::Local(&mut cluster), "prove", report).await;
+        let has_held = |verdict: &Verdict| {
+            verdict.error.is_none() && verdict.properties.iter().all(|it| it.violations.is_empty())
+        };
         if !verdict.as_ref().is_ok_and(has_held) {
             eprintln!("The logs and data of the nodes are in {}.", cluster.keep_files().display());
         }
         self.show(&verdict?, global)
     }
 
+    fn faults(&self) -> &[FaultKind] {
+        self.faults.as_deref().unwrap_or(DEFAULT_FAULTS)
+    }
+
     /// Runs the load and writes the report. The first interrupt ends the load early.
-    async fn judge(&self, subject: Subject<'_>, mut report: File) -> Result<Verdict, Failure> {
+    async fn judge(
+        &self,
+        subject: Subject<'_>,
+        queue: &str,
+        mut report: File,
+    ) -> Result<Verdict, Failure> {
         let (mut interrupts, is_interrupted) = (Interrupts::listen()?, Cell::new(false));
         let interrupted_twice = async {
             interrupts.next().await;
@@ -95,6 +111,7 @@ impl Prove {
             is_interrupted.set(true);
             interrupts.next().await;
         };
+        let planned = if matches!(subject, Subject::Local(_)) { self.faults().len() } else { 0 };
         let mut next_progress = PROGRESS_INTERVAL;
         let is_over = |history: &History| {
             if history.now() >= next_progress {
@@ -103,11 +120,11 @@ impl Prove {
                 let (tasks, faults) = (history.acknowledged_enqueues(), history.faults().len());
                 eprintln!("{:4} of {end} s: {tasks} tasks, {faults} faults", now.min(end));
             }
-            let has_all_faults = history.faults().len() >= self.faults.as_ref().map_or(0, Vec::len);
+            let has_all_faults = history.faults().len() >= planned;
             (history.now() >= self.minutes && has_all_faults) || is_interrupted.get()
         };
         let (verdict, history) = tokio::select! {
-            judged = ferry_prove::run(subject, is_over) => judged.map_err(failed)?,
+            judged = ferry_prove::run(subject, queue, is_over) => judged.map_err(failed)?,
             () = interrupted_twice => return Err(Failure::new("interrupted")),
         };
         let page = ferry_prove::report(&verdict, &history);
@@ -119,7 +136,8 @@ impl Prove {
         global.output().show(verdict, |verdict| {
             format!("\n{} The report is in {}.\n", text(verdict), self.report.display())
         })?;
-        if verdict.passed { Ok(()) } else { Err(Failure::new("the run did not pass")) }
+        let reason = verdict.error.as_deref().unwrap_or("the run did not pass");
+        if verdict.passed { Ok(()) } else { Err(Failure::new(reason)) }
     }
 
     fn cannot_write(&self, error: &io::Error) -> Failure {

@@ -62,7 +62,7 @@ pub enum Operation {
 pub enum Outcome {
     /// The operation took effect.
     Ok,
-    /// The operation was rejected with this status and had no effect.
+    /// The last request was rejected with this status.
     Rejected(u16),
     /// No node accepted or rejected the operation in time, so it may have taken effect.
     Unknown,
@@ -75,6 +75,13 @@ pub enum AttemptResult {
     Status(u16),
     /// No answer.
     Failure(Failure),
+}
+
+impl AttemptResult {
+    /// Returns false if a write has certainly had no effect (G12).
+    pub(crate) fn may_have_written(self) -> bool {
+        !matches!(self, Self::Status(400..500 | 503 | 507) | Self::Failure(Failure::NotSent))
+    }
 }
 
 /// One of the HTTP requests that a call sends until a node accepts or rejects it.
@@ -102,6 +109,12 @@ pub struct Call {
     pub index: Option<u64>,
     /// The requests, in order.
     pub attempts: Vec<Attempt>,
+}
+
+impl Call {
+    pub(crate) fn may_have_written(&self) -> bool {
+        self.attempts.iter().any(|attempt| attempt.result.may_have_written())
+    }
 }
 
 /// A way in which a node fails.

@@ -36,7 +36,7 @@ pub fn report(verdict: &Verdict, history: &History) -> String {
         verdict.totals(),
         timeline(history),
         legend.join(", "),
-        violations.map(escape).collect::<String>(),
+        verdict.error.iter().chain(violations).map(escape).collect::<String>(),
     )
 }
 

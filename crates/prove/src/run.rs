@@ -1,4 +1,3 @@
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use crate::{Error, Experiment, History, Limits, LocalCluster, Server, Verdict, Workload};
@@ -17,13 +16,14 @@ pub enum Subject<'a> {
     Existing(Vec<Server>),
 }
 
-/// Puts load on a temporary queue until `is_over` returns true, and checks the history. `is_over`
+/// Puts load on a new queue until `is_over` returns true, and checks the history. `is_over`
 /// is called between faults.
 ///
 /// # Errors
-/// The cluster cannot be used, or it stopped making progress.
+/// The load cannot be started. Later errors are part of the verdict.
 pub async fn run(
     mut subject: Subject<'_>,
+    queue: &str,
     mut is_over: impl FnMut(&History) -> bool,
 ) -> Result<(Verdict, Arc<History>), Error> {
     let (servers, faults) = match &subject {
@@ -31,7 +31,7 @@ pub async fn run(
         Subject::Existing(servers) => (servers.clone(), Vec::new()),
     };
     let workload = Workload {
-        queue: format!("prove-{:x}", RandomState::new().hash_one(0)),
+        queue: queue.to_owned(),
         servers,
         producers: CLIENTS,
         workers: CLIENTS,
@@ -41,14 +41,17 @@ pub async fn run(
     };
     let owns_cluster = matches!(subject, Subject::Local(_));
     let mut experiment = Experiment::start(workload, LIMITS, owns_cluster).await?;
-    let (load, history) = (&experiment.load, experiment.load.history().clone());
-    load.wait_for_progress().await?;
-    while !is_over(&history) {
-        if let Subject::Local(cluster) = &mut subject {
-            cluster.next_fault(load).await?;
-        }
+    let history = Arc::clone(experiment.load.history());
+    let checked = async {
+        let load = &experiment.load;
         load.wait_for_progress().await?;
-    }
-    let properties = experiment.finish().await?;
-    Ok((Verdict::new(&history, properties, &faults), history))
+        while !is_over(&history) {
+            if let Subject::Local(cluster) = &mut subject {
+                cluster.next_fault(load).await?;
+            }
+            load.wait_for_progress().await?;
+        }
+        experiment.finish().await
+    };
+    Ok((Verdict::new(&history, checked.await, &faults), history))
 }

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::check::{self, Minimum};
-use crate::{FaultKind, History, Outcome};
+use crate::{Error, FaultKind, History, Outcome};
 
 /// Number of tasks that a run must enqueue and complete.
 const TASKS_MIN: usize = 500;
@@ -11,7 +11,7 @@ const TASKS_MIN: usize = 500;
 /// The result of a run.
 #[derive(Debug, Serialize)]
 pub struct Verdict {
-    /// True if no property was violated, and enough happened.
+    /// True if the run was completed, no property was violated, and enough happened.
     pub passed: bool,
     pub calls: usize,
     /// Calls that the cluster rejected, such as acks of expired leases.
@@ -25,6 +25,8 @@ pub struct Verdict {
     pub properties: Vec<Property>,
     /// Reasons why the run is too small to prove anything.
     pub too_little: BTreeSet<String>,
+    /// The reason why the run ended early. Only some properties are checked in that case.
+    pub error: Option<String>,
 }
 
 /// A promise of Ferry, with the evidence against it.
@@ -45,20 +47,30 @@ pub struct FaultSummary {
 }
 
 impl Verdict {
-    /// Judges a run that has emptied its queue. It must contain each of the `planned` faults.
-    pub(crate) fn new(history: &History, properties: Vec<Property>, planned: &[FaultKind]) -> Self {
+    /// Judges a run. It must contain each of the `planned` faults.
+    pub(crate) fn new(
+        history: &History,
+        checked: Result<Vec<Property>, Error>,
+        planned: &[FaultKind],
+    ) -> Self {
         let calls = history.calls();
+        let error = checked.as_ref().err().map(Error::to_string);
+        let properties = checked.unwrap_or_else(|_| check::properties_of_calls(&calls));
         let planned: BTreeSet<_> = planned.iter().copied().collect();
         let minimum = |faults| Minimum { enqueues: TASKS_MIN, acks: TASKS_MIN, faults };
         // Without planned faults, only the numbers of calls are checked.
         let faults = planned.iter().map(|kind| (*kind, 1)).chain([(FaultKind::Killed, 0)]);
-        let too_little: BTreeSet<_> =
-            faults.flat_map(|faults| check::at_least(history, minimum(faults))).collect();
+        let too_little: BTreeSet<_> = faults
+            .flat_map(|faults| check::at_least(history, minimum(faults)))
+            .chain(check::has_variations(&calls))
+            .collect();
         let count = |is_wanted: fn(Outcome) -> bool| {
             calls.iter().filter(|call| is_wanted(call.outcome)).count()
         };
         Self {
-            passed: too_little.is_empty() && properties.iter().all(|it| it.violations.is_empty()),
+            passed: error.is_none()
+                && too_little.is_empty()
+                && properties.iter().all(|it| it.violations.is_empty()),
             calls: calls.len(),
             rejected_calls: count(|outcome| matches!(outcome, Outcome::Rejected(_))),
             unknown_calls: count(|outcome| outcome == Outcome::Unknown),
@@ -67,16 +79,18 @@ impl Verdict {
             faults: planned.into_iter().filter_map(|kind| summary(history, kind)).collect(),
             properties,
             too_little,
+            error,
         }
     }
 
     /// Returns the result in one sentence.
     pub fn headline(&self) -> String {
         let violated = self.properties.iter().filter(|it| !it.violations.is_empty()).count();
-        match self.too_little.first() {
+        match (&self.error, self.too_little.first()) {
             _ if violated > 0 => format!("Failed: {violated} of the properties did not hold."),
-            Some(reason) => format!("Inconclusive: {reason}. Increase --minutes."),
-            None => "Passed: every property held.".to_owned(),
+            (Some(_), _) => "Failed: the run ended early, so some checks are missing.".to_owned(),
+            (None, Some(reason)) => format!("Inconclusive: {reason}. Increase --minutes."),
+            (None, None) => "Passed: every property held.".to_owned(),
         }
     }
 

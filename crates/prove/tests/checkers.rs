@@ -27,6 +27,32 @@ fn an_empty_history_fails() {
     finds("only 0 enqueues", check::at_least(&History::default(), minimum));
     let minimum = Minimum { enqueues: 0, acks: 0, faults: (FaultKind::Killed, 1) };
     finds("only 0 faults", check::at_least(&History::default(), minimum));
+    finds("no read", check::has_variations(&[]));
+    finds("no repeated request", check::has_variations(&[]));
+}
+
+#[test]
+fn a_stored_task_that_was_rejected_is_found() {
+    let violations = |statuses| {
+        let call = Call { attempts: attempts(statuses), ..enqueue(1, "a", "t1") };
+        check::no_rejected_task(&[call], &[task("t1", "a", "ready")])
+    };
+    finds("has stored", violations(&[429]));
+    finds("has stored", violations(&[503, 507]));
+    assert!(violations(&[504, 429]).is_empty());
+}
+
+#[test]
+fn a_completion_without_a_valid_ack_is_found() {
+    let violations = |leased_ms, token, statuses| {
+        let ack = Call { attempts: attempts(statuses), ..ack(3, "t1", token) };
+        let calls = [dequeue(leased_ms, "t1", "a", 7), ack];
+        check::completions_have_valid_acks(&calls, &[task("t1", "a", "succeeded")])
+    };
+    assert!(violations(2, 7, &[504]).is_empty());
+    finds("without an ack", violations(2, 7, &[409]));
+    finds("without an ack", violations(2, 6, &[200]));
+    finds("had expired", violations(1, 7, &[200]));
 }
 
 #[test]
@@ -137,6 +163,16 @@ fn a_wrong_count_is_found() {
 }
 
 #[test]
+fn reads_that_disagree_are_found() {
+    let read = |millis, tasks| call(millis, Operation::Read { tasks, unfinished: 0, leased: 0 });
+    let violations =
+        |second| check::reads_match_their_index(&[read(2, 1), second], &[task("t1", "a", "ready")]);
+    assert!(violations(read(1, 0)).is_empty());
+    finds("another read", violations(read(2, 0)));
+    finds("fell to 0", violations(read(3, 0)));
+}
+
+#[test]
 fn an_overtaking_task_is_found() {
     let tasks = ["t1", "t2"].map(|id| json!({"id": id, "key": "k", "finished_at": time(5)}));
     let calls = |second| [dequeue(1, "t1", "a", 1), dequeue(second, "t2", "b", 2)];
@@ -204,8 +240,13 @@ fn call(millis: u64, operation: Operation) -> Call {
         called: at(millis),
         returned: at(millis + 1) - Duration::from_micros(1),
         index: Some(millis * 100),
-        attempts: Vec::new(),
+        attempts: attempts(&[200]),
     }
+}
+
+fn attempts(statuses: &[u16]) -> Vec<Attempt> {
+    let results = statuses.iter().copied().map(AttemptResult::Status);
+    results.map(|result| Attempt { node: 1, result, span: Default::default() }).collect()
 }
 
 fn enqueue(millis: u64, payload: &str, task: &str) -> Call {
@@ -230,5 +271,5 @@ fn ack(millis: u64, task: &str, token: u64) -> Call {
 }
 
 fn task(id: &str, payload: &str, state: &str) -> Value {
-    json!({"id": id, "payload": payload, "state": state})
+    json!({"id": id, "payload": payload, "state": state, "finished_at": "1970-01-01T00:00:00.011Z"})
 }

@@ -1,6 +1,6 @@
 //! `ferry prove` passes only if enough happened and nothing was lost.
 
-use ferry_tests::{Cluster, ferry_command, wait};
+use ferry_tests::{Client, Cluster, ferry_command, wait};
 use serde_json::{Value, json};
 
 /// Runs `ferry prove`. Returns its verdict and its report.
@@ -17,9 +17,17 @@ async fn prove(arguments: &[&str]) -> (Value, String) {
     (verdict, std::fs::read_to_string(report).expect("the report is text"))
 }
 
+async fn temporary_queue(client: &Client) -> String {
+    let find = async || {
+        let queues = client.get("/v1/queues").await.body;
+        Some(queues["queues"][0]["queue"].as_str()?.to_owned())
+    };
+    wait::for_value("the queue", wait::TIMEOUT, find).await
+}
+
 #[tokio::test]
 async fn a_local_cluster_survives_kills_freezes_and_partitions() {
-    let (verdict, report) = prove(&["--minutes", "0.2", "--faults", "killed,frozen,cut-off"]).await;
+    let (verdict, report) = prove(&["--minutes", "0"]).await;
     assert_eq!(verdict["passed"], true, "{verdict}");
     assert_ne!(verdict["rejected_calls"], 0, "no ack was late");
     for (fault, kind) in [(1, "frozen"), (2, "cut_off")] {
@@ -32,8 +40,9 @@ async fn a_local_cluster_survives_kills_freezes_and_partitions() {
 }
 
 #[tokio::test]
-async fn a_run_without_faults_is_inconclusive() {
-    let (verdict, report) = prove(&["--minutes", "0"]).await;
+async fn a_run_with_few_tasks_is_inconclusive() {
+    let cluster = Cluster::start(1).await;
+    let (verdict, report) = prove(&["--minutes", "0", "--server", cluster.client(1).base()]).await;
     assert_eq!(verdict["passed"], false);
     assert!(report.contains("Inconclusive"), "{verdict}");
 }
@@ -44,11 +53,7 @@ async fn tasks_that_vanish_from_an_existing_cluster_are_reported() {
     let client = cluster.client(1);
     let arguments = ["--minutes", "0.1", "--server", client.base()];
     let lose_tasks = async {
-        let find = async || {
-            let queues = client.get("/v1/queues").await.body;
-            Some(queues["queues"][0]["queue"].as_str()?.to_owned())
-        };
-        let queue = wait::for_value("the queue", wait::TIMEOUT, find).await;
+        let queue = temporary_queue(&client).await;
         client.post(&format!("/v1/queues/{queue}/pause"), json!({})).await.expect(200);
         wait::until("waiting tasks", async || client.count(&queue, "ready").await >= 5).await;
         let purge = json!({"state": "ready"});
@@ -62,4 +67,20 @@ async fn tasks_that_vanish_from_an_existing_cluster_are_reported() {
         "{verdict}"
     );
     assert_eq!(client.get("/v1/queues").await.body["queues"], json!([]));
+}
+
+#[tokio::test]
+async fn a_cluster_that_stops_gets_a_verdict_and_a_report() {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let arguments = ["--server", client.base()];
+    let stop = async {
+        let queue = temporary_queue(&client).await;
+        wait::until("enough tasks", async || client.count(&queue, "succeeded").await >= 600).await;
+        cluster.node(1).kill();
+    };
+    let ((verdict, report), ()) = tokio::join!(prove(&arguments), stop);
+    assert_eq!((&verdict["passed"], &verdict["too_little"]), (&json!(false), &json!([])));
+    assert_eq!(verdict["properties"][0]["violations"], json!([]), "{verdict}");
+    assert!(report.contains("ended early") && report.contains("to accept tasks"), "{verdict}");
 }

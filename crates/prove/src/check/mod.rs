@@ -46,15 +46,25 @@ pub fn properties(calls: &[Call], tasks: &[Value]) -> Vec<Property> {
     let checked = [
         ("No confirmed task is lost", no_task_lost(calls, tasks)),
         ("No task is stored twice or invented", no_unknown_or_duplicate_task(calls, tasks)),
+        ("No rejected task is stored", no_rejected_task(calls, tasks)),
+        ("Only a valid ack completes a task", completions_have_valid_acks(calls, tasks)),
+        ("Reads agree with the order of writes", reads_match_their_index(calls, tasks)),
+        ("Tasks with the same key run in order", keys_keep_their_order(calls, tasks)),
+        ("No delayed task runs early", no_task_runs_early(calls, tasks)),
+        (STEADY_TIME, time_is_steady(calls, tasks)),
+    ];
+    let checked = checked.map(|(name, violations)| Property { name, violations });
+    checked.into_iter().chain(properties_of_calls(calls)).collect()
+}
+
+/// Runs the checks that are also valid for a workload that has not finished.
+pub(crate) fn properties_of_calls(calls: &[Call]) -> Vec<Property> {
+    let checked = [
         ("No task is completed twice", one_ack_per_task(calls)),
         ("No task has two leases at a time", leases_do_not_overlap(calls)),
         ("Fencing tokens always increase", tokens_increase(calls)),
         ("No response reflects an outdated state", indexes_never_decrease(calls)),
-        ("Reads count exactly the stored tasks", reads_match_their_index(calls, tasks)),
         ("A repeated request returns the same task", repeats_return_the_same_task(calls)),
-        ("Tasks with the same key run in order", keys_keep_their_order(calls, tasks)),
-        ("No delayed task runs early", no_task_runs_early(calls, tasks)),
-        (STEADY_TIME, time_is_steady(calls, tasks)),
     ];
     checked.map(|(name, violations)| Property { name, violations }).into()
 }
@@ -73,14 +83,10 @@ pub fn states_are_equal(digests: &[String]) -> Vec<String> {
 pub fn at_least(history: &History, minimum: Minimum) -> Vec<String> {
     let mut found = Vec::new();
     let calls = history.calls();
-    let count = |is_wanted: fn(&Operation) -> bool| {
-        let done = calls.iter().filter(|call| call.outcome == Outcome::Ok);
-        done.filter(|call| is_wanted(&call.operation)).count()
-    };
     let (kind, wanted) = minimum.faults;
     let faults = history.faults().iter().filter(|fault| fault.kind == kind).count();
-    let enqueues = count(|operation| matches!(operation, Operation::Enqueue { .. }));
-    let acks = count(|operation| matches!(operation, Operation::Ack { .. }));
+    let enqueues = successes(&calls, |operation| matches!(operation, Operation::Enqueue { .. }));
+    let acks = successes(&calls, |operation| matches!(operation, Operation::Ack { .. }));
     require!(found, enqueues >= minimum.enqueues, "only {enqueues} enqueues succeeded");
     require!(found, acks >= minimum.acks, "only {acks} acks succeeded");
     require!(
@@ -89,6 +95,17 @@ pub fn at_least(history: &History, minimum: Minimum) -> Vec<String> {
         "only {faults} faults of the kind \"{}\" happened",
         kind.name()
     );
+    found
+}
+
+/// Checks that a varied workload has had successful reads and repeated requests.
+#[must_use]
+pub fn has_variations(calls: &[Call]) -> Vec<String> {
+    let mut found = Vec::new();
+    let reads = successes(calls, |operation| matches!(operation, Operation::Read { .. }));
+    let repeats = successes(calls, |operation| matches!(operation, Operation::Repeat { .. }));
+    require!(found, reads > 0, "no read succeeded");
+    require!(found, repeats > 0, "no repeated request succeeded");
     found
 }
 
@@ -138,6 +155,41 @@ pub fn no_unknown_or_duplicate_task(calls: &[Call], tasks: &[Value]) -> Vec<Stri
         }
         let first = ids.entry(payload.clone()).or_insert_with(|| task.clone());
         require!(found, *first == task, "{payload} was enqueued twice");
+    }
+    found
+}
+
+/// Checks that an enqueue has had no effect if all its requests were rejected or not written.
+#[must_use]
+pub fn no_rejected_task(calls: &[Call], tasks: &[Value]) -> Vec<String> {
+    let mut found = Vec::new();
+    let stored: BTreeSet<_> = tasks.iter().filter_map(|task| task["payload"].as_str()).collect();
+    for call in calls.iter().filter(|call| !call.may_have_written()) {
+        let Operation::Enqueue { payload, .. } = &call.operation else { continue };
+        require!(found, !stored.contains(payload.as_str()), "{call:?} has stored its task");
+    }
+    found
+}
+
+/// Checks that each succeeded task has an ack for its last lease, and finished during that lease.
+#[must_use]
+pub fn completions_have_valid_acks(calls: &[Call], tasks: &[Value]) -> Vec<String> {
+    let mut found = Vec::new();
+    let (grants, mut acks) = (grants_by_task(calls), BTreeSet::new());
+    for call in calls.iter().filter(|call| call.may_have_written()) {
+        let Operation::Ack { task, token } = &call.operation else { continue };
+        acks.insert((task.as_str(), *token));
+    }
+    for task in tasks.iter().filter(|task| task["state"] == "succeeded") {
+        let id = task["id"].as_str().unwrap_or_default();
+        let last = grants.get(id).and_then(|leases| leases.last());
+        let Some(lease) = last.filter(|lease| acks.contains(&(id, lease.token))) else {
+            found.push(format!("{id} succeeded without an ack for its last lease"));
+            continue;
+        };
+        let end = millis(&task["finished_at"]);
+        let is_in_time = end.is_some_and(|end| end < lease.expires_ms);
+        require!(found, is_in_time, "{lease:?} had expired when its task succeeded at {end:?}");
     }
     found
 }
@@ -243,6 +295,10 @@ pub fn only_faulty_nodes_fail(history: &History) -> Vec<String> {
         }
     }
     found
+}
+
+fn successes(calls: &[Call], is_wanted: fn(&Operation) -> bool) -> usize {
+    calls.iter().filter(|call| call.outcome == Outcome::Ok && is_wanted(&call.operation)).count()
 }
 
 fn grants(calls: &[Call]) -> Vec<(&Call, &Grant)> {

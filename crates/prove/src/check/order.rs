@@ -1,6 +1,6 @@
 //! Checkers for order, time and limits. They expect the final tasks in the order of their ids.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -24,15 +24,19 @@ pub fn repeats_return_the_same_task(calls: &[Call]) -> Vec<String> {
     found
 }
 
-/// Checks that each read counts exactly the tasks that were enqueued up to its log index.
+/// Checks that each read counts all tasks up to its log index, and none that was sent after it.
+/// Reads must also agree with each other.
 #[must_use]
 pub fn reads_match_their_index(calls: &[Call], tasks: &[Value]) -> Vec<String> {
     let mut found = Vec::new();
     let enqueues = enqueues(calls, tasks);
     // After a retry, the index of the response can be later than that of the task.
     let indexes: Vec<_> = enqueues.iter().map(|call| call.and_then(|call| call.index)).collect();
+    let mut counts = BTreeMap::new();
     for call in calls.iter().filter(|call| call.outcome == Outcome::Ok) {
         let Operation::Read { tasks: counted, .. } = call.operation else { continue };
+        let first = *counts.entry(call.index).or_insert(counted);
+        require!(found, counted == first, "another read at the index of {call:?} counted {first}");
         let Some((_, later)) = indexes.split_at_checked(counted) else {
             found.push(format!("{call:?} counted tasks that do not exist"));
             continue;
@@ -42,6 +46,9 @@ pub fn reads_match_their_index(calls: &[Call], tasks: &[Value]) -> Vec<String> {
         let last = enqueues[..counted].iter().flatten().next_back();
         let is_possible = last.is_none_or(|last| last.called <= call.returned);
         require!(found, is_possible, "{call:?} counted a task before it was enqueued");
+    }
+    for (before, (index, counted)) in counts.values().zip(counts.iter().skip(1)) {
+        require!(found, counted >= before, "the count fell to {counted} at index {index:?}");
     }
     found
 }

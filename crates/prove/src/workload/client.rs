@@ -8,7 +8,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::{Shared, Workload};
 use crate::check::millis;
 use crate::server::Answer;
-use crate::{Attempt, AttemptResult, Call, Failure, Grant, Operation, Outcome};
+use crate::{Attempt, AttemptResult, Call, Grant, Operation, Outcome};
 
 /// Time for which a client repeats a call before it considers the outcome unknown.
 const CALL_TIMEOUT: Duration = Duration::from_secs(40);
@@ -164,13 +164,11 @@ impl Client {
                 Err(failure) => AttemptResult::Failure(*failure),
             };
             attempts.push(Attempt { node: server.id, result, span: (from, history.now()) });
-            let may_have_written = match answer {
-                Ok(answer) if answer.status < 500 => return Some(answer),
-                Ok(answer) => !matches!(answer.status, 503 | 507),
-                Err(failure) => failure == Failure::Unknown,
-            };
+            if let AttemptResult::Status(..500) = result {
+                return answer.ok();
+            }
             self.server = (self.server + 1) % servers.len();
-            if may_have_written && key.is_none() && body.is_some() {
+            if result.may_have_written() && key.is_none() && body.is_some() {
                 return None;
             }
             sleep(*interval / 2).await;
