@@ -56,7 +56,7 @@ struct Socket {
     /// Packets on their way, with their earliest times of arrival.
     sent: VecDeque<(Duration, Packet)>,
     retransmissions: u32,
-    /// Time after which a probe reveals that the other host has lost its power.
+    /// Time after which a probe reveals that the other end no longer exists.
     keepalive: Option<Duration>,
     received: Vec<u8>,
     /// Connections that a listener has not accepted yet.
@@ -131,9 +131,7 @@ impl Kernel {
         let Some(socket) = self.network.sockets.get_mut(&id) else { return };
         if self.hosts[socket.host].is_off {
             socket.sent.clear();
-            if let Some(delay) = socket.remote.and_then(|remote| self.socket(remote).keepalive) {
-                self.send_packet(id, Packet::Reset, delay);
-            }
+            self.fail_next_probe(id);
         } else if socket.remote.is_some() {
             self.finish_sending(id);
         } else {
@@ -175,8 +173,9 @@ impl Kernel {
             let pause = RETRANSMIT_PAUSE * (1 << socket.retransmissions.min(4));
             socket.retransmissions += 1;
             socket.sent.push_front((now + pause, packet));
-        } else if link.state == LinkState::Rejecting {
+        } else if link.state == LinkState::Rejecting && !matches!(packet, Packet::Reset) {
             self.reset(id);
+            self.fail_next_probe(id);
         } else {
             socket.retransmissions = 0;
             self.deliver(id, packet);
@@ -223,12 +222,20 @@ impl Kernel {
         self.notify(id);
     }
 
+    /// Resets the other end of a connection that has vanished, if that end sends keepalive probes.
+    fn fail_next_probe(&mut self, id: RawFd) {
+        let remote = self.socket(id).remote;
+        if let Some(delay) = remote.and_then(|remote| self.socket(remote).keepalive) {
+            self.send_packet(id, Packet::Reset, delay);
+        }
+    }
+
     fn send_packet(&mut self, id: RawFd, packet: Packet, delay: Duration) {
         let extra = self.link(id).extra_latency_max * self.random.u32(..100) / 100;
         let latency = extra + self.random_duration(LATENCY_MIN..self.network.latency_max);
         let at = self.now + delay + latency;
         let socket = self.socket(id);
-        if !socket.is_closed {
+        if !socket.is_closed || matches!(packet, Packet::Reset) {
             socket.sent.push_back((at, packet));
             if socket.sent.len() == 1 {
                 self.scheduler.set_timer(at, Timer::Packet(id));
