@@ -12,6 +12,7 @@ use crate::random;
 
 /// Two clocks differ by less than the retention of the keys of forwarded requests.
 const CLOCK_ERROR_MAX_MS: i64 = 120_000;
+const CRASHES: [Crash; 2] = [Crash::Kill, Crash::PowerLoss];
 
 impl Incident<'_> {
     pub(super) async fn crash(&self, crash: Crash) {
@@ -23,16 +24,33 @@ impl Incident<'_> {
         join_all(self.cluster.hosts().into_iter().map(crash)).await;
     }
 
-    /// Stops the disk at a random step of an operation with many syncs, and then crashes the node.
     pub(super) async fn crash_midway(&self) {
-        let (kinds, step) = ([Crash::Kill, Crash::PowerLoss], random::below(24) as u8);
+        self.run_to_random_sync().await;
+        self.keep_down(self.host, random::pick(&CRASHES), async {}).await;
+        if self.is_alone {
+            expect_recovery(self.cluster).await;
+        }
+    }
+
+    pub(super) async fn fail_midway(&self) {
+        self.run_to_random_sync().await;
+        if random::one_in(3) {
+            self.fill_disk(Space::Exhausted).await;
+        } else {
+            self.fail_sync().await;
+        }
+    }
+
+    /// Starts an operation with many syncs, and returns just before a random one of them ends.
+    async fn run_to_random_sync(&self) {
+        let step = random::below(24) as u8;
         if random::one_in(2) {
             // The node then recovers its files, and often receives a snapshot.
             let purge_logs = async {
                 self.expect_failover().await;
                 join_all(self.others.iter().map(|host| self.request_snapshot(*host))).await;
             };
-            self.keep_down(self.host, random::pick(&kinds), purge_logs).await;
+            self.keep_down(self.host, random::pick(&CRASHES), purge_logs).await;
             self.disk(|disk| disk.hangs_after = Some(step));
             sleep(4 * CHECK_INTERVAL).await;
         } else {
@@ -40,10 +58,6 @@ impl Incident<'_> {
             let _ = timeout(CHECK_INTERVAL, self.request_snapshot(self.host)).await;
         }
         self.disk(|disk| (disk.hangs_after, disk.is_hanging) = (None, false));
-        self.keep_down(self.host, random::pick(&kinds), async {}).await;
-        if self.is_alone {
-            expect_recovery(self.cluster).await;
-        }
     }
 
     /// Kills a new node while it creates its files, and starts it again.

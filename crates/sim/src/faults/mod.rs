@@ -73,6 +73,8 @@ pub(crate) enum Fault {
     FailedSync,
     /// A disk is almost full, or writes fail
     FullDisk,
+    /// A sync or a write fails in the middle of a snapshot, a flush or a start
+    ErrorMidway,
     /// One bit of a file changes
     BitFlip,
     /// A node restarts with an empty disk
@@ -169,6 +171,7 @@ impl<'a> Incident<'a> {
             Fault::FailedSync => self.with_stop_allowed(self.fail_sync()).await,
             Fault::FullDisk if random::one_in(2) => self.fill_disk(Space::Low).await,
             Fault::FullDisk => self.with_stop_allowed(self.fill_disk(Space::Exhausted)).await,
+            Fault::ErrorMidway => self.with_stop_allowed(self.fail_midway()).await,
             Fault::BitFlip => self.flip_bit().await,
             Fault::WipeDisk => self.delete_files("").await,
             Fault::LoseLog => self.delete_files("group-1").await,
