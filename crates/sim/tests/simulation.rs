@@ -44,3 +44,8 @@ fn a_node_catches_up_after_a_power_loss_during_a_snapshot() {
 fn an_interrupted_first_start_survives_a_later_power_loss() {
     simulate("--seeds 10..14 --faults replace-node,power-loss-all");
 }
+
+#[test]
+fn a_node_restarts_after_a_disk_error_during_a_snapshot() {
+    simulate("--seeds 5..10 --faults error-midway");
+}

@@ -71,8 +71,7 @@ impl State {
         let machine = load::machine(&db, shared.options.format_level_max)?;
         after(Step::Loaded);
         let row = CurrentRow { state: number, snapshot: Some(snapshot.number()) };
-        shared.layout.write_current(row)?;
-        snapshot.keep();
+        self.write_current(row, snapshot)?;
         after(Step::Switched);
         self.replace_db(Arc::new(db), row, snapshot);
         after(Step::Active);

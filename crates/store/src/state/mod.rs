@@ -258,7 +258,7 @@ impl State {
         let snapshot = Snapshot::create(number, dir, meta, files)?;
         directory::sync(&layout.snapshots())?;
         let row = CurrentRow { snapshot: Some(number), ..self.current().row };
-        layout.write_current(row)?;
+        self.write_current(row, &snapshot)?;
         self.make_current(row, &snapshot);
         Ok(snapshot)
     }
@@ -286,8 +286,13 @@ impl State {
         self.make_current(row, snapshot);
     }
 
-    fn make_current(&self, row: CurrentRow, snapshot: &Snapshot) {
+    fn write_current(&self, row: CurrentRow, snapshot: &Snapshot) -> Result<(), StoreError> {
+        // Comes first, because the file may name the snapshot even if the write reports an error.
         snapshot.keep();
+        self.0.layout.write_current(row)
+    }
+
+    fn make_current(&self, row: CurrentRow, snapshot: &Snapshot) {
         let mut current = self.current();
         current.row = row;
         let old = current.snapshot.replace(snapshot.clone());
