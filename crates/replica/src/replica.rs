@@ -33,6 +33,9 @@ use crate::{
 /// attempts fail.
 const ELECTION_TIMEOUTS_MAX: u32 = 4;
 
+/// A request for a snapshot is repeated, because openraft ignores it while it takes an older one.
+const SNAPSHOT_REQUEST_INTERVAL: Duration = Duration::from_millis(200);
+
 /// This node's replica of its Raft group. Cheap to clone.
 #[derive(Clone)]
 pub struct Replica {
@@ -255,13 +258,20 @@ impl Replica {
     pub async fn snapshot(&self, timeout: Duration) -> Result<(), AdminError> {
         let index = self.view(|index, _| index);
         let raft = &self.inner.raft;
-        raft.trigger().snapshot().await.map_err(|_| AdminError::Stopped)?;
         let is_taken = |metrics: &openraft::RaftMetrics<_>| {
             metrics.snapshot.map(|id: openraft::alias::LogIdOf<crate::raft::Config>| id.index)
                 >= Some(index.get())
         };
-        let waited = raft.wait(Some(timeout)).metrics(is_taken, "a snapshot").await;
-        waited.map(|_| ()).map_err(|_| AdminError::OutcomeUnknown)
+        let take = async {
+            loop {
+                raft.trigger().snapshot().await.map_err(|_| AdminError::Stopped)?;
+                let wait = raft.wait(Some(SNAPSHOT_REQUEST_INTERVAL));
+                if wait.metrics(is_taken, "a snapshot").await.is_ok() {
+                    return Ok(());
+                }
+            }
+        };
+        tokio::time::timeout(timeout, take).await.unwrap_or(Err(AdminError::OutcomeUnknown))
     }
 
     /// Returns a receiver for the reason why the node cannot continue, for example a failed disk.

@@ -90,6 +90,13 @@ impl Cluster {
         &self.nodes[&id].0
     }
 
+    /// Waits until all nodes have applied the confirmed writes.
+    async fn linearize(&self) {
+        for (node, _) in self.nodes.values() {
+            node.linearize(TIMEOUT).await.expect("the node has a leader");
+        }
+    }
+
     pub(crate) fn other_than(&self, node: &Replica) -> &Replica {
         let mut others = self.nodes.values().filter(|(other, _)| other.node() != node.node());
         &others.next().expect("another node").0
@@ -296,5 +303,21 @@ async fn a_leased_task_does_not_prevent_a_purge() {
     }
     leader.snapshot(TIMEOUT).await.expect("the snapshot is taken");
     wait_for_metric(leader, "ferry_raft_purged_index", 150).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_can_be_requested_during_another_one() {
+    let cluster = Cluster::start(1).await;
+    let leader = cluster.leader().await;
+    let request = async |writes| {
+        for _ in 0..writes {
+            leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
+        }
+        leader.snapshot(TIMEOUT).await.expect("the snapshot is taken");
+    };
+    for writes in 2..12 {
+        tokio::join!(request(1), request(writes));
+    }
     cluster.stop().await;
 }
