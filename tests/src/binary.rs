@@ -86,7 +86,7 @@ pub(crate) fn send_signal(child: &Child, signal: Signal) {
     kill(process_id(child), signal).expect("the process exists");
 }
 
-fn process_id(child: &Child) -> Pid {
+pub(crate) fn process_id(child: &Child) -> Pid {
     Pid::from_raw(i32::try_from(child.id()).expect("process ids fit in an i32"))
 }
 

@@ -5,8 +5,9 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use nix::sys::wait::{WaitPidFlag, waitpid};
 
-use crate::binary::{ferry_command, send_signal, spawn_bound};
+use crate::binary::{ferry_command, process_id, send_signal, spawn_bound};
 use crate::wait;
 
 /// A `ferry serve` process with its folder. Dropping it kills the process.
@@ -100,9 +101,10 @@ impl Node {
         send_signal(self.process(), Signal::SIGHUP);
     }
 
-    /// Sends SIGSTOP.
+    /// Sends SIGSTOP, and waits until all threads have stopped.
     pub fn pause(&self) {
         send_signal(self.process(), Signal::SIGSTOP);
+        waitpid(process_id(self.process()), Some(WaitPidFlag::WUNTRACED)).expect("it is a child");
     }
 
     /// Sends SIGCONT.

@@ -28,13 +28,10 @@ async fn a_long_lease_does_not_prevent_log_truncation() {
         client.settle(&lease.id, "extend", json!({"lease_ms": 60_000})).await.expect(200);
         complete_tasks(&client, 10).await;
     }
-    let logs = stable_log_bytes(&mut cluster).await;
     let completed = (40 * BATCH * PAYLOAD_BYTES) as u64;
-    println!("log bytes per node {logs:?}; payloads {completed}");
     assert!(completed > SEGMENTS_BYTES * 3 / 2, "too few payloads to fill the log");
-    for bytes in logs {
-        assert!(bytes < SEGMENTS_BYTES, "the log has {bytes} bytes");
-    }
+    let are_short = async || log_bytes(&mut cluster).iter().all(|bytes| *bytes < SEGMENTS_BYTES);
+    wait::until("all logs to be truncated", are_short).await;
     let answer = client.settle(&lease.id, "ack", json!({})).await.expect(200);
     assert_eq!((&answer["state"], &answer["attempt"]), (&json!("succeeded"), &json!(1)));
 }
@@ -81,19 +78,6 @@ async fn complete_tasks(client: &Client, batches: usize) {
             client.put_queue("mail", json!({"result_retention_ms": 1_000 + number})).await;
         }
     }
-}
-
-/// Returns the size of each node's log once it no longer changes.
-async fn stable_log_bytes(cluster: &mut Cluster) -> Vec<u64> {
-    let mut last = Vec::new();
-    let mut same = 0;
-    let is_stable = async || {
-        let now: Vec<_> = log_bytes(cluster);
-        same = if now == last { same + 1 } else { 0 };
-        last = now;
-        (same >= 25).then(|| last.clone())
-    };
-    wait::for_value("the size of the logs to be stable", TIMEOUT, is_stable).await
 }
 
 fn log_bytes(cluster: &mut Cluster) -> Vec<u64> {

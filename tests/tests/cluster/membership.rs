@@ -107,8 +107,8 @@ async fn a_node_behind_the_log_catches_up_from_a_snapshot() {
     let load = Workload::new(&cluster, "mail").only_at(&[leader]).producers(4).workers(2);
     let mut load = load.start();
     load.wait_for_enqueues(800).await;
-    let purged = metric(&cluster, leader, "ferry_raft_purged_index").await;
-    assert!(purged > last, "node {behind} can still catch up from the log");
+    let is_purged = async || metric(&cluster, leader, "ferry_raft_purged_index").await > last;
+    wait::until("the purge of entries that the stopped node needs", is_purged).await;
     cluster.restart(behind).await;
     load.wait_for_enqueues(100).await;
     let tasks = load.finish(&cluster).await;
@@ -174,7 +174,7 @@ async fn a_lost_disk_is_replaced_under_a_new_id() {
     assert!(matches!(answer.status, 200 | 204), "{}", answer.text);
     add(&mut cluster, 4).await;
     cluster.wait_ready(4).await;
-    let tasks = cluster.client(4).all_pages("/v1/tasks", "tasks", "&consistency=stale").await;
+    let tasks = cluster.client(4).all_pages("/v1/tasks", "tasks", "&forward=false").await;
     assert_eq!(tasks.len(), 200);
 }
 

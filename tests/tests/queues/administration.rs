@@ -285,6 +285,8 @@ async fn a_purge_continues_under_the_next_leader() {
     client.enqueue("mail", json!({"payload": "leased"})).await;
     let lease = client.dequeue_one("mail", 600_000).await;
     client.enqueue_many("mail", MANY).await;
+    // Lets this follower catch up, because the stale reads below do not wait.
+    other.get("/v1/queues/mail?forward=false").await.expect(200);
     let purge = {
         let client = client.clone();
         tokio::spawn(async move { client.post(PURGE, json!({"state": "ready"})).await })

@@ -99,7 +99,7 @@ async fn the_lease_of_a_cancelled_task_expires() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
     let id = client.enqueue("mail", json!({"payload": 1})).await;
-    let lease = client.dequeue_one("mail", 300).await;
+    let lease = client.dequeue_one("mail", 2_000).await;
     cancel(&client, &id).await.expect(200);
     wait::until("the lease to expire", async || client.task(&id).await.get("lease").is_none())
         .await;

@@ -21,11 +21,13 @@ async fn a_redrive_loses_no_task_when_the_leader_is_killed() {
     let dry_run = client.post(REDRIVE, json!({"dry_run": true})).await.expect(200);
     assert_eq!(dry_run, json!({"redriven": MANY}));
 
+    let other = cluster.client(two);
+    // Lets this follower catch up, because the stale reads below do not wait.
+    other.get("/v1/queues/mail?forward=false").await.expect(200);
     let redrive = {
         let client = client.clone();
         tokio::spawn(async move { client.post(REDRIVE, json!({})).await })
     };
-    let other = cluster.client(two);
     let has_begun = async || {
         let queue = other.get("/v1/queues/mail?consistency=stale").await.expect(200);
         queue["counts"]["dead"] != MANY

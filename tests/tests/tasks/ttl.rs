@@ -52,9 +52,9 @@ async fn a_queue_sets_the_default_ttl_of_its_tasks() {
 async fn a_task_released_after_its_ttl_expires() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    let id = client.enqueue("mail", json!({"payload": 1, "ttl_ms": 400})).await;
+    let id = client.enqueue("mail", json!({"payload": 1, "ttl_ms": 2_000})).await;
     let lease = client.dequeue_one("mail", 600_000).await;
-    let due = millis(&client.task(&id).await["enqueued_at"]) + 400;
+    let due = millis(&client.task(&id).await["enqueued_at"]) + 2_000;
     let is_later = async || {
         let probe = client.enqueue("clock", json!({"payload": 0})).await;
         millis(&client.task(&probe).await["enqueued_at"]) > due

@@ -181,6 +181,8 @@ async fn cancelling_a_workflow_continues_under_the_next_leader() {
     let tasks = tasks.chain(names.iter().map(|name| task(name, "parts", &[])));
     let path = submit(&client, tasks.collect()).await;
     let lease = client.dequeue_one("begin", 600_000).await;
+    // Lets this follower catch up, because the stale reads below do not wait.
+    other.get(&format!("{path}?limit=1&forward=false")).await.expect(200);
     let cancel = {
         let (client, path) = (client.clone(), path.clone());
         let request = client.request("DELETE", &path).timeout(2 * TIMEOUT);

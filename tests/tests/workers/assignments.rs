@@ -118,7 +118,7 @@ async fn assignments_respect_a_rate_limit() {
     client.put("/v1/workers/w1", settings).await.expect(201);
     let ids = client.enqueue_many("mail", 6).await;
     // There are no other writes, so the leader must assign the tasks when the rate limit allows it.
-    let (mut assignments, begin) = (open_stream(&client, "w1", LINES).await, Instant::now());
+    let (begin, mut assignments) = (Instant::now(), open_stream(&client, "w1", LINES).await);
     for id in ids {
         assert_eq!(assignments.lease().await.task, id);
     }

@@ -117,8 +117,8 @@ async fn mixed_tasks_respect_the_capacity_of_workers_despite_failures() {
     let killed_ms = now_ms(&client).await;
     let losses: Vec<_> =
         killed.iter().map(|&worker| WorkerLoss { at_ms: elapsed_ms(start), worker }).collect();
-    // A killed worker may have missed the answer to its last ack.
-    until_acked(&acked, CLUSTER_TASKS - 10).await;
+    // A killed worker may have missed the answer to one ack for each of its up to 16 slots.
+    until_acked(&acked, CLUSTER_TASKS - 16 * killed.len()).await;
     wait::for_value("all tasks to be done", TIMEOUT, async || {
         (client.count(QUEUE, "succeeded").await == CLUSTER_TASKS as u64).then_some(())
     })

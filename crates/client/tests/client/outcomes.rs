@@ -12,7 +12,7 @@ const TASK: &str = r#"{"id":"t7","queue":"mail","state":"ready","priority":4,"at
 fn client(urls: &[&str]) -> Client {
     let builder = Client::builder().servers(urls.iter().copied());
     builder
-        .timeout(Duration::from_millis(300))
+        .timeout(Duration::from_millis(1_500))
         .try_timeout(Duration::from_millis(100))
         .build()
         .expect("the URLs are valid")

@@ -179,6 +179,7 @@ async fn start_with_new_member(authority: &Authority) -> (Cluster, NodeId, TempD
     let mut cluster = start(|host| authority.issue(host)).await;
     let leader = cluster.leader().await;
     leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
+    cluster.linearize().await;
     let away = cluster.other_than(leader).node();
     let away_dir = cluster.stop_node(away).await;
     let (address, dir) = (free_address_at(&host(NEW)), tempfile::tempdir().expect("a directory"));

@@ -17,8 +17,8 @@ async fn a_leader_that_another_voter_hears_is_not_replaced() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
+    cluster.linearize().await;
     for (node, _) in cluster.nodes.values().filter(|(node, _)| node.node() != leader.node()) {
-        node.linearize(TIMEOUT).await.expect("the node has a leader");
         assert_eq!(
             candidacy_of(node, leader.node()).await,
             Candidacy::Forbidden,
@@ -53,7 +53,9 @@ async fn a_leader_whose_name_does_not_resolve_is_lost() {
     let (follower, id) = (cluster.other_than(leader), leader.node());
     let (raft, peers) = (&follower.inner.raft, &follower.inner.reads.peers);
     let unknown = NodeAddress { http: String::new(), peer: "ferry.invalid:7201".to_owned() };
-    assert!(!is_lost(raft, peers, id, &leader.inner.options.address).await);
+    // A leader that responds slowly also counts as lost.
+    let responds = async { while is_lost(raft, peers, id, &leader.inner.options.address).await {} };
+    tokio::time::timeout(TIMEOUT, responds).await.expect("the leader responds");
     // Names are only resolved for new connections.
     let peers = crate::peer::PeerClient::new(peers.handshake.clone());
     assert!(is_lost(raft, &peers, id, &unknown).await);

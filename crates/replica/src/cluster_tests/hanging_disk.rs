@@ -59,7 +59,10 @@ async fn a_leader_that_cannot_apply_hands_over() {
     leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
     let (resume, paused) = channel::<()>();
     let (reader, proposer) = (leader.clone(), leader.clone());
-    let reading = tokio::task::spawn_blocking(move || reader.view(|_, _| paused.recv()));
+    let (begin, has_begun) = tokio::sync::oneshot::channel();
+    let read = move || reader.view(|_, _| begin.send(()).map(|()| paused.recv()));
+    let reading = tokio::task::spawn_blocking(read);
+    has_begun.await.expect("the reader runs");
     let proposed = tokio::spawn(async move { proposer.propose(enqueue("2"), TIMEOUT).await });
     let mut seen = cluster.other_than(leader).leader();
     let other = seen.wait_for(|now| now.as_ref().is_some_and(|(id, _)| *id != leader.node()));
