@@ -263,10 +263,11 @@ impl Replica {
                 >= Some(index.get())
         };
         let take = async {
+            let wait = raft.wait(None);
             loop {
                 raft.trigger().snapshot().await.map_err(|_| AdminError::Stopped)?;
-                let wait = raft.wait(Some(SNAPSHOT_REQUEST_INTERVAL));
-                if wait.metrics(is_taken, "a snapshot").await.is_ok() {
+                let taken = wait.metrics(is_taken, "a snapshot");
+                if let Ok(Ok(_)) = tokio::time::timeout(SNAPSHOT_REQUEST_INTERVAL, taken).await {
                     return Ok(());
                 }
             }

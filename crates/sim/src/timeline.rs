@@ -105,13 +105,14 @@ impl<S: Subscriber> Layer<S> for Printer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let (now, host, is_dead) = kernel::with(|it| (EVENT_TIME.get(), it.host(), it.is_dead()));
         let mut line = match host {
-            _ if is_dead => return,
             CLIENTS => format!("{:8.3}  ", now.as_secs_f64()),
             host => format!("{:8.3}      host {host}: ", now.as_secs_f64()),
         };
         // A string accepts everything, and the reader may have closed the pipe.
         let _ = DefaultFields::new().format_fields(Writer::new(&mut line), event);
-        let _ = kernel::outside(|| writeln!(io::stdout(), "{line}"));
+        if !is_dead {
+            let _ = kernel::outside(|| writeln!(io::stdout(), "{line}"));
+        }
         // Reading the clock takes time, but logging must not change the run.
         kernel::with(|kernel| kernel.now = now);
     }
