@@ -21,7 +21,7 @@ async fn an_entry_of_a_higher_format_level_stops_the_node() {
     let fail_stop = FailStop::new();
     let reason = fail_stop.reason();
     let (checks, _) = StateChecks::new(Duration::from_secs(1), fail_stop.clone());
-    let (applier, _) =
+    let (applier, thread) =
         Applier::start(opened, clock, effects, fail_stop, checks).expect("the thread starts");
     let apply = async |index, level| {
         let id = LogId { term: 1, node: NodeId::new(1), index: LogIndex::new(index) };
@@ -38,4 +38,7 @@ async fn an_entry_of_a_higher_format_level_stops_the_node() {
         assert!(reason.contains(part), "no {part:?} in: {reason}");
     }
     assert_eq!(applier.progress().borrow().index, LogIndex::new(1));
+    applier.stop();
+    // RocksDB aborts a process that exits while a thread closes a database.
+    thread.join().expect("the thread does not panic");
 }

@@ -1,6 +1,7 @@
 //! Runs openraft's test suite for storage implementations on the real store.
 
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ferry_store::{Identity, Log, LogOptions, State, StateOptions};
@@ -16,7 +17,9 @@ use crate::apply::divergence::StateChecks;
 use crate::background::FailStop;
 use crate::propose::clock::SharedClock;
 
-struct RealStore;
+struct RealStore {
+    apply_threads: mpsc::UnboundedSender<JoinHandle<()>>,
+}
 
 impl StoreBuilder<Config, LogStorage, StateMachine, TempDir> for RealStore {
     async fn build(&self) -> Result<(TempDir, LogStorage, StateMachine), StorageError<Config>> {
@@ -31,8 +34,9 @@ impl StoreBuilder<Config, LogStorage, StateMachine, TempDir> for RealStore {
         let (effects, _) = mpsc::unbounded_channel();
         let fail_stop = FailStop::new();
         let (checks, _) = StateChecks::new(Duration::from_secs(1), fail_stop.clone());
-        let (applier, _) = Applier::start(opened, clock, effects, fail_stop.clone(), checks)
+        let (applier, thread) = Applier::start(opened, clock, effects, fail_stop.clone(), checks)
             .expect("the thread starts");
+        self.apply_threads.send(thread).expect("the test has the receiver");
         Ok((
             dir,
             LogStorage::new(log, Arc::new(identity)),
@@ -43,5 +47,10 @@ impl StoreBuilder<Config, LogStorage, StateMachine, TempDir> for RealStore {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_store_passes_the_tests_of_openraft() {
-    Suite::test_all(RealStore).await.expect("the suite passes");
+    let (apply_threads, mut started) = mpsc::unbounded_channel();
+    Suite::test_all(RealStore { apply_threads }).await.expect("the suite passes");
+    // RocksDB aborts a process that exits while a thread closes a database.
+    while let Some(thread) = started.recv().await {
+        thread.join().expect("the thread does not panic");
+    }
 }
