@@ -23,7 +23,8 @@ queue, servers, grace = sys.argv[1:]
 scheduler = DistributedTaskScheduler(queue, servers=servers, lease=600.0)
 def hold():
     print("begun", flush=True)
-    os.read(0, 1)
+    while os.read(0, 1) == b"s":
+        signal.raise_signal(signal.SIGTERM)
 scheduler.register(hold)
 handlers = signal.getsignal(signal.SIGTERM), signal.getsignal(signal.SIGINT)
 scheduler.run_worker(grace=float(grace))
@@ -88,6 +89,13 @@ def test_running_tasks_are_released_after_the_grace_period(
         assert worker.stdout.read() == "returned\n"
         assert "Traceback" not in worker.stderr.read()
     assert attempts(cluster, name) == [("ready", 0), ("ready", 0)]
+
+
+def test_signal_to_another_thread_is_noticed(cluster: Cluster, name: str) -> None:
+    with blocked_worker(cluster, name, grace=0) as worker:
+        worker.stdin.write("s")
+        worker.stdin.flush()
+        assert worker.wait(10) == 0
 
 
 def test_running_coroutines_are_cancelled_after_the_grace_period(

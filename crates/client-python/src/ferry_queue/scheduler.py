@@ -153,8 +153,8 @@ class DistributedTaskScheduler:
             grace: Seconds that running tasks have to finish after a signal.
         """
         worker = self.start_worker(name, slots=slots, until_idle=until_idle)
-        with stop_on_signals(partial(stop_workers, self._lazy.get()), grace):
-            worker.result()
+        stop_on_signals(worker, partial(stop_workers, self._lazy.get()), grace)
+        worker.result()
 
     def start_worker(
         self, name: str | None = None, *, slots: int = 1, until_idle: bool = False

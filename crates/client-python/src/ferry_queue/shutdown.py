@@ -17,7 +17,8 @@ import os
 import signal
 import threading
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from queue import Empty, SimpleQueue
 from types import FrameType
 from typing import Any, ClassVar
 
@@ -72,25 +73,33 @@ def stop_before_exit(worker: concurrent.futures.Future[Any], stop: Callable[[], 
     worker.add_done_callback(lambda done: workers.pop(done, None))
 
 
-@contextlib.contextmanager
-def stop_on_signals(stop: Callable[[float], object], grace: float) -> Iterator[None]:
+def stop_on_signals(
+    worker: concurrent.futures.Future[Any], stop: Callable[[float], object], grace: float
+) -> None:
     """Calls `stop(grace)` at the first SIGTERM or SIGINT, and `stop(0)` at later ones.
 
-    Does nothing outside the main thread, because only that thread can handle signals.
+    Returns when the worker ends. Outside the main thread it returns at once, because only that
+    thread can handle signals.
     """
     if threading.current_thread() is not threading.main_thread():
-        yield
         return
     steps = iter([(grace, "finishing running tasks; send the signal again to release them")])
+    received: SimpleQueue[int | None] = SimpleQueue()
+    worker.add_done_callback(lambda _: received.put(None))
 
     def handle(number: int, _: FrameType | None) -> None:
-        seconds, step = next(steps, (0.0, "releasing running tasks"))
-        log.warning("received %s: %s", signal.Signals(number).name, step)
-        stop(seconds)
+        # A handler can interrupt itself, so it must not log or take locks.
+        received.put(number)
 
     previous = {number: signal.signal(number, handle) for number in (signal.SIGTERM, signal.SIGINT)}
     try:
-        yield
+        while not worker.done():
+            with contextlib.suppress(Empty):
+                # A signal that reaches another thread is only handled when this one wakes up.
+                if caught := received.get(timeout=0.2):
+                    seconds, step = next(steps, (0.0, "releasing running tasks"))
+                    stop(seconds)
+                    log.warning("received %s: %s", signal.Signals(caught).name, step)
     finally:
         for number, handler in previous.items():
             signal.signal(number, handler)
