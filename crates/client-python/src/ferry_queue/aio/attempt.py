@@ -18,7 +18,11 @@ NOT_WRITTEN = {
     "too_many_requests",
     "request_timeout",
 }
-MAYBE_WRITTEN = {"outcome_unknown", "index_not_reached"}
+MAYBE_WRITTEN = {"outcome_unknown", "index_not_reached", "idempotency_in_flight"}
+# An unknown code is retried if it comes with one of these statuses.
+TEMPORARY_STATUSES = {408, 429, 500, 502, 503, 504}
+# Codes that come with such a status, but that the caller has to handle.
+LIMIT_REACHED = {"queue_full", "quota_exceeded", "too_many_waiters"}
 
 
 @dataclass
@@ -64,6 +68,10 @@ def error_from(status: int, problem: Any) -> AttemptFailed | RequestRejected:
         cause = f"{code}: {problem.get('detail', '')}"
         wait = problem.get("retry_after_ms", 0) / 1000 if code == "too_many_requests" else 0.0
         return AttemptFailed(cause, maybe_written=code in MAYBE_WRITTEN, retry_after=wait)
+    if status in TEMPORARY_STATUSES and code not in LIMIT_REACHED:
+        cause = f"{code}: {problem.get('detail', '')}"
+        wait = (problem.get("retry_after_ms") or 0) / 1000
+        return AttemptFailed(cause, maybe_written=status >= 500, retry_after=wait)
     if code == "unauthorized":
         problem["detail"] = (
             "the cluster needs a valid API key; set FERRY_API_KEY_FILE or the argument `api_key`, "

@@ -13,10 +13,11 @@ from typing import Any
 import httpx
 
 from ferry_queue.aio.client import Client
+from ferry_queue.aio.events import Event, read_events
+from ferry_queue.aio.queue_state import WAITING, is_finished
 from ferry_queue.aio.task import Task
 from ferry_queue.errors import FerryError, RequestRejected
 
-FINISHED = {"succeeded", "dead", "cancelled", "expired"}
 # Seconds without data after which a stream counts as lost. Nodes send a line every 15 seconds, even
 # without events.
 SILENCE_MAX = 20.0
@@ -79,28 +80,32 @@ class CompletionFeed:
                 for task_id in list(self._tasks):
                     document = {"id": task_id, "state": "unreadable", "last_error": detail}
                     self._tasks.pop(task_id).finish(document)
+            if answer.is_client_error and not self._fetches:
+                # The node may never accept the stream, for a reason that this release cannot know.
+                self._check_some()
             if not answer.is_success:
                 return
-            async for line in answer.aiter_lines():
-                self._process(line)
+            async for event in read_events(answer.aiter_lines()):
+                self._process(event)
 
-    def _process(self, line: str) -> None:
-        """Processes a line of server-sent events."""
-        name, _, value = line.partition(": ")
-        if name == "id":
-            self._position = int(value)
-        elif name == "data":
-            for change in json.loads(value)["changes"]:
-                task, state = self._tasks.get(change["task"]), change["state"]
-                if task is not None and state == "leased":
-                    task.on_started()
-                elif task is not None and state in FINISHED:
-                    self._start_fetch(task.task_id)
-        elif line == ": alive":
-            for task_id in list(itertools.islice(self._tasks, IDLE_CHECKS)):
-                # Move the task to the end, so that all tasks get their turn.
-                self._tasks[task_id] = self._tasks.pop(task_id)
+    def _process(self, event: Event) -> None:
+        if event.index is not None:
+            self._position = event.index
+        for task_id, state in event.states():
+            task = self._tasks.get(task_id)
+            if task is not None and state == "leased":
+                task.on_started()
+            elif task is not None and state not in WAITING:
+                # Only the document of the task shows if an unknown state is final.
                 self._start_fetch(task_id)
+        if event.is_keep_alive:
+            self._check_some()
+
+    def _check_some(self) -> None:
+        for task_id in list(itertools.islice(self._tasks, IDLE_CHECKS)):
+            # Move the task to the end, so that all tasks get their turn.
+            self._tasks[task_id] = self._tasks.pop(task_id)
+            self._start_fetch(task_id)
 
     def _start_fetch(self, task_id: str) -> None:
         fetch = asyncio.get_running_loop().create_task(self._fetch(task_id))
@@ -122,6 +127,6 @@ class CompletionFeed:
         task = self._tasks.get(task_id)
         if task is not None and document["state"] == "leased":
             task.on_started()
-        elif task is not None and document["state"] in FINISHED:
+        elif task is not None and is_finished(document):
             del self._tasks[task_id]
             task.finish(document)

@@ -50,10 +50,10 @@ class Lease:
         await self._settle("ack", {**fields, **self.report.fields()})
 
     async def nack(self, error: str, *, dead: bool = False) -> str:
-        """Reports a failed attempt. Returns the task's state: `retrying`, `ready` or `dead`."""
+        """Reports a failed attempt. Returns the task's state, such as `retrying` or `dead`."""
         fields = {"error": error, "dead": dead, **self.report.fields()}
         settled = await self._settle("nack", fields)
-        state: str = settled["state"]
+        state: str = settled.get("state", "unknown")
         return state
 
     async def release(self, delay: float = 0) -> None:
@@ -74,7 +74,7 @@ class Lease:
             if error.code == "wrong_state":
                 raise LeaseLost(error.problem) from error
             raise
-        settled: dict[str, Any] = answer.document
+        settled: dict[str, Any] = answer.document or {}
         return settled
 
     async def _extend(self) -> None:
@@ -95,7 +95,7 @@ class Lease:
                 # The cluster is unreachable, but the lease may still be valid.
                 self.report.is_new |= is_new
                 continue
-            if answer.document.get("cancelled"):
+            if (answer.document or {}).get("cancelled"):
                 break
         self.is_held = False
         self.on_lost()

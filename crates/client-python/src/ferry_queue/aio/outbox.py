@@ -132,5 +132,5 @@ class Outbox:
         content = b'{"writes":[%s]}' % b",".join(write.encode() for write in writes)
         answer = await self._send(Request("POST", "/v1/writes", content), limit)
         for write, result in zip(writes, answer.document["results"], strict=True):
-            status, body = result["status"], result["body"]
+            status, body = result["status"], result.get("body")
             write.finish(Answer(body, answer.index) if status < 300 else error_from(status, body))

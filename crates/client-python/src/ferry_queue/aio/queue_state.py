@@ -9,6 +9,7 @@ from ferry_queue.aio.client import Client
 from ferry_queue.errors import RequestRejected
 
 WAITING = ("ready", "scheduled", "retrying", "blocked")
+FINISHED = ("succeeded", "dead", "cancelled", "expired")
 # Maximum time that one request can wait for a task's result, in seconds.
 RESULT_WAIT_MAX = 60
 
@@ -52,12 +53,33 @@ class QueueState:
             counts = (await self._document())["counts"]
             # Leased tasks usually finish first.
             unfinished = [state for state in ("leased", *WAITING) if counts[state] > 0]
-            if not unfinished:
-                return
-            query = {"queue": self.name, "state": unfinished[0]}
-            tasks = (await self._client.read("tasks", query=query)).document["tasks"]
+            if unfinished:
+                tasks = await self._tasks_in(unfinished[0])
+            else:
+                tasks = await self._unfinished_in_unknown_states(counts)
+                if not tasks:
+                    return
             if tasks:
                 await self._wait_for(tasks[-1]["id"])
+
+    async def _tasks_in(self, state: str) -> list[dict[str, Any]]:
+        answer = await self._client.read("tasks", query={"queue": self.name, "state": state})
+        tasks: list[dict[str, Any]] = answer.document["tasks"]
+        return tasks
+
+    async def _unfinished_in_unknown_states(self, counts: dict[str, Any]) -> list[dict[str, Any]]:
+        """Returns some unfinished tasks whose states a later release has added."""
+        tasks = []
+        for state, count in counts.items():
+            if state in ("leased", *WAITING, *FINISHED) or not count:
+                continue
+            try:
+                tasks += [task for task in await self._tasks_in(state) if not is_finished(task)]
+            except RequestRejected as error:
+                # The field is not a state.
+                if error.code != "invalid_argument":
+                    raise
+        return tasks
 
     async def _document(self) -> dict[str, Any]:
         await self.ensure()
@@ -90,3 +112,10 @@ class QueueState:
 def count_waiting(counts: dict[str, int]) -> int:
     """Returns the number of tasks in a waiting state."""
     return sum(counts[state] for state in WAITING)
+
+
+def is_finished(task: dict[str, Any]) -> bool:
+    """Returns True if a task has ended, even in a state that a later release has added."""
+    if task["state"] in ("leased", *WAITING):
+        return False
+    return task["state"] in FINISHED or task.get("finished_at") is not None

@@ -105,9 +105,19 @@ class Registration:
             if not answer.is_success:
                 return
             async for line in answer.aiter_lines():
-                if line.strip():
-                    on_assigned(json.loads(line))
+                if (task := decode_assignment(line)) is not None:
+                    on_assigned(task)
 
     async def _register_again(self) -> None:
         log.warning("the session of worker %s has ended: registering again", self.name)
         await self.register()
+
+
+def decode_assignment(line: str) -> dict[str, Any] | None:
+    """Returns the leased task in a line; None if it is empty or has an item of another kind."""
+    try:
+        task: dict[str, Any] = json.loads(line)
+        is_task = {"id", "queue", "attempt"} <= task.keys() and "id" in task["lease"]
+    except (ValueError, AttributeError, KeyError, TypeError):
+        return None
+    return task if is_task else None

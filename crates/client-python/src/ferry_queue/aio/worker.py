@@ -22,6 +22,7 @@ from typing import Any
 from ferry_queue.aio.client import Client, encode
 from ferry_queue.aio.functions import Arguments, Functions, encode_error, hide_own_frames
 from ferry_queue.aio.leasing import Consumer, Lease
+from ferry_queue.aio.queue_state import WAITING
 from ferry_queue.aio.registration import SETTINGS_INTERVAL, Registration
 from ferry_queue.aio.report import current as current_report
 from ferry_queue.errors import FerryError, LeaseLost, NonRetryableError, RequestRejected, Snooze
@@ -33,6 +34,8 @@ RETRY_DELAY = 0.5
 RELEASE_MAX = 3.0
 # Number of settled leases to remember, so that a repeated assignment is not run again.
 SETTLED_MAX = 10_000
+# Text for the log, by the state of a task after a failed attempt.
+NACK_OUTCOMES = {"dead": "no attempts left", **dict.fromkeys(WAITING, "it will be retried")}
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -196,7 +199,7 @@ class Worker:
         hide_own_frames(error)
         try:
             state = await lease.nack(encode_error(error), dead=is_final)
-            outcome = "no attempts left" if state == "dead" else "it will be retried"
+            outcome = NACK_OUTCOMES.get(state, f"its state is {state}")
         except FerryError as nack_error:
             state, outcome = "unknown", f"cannot report this to the cluster: {nack_error}"
         level = logging.ERROR if state == "dead" else logging.WARNING
