@@ -30,6 +30,8 @@ class DistributedTaskScheduler:
     of the queue decide whether and when the task is retried.
     """
 
+    _inner_class = aio.DistributedTaskScheduler
+
     def __init__(
         self,
         queue: str = "calls",
@@ -221,7 +223,7 @@ class DistributedTaskScheduler:
 
     def _create(self) -> aio.DistributedTaskScheduler:
         servers, api_key, authority, lease, timeout = self._options
-        inner = aio.DistributedTaskScheduler(
+        inner = self._inner_class(
             self.queue,
             servers=servers,
             api_key=api_key,

@@ -75,8 +75,8 @@ class Functions:
         name = f"{module}:{qualified}"
         if module not in sys.modules or not qualified or find(name) != function:
             raise TypeError(
-                f"{function!r} cannot be imported by name: move it to the top level of a module, "
-                "or register it here and in each worker"
+                f"{function!r} is not registered and cannot be imported by name: move it to the "
+                "top level of a module, or register it here and in each worker"
             )
         if module == "__main__" and not runs_here:
             raise TypeError(
@@ -171,7 +171,8 @@ def decode_error(task: dict[str, Any]) -> BaseException:
     """
     text = task.get("last_error", "")
     try:
-        fields = json.loads(text.partition("\n")[2])
+        # Workers of release 0da5c6b0 write no line before the JSON.
+        fields = json.loads(text.split("\n", 1)[-1])
         name, args, frames = str(fields["exception"]), list(fields["args"]), fields["traceback"]
         message = fields["message"]
     except (ValueError, KeyError, TypeError):

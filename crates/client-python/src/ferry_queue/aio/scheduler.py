@@ -28,6 +28,8 @@ class DistributedTaskScheduler:
     of the queue decide whether and when the task is retried.
     """
 
+    _worker_class = Worker
+
     def __init__(
         self,
         queue: str = "calls",
@@ -153,7 +155,7 @@ class DistributedTaskScheduler:
         queues = [self.queue]
         if registration is not None:
             slots, queues = registration.settings["slots"], registration.settings["queues"]
-        worker = Worker(
+        worker = self._worker_class(
             self._client, self.functions, queues, name, slots, self._lease, registration
         )
         run = asyncio.ensure_future(worker.run(self._state.ensure))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import warnings
 from collections.abc import Callable, Generator, Mapping, Sequence
 from typing import Any
 
@@ -148,3 +149,14 @@ class Task:
         """Sets the final state of the task."""
         if not self.finished.done():
             self.finished.set_result(document)
+
+    @property
+    def ended(self) -> asyncio.Future[dict[str, Any]]:
+        """Deprecated name of `finished`."""
+        warnings.warn("Task.ended is deprecated: use finished", DeprecationWarning, stacklevel=2)
+        return self.finished
+
+    def end(self, document: dict[str, Any]) -> None:
+        """Deprecated name of `finish`."""
+        warnings.warn("Task.end is deprecated: use finish", DeprecationWarning, stacklevel=2)
+        self.finish(document)

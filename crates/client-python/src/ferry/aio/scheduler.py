@@ -1,0 +1,45 @@
+"""Deprecated form of `ferry_queue.aio.DistributedTaskScheduler`."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from ferry.functions import describe
+from ferry_queue import NonRetryableError, TaskOptions, aio
+from ferry_queue.aio.functions import hide_own_frames
+from ferry_queue.aio.leasing import Lease
+from ferry_queue.aio.worker import Worker
+
+
+class SingleAttemptWorker(Worker):
+    """A worker that allows a retry only if the task has its own `max_attempts`."""
+
+    async def _report_failure(self, lease: Lease, error: BaseException, retry: bool) -> None:
+        retry = retry and "max_attempts" in lease.task and not isinstance(error, NonRetryableError)
+        hide_own_frames(error)
+        await lease.nack(describe(error), dead=not retry)
+
+
+class DistributedTaskScheduler(aio.DistributedTaskScheduler):
+    """A scheduler whose tasks are retried after an exception only if they set `max_attempts`."""
+
+    _worker_class = SingleAttemptWorker
+
+    async def schedule_call(
+        self,
+        function: Callable[..., Any] | str,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        options: TaskOptions | None = None,
+        *,
+        retry: bool = True,
+    ) -> aio.Task:
+        """Schedules a call. Functions of the running script are accepted without a worker."""
+        name = self.functions.name_of(function, runs_here=True)
+        options = options or TaskOptions()
+        # Workers of release 0da5c6b0 would take a payload with `retry` for a single argument.
+        if options.max_attempts is None or not retry:
+            options = dataclasses.replace(options, max_attempts=1)
+        return await super().schedule_call(name, args, kwargs, options)

@@ -1,0 +1,5 @@
+"""Deprecated location of `ferry_queue.aio.client.Client`."""
+
+from ferry_queue.aio.client import Client
+
+__all__ = ["Client"]
