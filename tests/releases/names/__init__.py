@@ -1,0 +1,12 @@
+"""Checks that the public names of every release still work. `scripts/test-names` runs it.
+
+The file `names.txt` of a release has one name per line. The first word of a line is its kind, and
+the module that records a kind explains its lines:
+
+    http, schema                        openapi
+    command, flag, setting, variable    command_line
+    metric, bench                       measurements
+    python                              python_api
+
+`exceptions.txt` contains the lines that need not work, each group after a comment with its reason.
+"""
