@@ -46,6 +46,7 @@ fn entry(commands: usize) -> Entry {
         },
         proposals: vec![proposal; commands],
         node: 1,
+        level: *ferry_core::FORMAT_LEVELS.end(),
         ..Entry::default()
     }
 }

@@ -2,7 +2,7 @@
 //! because the log may contain entries from earlier versions. The API has already validated names
 //! and numbers.
 //!
-//! A new command or field needs a new format level: see [`FORMAT_LEVELS`](crate::FORMAT_LEVELS).
+//! A new command or field must be declared as a [`Feature`](crate::Feature).
 
 mod api_key;
 mod assign;

@@ -12,13 +12,11 @@ use prost::{DecodeError, Message};
 
 use crate::Entry;
 
-/// The levels that this version can read, for log entries, rows and messages between nodes.
+/// The levels at which this version can work with other nodes.
 ///
-/// A new command, field or variant needs a new level, and so does a change in the behaviour of a
-/// command. The leader may write the new content only after
-/// [`Machine::format_level`](crate::Machine::format_level) has reached that level, because then all
-/// members can read it. Until the first release the level stays 1 and formats may change.
-pub const FORMAT_LEVELS: RangeInclusive<u32> = 1..=1;
+/// A new command, field or variant is a [`Feature`](crate::Feature) of the highest level, and so is
+/// a change in the behaviour of a command. A level is closed by its first release.
+pub const FORMAT_LEVELS: RangeInclusive<u32> = 1..=2;
 
 /// The reason why an entry cannot be applied. The node must stop; it must not skip the entry.
 #[derive(Clone, Debug, PartialEq)]

@@ -27,11 +27,11 @@ use ferry_types::{LogIndex, TaskId, Timestamp};
 
 use crate::row::CountersRow;
 use crate::view::QueueTotals;
-use crate::{Change, Effect, Rejection, Reply};
+use crate::{Change, Effect, Feature, Rejection, Reply};
 use queue::Queues;
 use stats::QueueStats;
 use tables::{ApiKeys, AuditLog, Failures, IdempotencyCache, Leaders, Schedules, Tasks};
-use task::Task;
+use task::{Size, Task};
 
 /// The results of applying an entry.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -150,6 +150,12 @@ impl Machine {
         self.counters.level
     }
 
+    /// Returns true if the state has reached the level of a feature. The entry that raises the
+    /// level already has its features.
+    pub const fn has(&self, feature: Feature) -> bool {
+        self.counters.level >= feature.level()
+    }
+
     /// Returns the time of the next deadline of a task or a cached reply. If the last entry left
     /// work for the next one (I11), the returned time is not in the future.
     pub fn next_deadline(&self) -> Option<Timestamp> {
@@ -173,6 +179,11 @@ impl Machine {
     /// Returns the id that the next new task will get.
     pub fn next_task(&self) -> TaskId {
         TaskId::new(self.counters.next_task)
+    }
+
+    /// Returns the bytes that count towards a queue's `max_bytes`.
+    pub(crate) const fn bytes(&self, size: Size) -> u64 {
+        if self.has(Feature::TextBytes) { size.payload + size.text } else { size.payload }
     }
 
     /// Returns a task, unless its queue was deleted.

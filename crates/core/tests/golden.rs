@@ -11,9 +11,9 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use ferry_core::Entry;
 use ferry_core::command::DigestAt;
 use ferry_core::row::CountersRow;
+use ferry_core::{Entry, FORMAT_LEVELS};
 use prost::Message;
 use samples::{
     api_keys, commands, order, rejections, replies, rows, schedule, tick, workers, workflows,
@@ -167,4 +167,21 @@ fn hex(bytes: &[u8]) -> String {
 fn bytes(hex: &str) -> Vec<u8> {
     let pairs = (0..hex.len() / 2).map(|pair| &hex[2 * pair..2 * pair + 2]);
     pairs.map(|pair| u8::from_str_radix(pair, 16).expect("a golden line is hex")).collect()
+}
+
+/// Without its feature, a new command or field would get into the log of a node that cannot read it.
+#[test]
+fn commands_that_no_release_knows_need_the_highest_level() {
+    let released = include_str!("../../../tests/releases/28d0caf3/commands.txt");
+    let mut count = 0;
+    for (name, line) in Golden::read().lines.iter().filter(|(name, _)| file_of(name) == "commands")
+    {
+        let entry = Entry::decode(bytes(line).as_slice()).expect("a golden line can be decoded");
+        let commands = entry.proposals.iter().filter_map(|proposal| proposal.command.as_ref());
+        let level = commands.filter_map(|command| Some(command.feature()?.level())).max();
+        let is_new = !released.lines().any(|released| released == format!("{name}: {line}"));
+        assert_eq!(level == Some(*FORMAT_LEVELS.end()), is_new, "{name}: see Command::feature");
+        count += usize::from(!is_new);
+    }
+    assert_eq!(count, released.lines().count(), "a released command has changed");
 }

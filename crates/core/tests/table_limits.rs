@@ -34,7 +34,7 @@ fn apply(machine: &mut Machine, commands: Vec<Command>) -> Vec<Result<Reply, Rej
     let proposals = commands.into_iter().map(proposal).collect();
     let applied = machine.apply(
         LogIndex::new(1),
-        Entry { at_ms: 0, limits, proposals, node: 1, ..Entry::default() },
+        Entry { at_ms: 0, limits, proposals, node: 1, level: 1, ..Entry::default() },
     );
     assert_eq!(machine.check(), Ok(()));
     applied.outcomes.into_iter().map(|outcome| outcome.result).collect()
@@ -56,7 +56,7 @@ fn evicted_replies_are_counted() {
     let proposals = ["a", "b", "c", "b"].map(put).to_vec();
     machine.apply(
         LogIndex::new(1),
-        Entry { at_ms: 0, limits, proposals, node: 1, ..Entry::default() },
+        Entry { at_ms: 0, limits, proposals, node: 1, level: 1, ..Entry::default() },
     );
     assert_eq!((machine.cached_replies(), machine.evicted_replies()), ((2, 0), 1));
     assert!(!machine.has_cached_reply("a", false));

@@ -84,6 +84,7 @@ impl Backlog {
             },
             proposals: commands.into_iter().map(proposal).collect(),
             node: 1,
+            level: *ferry_core::FORMAT_LEVELS.end(),
             ..Entry::default()
         }
     }

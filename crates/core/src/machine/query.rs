@@ -120,7 +120,7 @@ impl Machine {
             settings: queue.settings.clone(),
             paused: queue.paused,
             counts: queue.counts(),
-            bytes: queue.bytes(),
+            bytes: self.bytes(queue.size()),
             oldest_ready_at: oldest_ready.map(|task| task.enqueued_at),
             enqueued_recently,
             acked_recently,

@@ -4,7 +4,7 @@
 //! the wanted states, those of the queue, and those with the wanted type, key and labels. It examines
 //! only the remaining tasks, so it takes little longer if there are millions of others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::limits::SEARCH_STEPS_MAX;
 use ferry_types::{QueueName, TaskId};
@@ -52,9 +52,7 @@ impl Machine {
         let Search { filter, states, after, direction, max } = *search;
         let mut sets = Vec::new();
         if let Some(name) = &filter.queue {
-            let queue = self.queues.number(name).and_then(|number| self.queues.get(number));
-            let not_found = || Rejection::QueueNotFound(QueueNotFound { queue: name.clone() });
-            sets.push(queue.ok_or_else(not_found)?.tasks());
+            sets.push(self.tasks_of(name)?);
         }
         for attribute in attributes(filter) {
             let Some(set) = self.tasks.attributes().get(attribute) else {
@@ -92,6 +90,38 @@ impl Machine {
         }
         found.next = None;
         Ok(found)
+    }
+
+    /// Finds the tasks for a step of a purge or redrive without [`Feature::Search`]. A step ends at
+    /// other tasks than with a search, and the next entry of the log continues there.
+    ///
+    /// [`Feature::Search`]: crate::Feature::Search
+    pub(crate) fn scan(&self, search: &Search<'_>, before: u64) -> Result<Found, Rejection> {
+        let Search { filter, states, after, max, .. } = *search;
+        let is_redrive = states == [StateName::Dead];
+        let ids = self.tasks_of(filter.queue.as_deref().unwrap_or_default())?.after(after);
+        let tasks = ids.take_while(|id| id.get() < before);
+        let tasks = tasks.filter_map(|id| Some((id, self.tasks.get(id)?)));
+        let tasks = tasks.filter(|(_, task)| !is_redrive || task.state().name() == StateName::Dead);
+        let (mut found, mut waits) = (Found { ids: Vec::new(), next: after }, 0);
+        for (steps, (id, task)) in tasks.enumerate() {
+            if steps == SEARCH_STEPS_MAX || found.ids.len().max(waits) >= max {
+                return Ok(found);
+            }
+            let has_state = filter.state.is_none_or(|state| state == task.state().name() as i32);
+            if has_state && !task.has_lease() && matches(filter, task) {
+                found.ids.push(id);
+                waits += task.workflow_waits().map_or(0, BTreeSet::len);
+            }
+            found.next = Some(id);
+        }
+        Ok(Found { next: None, ..found })
+    }
+
+    fn tasks_of(&self, queue: &str) -> Result<&IdSet, Rejection> {
+        let found = self.queues.number(queue).and_then(|number| self.queues.get(number));
+        let not_found = || Rejection::QueueNotFound(QueueNotFound { queue: queue.into() });
+        Ok(found.ok_or_else(not_found)?.tasks())
     }
 
     /// Adds the leases of workers that are not registered to `leases`, if their queues are visible.

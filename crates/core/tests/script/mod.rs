@@ -97,6 +97,7 @@ fn step(session: &mut Session, name: &str, line: &str) -> Option<String> {
                 limits: session.limits,
                 proposals,
                 node: session.leader,
+                level: *ferry_core::FORMAT_LEVELS.end(),
                 ..Entry::default()
             };
             Some(print::applied(&session.checked.apply(entry)))

@@ -132,6 +132,7 @@ impl Step {
             limits: self.limits,
             proposals: self.commands.iter().map(proposal).collect(),
             node: self.node,
+            level: *ferry_core::FORMAT_LEVELS.end(),
             ..Entry::default()
         }
     }

@@ -16,7 +16,7 @@ use crate::machine::task::Task;
 use crate::machine::workers::Requester;
 use crate::row::CountersRow;
 use crate::view::QueueTotals;
-use crate::{Change, Effect, Entry};
+use crate::{Change, Effect, Entry, Feature};
 
 /// The state while an entry is applied, and the changes so far.
 pub(crate) struct ApplyContext<'a> {
@@ -113,11 +113,12 @@ impl<'a> ApplyContext<'a> {
         change: impl FnOnce(&mut Task),
     ) {
         let (index, now) = (self.index, self.machine.now());
+        let with_errors = self.machine.has(Feature::ErrorHistory);
         self.save_task(id);
         let (mut finished, mut waits) = (None, BTreeSet::new());
         let (event, transition, ended_session) =
             self.machine.tasks.change(id, &mut self.machine.queues, |task| {
-                task.keep_history();
+                task.keep_history(with_errors);
                 change(task);
                 waits = task.take_workflow_waits();
                 task.index = index;

@@ -5,9 +5,10 @@ use ferry_types::TaskId;
 use ferry_types::limits::DUE_PER_ENTRY_MAX;
 
 use super::context::ApplyContext;
+use crate::Feature;
 use crate::command::Nack;
 use crate::event::EventName;
-use crate::machine::task::TaskState;
+use crate::machine::task::{Task, TaskState};
 
 impl ApplyContext<'_> {
     /// Processes expired deadlines in order, then removes tasks of deleted queues, then updates
@@ -97,11 +98,19 @@ impl ApplyContext<'_> {
     /// may be the reason why its workers die.
     pub(crate) fn expire_lease(&mut self, id: TaskId, error: &str) {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        if task.is_last_loss(self.settings(task.queue)) {
-            return self.mark_dead(id, EventName::LeaseExpired, |task| task.lose_lease(error));
+        let (settings, is_lost) =
+            (self.settings(task.queue), self.machine.has(Feature::LostLeases));
+        let is_dead =
+            if is_lost { task.is_last_loss(settings) } else { task.is_out_of_attempts(settings) };
+        let note = |task: &mut Task| match is_lost {
+            true => task.lose_lease(error),
+            false => task.set_error(Some(error)),
+        };
+        if is_dead {
+            return self.mark_dead(id, EventName::LeaseExpired, note);
         }
         self.change_task(id, EventName::LeaseExpired, |task| {
-            task.lose_lease(error);
+            note(task);
             task.set_state(TaskState::Ready);
         });
     }

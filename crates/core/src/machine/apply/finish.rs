@@ -6,12 +6,12 @@ use ferry_types::limits::EVICTIONS_PER_INSERT_MAX;
 use ferry_types::{LeaseToken, TaskId, Timestamp};
 
 use super::context::ApplyContext;
-use crate::Effect;
 use crate::command::QueueSettings;
 use crate::event::EventName;
 use crate::machine::stats::Count;
 use crate::machine::tables::Failure;
 use crate::machine::task::{Task, TaskState, first_line};
+use crate::{Effect, Feature};
 
 impl ApplyContext<'_> {
     /// Returns the settings of a queue that is not deleted.
@@ -103,6 +103,9 @@ impl ApplyContext<'_> {
 
     /// Records a failed attempt for the table of failures.
     pub(crate) fn note_failure(&mut self, id: TaskId, error: Option<&str>) {
+        if !self.machine.has(Feature::ErrorHistory) {
+            return;
+        }
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         self.changes.failed_attempts.push(Failure {
             queue: task.queue,

@@ -3,15 +3,15 @@ use std::collections::BTreeSet;
 use ferry_types::TaskId;
 use ferry_types::limits::{DUE_PER_ENTRY_MAX, SWEPT_TASKS_PER_ENTRY_MAX};
 
-use crate::Rejection;
 use crate::command::{Cancel, ChangeTasks, Sweep, TaskAction};
 use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
 use crate::machine::search::{Found, Search};
-use crate::machine::task::{Task, TaskState};
+use crate::machine::task::{Size, Task, TaskState};
 use crate::reply::Swept;
 use crate::view::Direction;
+use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
     /// Changes the tasks that existed when the operation began, in enqueue order. Handles a bounded
@@ -62,7 +62,7 @@ impl ApplyContext<'_> {
             return Ok(false);
         }
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        let (queue, bytes) = (task.queue, task.bytes());
+        let (queue, bytes) = (task.queue, self.machine.bytes(Size::of(task)));
         let waits = task.workflow_waits().map_or(0, BTreeSet::len);
         match action {
             TaskAction::Cancel => {
@@ -119,6 +119,9 @@ impl Machine {
             direction: Direction::Ascending,
             max: SWEPT_TASKS_PER_ENTRY_MAX.min(usize::try_from(left).unwrap_or(usize::MAX)),
         };
+        if !self.has(Feature::Search) {
+            return self.scan(&search, from.before);
+        }
         let keeps_lease = command.action() == TaskAction::Delete;
         let is_wanted =
             |id: TaskId, task: &Task| id.get() < from.before && !(keeps_lease && task.has_lease());

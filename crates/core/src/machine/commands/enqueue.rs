@@ -7,7 +7,7 @@ use crate::command::{ChangeTask, Enqueue, NewTask, OnConflict, QueueSettings, Un
 use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, Dependencies, task_event};
 use crate::machine::stats::Count;
-use crate::machine::task::{Task, TaskState, bytes_of};
+use crate::machine::task::{Size, Task, TaskState};
 use crate::rejection::{AlreadyExists, QueueFull, QueueNotFound, TaskNotFound};
 use crate::reply::{Enqueued, ExistingTask};
 use crate::state::StateName;
@@ -34,7 +34,7 @@ impl ApplyContext<'_> {
         };
         let (mut tasks, replacements) = self.separate_existing(tasks, &owners);
         let count = tasks.len() as u64;
-        let bytes: u64 = tasks.iter().map(bytes_of).sum();
+        let bytes = self.machine.bytes(tasks.iter().map(Size::of_new).sum());
         self.require_capacity(queue, count, self.added_bytes(bytes, &replacements))?;
         replacements.into_iter().for_each(|change| self.replace_fields(change));
 
@@ -110,7 +110,8 @@ impl ApplyContext<'_> {
             return full(limit, false);
         }
         if tasks + bytes > 0
-            && let Some(limit) = passes(queue.settings.max_bytes, queue.bytes() + bytes)
+            && let Some(limit) =
+                passes(queue.settings.max_bytes, self.machine.bytes(queue.size()) + bytes)
         {
             return full(limit, true);
         }

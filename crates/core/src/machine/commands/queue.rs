@@ -72,7 +72,7 @@ impl ApplyContext<'_> {
             settings: queue.settings.clone(),
             paused: queue.paused,
             counts: queue.counts(),
-            bytes: queue.bytes(),
+            bytes: self.machine.bytes(queue.size()),
             oldest_ready_age_ms: oldest_ready
                 .map(|task| u64::try_from(age(task)).unwrap_or(u64::MAX)),
         }))

@@ -4,7 +4,6 @@ use ferry_types::limits::ERROR_BYTES_MAX;
 use ferry_types::{LeaseId, LeaseToken, TaskId, Timestamp};
 
 use super::task::wrong_state;
-use crate::Rejection;
 use crate::command::{Ack, Action, Extend, Nack, Release, Report, Settle, Settlement};
 use crate::event::EventName;
 use crate::machine::apply::ApplyContext;
@@ -14,6 +13,7 @@ use crate::rejection::{LeaseLost, LeaseNotFound};
 use crate::reply::{Accepted, Refused, SettleOutcome, Settled, SettledItem};
 use crate::row::ReportRow;
 use crate::state::StateName;
+use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
     /// Settles leases in order and independently of each other.
@@ -156,14 +156,20 @@ impl ApplyContext<'_> {
         let error = nack.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
         self.count(queue, Count::Nacked { started_at });
         self.note_failure(id, error);
+        let sets_error = error.is_some() || self.machine.has(Feature::ErrorHistory);
+        let note = |task: &mut Task| {
+            if sets_error {
+                task.set_error(error);
+            }
+        };
         if is_dead {
-            self.mark_dead(id, event, |task| task.set_error(error));
+            self.mark_dead(id, event, note);
             return StateName::Dead;
         }
         let state = if delay.is_zero() { TaskState::Ready } else { TaskState::Retrying };
         let name = state.name();
         self.change_task(id, event, |task| {
-            task.set_error(error);
+            note(task);
             task.set_due(due);
             task.set_state(state);
         });

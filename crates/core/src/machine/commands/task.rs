@@ -9,7 +9,7 @@ use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
 use crate::machine::stats::Count;
-use crate::machine::task::{Task, TaskState, clamped, payload_bytes};
+use crate::machine::task::{Size, Task, TaskState, clamped, payload_bytes};
 use crate::rejection::{TaskNotFound, WrongState};
 use crate::reply::TaskChanged;
 use crate::row::TaskRow;
@@ -57,7 +57,7 @@ impl ApplyContext<'_> {
         if state != StateName::Dead {
             return Err(wrong_state(id, state));
         }
-        self.require_capacity(queue, 1, task.bytes())?;
+        self.require_capacity(queue, 1, self.machine.bytes(Size::of(task)))?;
         if !self.resolve_dependents(id, &mut DUE_PER_ENTRY_MAX.clone()) {
             return Err(wrong_state(id, state));
         }

@@ -1,13 +1,13 @@
 use ferry_types::TaskId;
 use ferry_types::limits::{LEASES_ENDED_PER_ENTRY_MAX, WORKERS_MAX};
 
-use crate::Rejection;
 use crate::command::{DeleteWorker, DrainWorker, EndSessions, PutWorker, Session, WorkerSettings};
 use crate::machine::apply::ApplyContext;
 use crate::machine::task::TaskState;
 use crate::machine::workers::Worker;
 use crate::rejection::{TooManyWorkers, WorkerNotFound, WorkerTaken};
 use crate::reply::{SessionsEnded, WorkerDeleted, WorkerDrained, WorkerPut, WorkerStatus};
+use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
     /// Registers a worker or replaces its settings. An existing worker keeps its session, its owner
@@ -47,7 +47,7 @@ impl ApplyContext<'_> {
     ) -> Result<WorkerDrained, Rejection> {
         let DrainWorker { worker: name, resume } = command;
         let session = match self.find_session(&name) {
-            Err(_) if !resume => {
+            Err(_) if !resume && self.machine.has(Feature::UnregisteredDrain) => {
                 let session = self.new_session()?;
                 let worker = Worker::new(&name, WorkerSettings::default(), String::new());
                 self.machine.queues.workers.insert(session, worker);

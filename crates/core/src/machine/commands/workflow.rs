@@ -11,7 +11,7 @@ use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, Dependencies, task_event};
 use crate::machine::queue::count_of;
 use crate::machine::stats::Count;
-use crate::machine::task::{Task, TaskState, WorkflowMembership, bytes_of};
+use crate::machine::task::{Size, Task, TaskState, WorkflowMembership};
 use crate::rejection::{AlreadyExists, QueueNotFound, TaskNotFound, WorkflowNotFound};
 use crate::reply::{WorkflowCancelled, WorkflowSubmitted};
 use crate::row::WorkflowRow;
@@ -90,7 +90,7 @@ impl ApplyContext<'_> {
             let exists = AlreadyExists { task, unique, ..AlreadyExists::default() };
             return Err(Rejection::AlreadyExists(exists));
         }
-        self.require_capacity(queue, 1, bytes_of(&new))?;
+        self.require_capacity(queue, 1, self.machine.bytes(Size::of_new(&new)))?;
 
         let siblings = self.machine.next_task().get() - first.get();
         let after = after.into_iter().map(u64::from).filter(|position| *position < siblings);

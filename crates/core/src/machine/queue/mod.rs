@@ -29,7 +29,7 @@ use ferry_types::{Priority, QueueName, TaskId};
 
 use crate::command::QueueSettings;
 use crate::machine::collections::IdSet;
-use crate::machine::task::{Task, TaskState};
+use crate::machine::task::{Size, Task, TaskState};
 use crate::rejection::StateCounts;
 use ready_index::ReadyIndex;
 
@@ -47,8 +47,8 @@ pub(crate) struct Queue {
     pub(crate) settings: QueueSettings,
     pub(crate) paused: bool,
     counts: StateCounts,
-    /// Sum of [`Task::bytes`] over unfinished tasks.
-    bytes: u64,
+    /// Total size of the unfinished tasks.
+    size: Size,
     /// Includes cancelled tasks whose lease has not ended.
     leased: u64,
     /// For the queue's rate limit.
@@ -73,7 +73,7 @@ impl Queue {
             settings,
             paused: false,
             counts: StateCounts::default(),
-            bytes: 0,
+            size: Size::default(),
             leased: 0,
             bucket: TokenBucket::default(),
             keyless_turn: None,
@@ -99,8 +99,8 @@ impl Queue {
         self.counts
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
+    pub(crate) fn size(&self) -> Size {
+        self.size
     }
 
     pub(crate) const fn leased(&self) -> u64 {
@@ -169,7 +169,7 @@ impl Queue {
     pub(crate) fn index_task(&mut self, id: TaskId, task: &Task) {
         *count_of(&mut self.counts, task.state()) += 1;
         if task.is_unfinished() {
-            self.bytes += task.bytes();
+            self.size += Size::of(task);
         }
         self.leased += u64::from(task.has_lease());
         if matches!(task.state(), TaskState::Ready) && task.is_plain() {
@@ -184,7 +184,7 @@ impl Queue {
     pub(crate) fn unindex_task(&mut self, id: TaskId, task: &Task) {
         *count_of(&mut self.counts, task.state()) -= 1;
         if task.is_unfinished() {
-            self.bytes -= task.bytes();
+            self.size -= Size::of(task);
         }
         self.leased -= u64::from(task.has_lease());
         if matches!(task.state(), TaskState::Ready) && task.is_plain() {

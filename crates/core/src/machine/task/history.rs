@@ -82,8 +82,9 @@ impl Task {
         self.history().map_or_else(present, |history| (history.index, history.state))
     }
 
-    /// Appends the last event to the encoded history, before the task changes again.
-    pub(crate) fn keep_history(&mut self) {
+    /// Appends the last event to the encoded history, before the task changes again. Only
+    /// histories `with_errors` are limited in bytes.
+    pub(crate) fn keep_history(&mut self, with_errors: bool) {
         let (index, state, attempt) = (self.index, self.state().name(), self.attempt);
         let history = &mut self.details_mut().history;
         if history.is_empty() {
@@ -101,12 +102,12 @@ impl Task {
         fields.number(5, u64::from(attempt));
         let mut written = std::mem::take(&mut self.details_mut().history.written).into_vec();
         // The event that starts a lease has a worker, and the one that ends it may have an error.
-        match self.error_of(last) {
+        match self.error_of(last).filter(|_| with_errors) {
             Some(error) => fields.append(ERROR_KEY, error, &mut written),
             None => fields.append(WORKER_KEY, self.worker_name().unwrap_or_default(), &mut written),
         }
         if written.len() > HISTORY_MAX * EVENT_BYTES_MIN {
-            trim(&mut written);
+            trim(&mut written, if with_errors { HISTORY_BYTES_MAX } else { usize::MAX });
         }
         self.details_mut().history.written = written.into();
     }
@@ -183,9 +184,9 @@ pub(crate) fn truncated(text: &str, bytes_max: usize) -> &str {
 
 /// Removes the oldest events beyond the limits. [`HISTORY_MAX`] also includes the enqueue and the
 /// latest event, which are stored separately.
-fn trim(written: &mut Vec<u8>) {
+fn trim(written: &mut Vec<u8>, bytes_max: usize) {
     let mut events = event_ends(written).count();
-    let (mut removed, surplus) = (0, written.len().saturating_sub(HISTORY_BYTES_MAX));
+    let (mut removed, surplus) = (0, written.len().saturating_sub(bytes_max));
     for end in event_ends(written) {
         if events <= HISTORY_MAX - 2 && removed >= surplus {
             break;
@@ -309,7 +310,7 @@ mod tests {
         let (mut written, most) = (Vec::new(), HISTORY_MAX as u64 - 2);
         for index in 1..=250 {
             append(&event(index, "w", ""), &mut written);
-            trim(&mut written);
+            trim(&mut written, HISTORY_BYTES_MAX);
             let row = HistoryRow::decode(written.as_slice()).expect("the history is valid");
             let first = (index + 1).saturating_sub(most).max(1);
             assert!(row.events.iter().map(|event| event.index).eq(first..=index), "{index}");
@@ -328,7 +329,7 @@ mod tests {
         assert_eq!(first_line(&format!("\n{long}\nmore")).len(), ERROR_LINE_BYTES_MAX);
         for index in 1..=250 {
             append(&event(index, "", first_line(&long)), &mut written);
-            trim(&mut written);
+            trim(&mut written, HISTORY_BYTES_MAX);
             assert!(written.len() <= HISTORY_BYTES_MAX);
         }
         let row = HistoryRow::decode(written.as_slice()).expect("the history is valid");

@@ -6,6 +6,7 @@ mod options;
 mod relations;
 mod requirements;
 mod row;
+mod size;
 mod state;
 
 use std::collections::BTreeSet;
@@ -15,9 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferry_types::{LogIndex, Priority, TaskId, Timestamp};
 
-use crate::command::{
-    AttemptLimits, NewTask, QueueSettings, Requirements, RetryPolicy, TaskOptions,
-};
+use crate::command::{AttemptLimits, NewTask, QueueSettings, RetryPolicy};
 use history::History;
 use options::ActiveOptions;
 use relations::TaskRelations;
@@ -26,6 +25,7 @@ pub(crate) use backoff::backoff_ms;
 pub(crate) use history::{first_line, truncated};
 pub(crate) use relations::WorkflowMembership;
 pub(crate) use requirements::RequirementsPool;
+pub(crate) use size::Size;
 pub(crate) use state::{CancelledLease, DispatchState, LastLease, Lease, TaskState};
 
 /// A task. Its payload, result and report are only on disk.
@@ -98,14 +98,6 @@ impl Task {
             details: TaskDetails { options: active.boxed(), ..TaskDetails::new(state, due) }
                 .boxed(now),
         }
-    }
-
-    /// Returns the bytes that count towards the queue's `max_bytes`: payload, labels, locks and
-    /// selector.
-    pub(crate) fn bytes(&self) -> u64 {
-        let options = self.options().map_or(0, TaskOptions::text_bytes);
-        let requirements = self.requirements().map_or(0, |requirements| requirements.text_bytes());
-        u64::from(self.payload_bytes) + (options + requirements) as u64
     }
 
     pub(crate) fn state(&self) -> &TaskState {
@@ -269,12 +261,6 @@ impl TaskDetails {
             && history.is_empty();
         (!only_waits).then(|| Box::new(self))
     }
-}
-
-/// Returns [`Task::bytes`] of a task before it is created.
-pub(crate) fn bytes_of(new: &NewTask) -> u64 {
-    let requirements = new.requirements.as_ref().map_or(0, Requirements::text_bytes);
-    (new.payload.len() + new.options.text_bytes() + requirements) as u64
 }
 
 pub(crate) fn payload_bytes(payload: &Bytes) -> u32 {

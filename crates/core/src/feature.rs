@@ -1,0 +1,101 @@
+//! Features, and the format level at which each of them begins.
+//!
+//! Every change to what an entry may contain or do is a feature, and is used in one of two ways:
+//!
+//! - **New content**, such as a command or a field: [`Command::feature`] names it. The leader
+//!   refuses the command until the cluster has reached the level, so it never gets into the log.
+//! - **New behaviour** of existing content: the state machine asks
+//!   [`Machine::has`](crate::Machine::has), and keeps the old behaviour otherwise. Old entries
+//!   therefore produce the same state on every node, whichever binary applies them.
+
+use std::fmt;
+
+use crate::Command;
+
+/// Content or behaviour that entries have from some format level on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Feature {
+    ApiKeys,
+    /// Changes of the payload, priority or start of a waiting task.
+    TaskChanges,
+    /// Lost leases count towards `max_lost_leases`. Without it, they count as failed attempts.
+    LostLeases,
+    /// Errors are kept in the histories of tasks and in the table of failures. Without it, a task
+    /// has only its last error, which a nack without an error does not clear.
+    ErrorHistory,
+    /// Labels, locks and selectors count towards `max_bytes`. Without it, only payloads do.
+    TextBytes,
+    /// Steps of a purge or redrive search for their tasks. Without it, they scan the queue.
+    Search,
+    /// A worker that is not registered can be drained.
+    UnregisteredDrain,
+}
+
+impl Feature {
+    /// Returns the first format level with this feature.
+    pub const fn level(self) -> u32 {
+        match self {
+            Self::ApiKeys
+            | Self::TaskChanges
+            | Self::LostLeases
+            | Self::ErrorHistory
+            | Self::TextBytes
+            | Self::Search
+            | Self::UnregisteredDrain => 1,
+        }
+    }
+}
+
+/// Names the feature for users. Completes "... needs format level 2".
+impl fmt::Display for Feature {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::ApiKeys => "managing API keys",
+            Self::TaskChanges => "changing a task",
+            Self::LostLeases => "counting lost leases",
+            Self::ErrorHistory => "keeping errors",
+            Self::TextBytes => "counting the bytes of labels",
+            Self::Search => "searching for tasks",
+            Self::UnregisteredDrain => "draining a worker that is not registered",
+        })
+    }
+}
+
+impl Command {
+    /// Returns the feature that the command or one of its fields needs. If there are several,
+    /// returns the one with the highest level.
+    ///
+    /// The list must be complete from level 2 on, which `tests/golden.rs` checks. No cluster writes
+    /// entries below level 1.
+    pub const fn feature(&self) -> Option<Feature> {
+        match self {
+            Self::PutApiKey(_) | Self::DeleteApiKey(_) => Some(Feature::ApiKeys),
+            Self::ChangeTask(_) => Some(Feature::TaskChanges),
+            Self::Enqueue(_)
+            | Self::Dequeue(_)
+            | Self::Settle(_)
+            | Self::PutQueue(_)
+            | Self::DeleteQueue(_)
+            | Self::Cancel(_)
+            | Self::Retry(_)
+            | Self::RunNow(_)
+            | Self::PauseQueue(_)
+            | Self::ChangeTasks(_)
+            | Self::Transact(_)
+            | Self::PutLimit(_)
+            | Self::DeleteLimit(_)
+            | Self::PutWorker(_)
+            | Self::DrainWorker(_)
+            | Self::DeleteWorker(_)
+            | Self::EndSessions(_)
+            | Self::Assign(_)
+            | Self::SubmitWorkflow(_)
+            | Self::CancelWorkflow(_)
+            | Self::PutSchedule(_)
+            | Self::DeleteSchedule(_)
+            | Self::Fire(_)
+            | Self::RecordChange(_) => None,
+        }
+    }
+}
