@@ -34,7 +34,7 @@ pub(crate) fn open(dir: &Path) -> Result<(), StoreError> {
     if dir.is_dir() { sync(dir) } else { create(dir) }
 }
 
-fn parent(dir: &Path) -> &Path {
+pub(crate) fn parent(dir: &Path) -> &Path {
     match dir.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),

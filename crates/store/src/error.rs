@@ -27,6 +27,13 @@ pub enum StoreError {
         /// Description of the damage, with its position if it is known.
         what: String,
     },
+    /// Data of an old format cannot be migrated. It is unchanged.
+    #[error("cannot migrate {} from format 0, and its data is unchanged: {what}", path.display())]
+    Migration {
+        path: PathBuf,
+        /// The reason, and what to do.
+        what: String,
+    },
     /// A newer version of Ferry wrote the state. Start the node with that version.
     #[error("{} has format level {level}, but this ferry binary reads only levels up to {highest}; upgrade the binary of this node, then start it again", path.display())]
     Newer {

@@ -230,6 +230,7 @@ fn the_format_page_lists_every_file() {
     let cluster = "c".parse().expect("a cluster id");
     let _identity = Identity::open(dir.path(), &cluster, NodeId::new(1)).expect("an identity");
     let group = dir.path().join("group-1");
+    crate::migrate(&group).expect("a group");
     let options = LogOptions { segment_bytes: 4096, ..LogOptions::default() };
     let log = Log::open(&group.join("log"), options).expect("a log");
     let done = || Box::new(|result: std::io::Result<()>| result.expect("the write succeeds"));

@@ -4,6 +4,7 @@
 //! - `state` stores the rows of the state machine in RocksDB, and takes and installs snapshots.
 //! - `identity` locks the data directory and checks that it belongs to this node. It also detects
 //!   other nodes that have lost their disk.
+//! - `format_0` migrates the data of the first release.
 //!
 //! These indexes are always in ascending order: the last purged log entry, the last entry in the
 //! snapshot, the last entry whose changes are on disk, and the last applied entry. After a crash,
@@ -16,6 +17,7 @@ mod atomic_file;
 mod directory;
 mod entry;
 mod error;
+mod format_0;
 mod identity;
 mod log;
 mod row;
@@ -24,6 +26,7 @@ mod state;
 pub use activity::{Activity, ActivityKind};
 pub use entry::{LogEntry, LogId, Member, Membership, Payload, Vote};
 pub use error::StoreError;
+pub use format_0::migrate;
 pub use identity::{Identity, IdentityError};
 pub use log::{Flushed, FsyncTimes, Log, LogOptions, LogState};
 pub use state::{

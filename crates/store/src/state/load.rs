@@ -59,13 +59,22 @@ fn each<M: Message + Default>(
     keyspace: Keyspace,
     mut take: impl FnMut(M),
 ) -> Result<(), StoreError> {
+    scan(db, keyspace, |key, value| db.decode(key, value).map(&mut take))
+}
+
+/// Passes the key and value of each row of a keyspace to `take`. Sees only the rows on disk.
+pub(super) fn scan(
+    db: &Db,
+    keyspace: Keyspace,
+    mut take: impl FnMut(&[u8], &[u8]) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
     let mut reading = Db::scan_options();
     reading.set_iterate_upper_bound([keyspace as u8 + 1]);
     let start = [keyspace as u8];
     let from = IteratorMode::From(&start, Direction::Forward);
     for item in db.files().iterator_opt(from, reading) {
         let (key, value) = item.map_err(StoreError::database("scan", db.path()))?;
-        take(db.decode(&key, &value)?);
+        take(&key, &value)?;
     }
     Ok(())
 }

@@ -14,9 +14,10 @@ mod install;
 pub(crate) mod keyspace;
 mod layout;
 mod load;
+pub(crate) mod rewrite;
 mod snapshot;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
@@ -107,10 +108,7 @@ impl State {
             None => create(&layout, options)?,
         };
         layout.remove_all_but(row)?;
-        let path = layout.state(row.state);
-        if !path.is_dir() {
-            return Err(StoreError::corrupt(&path, "the file is missing"));
-        }
+        let path = existing_state(&layout, row)?;
         let db = Db::open(&path, options)?;
         if let Some(what) = db.get(&CORRUPT_KEY)? {
             return Err(StoreError::corrupt(&path, String::from_utf8_lossy(&what)));
@@ -320,6 +318,12 @@ impl State {
 /// Returns true if the directory of a group contains a state.
 pub(crate) fn exists(group_dir: &Path) -> bool {
     Layout::current_in(group_dir).exists()
+}
+
+/// Returns the directory of the valid state.
+fn existing_state(layout: &Layout, row: CurrentRow) -> Result<PathBuf, StoreError> {
+    let path = layout.state(row.state);
+    if path.is_dir() { Ok(path) } else { Err(StoreError::corrupt(&path, "the file is missing")) }
 }
 
 /// Creates an empty state. A crash in this function leaves an unused directory.

@@ -6,6 +6,7 @@ mod feed;
 mod history;
 mod identity;
 mod log;
+mod releases;
 mod snapshot;
 mod state;
 mod state_crash;
