@@ -16,6 +16,10 @@ pub struct ClusterStatus {
     pub leader: Option<NodeId>,
     /// The Raft term, which increases with every election.
     pub term: u64,
+    /// The format level of the cluster, which rises after an upgrade of all nodes; left out until
+    /// the cluster has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format_level: Option<u32>,
     /// All members, sorted by id.
     pub nodes: Vec<NodeStatus>,
 }
@@ -42,6 +46,10 @@ pub struct NodeStatus {
     /// The id of the node's operating system process; left out if the node is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pid: Option<u32>,
+    /// The highest format level that the node's binary and settings allow; left out if the node is
+    /// unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format_level_max: Option<u32>,
 }
 
 /// The role of a node in the replication of the log.

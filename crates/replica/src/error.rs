@@ -1,6 +1,8 @@
-use std::io;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::{fmt, io};
 
+use ferry_core::Feature;
 use ferry_types::{LogIndex, NodeId};
 
 /// The reason why a proposal has no answer (G12).
@@ -19,9 +21,34 @@ pub enum ProposeError {
     /// Nothing was written, because too many proposals are queued. Try again later.
     #[error("too many proposals are waiting")]
     Overloaded,
+    /// Nothing was written. Finish the upgrade of the cluster first.
+    #[error(transparent)]
+    Feature(#[from] FeatureUnavailable),
     /// The node is stopping, or its disk has failed. The command may have been written.
     #[error("this node has stopped")]
     Stopped,
+}
+
+/// A command needs a format level that the cluster has not reached.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub struct FeatureUnavailable {
+    pub feature: Feature,
+    /// The members that hold the cluster back, with their highest levels; `None` if the member does
+    /// not answer.
+    pub nodes: BTreeMap<NodeId, Option<u32>>,
+}
+
+impl fmt::Display for FeatureUnavailable {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reason = |(id, level): (&NodeId, &Option<u32>)| match level {
+            Some(level) => format!("node {id} has only level {level}"),
+            None => format!("node {id} does not answer"),
+        };
+        let reasons = self.nodes.iter().map(reason).collect::<Vec<_>>().join(" and ");
+        let (feature, level) = (self.feature, self.feature.level());
+        write!(out, "{feature} needs format level {level} on every node, but {reasons}")
+    }
 }
 
 /// The reason why a read with the requested consistency is not possible.
@@ -74,6 +101,9 @@ pub enum AdminError {
     /// The node is already a member with another address.
     #[error("node {id} already exists")]
     AlreadyExists { id: NodeId },
+    /// The node could not read the log. Upgrade it first.
+    #[error("node {id} has only format level {highest}, and the cluster has level {level}")]
+    OldNode { id: NodeId, highest: u32, level: u32 },
     /// A cluster needs at least one voter.
     #[error("node {id} is the last voter")]
     LastVoter { id: NodeId },

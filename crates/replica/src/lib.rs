@@ -33,7 +33,7 @@ mod wire;
 pub use apply::answer::{Answer, LeasedTask};
 pub use apply::digest::StateDigest;
 pub use apply::task_waiters::TaskWaiter;
-pub use error::{AdminError, DigestError, ProposeError, ReadError, StartError};
+pub use error::{AdminError, DigestError, FeatureUnavailable, ProposeError, ReadError, StartError};
 pub use ferry_store::{Activity, ActivityKind, FsyncTimes, LogOptions, StateOptions};
 pub use membership::status::{ClusterStatus, Membership, NodeStatus, Role};
 pub use options::{Bootstrap, ReplicaOptions};

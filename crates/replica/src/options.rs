@@ -42,6 +42,8 @@ pub struct ReplicaOptions {
     pub state_check_interval: Duration,
     /// Format levels that this node reads: [`ferry_core::FORMAT_LEVELS`], except in tests.
     pub format_levels: RangeInclusive<u32>,
+    /// The level of the cluster does not rise above this one while this node is a member.
+    pub format_level_max: u32,
     /// Maximum sizes of tables in the state machine. The leader writes them into every log entry,
     /// so that all nodes apply the same limits.
     pub table_limits: TableLimits,

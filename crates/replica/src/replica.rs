@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_core::row::{AuditRow, EventRow, ReportRow};
-use ferry_core::{Machine, Proposal};
+use ferry_core::{Command, Machine, Proposal};
 use ferry_store::{Log, State, StoreError};
 use ferry_types::{LogIndex, NodeAddress, NodeId, TaskId, Timestamp};
 use openraft::async_runtime::WatchReceiver;
@@ -20,9 +20,10 @@ use crate::apply::applier::Applier;
 use crate::background::{FailStop, Loops};
 use crate::leadership::disk_watch;
 use crate::leadership::leader_contact::LeaderContact;
+use crate::membership::format_level::ClusterLevel;
 use crate::propose::clock::SharedClock;
 use crate::propose::proposer::Proposer;
-use crate::raft::Raft;
+use crate::raft::{ConsensusThread, Raft};
 use crate::reads::Reads;
 use crate::start::Started;
 use crate::{
@@ -46,6 +47,7 @@ pub(crate) struct Inner {
     pub(crate) options: ReplicaOptions,
     pub(crate) raft: Raft,
     pub(crate) reads: Reads,
+    pub(crate) level: ClusterLevel,
     pub(crate) proposer: Proposer,
     pub(crate) applier: Applier,
     pub(crate) clock: SharedClock,
@@ -59,6 +61,7 @@ pub(crate) struct Inner {
     pub(crate) shortage: watch::Sender<Option<Shortage>>,
     /// The thread that applies entries, and the thread that watches the disk.
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
+    pub(crate) _consensus_thread: ConsensusThread,
 }
 
 impl Drop for Inner {
@@ -100,7 +103,7 @@ impl Replica {
     /// the future is dropped.
     ///
     /// # Errors
-    /// - `NotLeader`, `Overloaded`: nothing was written.
+    /// - `NotLeader`, `Overloaded`, `Feature`: nothing was written.
     /// - `OutcomeUnknown`, `Stopped`: the command may still commit; repeat it with the same
     ///   idempotency key.
     pub async fn propose(
@@ -111,6 +114,9 @@ impl Replica {
         if !self.inner.reads.leader.is_this_node() {
             let leader = self.leader().borrow().as_ref().map(|(id, _)| *id);
             return Err(ProposeError::NotLeader { leader });
+        }
+        if let Some(feature) = proposal.command.as_ref().and_then(Command::feature) {
+            Box::pin(self.inner.level.require(feature)).await?;
         }
         self.inner.proposer.propose(proposal, timeout).await
     }

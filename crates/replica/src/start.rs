@@ -20,15 +20,15 @@ use crate::leadership::fast_failover;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::leadership::leader_watch::LeaderWatch;
 use crate::membership::bootstrap;
-use crate::membership::format_level::{FormatLevelSelector, FormatLevels};
+use crate::membership::format_level::{ClusterLevel, FormatLevels};
 use crate::options::Bootstrap;
 use crate::peer::{
     Admissions, Handshake, Listener, NewMembers, PeerClient, PeerService, RequestConnection,
 };
 use crate::propose::clock::SharedClock;
 use crate::propose::deadline_timer;
-use crate::propose::proposer::Proposer;
-use crate::raft::{LogStorage, NetworkFactory, Raft, StateMachine};
+use crate::propose::proposer::{EntryLevel, Proposer};
+use crate::raft::{ConsensusThread, LogStorage, NetworkFactory, Raft, StateMachine};
 use crate::reads::{FollowerAcks, LeaderReads, Reads};
 use crate::replica::Inner;
 use crate::snapshotter::{SnapshotReceivers, Snapshotter};
@@ -50,12 +50,13 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let (identity, log, opened) = open_data_dir(&options).await?;
     let state = opened.state.clone();
     let fail_stop = FailStop::new();
-    let levels = Arc::new(FormatLevels::new(options.format_levels.clone()));
+    let (lowest, highest) = options.format_levels.clone().into_inner();
+    let offered = lowest..=options.format_level_max.clamp(lowest, highest);
     let handshake = Handshake {
         cluster: options.cluster.clone(),
         node: options.node,
         identity: identity.clone(),
-        levels: levels.clone(),
+        levels: Arc::new(FormatLevels::new(offered)),
         certificates: options.certificates.clone(),
         rejections: Arc::default(),
         is_removed: Arc::default(),
@@ -82,15 +83,16 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         receivers: receivers.clone(),
         acks: acks.clone(),
     };
+    let consensus_thread = ConsensusThread::start().map_err(StartError::Thread)?;
     let raft = Raft::new(
         options.node.get(),
         Arc::new(raft_config(&options)?),
         network,
         LogStorage::new(log.clone(), identity),
         StateMachine::new(applier.clone(), state.clone(), fail_stop.clone()),
-    )
-    .await
-    .map_err(|error| StartError::Consensus(error.to_string()))?;
+    );
+    let raft = consensus_thread.run(raft).await.map_err(StartError::Thread)?;
+    let raft = raft.map_err(|error| StartError::Consensus(error.to_string()))?;
 
     let (loops, stop) = (Loops::new(fail_stop.clone()), CancellationToken::new());
     let contact = LeaderContact::new();
@@ -98,21 +100,23 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         LeaderWatch::new(raft.clone(), options.election.1, contact.clone(), stop.clone());
     loops.spawn("leader watch", watch_leader);
     let progress = applier.progress();
-    let format_level =
-        FormatLevelSelector { raft: raft.clone(), levels, progress: progress.clone() };
     let (proposer, propose) = Proposer::new(
         raft.clone(),
-        format_level.clone(),
+        EntryLevel { lowest, progress: progress.clone() },
         clock.clone(),
         options.table_limits,
         options.node,
     );
     loops.spawn("proposer", stop.clone().run_until_cancelled_owned(propose));
     let at_leader = LeaderReads { raft: raft.clone(), acks };
+    let reads = Reads { at_leader, peers, leader, progress };
+    let level =
+        ClusterLevel { raft: raft.clone(), reads: reads.clone(), proposer: proposer.clone() };
     let inner = Inner {
         options,
         raft,
-        reads: Reads { at_leader, peers, leader, progress },
+        reads,
+        level,
         proposer,
         applier,
         clock,
@@ -124,9 +128,10 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         contact,
         shortage: watch::Sender::new(None),
         threads: Mutex::new(vec![apply_thread]),
+        _consensus_thread: consensus_thread,
     };
     let (requests, requests_receiver) = mpsc::channel(REQUEST_CONNECTIONS_QUEUED_MAX);
-    spawn_leadership_loops(&inner, listener, requests, digests.own.clone(), format_level);
+    spawn_leadership_loops(&inner, listener, requests, digests.own.clone());
     spawn_maintenance_loops(&inner, digests, receivers);
     Ok((inner, effects_receiver, requests_receiver))
 }
@@ -138,7 +143,6 @@ fn spawn_leadership_loops(
     listener: Listener,
     requests: mpsc::Sender<RequestConnection>,
     digest: watch::Receiver<Option<ferry_core::command::DigestAt>>,
-    format_level: FormatLevelSelector,
 ) {
     let Inner { raft, reads, loops, stop, .. } = inner;
     let (disconnects, disconnects_receiver) = mpsc::channel(DISCONNECTS_MAX);
@@ -174,7 +178,6 @@ fn spawn_leadership_loops(
         inner.clock.clone(),
         inner.proposer.clone(),
         reads.leader.clone(),
-        format_level,
         stop.clone(),
     );
     loops.spawn("deadline timer", deadline_timer);
@@ -184,8 +187,8 @@ fn spawn_leadership_loops(
     );
 }
 
-/// Starts the loops that create the cluster, record the disks of its members, take snapshots and
-/// compare the states of the nodes.
+/// Starts the loops that create the cluster, record the disks of its members, raise its format
+/// level, take snapshots and compare the states of the nodes.
 fn spawn_maintenance_loops(inner: &Inner, digests: CheckedDigests, receivers: SnapshotReceivers) {
     let Inner { options, raft, reads, loops, stop, .. } = inner;
     if let Bootstrap::Members(members) = options.bootstrap.clone() {
@@ -195,6 +198,7 @@ fn spawn_maintenance_loops(inner: &Inner, digests: CheckedDigests, receivers: Sn
     }
     let record_disks = bootstrap::record_disks(raft.clone(), reads.peers.clone());
     loops.spawn("disk record", stop.clone().run_until_cancelled_owned(record_disks));
+    loops.spawn("format level", stop.clone().run_until_cancelled_owned(inner.level.clone().run()));
     let snapshotter = Snapshotter {
         raft: raft.clone(),
         applier: inner.applier.clone(),
@@ -240,6 +244,7 @@ async fn open_data_dir(
         let group = options.data_dir.join(format!("group-{}", GroupId::FIRST));
         let log_dir = group.join("log");
         identity.check_log(&log_dir)?;
+        ferry_store::migrate(&group)?;
         let log = Log::open(&log_dir, options.log)?;
         let state_options = StateOptions {
             memtable_bytes: options.memtable_bytes,

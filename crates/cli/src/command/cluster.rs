@@ -110,5 +110,17 @@ fn text(status: &ClusterStatus) -> String {
             cell(node.pid),
         ]);
     }
-    format!("cluster {}, {leader}, term {}\n{}", status.cluster_id, status.term, table.into_text())
+    let (table, upgrade) = (table.into_text(), upgrade(status).unwrap_or_default());
+    format!("cluster {}, {leader}, term {}\n{table}{upgrade}", status.cluster_id, status.term)
+}
+
+/// Names the nodes that keep the format level from rising, if there are any.
+fn upgrade(status: &ClusterStatus) -> Option<String> {
+    let level = status.format_level?;
+    let highest = status.nodes.iter().filter_map(|node| node.format_level_max).max()?;
+    let behind = status.nodes.iter().filter(|node| node.format_level_max < Some(highest));
+    let behind: Vec<_> = behind.map(|node| format!("node {}", node.id)).collect();
+    let waits = highest > level && !behind.is_empty();
+    waits
+        .then(|| format!("format level {level}; level {highest} waits for {}\n", behind.join(", ")))
 }

@@ -20,6 +20,7 @@ mod certificates;
 mod disks;
 mod failover;
 mod forged;
+mod format_level;
 mod hanging_disk;
 mod late_answers;
 mod malformed;
@@ -188,6 +189,7 @@ fn options(
         memtable_bytes: crate::StateOptions::default().memtable_bytes,
         state_check_interval: Duration::from_secs(3_600),
         format_levels: FORMAT_LEVELS,
+        format_level_max: u32::MAX,
         table_limits: TableLimits {
             idempotency_keys_max: 1_000,
             finished_tasks_max: 1_000,

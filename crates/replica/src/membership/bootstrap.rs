@@ -141,6 +141,7 @@ mod tests {
             memtable_bytes: crate::StateOptions::default().memtable_bytes,
             state_check_interval: Duration::from_secs(3_600),
             format_levels: FORMAT_LEVELS,
+            format_level_max: u32::MAX,
             table_limits: TableLimits {
                 idempotency_keys_max: count,
                 finished_tasks_max: count,

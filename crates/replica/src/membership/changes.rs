@@ -22,7 +22,8 @@ impl Replica {
     /// timeout, call this again to continue.
     ///
     /// The leader contacts the node before it changes the membership. This rejects nodes of other
-    /// clusters, nodes with another id, and ids that were used with another disk.
+    /// clusters, nodes with another id, ids that were used with another disk, and nodes that cannot
+    /// read the format level of the cluster.
     ///
     /// # Errors
     /// See [`AdminError`].
@@ -51,6 +52,10 @@ impl Replica {
         let deadline = Instant::now() + timeout;
         let late = |_| AdminError::NotCaughtUp { id };
         time::timeout_at(deadline, wait_for_contact(peers, id, &address)).await.map_err(late)?;
+        let level = self.format_level();
+        if let Some(highest) = peers.handshake.levels.of(id).filter(|highest| *highest < level) {
+            return Err(AdminError::OldNode { id, highest, level });
+        }
         let disk = peers.handshake.identity.disk_of(id);
         let wait_until_caught_up = true;
         let adding = raft.add_learner(id.get(), Member { address, disk }, wait_until_caught_up);

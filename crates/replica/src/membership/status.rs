@@ -19,6 +19,8 @@ pub struct ClusterStatus {
     /// The leader, if this node knows one.
     pub leader: Option<NodeId>,
     pub term: u64,
+    /// Level of the entries that this node has applied.
+    pub format_level: u32,
     /// All members, ordered by id.
     pub nodes: Vec<NodeStatus>,
 }
@@ -37,6 +39,8 @@ pub struct NodeStatus {
     pub applied_index: Option<LogIndex>,
     /// Process id, if the node answered.
     pub pid: Option<u32>,
+    /// Highest format level that the node offers, if it answered.
+    pub format_level_max: Option<u32>,
     /// A resource that the node is short of. Always `None` for this node.
     pub shortage: Option<Shortage>,
 }
@@ -61,7 +65,7 @@ pub enum Membership {
 }
 
 /// Time limit for the answers of other nodes.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Replica {
     /// Asks all members for their status. Takes at most half a second.
@@ -77,6 +81,7 @@ impl Replica {
             (false, false) => Role::Learner,
         };
         let (own_id, last_log_index) = (metrics.id, metrics.last_log_index.map(LogIndex::new));
+        let levels = &inner.reads.peers.handshake.levels;
         let node = |(id, member): (&u64, &Member)| {
             let (id, address) = (*id, member.address.clone());
             async move {
@@ -88,6 +93,7 @@ impl Replica {
                     last_log_index: None,
                     applied_index: None,
                     pid: None,
+                    format_level_max: None,
                     shortage: None,
                 };
                 if id == own_id {
@@ -96,6 +102,7 @@ impl Replica {
                         last_log_index,
                         applied_index: Some(self.applied_index()),
                         pid: Some(std::process::id()),
+                        format_level_max: Some(*levels.own.end()),
                         ..node
                     };
                 }
@@ -106,6 +113,7 @@ impl Replica {
                         last_log_index: status.last.map(|id| LogId::from(id).index),
                         applied_index: status.applied.map(LogIndex::new),
                         pid: Some(status.pid),
+                        format_level_max: levels.of(node.id),
                         shortage: status.shortage,
                         ..node
                     },
@@ -115,7 +123,8 @@ impl Replica {
         };
         let nodes = join_all(membership.nodes().map(node)).await;
         let cluster = inner.options.cluster.clone();
-        ClusterStatus { cluster, leader, term: metrics.current_term, nodes }
+        let (term, format_level) = (metrics.current_term, self.format_level());
+        ClusterStatus { cluster, leader, term, format_level, nodes }
     }
 
     /// Returns the membership of this node, as far as it knows.

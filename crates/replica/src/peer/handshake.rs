@@ -85,7 +85,12 @@ impl Handshake {
         match reply.reason() {
             RejectReason::None => {}
             RejectReason::FormatLevel => {
-                return rejected("has no format level in common with this node");
+                let what = "has no format level in common with this node; stop it and upgrade \
+                            the older binary";
+                return Err(io::Error::new(
+                    io::ErrorKind::PermissionDenied,
+                    format!("node {callee} {what}"),
+                ));
             }
             RejectReason::Cluster => return rejected("belongs to another cluster"),
             RejectReason::Callee if reply.node != callee.get() => {

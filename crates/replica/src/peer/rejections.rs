@@ -92,7 +92,10 @@ impl Rejections {
 fn advice(reason: RejectReason) -> &'static str {
     match reason {
         RejectReason::None => "none",
-        RejectReason::FormatLevel => "upgrade the older node",
+        RejectReason::FormatLevel => {
+            "upgrade the older node; nodes with format 0 cannot work with newer ones, so stop and \
+             upgrade all of them"
+        }
         RejectReason::Cluster => "correct the addresses in members, or the name in cluster",
         RejectReason::Callee => {
             "the node expects another node at this address; correct the id or the address in \

@@ -8,7 +8,6 @@ use super::clock::SharedClock;
 use super::proposer::Proposer;
 use crate::apply::applier::Applier;
 use crate::leadership::leader_watch::LeaderWatch;
-use crate::membership::format_level::FormatLevelSelector;
 
 /// Time limit for a proposed entry to be applied.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,21 +19,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// recalculated at least this often.
 const SLEEP_MAX: Duration = Duration::from_secs(10);
 
-/// On the leader, proposes an entry without commands in two cases: a deadline has passed and no
-/// other entry has moved the time past it, or all members can read a higher format level.
+/// On the leader, proposes an entry without commands if a deadline has passed and no other entry
+/// has moved the time past it.
 pub(crate) async fn run(
     applier: Applier,
     clock: SharedClock,
     proposer: Proposer,
     mut leader: LeaderWatch,
-    format_level: FormatLevelSelector,
     stop: CancellationToken,
 ) {
     let mut next_deadline = applier.next_deadline();
     while !stop.is_cancelled() {
         let deadline = *next_deadline.borrow_and_update();
         let mut pause = match deadline {
-            _ if leader.is_this_node() && format_level.can_rise() => Duration::ZERO,
             Some(deadline) if leader.is_this_node() => clock.until(deadline),
             Some(_) | None => SLEEP_MAX,
         };

@@ -13,11 +13,11 @@ use ferry_types::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::yield_now;
 
 use super::clock::SharedClock;
-use crate::membership::format_level::FormatLevelSelector;
+use crate::apply::applier::Progress;
 use crate::raft::{Callback, Commands, Config, Raft};
 use crate::{Answer, ProposeError};
 
@@ -35,6 +35,15 @@ enum Request {
     Propose(Proposal, oneshot::Sender<ProposeResult>),
     /// Moves the time forward, and may log the digest of the majority.
     Tick(Option<DigestAt>, oneshot::Sender<TickResult>),
+    /// Raises the format level.
+    Raise(u32, oneshot::Sender<TickResult>),
+}
+
+/// Determines the format level of entries that do not raise it.
+pub(crate) struct EntryLevel {
+    /// Level of a new cluster.
+    pub(crate) lowest: u32,
+    pub(crate) progress: watch::Receiver<Progress>,
 }
 
 /// Handle to the queue of proposals.
@@ -47,13 +56,13 @@ impl Proposer {
     /// Returns a handle and the loop that proposes entries.
     pub(crate) fn new(
         raft: Raft,
-        format_level: FormatLevelSelector,
+        level: EntryLevel,
         clock: SharedClock,
         limits: TableLimits,
         node: NodeId,
     ) -> (Self, impl Future<Output = ()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
-        (Self { queue }, run(raft, format_level, clock, limits, node, requests))
+        (Self { queue }, run(raft, level, clock, limits, node, requests))
     }
 
     /// Proposes a command and waits until it is applied.
@@ -67,6 +76,12 @@ impl Proposer {
     pub(crate) async fn tick(&self, majority: Option<DigestAt>, timeout: Duration) -> TickResult {
         let (result, receiver) = oneshot::channel();
         self.send(Request::Tick(majority, result), receiver, timeout).await
+    }
+
+    /// Writes an entry with a format level. All members must be able to read that level.
+    pub(crate) async fn raise(&self, level: u32, timeout: Duration) -> TickResult {
+        let (result, receiver) = oneshot::channel();
+        self.send(Request::Raise(level, result), receiver, timeout).await
     }
 
     async fn send<T>(
@@ -89,7 +104,7 @@ impl Proposer {
 
 async fn run(
     raft: Raft,
-    format_level: FormatLevelSelector,
+    level: EntryLevel,
     clock: SharedClock,
     limits: TableLimits,
     node: NodeId,
@@ -122,7 +137,7 @@ async fn run(
             limits,
             proposals,
             node: node.get(),
-            level: format_level.next(),
+            level: level.progress.borrow().format_level.max(level.lowest).max(callers.level),
             majority: callers.majority.take(),
         };
         let encoded = Commands(Bytes::from(entry.encode_to_vec()));
@@ -146,6 +161,10 @@ fn fill(
                 callers.majority = digest.or(callers.majority);
                 callers.ticks.push(result);
             }
+            Request::Raise(level, result) => {
+                callers.level = callers.level.max(level);
+                callers.ticks.push(result);
+            }
             // The caller has stopped waiting. If this is a dequeue, nobody would run the tasks that
             // it leases.
             Request::Propose(_, result) if result.is_closed() => {}
@@ -164,12 +183,13 @@ fn fill(
     (proposals, callers)
 }
 
-/// Callers that wait for an entry, and the digest that the entry contains.
+/// Callers that wait for an entry, and the digest and the lowest level that they ask for.
 #[derive(Default)]
 struct Callers {
     proposals: Vec<oneshot::Sender<ProposeResult>>,
     ticks: Vec<oneshot::Sender<TickResult>>,
     majority: Option<DigestAt>,
+    level: u32,
 }
 
 impl Callers {

@@ -1,5 +1,5 @@
 //! Protobuf messages between nodes. The meaning of a tag never changes. A new message or field
-//! needs a new format level: see [`ferry_core::FORMAT_LEVELS`].
+//! may only be sent to nodes that have its format level: see [`ferry_core::FORMAT_LEVELS`].
 
 use std::collections::BTreeMap;
 

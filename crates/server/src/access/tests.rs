@@ -2,8 +2,10 @@
 //! another queue, and for items that do not exist. The table of routes determines the responses.
 
 mod audit;
+mod format_level;
 mod items;
 
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -11,7 +13,8 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use ferry_api::routes::{self, Access, Route};
-use ferry_replica::Replica;
+use ferry_core::FORMAT_LEVELS;
+use ferry_replica::{Replica, ReplicaOptions};
 use ferry_types::Permission;
 use hyper::header::AUTHORIZATION;
 use serde_json::{Value, json};
@@ -46,6 +49,10 @@ struct Node {
 
 impl Node {
     async fn start() -> Self {
+        Self::start_with(FORMAT_LEVELS).await
+    }
+
+    async fn start_with(format_levels: RangeInclusive<u32>) -> Self {
         let directory = tempfile::tempdir().expect("a directory can be created");
         let operator = sha256(OPERATOR);
         let flags = [
@@ -63,7 +70,7 @@ impl Node {
         config.peer_listen = "127.0.0.1:0".into();
         let credentials = Credentials::new(None, &config.protection);
         let process = ProcessState::new(config.node, Hosts::from_config(&config), credentials);
-        let options = config.replica_options(None);
+        let options = ReplicaOptions { format_levels, ..config.replica_options(None) };
         let (replica, _, _) = Replica::start(options).await.expect("the node starts");
         let (resources, _) = ResourceMonitor::start(&config, replica.clone()).await;
         let services = NodeServices {

@@ -294,6 +294,13 @@ pub const KEYS: &[ConfigKey] = &[
         128 << 20,
         "The cluster rejects new tasks while this node has less free memory than this. 0 disables the check.",
     ),
+    ConfigKey {
+        name: "format_level_max",
+        kind: Kind::Integer { min: 1, max: 1_000 },
+        default: Fallback::Absent("no limit"),
+        meaning: "Keeps the format level of the cluster from rising above this one, so that nodes \
+                  can go back to the previous release after an upgrade.",
+    },
     integer("worker_threads", (1, 256), 1, "Threads of the asynchronous runtime."),
     ConfigKey {
         name: "log",

@@ -63,6 +63,8 @@ pub struct Config {
     pub disk_free_min_bytes: u64,
     /// Free memory below which new tasks are rejected.
     pub memory_free_min_bytes: u64,
+    /// The format level of the cluster does not rise above this one.
+    pub format_level_max: u32,
     /// Number of threads of the asynchronous runtime. The caller creates the runtime.
     pub worker_threads: usize,
     /// Log level, or directives such as `info,ferry_server=debug`.
@@ -119,6 +121,7 @@ impl Config {
             memtable_bytes: StateOptions::default().memtable_bytes,
             state_check_interval: STATE_CHECK_INTERVAL,
             format_levels: FORMAT_LEVELS,
+            format_level_max: self.format_level_max,
             table_limits: self.table_limits,
         }
     }
@@ -158,6 +161,10 @@ impl Config {
             log_entries_kept: values.integer("log_entries_kept"),
             disk_free_min_bytes: values.integer("disk_free_min_bytes"),
             memory_free_min_bytes: values.integer("memory_free_min_bytes"),
+            format_level_max: values
+                .get_integer("format_level_max")
+                .and_then(|level| level.try_into().ok())
+                .unwrap_or(u32::MAX),
             worker_threads: count("worker_threads"),
             log: values.text("log").into(),
             log_format: match values.text("log_format") {

@@ -169,6 +169,7 @@ impl<'a> LeaderRouter<'a> {
     pub(crate) async fn retry_proposal(&mut self, error: &ProposeError) -> Result<(), ApiError> {
         match error {
             ProposeError::NotLeader { .. } | ProposeError::Overloaded => {}
+            ProposeError::Feature(unavailable) => return Err(self.final_error(unavailable.into())),
             ProposeError::OutcomeUnknown if self.request.key.is_set() => self.mark_written(),
             ProposeError::OutcomeUnknown | ProposeError::Stopped => {
                 self.mark_written();

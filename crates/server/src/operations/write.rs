@@ -1,6 +1,6 @@
 use axum::response::Response;
 use ferry_core::command::{NewTask, Operation, RecordChange, Step};
-use ferry_core::{Command, Proposal, Rejection, Reply};
+use ferry_core::{Command, FORMAT_LEVELS, Proposal, Rejection, Reply};
 use ferry_replica::Answer;
 use ferry_types::{LogIndex, QueueName};
 
@@ -66,6 +66,9 @@ pub(super) async fn propose<C>(
 ) -> Result<WriteOutcome<C>, ApiError> {
     loop {
         if let Routed::Forwarded(response) = router.route().await? {
+            if matches!(response.status().as_u16(), 400 | 404 | 405) {
+                Box::pin(check_feature(services, &build)).await?;
+            }
             return Ok(WriteOutcome::Forwarded(response));
         }
         let (mut command, context) = build()?;
@@ -113,6 +116,19 @@ pub(super) async fn propose<C>(
             Err(error) => router.retry_proposal(&error).await?,
         }
     }
+}
+
+/// Explains why the leader has rejected a request during an upgrade. An old leader does not know the
+/// route or field of a new feature, so its own error would be misleading.
+async fn check_feature<C>(
+    services: &Services,
+    build: &impl Fn() -> Result<(Command, C), ApiError>,
+) -> Result<(), ApiError> {
+    let replica = &services.replica;
+    let is_upgrading = replica.format_level() < *FORMAT_LEVELS.end();
+    let feature = is_upgrading.then(|| build().ok()?.0.feature()).flatten();
+    let Some(feature) = feature else { return Ok(()) };
+    replica.check_feature(feature).await.map_err(|unavailable| (&unavailable).into())
 }
 
 /// Adds a request to the audit log whose change does not use a command. Call this before the change,

@@ -174,9 +174,11 @@ async fn is_done(
 
 async fn status_response(services: &Services, status: StatusCode) -> Response {
     let index = services.replica.applied_index();
-    let ClusterStatus { cluster, leader, term, nodes } = services.replica.status().await;
+    let ClusterStatus { cluster, leader, term, format_level, nodes } =
+        services.replica.status().await;
     let nodes = nodes.into_iter().map(node_status).collect();
-    let document = api::ClusterStatus { cluster_id: cluster, leader, term, nodes };
+    let format_level = Some(format_level).filter(|level| *level > 0);
+    let document = api::ClusterStatus { cluster_id: cluster, leader, term, format_level, nodes };
     response::json(status, index, &document)
 }
 
@@ -194,5 +196,6 @@ fn node_status(node: NodeStatus) -> api::NodeStatus {
         last_log_index: node.last_log_index,
         applied_index: node.applied_index,
         pid: node.pid,
+        format_level_max: node.format_level_max,
     }
 }

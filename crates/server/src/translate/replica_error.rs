@@ -2,7 +2,7 @@
 
 use ferry_api::{Code, Problem};
 use ferry_core::Rejection;
-use ferry_replica::{AdminError, DigestError, ReadError, Resource, Shortage};
+use ferry_replica::{AdminError, DigestError, FeatureUnavailable, ReadError, Resource, Shortage};
 use ferry_types::{LogIndex, NodeId};
 
 use super::problem;
@@ -26,6 +26,13 @@ impl ApiError {
              {setting} ({free_min_bytes}); try again when there is more"
         );
         Problem { limit: Some(free_min_bytes), ..Problem::new(code, detail) }.into()
+    }
+}
+
+impl From<&FeatureUnavailable> for ApiError {
+    fn from(error: &FeatureUnavailable) -> Self {
+        let advice = "upgrade and start all nodes, without a lower format_level_max";
+        Self::new(Code::PreconditionFailed, format!("nothing was written: {error}; {advice}"))
     }
 }
 
@@ -79,6 +86,10 @@ impl From<AdminError> for ApiError {
             AdminError::AlreadyExists { .. } => {
                 (Code::AlreadyExists, "choose another id; ids are never reused")
             }
+            AdminError::OldNode { .. } => (
+                Code::PreconditionFailed,
+                "upgrade the node, or remove its format_level_max, then try again",
+            ),
             AdminError::LastVoter { .. } => (Code::WrongState, "add another node first"),
             AdminError::NotCaughtUp { .. } => (
                 Code::WrongState,

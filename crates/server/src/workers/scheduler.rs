@@ -109,7 +109,9 @@ fn handle_answer(
 ) -> Next {
     match answer {
         Ok(answer) => send_leases(replica, workers, plan, answer),
-        Err(ProposeError::Overloaded) => Next::Wait(Some(Instant::now() + RETRY_PAUSE)),
+        Err(ProposeError::Overloaded | ProposeError::Feature(_)) => {
+            Next::Wait(Some(Instant::now() + RETRY_PAUSE))
+        }
         Err(ProposeError::NotLeader { .. }) => Next::Wait(None),
         Err(ProposeError::OutcomeUnknown | ProposeError::Stopped) => {
             // The tasks may have been leased. Closing the streams makes the workers reconnect, and
