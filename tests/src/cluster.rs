@@ -37,12 +37,17 @@ impl ClusterBuilder {
 
     /// Writes the configuration of the nodes without starting them.
     pub fn prepare(self) -> Cluster {
+        self.prepare_at(Ports::reserve())
+    }
+
+    /// Like [`prepare`](Self::prepare), with the given ports.
+    pub fn prepare_at(self, ports: Ports) -> Cluster {
         let dir = tempfile::Builder::new().prefix("ferry-test-").tempdir();
         let mut cluster = Cluster {
             dir: Some(dir.expect("the temporary folder is writable")),
             name: self.name,
             settings: self.settings,
-            ports: Ports::reserve(),
+            ports,
             initial_members: (1..=self.nodes).collect(),
             nodes: BTreeMap::new(),
             clients: BTreeMap::new(),
@@ -63,10 +68,11 @@ pub struct Cluster {
     dir: Option<TempDir>,
     name: String,
     settings: toml::Table,
-    ports: Ports,
     initial_members: Vec<u64>,
     nodes: BTreeMap<u64, Node>,
     clients: BTreeMap<u64, Client>,
+    /// Dropped after the nodes, which use them.
+    ports: Ports,
 }
 
 impl Cluster {

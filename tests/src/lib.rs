@@ -26,7 +26,7 @@ pub use dev::Dev;
 pub use ferry_prove::{Failure, FaultKind};
 pub use node::{Node, bytes_under, files_under, log_segments};
 pub use ports::Ports;
-pub use replicas::assert_replicas_equal;
+pub use replicas::{assert_digests_equal, assert_replicas_equal};
 pub use request::{Answer, Request};
 pub use secure::SecureCluster;
 pub use streams::{AssignmentStream, Event, EventStream};

@@ -57,9 +57,14 @@ impl Node {
 
     /// Starts the process without waiting until it is ready.
     pub fn start(&mut self) {
+        self.start_as(self.command());
+    }
+
+    /// Returns the command that starts the node.
+    pub fn command(&self) -> Command {
         let mut command = ferry_command(&["serve", "--config"]);
         command.arg(self.config());
-        self.start_as(command);
+        command
     }
 
     /// Starts the node with `command`, which may set additional flags or run `ferry` in a shell.

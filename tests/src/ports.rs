@@ -1,5 +1,7 @@
 use std::net::TcpListener;
 
+use crate::wait;
+
 /// Number of ports in a block: one to reserve the block, seven for HTTP, seven for connections
 /// between nodes, and an unused one.
 const BLOCK: u16 = 16;
@@ -24,6 +26,15 @@ impl Ports {
         let (base, guard) =
             reserve_block(FIRST, BLOCK, BLOCKS, |base| (base + 1..base + BLOCK).collect());
         Self { base, _guard: guard }
+    }
+
+    /// Reserves the block at `base`, which must be below all others. Waits while another test uses
+    /// it. Stored clusters need this, because their addresses are part of their data.
+    pub async fn wait_for(base: u16) -> Self {
+        assert!(base + BLOCK <= FIRST, "the block at {base} may be reserved by other tests");
+        let bind = async || TcpListener::bind(("127.0.0.1", base)).ok();
+        let what = format!("port {base} to be free");
+        Self { base, _guard: wait::for_value(&what, 5 * wait::TIMEOUT, bind).await }
     }
 
     /// The address of a node's API. Nodes are numbered from 1.

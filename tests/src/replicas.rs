@@ -85,6 +85,21 @@ struct Digest {
     digest: Value,
 }
 
+/// Waits until all nodes are at the same index, and checks that they have the same digest there.
+pub async fn assert_digests_equal(cluster: &Cluster) {
+    let digests = wait::for_value("digests at the same index", TIMEOUT, async || {
+        let mut digests = Vec::new();
+        for node in cluster.ids() {
+            digests.push(read_digest(node, &cluster.client(node), "").await?);
+        }
+        digests.iter().all(|digest| digest.index == digests[0].index).then_some(digests)
+    })
+    .await;
+    for Digest { node, index, digest } in &digests {
+        assert_eq!(*digest, digests[0].digest, "node {node} differs at index {index}");
+    }
+}
+
 /// Compares the digests of all nodes that reach the same index, and returns an error if they
 /// differ. `nodes` are ids and URLs.
 pub(crate) fn compare_digests(nodes: Vec<(u64, String)>) -> Result<(), String> {

@@ -55,11 +55,15 @@ impl RunningWorkload {
         self.load.wait_for_enqueues(more).await.expect("the cluster accepts tasks");
     }
 
-    /// Stops the producers, waits until the workers have emptied the queue, and compares the nodes.
-    /// Returns the queue's tasks.
-    pub async fn finish(&mut self, cluster: &Cluster) -> Vec<Value> {
+    /// Stops the producers, and waits until the workers have emptied the queue.
+    pub async fn drain(&mut self, cluster: &Cluster) {
         let leader = server(cluster, cluster.leader().await);
         self.load.drain(&leader).await.expect("the workers empty the queue");
+    }
+
+    /// Drains the queue and compares the nodes. Returns the queue's tasks.
+    pub async fn finish(&mut self, cluster: &Cluster) -> Vec<Value> {
+        self.drain(cluster).await;
         let tasks = assert_replicas_equal(cluster).await;
         tasks.into_iter().filter(|task| task["queue"] == self.queue.as_str()).collect()
     }

@@ -53,12 +53,20 @@ mod cluster {
     mod api_keys;
     mod consistency;
     mod digest;
+    mod format_level;
     mod forwarding;
     mod history;
     mod log_size;
     mod lost_majority;
     mod membership;
     mod restart;
+}
+
+/// Data that the releases have stored.
+mod releases {
+    mod data;
+    mod record;
+    mod stored;
 }
 
 /// Killed, paused and failing nodes.

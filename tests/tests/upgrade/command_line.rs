@@ -1,0 +1,99 @@
+//! The command line of each release works with the new server.
+
+use std::fs;
+
+use ferry_tests::Cluster;
+use serde_json::{Value, json};
+
+use super::{FORMAT_0, LEVEL_1, release_command};
+
+/// Commands of all releases, in order, each with a part of its output.
+const COMMANDS: &[(&str, &str)] = &[
+    ("queues put mail --max-attempts 2 --lease-ms 600000", "mail"),
+    ("enqueue mail hello --priority 9 --label team=blue --type send --key ann", "t1"),
+    ("enqueue mail later --delay-ms 600000 --unique once", "t2"),
+    ("enqueue mail last --depends-on t2", "t3"),
+    ("dequeue mail", "l1.1"),
+    ("extend l1.1", ""),
+    ("release l1.1", ""),
+    ("dequeue mail", "l1.2"),
+    ("nack l1.2 --error timeout --dead", ""),
+    ("tasks --queue mail --state dead", "t1"),
+    ("tasks show t1", "timeout"),
+    ("tasks history t1", "nacked"),
+    ("queues redrive mail --error timeout", ""),
+    ("dequeue mail", "l1.3"),
+    ("ack l1.3", ""),
+    ("tasks run-now t2", ""),
+    ("work mail --drain -- cat", ""),
+    ("tasks show t3", "succeeded"),
+    ("workflows submit workflow.json", "w4"),
+    ("workflows show w4", "blocked"),
+    ("workflows cancel w4", ""),
+    ("enqueue mail again", "t6"),
+    ("tasks cancel t6", ""),
+    ("queues pause mail", ""),
+    ("queues show mail", "paused"),
+    ("queues resume mail", ""),
+    ("queues", "mail"),
+    ("forecast mail", "mail"),
+    ("limits put smtp --type send --max-concurrency 20", ""),
+    ("limits", "smtp"),
+    ("limits delete smtp", ""),
+    ("schedules put poll --queue polls --every-ms 600000 {}", ""),
+    ("schedules pause poll", ""),
+    ("schedules", "poll"),
+    ("schedules delete poll", ""),
+    ("workers", "resize"),
+    ("workers drain resize", ""),
+    ("workers delete resize", ""),
+    ("cluster", "leader"),
+    ("cluster transfer 2", "leader"),
+    ("cluster digest", "index"),
+    ("queues purge mail dead", ""),
+    ("queues delete mail --force", ""),
+];
+
+const COMMANDS_OF_LEVEL_1: &[(&str, &str)] = &[
+    ("enqueue bills 1", "t7"),
+    ("tasks set t7 --priority 2", ""),
+    ("queues set bills --max-tasks 5", ""),
+    ("dequeue bills", "l7."),
+    ("failures", ""),
+    ("history", ""),
+    ("workflows list", "w4"),
+    ("audit", "bills"),
+];
+
+async fn run(release: &str, commands: &[(&str, &str)]) {
+    for flags in [&[][..], &["--json"]] {
+        let cluster = Cluster::start(3).await;
+        let client = cluster.client(1);
+        let worker = json!({"queues": ["images"], "slots": 1, "session_ms": 120_000});
+        client.put("/v1/workers/resize", worker).await.expect(201);
+        let first = json!({"ref": "a", "queue": "flow", "payload": 1});
+        let second = json!({"ref": "b", "queue": "flow", "payload": 2, "depends_on": ["a"]});
+        let workflow: Value = json!({"tasks": [first, second]});
+        fs::write(cluster.folder().join("workflow.json"), workflow.to_string()).expect("writable");
+        for (arguments, expected) in commands {
+            let mut command = release_command(release);
+            command.env("FERRY_SERVER", client.base()).current_dir(cluster.folder());
+            let output = command.args(flags).args(arguments.split(' ')).output();
+            let output = output.expect("the release is built");
+            let text =
+                String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            let is_expected = output.status.success() && text.contains(expected);
+            assert!(is_expected, "ferry {flags:?} {arguments} of {release}: {text}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_commands_of_format_0_work() {
+    run(FORMAT_0, COMMANDS).await;
+}
+
+#[tokio::test]
+async fn the_commands_of_level_1_work() {
+    run(LEVEL_1, &[COMMANDS, COMMANDS_OF_LEVEL_1].concat()).await;
+}

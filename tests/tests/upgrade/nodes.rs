@@ -1,0 +1,206 @@
+//! Replaces the binaries of three nodes under load.
+
+use std::time::Duration;
+
+use ferry_prove::Outcome;
+use ferry_tests::check::{self, Minimum};
+use ferry_tests::{Cluster, FaultKind, RunningWorkload, Workload, assert_digests_equal, wait};
+use serde_json::json;
+
+use super::{FORMAT_0, LEVEL_1, release_command};
+
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy)]
+enum Binary {
+    Release(&'static str),
+    New,
+    /// The new binary with `format_level_max = 1`.
+    NewAtLevel1,
+}
+
+fn start(cluster: &mut Cluster, id: u64, binary: Binary) {
+    let mut command = cluster.node(id).command();
+    match binary {
+        Binary::Release(commit) => {
+            let mut release = release_command(commit);
+            release.args(command.get_args());
+            command = release;
+        }
+        Binary::New => {}
+        Binary::NewAtLevel1 => drop(command.args(["--format-level-max", "1"])),
+    }
+    cluster.node(id).start_as(command);
+}
+
+/// Three nodes under load. They take snapshots often and keep few entries, so a node that was
+/// stopped often needs the snapshot of another version.
+struct Upgrade {
+    cluster: Cluster,
+    load: RunningWorkload,
+    restarts: usize,
+}
+
+impl Upgrade {
+    async fn begin(release: &'static str) -> Self {
+        let builder = Cluster::builder(3).setting("snapshot_entries", 200);
+        let mut cluster = builder.setting("log_entries_kept", 10).prepare();
+        (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(release)));
+        cluster.wait_all_ready().await;
+        let load = Workload::new(&cluster, "mail").producers(8).workers(8).start();
+        load.wait_for_enqueues(300).await;
+        Self { cluster, load, restarts: 0 }
+    }
+
+    /// Returns the followers, then the leader.
+    async fn leader_last(&self) -> [u64; 3] {
+        let leader = self.cluster.leader().await;
+        let followers = self.cluster.others(leader);
+        [followers[0], followers[1], leader]
+    }
+
+    /// Stops a node as an operator does, and starts it with another binary.
+    async fn replace(&mut self, id: u64, binary: Binary) {
+        self.load.history().fault_begins(FaultKind::Terminated, id);
+        self.cluster.node(id).terminate();
+        assert_eq!(self.cluster.node(id).wait_exit(EXIT_TIMEOUT).await.code(), Some(0));
+        self.restart(id, binary).await;
+        self.restarts += 1;
+    }
+
+    async fn restart(&mut self, id: u64, binary: Binary) {
+        self.load.wait_for_enqueues(500).await;
+        start(&mut self.cluster, id, binary);
+        self.cluster.wait_ready(id).await;
+        self.load.history().fault_ends(id);
+        self.load.wait_for_enqueues(500).await;
+    }
+
+    async fn level(&self) -> f64 {
+        self.cluster.client(self.cluster.leader().await).metric("ferry_format_level").await
+    }
+
+    async fn wait_for_level_2(&self) {
+        for client in self.cluster.ids().into_iter().map(|id| self.cluster.client(id)) {
+            wait::until("level 2", async || client.metric("ferry_format_level").await == 2.0).await;
+        }
+    }
+
+    /// Checks that no call has failed, no task is lost and the nodes are equal.
+    async fn finish(mut self) {
+        self.load.drain(&self.cluster).await;
+        assert_digests_equal(&self.cluster).await;
+        let tasks = self.cluster.client(1).all_pages("/v1/tasks", "tasks", "").await;
+        let (history, faults) = (self.load.history(), (FaultKind::Terminated, self.restarts));
+        check::drained(history, &tasks, Minimum { enqueues: 1_000, acks: 1_000, faults });
+        let calls = history.calls();
+        let failed: Vec<_> = calls.iter().filter(|call| call.outcome != Outcome::Ok).collect();
+        assert!(failed.is_empty(), "{} calls failed: {:?}", failed.len(), failed[0]);
+        println!("{} calls, none failed; {} tasks, none lost", calls.len(), tasks.len());
+    }
+}
+
+async fn upgrade_in_order(is_leader_first: bool) {
+    let mut upgrade = Upgrade::begin(LEVEL_1).await;
+    let mut order = upgrade.leader_last().await;
+    if is_leader_first {
+        order.reverse();
+    }
+    for id in order {
+        assert_eq!(upgrade.level().await, 1.0);
+        upgrade.replace(id, Binary::New).await;
+    }
+    upgrade.wait_for_level_2().await;
+    check::only_faulty_nodes_fail(upgrade.load.history());
+    upgrade.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rolling_upgrade_with_the_leader_last() {
+    upgrade_in_order(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rolling_upgrade_with_the_leader_first() {
+    upgrade_in_order(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_go_back_before_the_last_one_is_upgraded() {
+    let mut upgrade = Upgrade::begin(LEVEL_1).await;
+    for id in [1, 2] {
+        upgrade.replace(id, Binary::New).await;
+    }
+    // Each version leads the other, and takes over from it.
+    for to in [1, 3, 2] {
+        let transfer = json!({"to": to});
+        upgrade.cluster.client(3).post("/v1/cluster/transfer-leader", transfer).await.expect(200);
+        upgrade.load.wait_for_enqueues(300).await;
+    }
+    for id in [2, 1] {
+        upgrade.replace(id, Binary::Release(LEVEL_1)).await;
+    }
+    assert_eq!(upgrade.level().await, 1.0);
+    check::only_faulty_nodes_fail(upgrade.load.history());
+    upgrade.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_nodes_go_back_while_the_level_is_held() {
+    let mut upgrade = Upgrade::begin(LEVEL_1).await;
+    for binary in [Binary::NewAtLevel1, Binary::Release(LEVEL_1)] {
+        for id in upgrade.leader_last().await {
+            upgrade.replace(id, binary).await;
+        }
+        assert_eq!(upgrade.level().await, 1.0);
+    }
+    upgrade.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_old_binary_stops_after_the_level_has_risen_and_loses_nothing() {
+    let mut upgrade = Upgrade::begin(LEVEL_1).await;
+    for id in upgrade.leader_last().await {
+        upgrade.replace(id, Binary::New).await;
+    }
+    upgrade.wait_for_level_2().await;
+    let [id, ..] = upgrade.leader_last().await;
+    upgrade.cluster.node(id).kill();
+    let before = upgrade.cluster.node(id).log().len();
+    start(&mut upgrade.cluster, id, Binary::Release(LEVEL_1));
+    let output = upgrade.cluster.node(id).wait_error_exit(before, EXIT_TIMEOUT).await;
+    assert!(output.contains("upgrade the binary of this node"), "{output}");
+    upgrade.restart(id, Binary::New).await;
+    upgrade.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_format_0_is_killed_under_load_and_migrates() {
+    let mut upgrade = Upgrade::begin(FORMAT_0).await;
+    upgrade.load.wait_for_enqueues(2_000).await;
+    upgrade.cluster.kill_all();
+    upgrade.cluster.start_all();
+    upgrade.load.wait_for_enqueues(1_000).await;
+    upgrade.wait_for_level_2().await;
+    upgrade.finish().await;
+}
+
+/// An operator who upgrades one node at a time loses nothing, although that does not work.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migrated_node_rejects_nodes_of_format_0() {
+    let mut upgrade = Upgrade::begin(FORMAT_0).await;
+    let [first, second, third] = upgrade.leader_last().await;
+    upgrade.cluster.node(first).kill();
+    upgrade.cluster.node(first).start();
+    let node = upgrade.cluster.node(first);
+    wait::until("a warning", async || node.log().contains("stop and upgrade all of them")).await;
+    upgrade.load.wait_for_enqueues(500).await;
+    assert_eq!(upgrade.cluster.client(first).get("/readyz").await.status, 503);
+    for id in [second, third] {
+        upgrade.cluster.node(id).kill();
+        upgrade.cluster.node(id).start();
+    }
+    upgrade.load.wait_for_enqueues(500).await;
+    upgrade.wait_for_level_2().await;
+    upgrade.finish().await;
+}
