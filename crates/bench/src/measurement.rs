@@ -106,7 +106,7 @@ fn rates(ticks: &[u64], seconds: f64) -> Vec<f64> {
 }
 
 /// Result of the failover scenario, in which the leader is killed several times.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct Failover {
     /// Name of the system.
     pub target: String,
@@ -126,7 +126,7 @@ pub struct Failover {
 }
 
 /// Result of killing the leader once.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct FailoverRound {
     /// Longest time between consecutive acknowledgements, in milliseconds. Ignores gaps that ended
     /// before the leader was killed.
