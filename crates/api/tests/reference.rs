@@ -106,7 +106,10 @@ fn route(out: &mut String, path: &str, method: &str, operation: &Value) {
     }
     let (mut returns, mut fails) = (Vec::new(), Vec::new());
     for (status, response) in object(&operation["responses"]) {
-        let schema = object(&response["content"]).next().map(|(_, body)| describe(&body["schema"]));
+        let schema = object(&response["content"]).next().map(|(media_type, body)| {
+            let stream = if media_type == "application/x-ndjson" { "stream of " } else { "" };
+            format!("{stream}{}", describe(&body["schema"]))
+        });
         match status.as_bytes()[0] {
             b'2' => returns.push(format!("{status} {}", schema.unwrap_or_default())),
             b'4' | b'5' => fails.push(format!("{status} {}", text(&response["description"]))),

@@ -109,3 +109,10 @@ fn enum_lists_its_words_with_their_meanings() {
     let description = state["description"].as_str().expect("the schema has a description");
     assert!(description.contains("`ready`: Waits for a worker."), "{description}");
 }
+
+#[test]
+fn a_line_of_the_assignment_stream_is_a_task() {
+    let response = &document()["paths"][routes::ASSIGNMENTS.path]["get"]["responses"]["200"];
+    let line = &response["content"]["application/x-ndjson"]["schema"];
+    assert_eq!(*line, json!({ "$ref": "#/components/schemas/TaskDocument" }));
+}

@@ -67,8 +67,8 @@ pub(super) fn workers() -> Vec<Operation> {
              stream ends when the leader changes, when the session ends, or when the worker opens \
              another stream; reconnect then. The same lease can be sent twice.",
         )
-        .streams::<TaskDocument>("text/event-stream")
-        .streams::<TaskDocument>("application/x-ndjson")
+        .streams_events::<TaskDocument>()
+        .streams_lines::<TaskDocument>()
         .fails(&missing),
     ]
 }

@@ -209,8 +209,16 @@ impl Operation {
         self
     }
 
-    /// Adds a stream of events or lines, each with a `T` as JSON.
-    fn streams<T: JsonSchema>(mut self, media_type: &'static str) -> Self {
+    /// Adds a stream of lines. Its schema describes one line, which is a `T`.
+    fn streams_lines<T: JsonSchema>(mut self) -> Self {
+        let (media_type, schema) = ("application/x-ndjson", Some(Schemas::response::<T> as _));
+        self.responses.push(Response { status: 200, media_type, schema });
+        self
+    }
+
+    /// Adds a stream of server-sent events, each with a `T` as JSON.
+    fn streams_events<T: JsonSchema>(mut self) -> Self {
+        let media_type = "text/event-stream";
         let schema = |schemas: &mut Schemas| {
             json!({
                 "type": "string",

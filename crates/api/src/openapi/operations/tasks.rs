@@ -126,7 +126,7 @@ pub(super) fn tasks() -> Vec<Operation> {
         )
         .query::<EventsQuery>()
         .headers::<EventsHeaders>()
-        .streams::<EventDocument>("text/event-stream")
+        .streams_events::<EventDocument>()
         .fails(&[Code::EventsExpired, Code::NoLeader, Code::ShuttingDown, Code::IndexNotReached]),
     ]
 }
