@@ -47,7 +47,7 @@ pub struct NodeStatus {
 /// The role of a node in the replication of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum NodeRole {
     /// Accepts writes and replicates them to the other nodes.
     Leader,
@@ -59,8 +59,8 @@ pub enum NodeRole {
 
 impl NodeRole {
     /// The role as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 }
 

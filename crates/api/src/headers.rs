@@ -1,5 +1,7 @@
 //! The names of HTTP headers, in lower case as HTTP libraries expect them.
 
+pub use crate::deprecated::headers::*;
+
 /// The log index of the state that a response reflects.
 pub const FERRY_INDEX: &str = "ferry-index";
 /// The id of the node that processed a request.

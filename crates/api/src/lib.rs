@@ -18,6 +18,7 @@ pub mod routes;
 
 mod api_key;
 mod cluster;
+mod deprecated;
 mod history;
 mod json;
 mod lease;
@@ -34,6 +35,7 @@ mod writes;
 
 pub use api_key::*;
 pub use cluster::*;
+pub use deprecated::*;
 pub use history::*;
 pub use json::raw_json;
 pub use lease::*;

@@ -7,6 +7,7 @@ mod access;
 
 use std::fmt;
 
+pub use crate::deprecated::routes::*;
 pub use access::Access;
 
 use ferry_types::Permission::*;

@@ -28,6 +28,7 @@ pub mod worker;
 mod api_key;
 mod call;
 mod client;
+mod deprecated;
 mod error;
 mod keys;
 mod outbox;
@@ -37,6 +38,7 @@ mod streams;
 
 pub use api_key::read_api_key;
 pub use client::{Client, ClientBuilder};
+pub use deprecated::*;
 pub use error::{Cause, Error};
 pub use ferry_api as api;
 pub use ferry_types as types;

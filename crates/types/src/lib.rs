@@ -6,6 +6,7 @@
 #![warn(missing_docs)]
 
 mod cluster;
+mod deprecated;
 pub mod limits;
 mod names;
 mod permission;

@@ -45,7 +45,7 @@ pub struct AckRequest {
 }
 
 /// The body of `POST /v1/leases/{lease}/nack`. It may be left out.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NackRequest {
     /// The error message. Only the first 4,096 bytes are kept. The first line should describe the
@@ -66,7 +66,7 @@ pub struct NackRequest {
 }
 
 /// The body of `POST /v1/leases/{lease}/extend`. It may be left out.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ExtendRequest {
     /// The new time until the lease expires, in milliseconds from now. By default, the previous

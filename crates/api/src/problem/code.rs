@@ -18,7 +18,7 @@ use strum::{Display, IntoStaticStr, VariantArray};
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 #[schemars(rename = "ProblemCode")]
 pub enum Code {
     /// The body is not valid JSON. Correct it at the line and column in `detail`.
@@ -164,8 +164,8 @@ impl Code {
     }
 
     /// The code as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 
     /// A short summary that is the same for every problem with this code.

@@ -26,7 +26,7 @@ pub struct PurgeRequest {
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum PurgedState {
     /// Tasks that wait for a worker.
     Ready,
@@ -41,8 +41,8 @@ impl PurgedState {
     pub const ALL: &[Self] = Self::VARIANTS;
 
     /// The state as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 }
 

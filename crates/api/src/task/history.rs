@@ -24,7 +24,7 @@ use crate::json::Rfc3339;
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum TaskChange {
     /// Added to its queue.
     Enqueued,
@@ -71,8 +71,8 @@ impl TaskChange {
     pub const ALL: &[Self] = Self::VARIANTS;
 
     /// The change as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 }
 

@@ -23,7 +23,7 @@ use strum::{Display, IntoStaticStr, VariantArray};
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum TaskState {
     /// Waits for its `run_at`, or for the end of its `delay_ms`.
     Scheduled,
@@ -55,8 +55,8 @@ impl TaskState {
         "scheduled, blocked, ready, leased, retrying, succeeded, dead, cancelled or expired";
 
     /// The state as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 
     /// Returns true if the task has ended. An operator can still retry a dead task.

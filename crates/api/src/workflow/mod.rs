@@ -87,7 +87,7 @@ pub struct WorkflowProgress {
 /// The state of a workflow, which follows from the states of its tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum WorkflowState {
     /// Some tasks have not ended.
     Running,
@@ -151,8 +151,8 @@ pub struct GraphTask {
 
 impl WorkflowState {
     /// The state as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 }
 
