@@ -45,9 +45,21 @@ pub struct NodeStatus {
 }
 
 /// The role of a node in the replication of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    IntoStaticStr,
+    strum::VariantNames,
+)]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case", const_into_str)]
+#[strum(serialize_all = "snake_case")]
+#[schemars(extend("x-fallback" = NodeRole::Learner))]
 pub enum NodeRole {
     /// Accepts writes and replicates them to the other nodes.
     Leader,
@@ -60,7 +72,7 @@ pub enum NodeRole {
 impl NodeRole {
     /// The role as it is written in JSON.
     pub const fn as_str(self) -> &'static str {
-        self.into_str()
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 }
 

@@ -181,6 +181,7 @@ pub struct ActivityDocument {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
+#[schemars(extend("x-fallback" = ActivityName::Compaction))]
 pub enum ActivityName {
     /// The node wrote to its log and waited for the disk.
     Fsync,

@@ -1,7 +1,7 @@
 //! The HTTP API as Rust types, shared by the server and its clients.
 //!
-//! - Requests reject unknown fields, so that a typo is noticed. Responses accept them, so that an
-//!   older client understands a newer node.
+//! - Requests reject unknown fields, so that a typo is noticed. [`read_response`] accepts unknown
+//!   fields and values, so that an older client understands a newer node.
 //! - JSON payloads and results are kept as text ([`serde_json::value::RawValue`]) and never parsed
 //!   into a tree.
 //! - `check` methods validate a request and return types that the rest of the code trusts.
@@ -38,6 +38,7 @@ pub use cluster::*;
 pub use deprecated::*;
 pub use history::*;
 pub use json::raw_json;
+pub use json::response::read_response;
 pub use lease::*;
 pub use problem::*;
 pub use query::*;

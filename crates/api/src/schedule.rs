@@ -59,6 +59,7 @@ pub struct ScheduleSettings {
 /// The rule for a firing while the schedule's latest task is unfinished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-fallback" = Overlap::Allow))]
 pub enum Overlap {
     /// Enqueue another task.
     #[default]
@@ -70,6 +71,7 @@ pub enum Overlap {
 /// The rule for missed firings: those during a pause, and those more than 30 seconds late.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-fallback" = CatchUp::None))]
 pub enum CatchUp {
     /// Skip all of them.
     #[default]

@@ -56,6 +56,7 @@ fn page(document: &Value) -> String {
          [codes](#problemcode). This page is generated from the OpenAPI document, which every node \
          serves at `/openapi.json`.\n",
     );
+    newer_nodes(&mut out, &components["schemas"]);
     out.push_str("\n## Common parameters\n\nEach route lists those that it accepts.\n\n");
     for (_, parameter) in object(&components["parameters"]) {
         line(&mut out, &describe_parameter(parameter));
@@ -81,6 +82,28 @@ fn page(document: &Value) -> String {
         line(&mut out, &format!("| `{code}` | {status} |"));
     }
     out
+}
+
+fn newer_nodes(out: &mut String, schemas: &Value) {
+    out.push_str(
+        "\n## Responses of newer nodes\n\n\
+         A client should ignore unknown fields, and skip unknown kinds of items in streams. If a \
+         problem has an unknown code, its HTTP status still applies. A status of 500 or more then \
+         means that the outcome is unknown.\n\n\
+         The Rust client reads an unknown value of an enum as the fallback below, which the \
+         OpenAPI document contains as `x-fallback`. `Request::send_with_json` also returns the \
+         response as the node sent it. The command line prints that response with `--json`.\n\n\
+         | enum | fallback |\n|---|---|\n",
+    );
+    for (name, schema) in object(schemas) {
+        let fields = object(&schema["properties"]);
+        let fields = fields.map(|(field, schema)| (format!("`{name}.{field}`"), schema));
+        for (name, schema) in [(format!("`{name}`"), schema)].into_iter().chain(fields) {
+            if let Some(fallback) = schema["x-fallback"].as_str() {
+                line(out, &format!("| {name} | `{fallback}` |"));
+            }
+        }
+    }
 }
 
 fn route(out: &mut String, path: &str, method: &str, operation: &Value) {

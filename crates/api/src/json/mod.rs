@@ -7,6 +7,7 @@
 //!   ([`maps`]).
 
 pub(crate) mod maps;
+pub(crate) mod response;
 pub(crate) mod task_fields;
 
 use ferry_types::Timestamp;

@@ -15,10 +15,11 @@ use strum::{Display, IntoStaticStr, VariantArray};
     JsonSchema,
     Display,
     IntoStaticStr,
+    strum::VariantNames,
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case", const_into_str)]
+#[strum(serialize_all = "snake_case")]
 #[schemars(rename = "ProblemCode")]
 pub enum Code {
     /// The body is not valid JSON. Correct it at the line and column in `detail`.
@@ -165,7 +166,7 @@ impl Code {
 
     /// The code as it is written in JSON.
     pub const fn as_str(self) -> &'static str {
-        self.into_str()
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 
     /// A short summary that is the same for every problem with this code.

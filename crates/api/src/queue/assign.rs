@@ -11,6 +11,7 @@ use crate::InvalidField;
 /// well.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-fallback" = AssignPolicy::Pull))]
 pub enum AssignPolicy {
     /// No tasks are assigned. Workers must dequeue them.
     #[default]

@@ -23,10 +23,11 @@ pub struct PurgeRequest {
     Deserialize,
     JsonSchema,
     IntoStaticStr,
+    strum::VariantNames,
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case", const_into_str)]
+#[strum(serialize_all = "snake_case")]
 pub enum PurgedState {
     /// Tasks that wait for a worker.
     Ready,
@@ -42,7 +43,7 @@ impl PurgedState {
 
     /// The state as it is written in JSON.
     pub const fn as_str(self) -> &'static str {
-        self.into_str()
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 }
 

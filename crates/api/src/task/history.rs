@@ -21,10 +21,12 @@ use crate::json::Rfc3339;
     JsonSchema,
     Display,
     IntoStaticStr,
+    strum::VariantNames,
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case", const_into_str)]
+#[strum(serialize_all = "snake_case")]
+#[schemars(extend("x-fallback" = TaskChange::Changed))]
 pub enum TaskChange {
     /// Added to its queue.
     Enqueued,
@@ -72,7 +74,7 @@ impl TaskChange {
 
     /// The change as it is written in JSON.
     pub const fn as_str(self) -> &'static str {
-        self.into_str()
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 }
 

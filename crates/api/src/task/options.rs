@@ -203,6 +203,7 @@ pub struct Unique {
 /// existing task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-fallback" = OnConflict::Reject))]
 pub enum OnConflict {
     /// The request is rejected with `already_exists`.
     #[default]
@@ -226,6 +227,7 @@ impl OnConflict {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "Until", into = "Until")]
 #[schemars(!try_from, !into, untagged, inline)]
+#[schemars(extend("x-fallback" = UniqueUntil::Done))]
 pub enum UniqueUntil {
     /// Until the task has succeeded, expired or been cancelled.
     #[default]
@@ -300,6 +302,7 @@ impl From<UniqueUntil> for Until {
 /// it succeeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-fallback" = OnDependencyFailure::Cancel))]
 pub enum OnDependencyFailure {
     /// The task is cancelled.
     #[default]

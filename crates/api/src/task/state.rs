@@ -20,10 +20,12 @@ use strum::{Display, IntoStaticStr, VariantArray};
     JsonSchema,
     Display,
     IntoStaticStr,
+    strum::VariantNames,
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case", const_into_str)]
+#[strum(serialize_all = "snake_case")]
+#[schemars(extend("x-fallback" = TaskState::Blocked))]
 pub enum TaskState {
     /// Waits for its `run_at`, or for the end of its `delay_ms`.
     Scheduled,
@@ -56,7 +58,7 @@ impl TaskState {
 
     /// The state as it is written in JSON.
     pub const fn as_str(self) -> &'static str {
-        self.into_str()
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 
     /// Returns true if the task has ended. An operator can still retry a dead task.

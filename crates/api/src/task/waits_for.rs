@@ -25,6 +25,7 @@ pub struct WaitsFor {
 /// A rule that keeps a task from being leased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-fallback" = WaitReason::Order))]
 pub enum WaitReason {
     /// Its delay or backoff has not ended.
     Time,

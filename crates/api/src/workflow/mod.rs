@@ -85,9 +85,21 @@ pub struct WorkflowProgress {
 }
 
 /// The state of a workflow, which follows from the states of its tasks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    IntoStaticStr,
+    strum::VariantNames,
+)]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case", const_into_str)]
+#[strum(serialize_all = "snake_case")]
+#[schemars(extend("x-fallback" = WorkflowState::Running))]
 pub enum WorkflowState {
     /// Some tasks have not ended.
     Running,
@@ -152,7 +164,7 @@ pub struct GraphTask {
 impl WorkflowState {
     /// The state as it is written in JSON.
     pub const fn as_str(self) -> &'static str {
-        self.into_str()
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 }
 
