@@ -308,7 +308,7 @@ impl Attempt {
         if (200..300).contains(&status) {
             return Self::Success(body);
         }
-        match serde_json::from_slice::<Problem>(&body) {
+        match ferry_api::read_response::<Problem>(&body) {
             Ok(problem) => classify(server.name(), problem),
             Err(_) => {
                 let message = format!("status {status} without problem details");
@@ -335,6 +335,9 @@ fn classify(url: String, problem: Problem) -> Attempt {
         Attempt::NotWritten(Cause::Problem { url, problem })
     } else if code == Code::OutcomeUnknown {
         // This may refer to an earlier attempt with the same key that is still in progress.
+        Attempt::Unknown(Cause::Problem { url, problem })
+    } else if code == Code::Unrecognized && problem.status >= 500 {
+        // Only a known code guarantees that a failure of the node has changed nothing.
         Attempt::Unknown(Cause::Problem { url, problem })
     } else {
         Attempt::Refused(problem)

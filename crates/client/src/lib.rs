@@ -20,6 +20,9 @@
 //!    outcome is unknown.
 //! 4. Concurrent enqueues and settlements share requests. Use one client, or clones of it, for the
 //!    whole process.
+//! 5. Responses of newer nodes are understood: see [`api::read_response`]. A document then lacks the
+//!    unknown parts, so a program that writes it back resets them. [`Request::send_with_json`] and
+//!    [`Request::json_body`] keep them.
 
 #![warn(missing_docs)]
 

@@ -145,7 +145,7 @@ impl Sender {
         let call = Call { body: Some(json(&request)), ..self.client.call(routes::WRITES, None) };
         let attempt = call.attempt(&self.client.shared, &self.server, deadline).await;
         let Attempt::Success(body) = attempt else { return vec![attempt; writes.len()] };
-        let message = match serde_json::from_slice(&body) {
+        let message = match ferry_api::read_response(&body) {
             Ok(WritesResponse { results }) if results.len() == writes.len() => {
                 let attempt = |WriteResult { status, body, .. }| {
                     let body = String::from(Box::<str>::from(body));

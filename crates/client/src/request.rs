@@ -1,6 +1,5 @@
 use std::fmt;
 use std::future::IntoFuture;
-use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferry_types::IdempotencyKey;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use crate::call::{Call, Retry};
 use crate::{Cause, Client, Error};
@@ -17,8 +17,11 @@ use crate::{Cause, Client, Error};
 pub struct Request<T> {
     client: Client,
     call: Call,
-    response: PhantomData<fn() -> T>,
+    /// Parses a response that has unknown fields or values.
+    read_newer: Reader<T>,
 }
+
+type Reader<T> = fn(&[u8]) -> serde_json::Result<T>;
 
 /// A type that can be parsed from the body of a successful response.
 pub trait Response: Sized {
@@ -39,8 +42,8 @@ impl<T: DeserializeOwned> Response for T {
 }
 
 impl<T: Response> Request<T> {
-    pub(crate) fn new(client: Client, call: Call) -> Self {
-        Self { client, call, response: PhantomData }
+    pub(crate) fn new(client: Client, call: Call, read_newer: Reader<T>) -> Self {
+        Self { client, call, read_newer }
     }
 
     /// Sets the time that the node may wait for a task before it responds.
@@ -77,15 +80,39 @@ impl<T: Response> Request<T> {
         self
     }
 
+    /// Replaces the body of a write, for example to keep settings that this library does not know.
+    pub fn json_body(mut self, body: Box<RawValue>) -> Self {
+        self.call.body = Some(body);
+        self
+    }
+
     /// Sends the request. After a failure, retries it within the time limit if this is safe.
     /// Dropping the future does not undo a request that was sent.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn send(self) -> Result<T, Error> {
+        self.send_and_read(|_| Ok(())).await.map(|(response, ())| response)
+    }
+
+    /// Sends the request like [`send`](Self::send), and also returns the response as the node sent
+    /// it. This JSON includes the fields and values that this library does not know.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn send_with_json(self) -> Result<(T, Box<RawValue>), Error> {
+        self.send_and_read(Response::read).await
+    }
+
+    async fn send_and_read<U>(
+        self,
+        read_more: fn(&Bytes) -> Result<U, String>,
+    ) -> Result<(T, U), Error> {
         let call = Arc::new(self.call);
         let body = call.run(&self.client).await?;
-        T::read(&body).map_err(|message| {
+        let read_newer = |_| (self.read_newer)(&body).map_err(|error| error.to_string());
+        let response = T::read(&body).or_else(read_newer);
+        response.and_then(|response| Ok((response, read_more(&body)?))).map_err(|message| {
             let url = self.client.shared.servers.current().name();
             let cause = Cause::Malformed { url, message };
             match call.retry.clone() {

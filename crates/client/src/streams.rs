@@ -1,11 +1,16 @@
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferry_api::headers::FERRY_INDEX;
 use ferry_api::{EventDocument, TaskDocument, routes};
 use ferry_types::{LogIndex, QueueName, WorkerName};
-use serde::de::DeserializeOwned;
+use schemars::JsonSchema;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::call::Call;
+use crate::client::json;
 use crate::{Cause, Client, Error};
 
 /// Time without any data after which a stream of assignments counts as lost. Nodes send an empty
@@ -14,6 +19,12 @@ const ASSIGNMENTS_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Time without any data after which a stream of events counts as lost. Nodes send a comment every
 /// 15 seconds.
 const EVENTS_SILENCE_MAX: Duration = Duration::from_secs(40);
+
+/// Fields that distinguish an invalid task from another kind of item.
+const TASK_FIELDS: &[&str] = &["id", "queue", "state", "enqueued_at"];
+
+/// Fields that distinguish an invalid change to a task from another kind of change.
+const CHANGE_FIELDS: &[&str] = &["task", "queue", "change", "state", "attempt"];
 
 /// Stream of the tasks assigned to a registered worker. It starts with the tasks that the worker
 /// has already leased, and ends when the leader changes or the worker opens another stream. Then
@@ -31,6 +42,8 @@ pub struct Events {
     last_index: Option<LogIndex>,
     /// The id of the event that is being received.
     next_index: Option<LogIndex>,
+    /// True if the event that is being received has a name. Changes to tasks have none.
+    is_named: bool,
 }
 
 impl Client {
@@ -64,19 +77,24 @@ impl Client {
         let index = response.headers().get(FERRY_INDEX).and_then(|value| value.to_str().ok());
         let index = index.and_then(|index| index.parse().ok()).map(LogIndex::new);
         let lines = Lines::new(response, EVENTS_SILENCE_MAX);
-        Ok(Events { lines, last_index: index.or(after), next_index: None })
+        Ok(Events { lines, last_index: index.or(after), next_index: None, is_named: false })
     }
 }
 
 impl Assignments {
-    /// Returns the next task with its lease, or `None` at the end of the stream. Cancel-safe.
+    /// Returns the next task with its lease, or `None` at the end of the stream. Skips other kinds
+    /// of items, which newer nodes may send. Cancel-safe.
     ///
     /// # Errors
     /// The connection is lost, or a line is not valid.
     pub async fn next(&mut self) -> Result<Option<TaskDocument>, Error> {
         while let Some(line) = self.lines.next().await? {
-            if !line.trim_ascii().is_empty() {
-                return self.lines.parse(&line).map(Some);
+            if line.trim_ascii().is_empty() {
+                continue;
+            }
+            match self.lines.parse(&line) {
+                Err(_) if !has_fields(self.lines.parse_json(&line)?, TASK_FIELDS) => {}
+                task => return task.map(Some),
             }
         }
         Ok(None)
@@ -84,31 +102,78 @@ impl Assignments {
 }
 
 impl Events {
-    /// Returns the next changes, or `None` at the end of the stream. Cancel-safe.
+    /// Returns the next changes, or `None` at the end of the stream. Skips other kinds of events and
+    /// changes, which newer nodes may send. Cancel-safe.
     ///
     /// # Errors
     /// The connection is lost, or an event is not valid.
     pub async fn next(&mut self) -> Result<Option<EventDocument>, Error> {
-        while let Some(line) = self.lines.next().await? {
-            if let Some(data) = line.strip_prefix(b"data:") {
-                let event: EventDocument = self.lines.parse(data)?;
+        while let Some(data) = self.next_data().await? {
+            let event = match self.lines.parse(&data) {
+                Ok(event) => Some(event),
+                Err(_) => self.known_changes(&data)?,
+            };
+            if let Some(event) = event {
                 self.last_index = Some(event.index);
                 return Ok(Some(event));
             }
-            // An id without data follows a keep-alive. It skips the events of other queues.
-            if let Some(id) = line.strip_prefix(b"id:") {
-                self.next_index = Some(LogIndex::new(self.lines.parse(id)?));
-            } else if line.trim_ascii().is_empty() {
-                self.last_index = self.next_index.or(self.last_index);
-            }
         }
         Ok(None)
+    }
+
+    /// Returns the data of the next event as the node sent it, or `None` at the end of the stream.
+    /// It includes the fields, values and changes that this library does not know. Skips events
+    /// with a name, which newer nodes may send. Cancel-safe.
+    ///
+    /// # Errors
+    /// The connection is lost, or the data is not JSON.
+    pub async fn next_json(&mut self) -> Result<Option<Box<RawValue>>, Error> {
+        let Some(data) = self.next_data().await? else { return Ok(None) };
+        let json = self.lines.parse_json(&data)?.to_owned();
+        self.last_index = self.next_index.or(self.last_index);
+        Ok(Some(json))
     }
 
     /// Returns the log index after which the next stream has to start.
     pub const fn last_index(&self) -> Option<LogIndex> {
         self.last_index
     }
+
+    /// Returns the data of the next event without a name.
+    async fn next_data(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        while let Some(line) = self.lines.next().await? {
+            if let Some(data) = line.strip_prefix(b"data:").filter(|_| !self.is_named) {
+                return Ok(Some(data.to_vec()));
+            }
+            if let Some(name) = line.strip_prefix(b"event:") {
+                // `message` is the default name of server-sent events.
+                self.is_named = !matches!(name.trim_ascii(), b"" | b"message");
+            } else if let Some(id) = line.strip_prefix(b"id:") {
+                // An id without data follows a keep-alive. It skips the events of other queues.
+                self.next_index = self.lines.parse(id).ok().or(self.next_index);
+            } else if line.trim_ascii().is_empty() {
+                self.last_index = self.next_index.or(self.last_index);
+                self.is_named = false;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns an event with only its changes to tasks, or `None` if it has none.
+    fn known_changes(&self, data: &[u8]) -> Result<Option<EventDocument>, Error> {
+        let mut event: Value = self.lines.parse(data)?;
+        let Some(Value::Array(changes)) = event.get_mut("changes") else { return Ok(None) };
+        changes.retain(|change| has_fields(&json(change), CHANGE_FIELDS));
+        if changes.is_empty() {
+            return Ok(None);
+        }
+        self.lines.parse(event.to_string().as_bytes()).map(Some)
+    }
+}
+
+fn has_fields(json: &RawValue, names: &[&str]) -> bool {
+    let fields = serde_json::from_str::<BTreeMap<String, IgnoredAny>>(json.get());
+    fields.is_ok_and(|fields| names.iter().all(|name| fields.contains_key(*name)))
 }
 
 /// Splits the body of a response into lines.
@@ -145,7 +210,11 @@ impl Lines {
         }
     }
 
-    fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, Error> {
+    fn parse<T: DeserializeOwned + JsonSchema>(&self, json: &[u8]) -> Result<T, Error> {
+        ferry_api::read_response(json).map_err(|error| self.connection_lost(error.to_string()))
+    }
+
+    fn parse_json<'a>(&self, json: &'a [u8]) -> Result<&'a RawValue, Error> {
         serde_json::from_slice(json).map_err(|error| self.connection_lost(error.to_string()))
     }
 

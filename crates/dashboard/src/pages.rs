@@ -200,7 +200,7 @@ impl<'a> Target<'a> {
             self.page.reads.iter().zip(join_all(requests).await).enumerate()
         {
             if read.name == "queues"
-                && let Ok(list) = serde_json::from_slice::<QueueList>(response.body())
+                && let Ok(list) = ferry_api::read_response::<QueueList>(response.body())
             {
                 data.insert("ranked_queues", Value::from(Serde(troubles::ranked(list.queues))));
             }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ferry_api::routes::Route;
-use ferry_api::{ActivityList, AssignPolicy, ClusterStatus, NodeStatus, QueueSettings, routes};
+use ferry_api::{AssignPolicy, ClusterStatus, NodeStatus, QueueSettings, routes};
 use hyper::Method;
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 
 use super::connection::{Connection, Response};
 use super::dev_cluster::{DevCluster, is_ready};
@@ -201,8 +201,9 @@ impl Target for Ferry {
         for server in &self.servers {
             // A node that has died during the measurement cannot report anything.
             let Ok(connection) = Connection::open(server, &self.transport).await else { continue };
-            let ActivityList { node, activities } =
-                get(connection, server, routes::LIST_ACTIVITIES).await?;
+            let read = |body: &[u8]| serde_json::from_slice(body);
+            let Activities { node, activities } =
+                get(connection, server, routes::LIST_ACTIVITIES, read).await?;
             let now = Instant::now();
             all.extend(activities.iter().filter_map(|activity| {
                 let start = now.checked_sub(Duration::from_millis(activity.age_ms))?;
@@ -239,17 +240,34 @@ impl Target for Ferry {
     }
 }
 
-async fn status_of(server: &Server, transport: &Transport) -> Result<ClusterStatus, RequestError> {
-    get(Connection::open(server, transport).await?, server, routes::GET_CLUSTER).await
+/// The part of `ferry_api::ActivityList` that explains pauses.
+#[derive(Deserialize)]
+struct Activities {
+    node: u64,
+    activities: Vec<Activity>,
 }
 
-async fn get<T: DeserializeOwned>(
+#[derive(Deserialize)]
+struct Activity {
+    /// Text, so that the report names the kinds of a newer node correctly.
+    kind: String,
+    age_ms: u64,
+    duration_ms: u64,
+}
+
+async fn status_of(server: &Server, transport: &Transport) -> Result<ClusterStatus, RequestError> {
+    let connection = Connection::open(server, transport).await?;
+    get(connection, server, routes::GET_CLUSTER, ferry_api::read_response).await
+}
+
+async fn get<T>(
     mut connection: Connection,
     server: &Server,
     route: Route,
+    read: fn(&[u8]) -> serde_json::Result<T>,
 ) -> Result<T, RequestError> {
     let response = connection.send(Method::GET, route.path, None, Bytes::new()).await?;
-    serde_json::from_slice(&response.body)
+    read(&response.body)
         .map_err(|error| RequestError::new(format!("invalid response from {server}: {error}")))
 }
 

@@ -88,11 +88,18 @@ impl Worker for FerryWorker {
         let Ok(first) = tokio::time::timeout(wait, lines.next()).await else { return Ok(0) };
         let (mut line, mut tasks) = (Some(first?), 0);
         while let Some(text) = line {
-            let task: LeasedTask<'_> = serde_json::from_slice(&text)
-                .map_err(|error| RequestError::new(format!("invalid assignment: {error}")))?;
-            handle(task.payload());
-            self.settlements.add_ack(task.lease.id);
-            tasks += 1;
+            match serde_json::from_slice::<LeasedTask<'_>>(&text) {
+                Ok(task) => {
+                    handle(task.payload());
+                    self.settlements.add_ack(task.lease.id);
+                    tasks += 1;
+                }
+                // A newer node may send other kinds of items.
+                Err(error) if error.is_data() => {}
+                Err(error) => {
+                    return Err(RequestError::new(format!("invalid assignment: {error}")));
+                }
+            }
             line = if tasks < self.max { lines.try_next() } else { None };
         }
         Ok(tasks)

@@ -12,14 +12,15 @@ use ferry_api::Secret;
 use ferry_api::routes::{self, Route};
 use ferry_tls::Authorities;
 use reqwest::Method;
+use schemars::JsonSchema;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::api_key::ApiKey;
 use crate::call::{Call, Retry};
 use crate::keys::Keys;
-use crate::request::Response;
 use crate::servers::Servers;
 use crate::{Error, Request};
 
@@ -194,7 +195,7 @@ impl Client {
     }
 
     /// Builds a request that only reads.
-    fn read<T: Response>(
+    fn read<T: DeserializeOwned + JsonSchema>(
         &self,
         route: Route,
         parameter: Option<&str>,
@@ -209,12 +210,12 @@ impl Client {
     }
 
     /// Builds a request for the state of the node that receives it.
-    fn read_node<T: Response>(&self, route: Route) -> Request<T> {
+    fn read_node<T: DeserializeOwned + JsonSchema>(&self, route: Route) -> Request<T> {
         self.request(Call { retry: Retry::Always, ..self.call(route, None) })
     }
 
     /// Builds a write with a JSON body and a new idempotency key.
-    fn write<T: Response>(
+    fn write<T: DeserializeOwned + JsonSchema>(
         &self,
         route: Route,
         parameter: Option<&str>,
@@ -225,7 +226,7 @@ impl Client {
     }
 
     /// Builds a write without a body, with a new idempotency key.
-    fn act<T: Response>(&self, route: Route, parameter: &str) -> Request<T> {
+    fn act<T: DeserializeOwned + JsonSchema>(&self, route: Route, parameter: &str) -> Request<T> {
         let call = self.call(route, Some(parameter));
         self.request(Call { retry: self.new_key(), ..call })
     }
@@ -251,8 +252,8 @@ impl Client {
         }
     }
 
-    fn request<T: Response>(&self, call: Call) -> Request<T> {
-        Request::new(self.clone(), call)
+    fn request<T: DeserializeOwned + JsonSchema>(&self, call: Call) -> Request<T> {
+        Request::new(self.clone(), call, ferry_api::read_response)
     }
 }
 

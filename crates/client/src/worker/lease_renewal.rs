@@ -3,7 +3,7 @@ use std::time::Duration;
 use ferry_api::{ExtendRequest, LeaseDocument};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
-use super::{Outcome, RunningTask};
+use super::{Outcome, RunningTask, is_unknown_overload};
 use crate::{Client, Error};
 
 /// Minimum time between two extensions.
@@ -55,12 +55,13 @@ async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocu
         let request = ExtendRequest { report, ..ExtendRequest::default() };
         match client.extend(lease.id, &request).timeout(duration).await {
             Ok(extended) if extended.cancelled => return,
-            Err(Error::Refused(_)) => return,
+            Err(Error::Refused(problem)) if !is_unknown_overload(&problem) => return,
             Ok(_) => {}
             // Other errors do not mean that the lease is lost: without a leader, the cluster's time
             // does not advance and no lease expires.
             Err(
-                Error::Unanswered { .. }
+                Error::Refused(_)
+                | Error::Unanswered { .. }
                 | Error::NotWritten { .. }
                 | Error::Unknown { .. }
                 | Error::Invalid(_),

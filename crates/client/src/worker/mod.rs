@@ -28,8 +28,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_api::{
-    AckRequest, Action, Code, NackRequest, ReleaseRequest, Report, SettledItem, Settlement,
-    TaskDocument, WorkerSettings,
+    AckRequest, Action, Code, NackRequest, Problem, ReleaseRequest, Report, SettledItem,
+    Settlement, TaskDocument, WorkerSettings,
 };
 use ferry_types::{QueueName, WorkerName};
 use tokio::task::JoinError;
@@ -175,7 +175,8 @@ impl Worker {
     /// # Errors
     /// The first rejection by the cluster, for example because a permission is missing. Other
     /// failures are reported to the listener and retried. So are requests for a queue that does not
-    /// exist yet, unless the worker stops when its queues are empty.
+    /// exist yet, unless the worker stops when its queues are empty, and rejections with a code
+    /// that this library does not know.
     pub async fn run<H, F>(self, handler: H, stop: impl Future<Output = ()>) -> Result<(), Error>
     where
         H: Fn(RunningTask) -> F + Send + Sync + 'static,
@@ -218,8 +219,12 @@ impl Worker {
             // Producers may start after the worker.
             Error::Refused(problem) if problem.code == Code::QueueNotFound => !self.until_empty,
             Error::Refused(problem) => {
-                // The worker registers again after its session has expired.
-                matches!(problem.code, Code::TooManyWaiters | Code::WorkerNotFound)
+                // The worker registers again after its session has expired. An unknown code comes
+                // from a newer node, and its cause may pass.
+                matches!(
+                    problem.code,
+                    Code::TooManyWaiters | Code::WorkerNotFound | Code::Unrecognized
+                )
             }
             Error::Invalid(_) => false,
             Error::Unanswered { .. } | Error::NotWritten { .. } | Error::Unknown { .. } => true,
@@ -240,6 +245,11 @@ impl Worker {
         tokio::time::sleep(RETRY_PAUSE).await;
         Ok(())
     }
+}
+
+/// Returns true if a problem has an unknown code, and its status asks the client to try again.
+fn is_unknown_overload(problem: &Problem) -> bool {
+    problem.code == Code::Unrecognized && matches!(problem.status, 408 | 429)
 }
 
 /// Returns the result of a spawned future and propagates its panic.

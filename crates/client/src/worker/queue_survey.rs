@@ -1,7 +1,9 @@
 use std::time::Duration;
 
-use ferry_api::AssignPolicy;
+use ferry_api::{AssignPolicy, TaskState};
 use ferry_types::QueueName;
+use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::Worker;
 use crate::Error;
@@ -25,8 +27,10 @@ impl Worker {
     pub(super) async fn survey_queues(&self) -> Result<QueueSurvey, Error> {
         let mut survey = QueueSurvey { pull: Vec::new(), are_empty: true };
         for queue in &self.queues {
-            let document = self.client.queue(queue).await?;
-            survey.are_empty &= document.counts.unfinished() == 0;
+            let (document, json) = self.client.queue(queue).send_with_json().await?;
+            // `bytes` counts all unfinished tasks, including those in states of a newer node.
+            let has_unknown_work = document.bytes > 0 && has_unknown_states(&json);
+            survey.are_empty &= document.counts.unfinished() == 0 && !has_unknown_work;
             if document.settings.assign == AssignPolicy::Pull {
                 survey.pull.push(queue.clone());
             }
@@ -43,4 +47,11 @@ impl Worker {
         let wait = if self.until_empty { self.wait.min(INTERVAL_UNTIL_EMPTY) } else { self.wait };
         u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)
     }
+}
+
+/// Returns true if a queue has tasks in a state that this library does not know.
+fn has_unknown_states(queue: &RawValue) -> bool {
+    let queue: Value = serde_json::from_str(queue.get()).unwrap_or_default();
+    let mut counts = queue["counts"].as_object().into_iter().flatten();
+    counts.any(|(state, count)| state.parse::<TaskState>().is_err() && *count != 0)
 }

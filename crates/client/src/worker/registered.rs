@@ -2,7 +2,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
 
-use ferry_api::{DequeueRequest, Settlement, TaskDocument};
+use ferry_api::{Code, DequeueRequest, Settlement, TaskDocument};
 use ferry_types::{LeaseId, QueueName};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::assignment_stream::AssignmentStream;
 use super::queue_survey::QueueSurvey;
 use super::registration::{self, Registration};
-use super::{Event, Outcome, RunningTask, Worker, joined};
+use super::{Event, Outcome, RunningTask, Worker, is_unknown_overload, joined};
 use crate::Error;
 
 /// Number of settled leases to remember: ten times the maximum number of leases of a worker.
@@ -236,6 +236,13 @@ async fn settle(worker: &Worker, settlement: Settlement) {
         match worker.client.settle(vec![settlement.clone()]).await {
             Ok(response) => {
                 response.settled.iter().for_each(|item| worker.report(Event::Settled(item)));
+                return;
+            }
+            // Endless retries would occupy the slot and keep the worker from stopping.
+            Err(Error::Refused(problem))
+                if problem.code == Code::Unrecognized && !is_unknown_overload(&problem) =>
+            {
+                worker.report(Event::Retrying(&Error::Refused(problem)));
                 return;
             }
             Err(error) => {

@@ -2,6 +2,7 @@
 
 mod combined;
 mod fake_server;
+mod newer_node;
 mod outcomes;
 mod registered;
 mod security;
