@@ -1,0 +1,203 @@
+//! The public fields of the release.
+
+use super::*;
+
+structs_with_default! {
+    AckRequest { result: Option<Box<RawValue>> }
+    DeadFilter {
+        task_type: Option<String>, key: Option<String>, labels: BTreeMap<String, String>,
+        error: Option<String>,
+    }
+    DequeueRequest {
+        queues: Vec<QueueName>, max: u32, wait_ms: u64, lease_ms: Option<u64>,
+        worker: Option<WorkerName>, settle: Vec<Settlement>,
+    }
+    DequeueResponse { tasks: Vec<TaskDocument>, settled: Vec<SettledItem> }
+    EnqueuedTasks { tasks: Vec<EnqueuedTask> }
+    ExtendRequest { lease_ms: Option<u64> }
+    ForecastQuery { slo_ms: Option<u64>, workers: Option<u32> }
+    LimitMatch { queue: Option<QueueName>, key: Option<String>, task_type: Option<String> }
+    LimitSettings { scope: LimitMatch, max_concurrency: Option<u64>, rate: Option<Rate> }
+    NackRequest { error: Option<String>, delay_ms: Option<u64>, dead: bool }
+    NewTask {
+        payload: Option<Box<RawValue>>, payload_base64: Option<String>, priority: Option<u8>,
+        run_at: Option<Timestamp>, delay_ms: Option<u64>, max_attempts: Option<u32>,
+        lease_ms: Option<u64>, ttl_ms: Option<u64>, retry: Option<RetryPolicy>,
+        task_type: Option<String>, labels: BTreeMap<String, String>, key: Option<String>,
+        locks: Vec<String>, unique: Option<Unique>, depends_on: Vec<TaskId>,
+        on_dependency_failure: OnDependencyFailure, resources: BTreeMap<String, u64>,
+        selector: BTreeMap<String, String>,
+    }
+    NodeAddress { http: String, peer: String }
+    PageQuery { limit: Option<usize>, page_token: Option<String> }
+    Purged { purged: u64 }
+    QueueRates { enqueue_per_second: f64, ack_per_second: f64 }
+    QueueSettings {
+        lease_ms: u64, max_attempts: u32, retry: RetryPolicy, max_tasks: Option<u64>,
+        max_bytes: Option<u64>, ttl_ms: Option<u64>, result_retention_ms: u64,
+        dead_retention_ms: Option<u64>, max_concurrency: Option<u64>, rate: Option<Rate>,
+        key_concurrency: Option<u64>, fair: bool, assign: AssignPolicy,
+    }
+    RedriveRequest { filter: DeadFilter, max: Option<u64>, dry_run: bool }
+    RetryPolicy { initial_ms: u64, multiplier: f64, max_ms: u64, jitter: f64 }
+    ScheduleSettings {
+        cron: Option<String>, timezone: Option<String>, every_ms: Option<u64>,
+        queue: Option<QueueName>, task: Option<NewTask>, overlap: Overlap, catch_up: CatchUp,
+        jitter_ms: u64, paused: bool,
+    }
+    SettleRequest { settle: Vec<Settlement> }
+    SettleResponse { settled: Vec<SettledItem> }
+    StateCounts {
+        scheduled: u64, blocked: u64, ready: u64, leased: u64, retrying: u64, succeeded: u64,
+        dead: u64, cancelled: u64, expired: u64,
+    }
+    TaskBatch { tasks: Vec<NewTask> }
+    TaskHistory { history: Vec<HistoryItem> }
+    TaskList { tasks: Vec<TaskDocument>, next_page_token: Option<String> }
+    TasksQuery {
+        queue: Option<QueueName>, state: Option<TaskState>, worker: Option<WorkerName>,
+        key: Option<String>, task_type: Option<String>, limit: Option<usize>,
+        page_token: Option<String>,
+    }
+    TransactionRequest { operations: Vec<Operation> }
+    TransactionResponse { results: Vec<OperationResult> }
+    WorkerLoad { slots: u64, resources: BTreeMap<String, u64> }
+    WorkerSettings {
+        queues: Vec<QueueName>, slots: u32, resources: BTreeMap<String, u64>,
+        labels: BTreeMap<String, String>, session_ms: u64,
+    }
+}
+
+structs_without_default! {
+    AckOperation { lease: LeaseId, result: Option<Box<RawValue>> }
+    AddNode { id: NodeId, http: String, peer: String }
+    CancelOperation { task: TaskId }
+    EnqueueOperation { queue: QueueName, task: NewTask }
+    NackOperation { lease: LeaseId, error: Option<String>, delay_ms: Option<u64>, dead: bool }
+    PurgeRequest { state: PurgedState }
+    Rate { per_second: f64, burst: Option<u64> }
+    RequireOperation { task: TaskId, state: TaskState }
+    Settlement { lease: LeaseId, action: Action }
+    TransferLeader { to: NodeId }
+    WorkflowRequest { tasks: Vec<WorkflowTask> }
+    WorkflowTask { task_ref: TaskRef, queue: QueueName, task: NewTask, depends_on: Vec<String> }
+}
+
+fields! {
+    CheckedDequeue {
+        queues: Vec<QueueName>, max: u32, wait: Duration, lease_ms: Option<u64>,
+        worker: Option<WorkerName>, settle: Vec<Settlement>,
+    }
+    CheckedRate { per_second_milli: u64, burst: Option<u64> }
+    CheckedRetry { initial_ms: u64, multiplier_milli: u32, max_ms: u64, jitter_milli: u32 }
+    CheckedSchedule {
+        recurrence: Recurrence, queue: QueueName, task: CheckedTask, overlap: Overlap,
+        catch_up: CatchUp, jitter_ms: u64, paused: bool,
+    }
+    CheckedTask { payload: Payload, priority: Priority, due: Due, retry: Option<CheckedRetry> }
+    CheckedWorkflowTask { task_ref: TaskRef, queue: QueueName, task: CheckedTask, after: Vec<u32> }
+    ClusterStatus {
+        cluster_id: ClusterId, leader: Option<NodeId>, term: u64, nodes: Vec<NodeStatus>,
+    }
+    Digest { index: LogIndex, digest: String }
+    EnqueuedTask { id: TaskId }
+    EventChange {
+        task: TaskId, queue: QueueName, change: TaskChange, state: TaskState, attempt: u32,
+    }
+    EventDocument { index: LogIndex, at: Timestamp, changes: Vec<EventChange> }
+    Extended {
+        task: TaskId, state: TaskState, attempt: u32, expires_at: Timestamp, cancelled: bool,
+    }
+    FiringDocument { schedule: ScheduleName, at: Timestamp }
+    ForecastDocument {
+        queue: QueueName, slo_ms: u64, workers: u32, arrival_rate_per_second: f64,
+        arrival_variability: f64, service_rate_per_second: Option<f64>,
+        service_variability: Option<f64>, utilisation: Option<f64>, expected_wait_ms: Option<u64>,
+        expected_length: Option<f64>, probability_over_slo: Option<f64>,
+        workers_needed: Option<u32>, time_to_empty_ms: Option<u64>, window_ms: u64,
+        past_error: Option<f64>,
+    }
+    GraphTask {
+        task_ref: TaskRef, id: TaskId, queue: QueueName, state: TaskState, attempt: u32,
+        depends_on: Vec<String>,
+    }
+    Heartbeat { worker: WorkerName, session: u64, session_ms: u64, draining: bool }
+    HistoryItem {
+        index: LogIndex, at: Timestamp, change: TaskChange, state: TaskState, attempt: u32,
+        node: Option<NodeId>, worker: Option<WorkerName>,
+    }
+    Invalid { what: &'static str, grammar: &'static str }
+    InvalidField { field: String, detail: String, position: Option<u32> }
+    LeaseDocument {
+        id: LeaseId, token: LeaseToken, worker: Option<WorkerName>, attempt: u32,
+        expires_at: Timestamp,
+    }
+    LeaseId { task: TaskId, token: LeaseToken }
+    LimitDocument {
+        limit: LimitName, scope: LimitMatch, max_concurrency: Option<u64>, rate: Option<Rate>,
+        leased: u64,
+    }
+    LimitList { limits: Vec<LimitDocument>, next_page_token: Option<String> }
+    NodeStatus {
+        id: NodeId, http: String, peer: String, role: NodeRole, reachable: bool,
+        last_log_index: Option<LogIndex>, applied_index: Option<LogIndex>, pid: Option<u32>,
+    }
+    Problem {
+        kind: String, title: String, status: u16, detail: String, code: Code, field: Option<String>,
+        position: Option<u32>, queue: Option<QueueName>, task: Option<TaskId>,
+        state: Option<TaskState>, attempt: Option<u32>, counts: Option<StateCounts>,
+        operation: Option<u32>, path: Vec<String>, limit: Option<u64>,
+        oldest_index: Option<LogIndex>, retry_after_ms: Option<u64>,
+    }
+    QueueDocument {
+        queue: QueueName, settings: QueueSettings, paused: bool, counts: StateCounts, bytes: u64,
+        oldest_ready_age_ms: Option<u64>, rates: Option<QueueRates>,
+    }
+    QueueList { queues: Vec<QueueDocument>, next_page_token: Option<String> }
+    Redriven { redriven: u64, stopped: Option<Code> }
+    ScheduleDocument {
+        schedule: ScheduleName, cron: Option<String>, timezone: Option<String>,
+        every_ms: Option<u64>, queue: QueueName, task: NewTask, overlap: Overlap, catch_up: CatchUp,
+        jitter_ms: u64, paused: bool, next_at: Option<Timestamp>, last_at: Option<Timestamp>,
+        last_task: Option<TaskId>, last_skip: Option<SkippedFiring>,
+    }
+    ScheduleList { schedules: Vec<ScheduleDocument>, next_page_token: Option<String> }
+    Settled { task: TaskId, state: TaskState, attempt: u32 }
+    SettledItem {
+        lease: LeaseId, status: u16, code: Option<Code>, detail: Option<String>,
+        task: Option<TaskId>, state: Option<TaskState>, attempt: Option<u32>,
+        expires_at: Option<Timestamp>, cancelled: Option<bool>,
+    }
+    SkippedFiring { at: Timestamp, reason: String }
+    SubmittedTask { task_ref: TaskRef, id: TaskId }
+    SubmittedWorkflow { id: WorkflowId, tasks: Vec<SubmittedTask> }
+    TaskDocument {
+        id: TaskId, queue: QueueName, state: TaskState, priority: u8, attempt: u32,
+        max_attempts: Option<u32>, enqueued_at: Timestamp, run_at: Option<Timestamp>,
+        started_at: Option<Timestamp>, finished_at: Option<Timestamp>, last_error: Option<String>,
+        result: Option<Box<RawValue>>, payload: Option<Box<RawValue>>,
+        payload_base64: Option<String>, task_type: Option<String>, labels: BTreeMap<String, String>,
+        lease_ms: Option<u64>, ttl_ms: Option<u64>, retry: Option<RetryPolicy>,
+        traceparent: Option<String>, key: Option<String>, locks: Vec<String>,
+        unique: Option<Unique>, depends_on: Vec<TaskId>, on_dependency_failure: OnDependencyFailure,
+        resources: BTreeMap<String, u64>, selector: BTreeMap<String, String>,
+        workflow: Option<WorkflowId>, task_ref: Option<TaskRef>, firing: Option<FiringDocument>,
+        lease: Option<LeaseDocument>, index: LogIndex,
+    }
+    Unique { key: String, until: UniqueUntil }
+    WorkerDocument {
+        worker: WorkerName, session: u64, queues: Vec<QueueName>, slots: u32,
+        resources: BTreeMap<String, u64>, labels: BTreeMap<String, String>, session_ms: u64,
+        draining: bool, load: WorkerLoad, leases: Option<Vec<WorkerLease>>,
+    }
+    WorkerLease { lease: LeaseId, task: TaskId, queue: QueueName }
+    WorkerList { workers: Vec<WorkerDocument>, next_page_token: Option<String> }
+    WorkflowDocument {
+        status: WorkflowStatus, graph: WorkflowGraph, next_page_token: Option<String>,
+    }
+    WorkflowGraph { tasks: Vec<GraphTask> }
+    WorkflowProgress { total: u64, finished: u64, removed: u64, counts: StateCounts }
+    WorkflowStatus {
+        id: WorkflowId, state: WorkflowState, submitted_at: Timestamp, progress: WorkflowProgress,
+    }
+}
