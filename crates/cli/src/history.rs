@@ -7,6 +7,7 @@ use ferry_api::{HistoryDocument, HistoryQuery, HistoryStep, Series};
 use ferry_types::{QueueName, Timestamp};
 
 use crate::arguments::Global;
+use crate::document::fetch;
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 
@@ -36,8 +37,8 @@ pub(crate) struct History {
 impl History {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let query = HistoryQuery { step: self.step };
-        let history = global.client()?.history(self.queue.as_ref(), &query).await?;
-        global.output().show(&history, text)
+        let history = fetch(global.client()?.history(self.queue.as_ref(), &query)).await?;
+        global.output().show(&history, |history| text(history))
     }
 }
 

@@ -12,6 +12,7 @@ mod arguments;
 mod bench;
 mod command;
 mod dev;
+mod document;
 mod failure;
 mod history;
 mod interrupts;

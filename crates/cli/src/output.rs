@@ -2,9 +2,13 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use ferry_api::PageQuery;
+use ferry_client::{Request, Response};
 use ferry_types::{Timestamp, limits};
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::document::{Document, fetch, indent};
 use crate::failure::Failure;
 
 const HAS_JSON_FORM: &str = "every document can be written as JSON";
@@ -47,9 +51,8 @@ impl Output {
     }
 
     /// Prints a document as JSON: on one line with `--json`, indented otherwise.
-    pub(crate) fn show_indented<T: Serialize>(self, document: &T) -> Result<(), Failure> {
-        let indented = |document: &T| serde_json::to_string_pretty(document).expect(HAS_JSON_FORM);
-        self.show(document, indented)
+    pub(crate) fn show_indented<T>(self, document: &Document<T>) -> Result<(), Failure> {
+        self.show(document, |document| indent(document.json()))
     }
 
     /// Prints a list: with `--json` as JSON, otherwise as formatted by `text`. Without `--json`, an
@@ -69,20 +72,21 @@ impl Output {
         documents.iter().try_for_each(|document| self.document(document))
     }
 
-    /// Fetches all pages of a list and prints them as [`show_all`](Self::show_all) does. `page`
-    /// returns the items of a page and the token of the next one.
-    pub(crate) async fn show_pages<T: Serialize>(
+    /// Fetches all pages of a list and prints them as [`show_all`](Self::show_all) does. `field`
+    /// names the list in a page.
+    pub(crate) async fn show_pages<P: Response, T: DeserializeOwned + JsonSchema>(
         self,
-        page: impl AsyncFn(&PageQuery) -> Result<(Vec<T>, Option<String>), Failure>,
+        page: impl Fn(&PageQuery) -> Request<P>,
+        field: &str,
         none: &str,
-        text: impl FnOnce(&[T]) -> String,
+        text: impl FnOnce(&[Document<T>]) -> String,
     ) -> Result<(), Failure> {
         let mut query = PageQuery { limit: Some(limits::PAGE_MAX), page_token: None };
         let mut documents = Vec::new();
         loop {
-            let (items, next_page_token) = page(&query).await?;
-            documents.extend(items);
-            query.page_token = next_page_token;
+            let page = fetch(page(&query)).await?;
+            documents.extend(page.items(field)?);
+            query.page_token = page.part::<Option<String>>("next_page_token")?.clone();
             if query.page_token.is_none() {
                 return self.show_all(&documents, none, text);
             }

@@ -8,6 +8,7 @@ use ferry_types::limits::{self, API_KEY_SECRETS_MAX};
 use ferry_types::{ApiKeyName, QueuePattern, Timestamp};
 
 use crate::arguments::Global;
+use crate::document::{Document, fetch, write_back};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 use crate::secret;
@@ -82,24 +83,21 @@ impl ApiKeys {
         let (client, output) = (global.client()?, global.output());
         match self.action.unwrap_or(Action::List) {
             Action::List => {
-                let page = async |page: &PageQuery| {
-                    let list = client.api_keys(page).await?;
-                    Ok((list.api_keys, list.next_page_token))
-                };
-                let text = |api_keys: &[ApiKeyDocument]| table(api_keys) + &unfinished(api_keys);
-                output.show_pages(page, "no API keys", text).await
+                let page = |page: &PageQuery| client.api_keys(page);
+                let text =
+                    |api_keys: &[Document<ApiKeyDocument>]| table(api_keys) + &unfinished(api_keys);
+                output.show_pages(page, "api_keys", "no API keys", text).await
             }
             Action::Create(settings) => settings.create(&client).await,
             Action::Set(settings) => {
                 let api_key = client.api_key(&settings.api_key).await?.api_key;
                 let settings = settings.into_request(Vec::new(), API_KEY_SECRETS_MAX as u32);
-                let changed = client.put_api_key(&api_key, &settings).await?;
+                let changed = fetch(client.put_api_key(&api_key, &settings)).await?;
                 output.show(&changed, |changed| table(slice::from_ref(changed)))
             }
             Action::Rotate { api_key, finish: false } => rotate(&client, &api_key).await,
             Action::Rotate { api_key, finish: true } => {
-                let settings = settings_of(client.api_key(&api_key).await?);
-                client.put_api_key(&api_key, &settings).await?;
+                replace_secrets(&client, &fetch(client.api_key(&api_key)).await?, &[]).await?;
                 eprintln!("only the newest secret of {api_key} is valid");
                 Ok(())
             }
@@ -144,16 +142,14 @@ impl Settings {
 
 async fn rotate(client: &Client, api_key: &ApiKeyName) -> Result<(), Failure> {
     let finish = format!("ferry api-keys rotate {api_key} --finish");
-    let current = client.api_key(api_key).await?;
+    let current = fetch(client.api_key(api_key)).await?;
     // Another secret would replace the previous one, which programs may still use.
     if current.secrets >= API_KEY_SECRETS_MAX {
         let message = "is already being replaced; finish with";
         return Err(Failure::new(format!("the secret of {api_key} {message} `{finish}`")));
     }
     let secret = secret::generate()?;
-    let settings = settings_of(current);
-    let settings = ApiKeySettings { secret_sha256: vec![secret::digest(&secret)], ..settings };
-    client.put_api_key(api_key, &settings).await?;
+    replace_secrets(client, &current, &[secret::digest(&secret)]).await?;
     secret::print(&secret)?;
     eprintln!("the previous secret stays valid until you run: {finish}");
     Ok(())
@@ -171,20 +167,18 @@ async fn find(client: &Client, api_key: &ApiKeyName) -> Result<Option<ApiKeyDocu
     }
 }
 
-/// Returns settings that change nothing except that only the newest secret stays valid.
-fn settings_of(document: ApiKeyDocument) -> ApiKeySettings {
-    let ApiKeyDocument { expires_at, produce, consume, manage, read, admin, .. } = document;
-    let secret_sha256 = Vec::new();
-    ApiKeySettings {
-        secret_sha256,
-        keep_secrets: 1,
-        expires_at,
-        produce,
-        consume,
-        manage,
-        read,
-        admin,
-    }
+/// Keeps the settings and the newest secret of an API key, and adds the secrets with these digests.
+async fn replace_secrets(
+    client: &Client,
+    current: &Document<ApiKeyDocument>,
+    digests: &[String],
+) -> Result<(), Failure> {
+    let mut settings = current.fields().without(&["api_key", "secrets"]);
+    settings.set("secret_sha256", &digests);
+    settings.set("keep_secrets", &1);
+    let request = || client.put_api_key(&current.api_key, &ApiKeySettings::default());
+    write_back(request, settings).await?;
+    Ok(())
 }
 
 fn time(text: &str) -> Result<Timestamp, String> {
@@ -198,7 +192,7 @@ fn future_time(text: &str) -> Result<Timestamp, String> {
     Some(time(text)?).filter(is_future).ok_or_else(|| "must be in the future".into())
 }
 
-fn table(api_keys: &[ApiKeyDocument]) -> String {
+fn table(api_keys: &[Document<ApiKeyDocument>]) -> String {
     let headings =
         ["API KEY", "SECRETS", "EXPIRES", "PRODUCE", "CONSUME", "MANAGE", "READ", "ADMIN"];
     let queues = |queues: &[QueuePattern]| {
@@ -222,9 +216,10 @@ fn table(api_keys: &[ApiKeyDocument]) -> String {
 }
 
 /// Returns what to do about keys whose previous secret is still valid.
-fn unfinished(api_keys: &[ApiKeyDocument]) -> String {
+fn unfinished(api_keys: &[Document<ApiKeyDocument>]) -> String {
     let unfinished = api_keys.iter().filter(|api_key| api_key.secrets > 1);
-    let hint = |ApiKeyDocument { api_key, .. }: &ApiKeyDocument| {
+    let hint = |document: &Document<ApiKeyDocument>| {
+        let api_key = &document.api_key;
         format!(
             "\nThe previous secret of {api_key} is still valid. When no program uses it, run:\n  \
              ferry api-keys rotate {api_key} --finish\n"
@@ -261,16 +256,17 @@ impl Audit {
         let mut query = PageQuery { limit: Some(limits::PAGE_MAX), page_token: None };
         let mut changes = Vec::new();
         loop {
-            let page = client.audit(&query).await?;
+            let page = fetch(client.audit(&query)).await?;
             let count = page.changes.len();
-            let is_recent = |change: &AuditDocument| self.since.is_none_or(|at| change.at >= at);
-            let recent: Vec<_> = page.changes.into_iter().take_while(is_recent).collect();
+            let is_recent =
+                |change: &Document<AuditDocument>| self.since.is_none_or(|at| change.at >= at);
+            let recent: Vec<_> = page.items("changes")?.into_iter().take_while(is_recent).collect();
             let is_last = recent.len() < count || page.next_page_token.is_none();
             changes.extend(recent.into_iter().filter(|change| self.has_api_key(change)));
             if is_last || changes.len() > self.limit {
                 break;
             }
-            query.page_token = page.next_page_token;
+            query.page_token = page.next_page_token.clone();
         }
         let has_more = changes.len() > self.limit;
         changes.truncate(self.limit);
@@ -287,7 +283,7 @@ impl Audit {
     }
 }
 
-fn audit_table(changes: &[AuditDocument]) -> String {
+fn audit_table(changes: &[Document<AuditDocument>]) -> String {
     let mut table = Table::new(&["TIME", "API KEY", "CLIENT", "NODE", "REQUEST", "BODY"]);
     for change in changes {
         table.row(vec![

@@ -1,11 +1,10 @@
-use std::future::IntoFuture;
 use std::io::{self, BufRead, IsTerminal};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use ferry_api::{
-    EnqueuedTasks, NewTask, OnConflict, OnDependencyFailure, TaskDocument, Unique, UniqueUntil,
+    EnqueuedTask, EnqueuedTasks, NewTask, OnConflict, OnDependencyFailure, Unique, UniqueUntil,
 };
 use ferry_client::Request;
 use ferry_types::{IdempotencyKey, QueueName, TaskId, Timestamp};
@@ -14,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use crate::arguments::{self, Global};
+use crate::document::{Document, fetch};
 use crate::failure::{Failure, OUTCOME_UNKNOWN};
 use crate::interrupts::Interrupts;
 use crate::{output, payload};
@@ -164,11 +164,11 @@ impl Enqueue {
         if let Some(key) = &self.idempotency_key {
             request = request.key(key.clone());
         }
-        let task = request.await?;
+        let task = fetch(request).await?;
         if task.existed {
             eprintln!("the task already exists");
         }
-        global.output().show(&task, |task: &TaskDocument| task.id.to_string())
+        global.output().show(&task, |task| task.id.to_string())
     }
 
     /// Sends lines in batches. A request contains the lines that arrived during the previous one.
@@ -202,7 +202,8 @@ impl Enqueue {
                     sent = last_line..=last_line;
                     bar.inc(response.tasks.len() as u64);
                     if output.json {
-                        response.tasks.iter().try_for_each(|task| output.document(task))?;
+                        let tasks = response.items::<EnqueuedTask>("tasks")?;
+                        tasks.iter().try_for_each(|task| output.document(task))?;
                     }
                 }
                 Err(failure) => break Err(failure),
@@ -256,8 +257,8 @@ async fn response(
     request: Request<EnqueuedTasks>,
     stop: &mut watch::Receiver<bool>,
     bar: &ProgressBar,
-) -> Result<EnqueuedTasks, Failure> {
-    let mut request = request.into_future();
+) -> Result<Document<EnqueuedTasks>, Failure> {
+    let mut request = Box::pin(fetch(request));
     if let Ok(response) = timeout(SLOW_RESPONSE, &mut request).await {
         return Ok(response?);
     }

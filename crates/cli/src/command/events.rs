@@ -2,11 +2,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use clap::Args;
-use ferry_api::{EventDocument, TaskChange};
+use ferry_api::{EventChange, TaskChange};
 use ferry_client::Client;
 use ferry_types::QueueName;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 
 use crate::arguments::Global;
+use crate::document::Document;
 use crate::failure::{Failure, until_reachable};
 use crate::output::{self, Output};
 
@@ -29,6 +32,13 @@ pub(crate) struct Events {
     queue: Option<QueueName>,
 }
 
+/// An `EventDocument` whose changes are not parsed yet.
+#[derive(Deserialize)]
+struct Event {
+    at: String,
+    changes: Vec<Box<RawValue>>,
+}
+
 impl Events {
     /// Prints events until the process is killed. Continues on another node if one stops.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
@@ -39,7 +49,7 @@ impl Events {
             output.text(&line(headings))?;
         }
         loop {
-            match events.next().await {
+            match events.next_json().await {
                 Ok(Some(event)) if output.json => output.document(&event)?,
                 Ok(Some(event)) => print(&client, &event, output).await?,
                 ended @ (Ok(None) | Err(_)) => {
@@ -59,10 +69,12 @@ impl Events {
 
 /// Prints one line for each change. Fetches the errors of failed attempts, because events do not
 /// contain them.
-async fn print(client: &Client, event: &EventDocument, output: Output) -> Result<(), Failure> {
-    let at = event.at.to_string();
+async fn print(client: &Client, event: &RawValue, output: Output) -> Result<(), Failure> {
+    // A newer node may send other kinds of events and changes, which the table has no columns for.
+    let Ok(Event { at, changes }) = serde_json::from_str(event.get()) else { return Ok(()) };
     let time = at.get(TIME_OF_DAY).unwrap_or(&at);
-    for change in &event.changes {
+    for change in changes {
+        let Ok(change) = Document::<EventChange>::parse(change) else { continue };
         let mut error = String::new();
         if matches!(change.change, TaskChange::Nacked | TaskChange::LeaseExpired)
             // Fails if the task was deleted in the meantime.
@@ -71,9 +83,9 @@ async fn print(client: &Client, event: &EventDocument, output: Output) -> Result
             error = output::error_summary(task.last_error.as_deref().unwrap_or_default());
         }
         let (task, attempt) = (change.task.to_string(), change.attempt.to_string());
-        let (event, state) = (change.change.as_str(), change.state.as_str());
+        let (event, state) = (change.word("change"), change.word("state"));
         let queue = change.queue.as_str();
-        output.text(&line([time, &task, queue, event, state, &attempt, &error]))?;
+        output.text(&line([time, &task, queue, &event, &state, &attempt, &error]))?;
     }
     Ok(())
 }

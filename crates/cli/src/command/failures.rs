@@ -3,6 +3,7 @@ use ferry_api::{FailureDocument, FailuresQuery};
 use ferry_types::QueueName;
 
 use crate::arguments::Global;
+use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 
@@ -27,12 +28,12 @@ impl Failures {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { queue, task_type, limit } = self;
         let query = FailuresQuery { queue, task_type, limit: Some(limit) };
-        let failures = global.client()?.failures(&query).await?.failures;
+        let failures = fetch(global.client()?.failures(&query)).await?.items("failures")?;
         global.output().show_all(&failures, "no failures", table)
     }
 }
 
-fn table(failures: &[FailureDocument]) -> String {
+fn table(failures: &[Document<FailureDocument>]) -> String {
     let headings = ["COUNT", "QUEUE", "TYPE", "ERROR", "FIRST", "LAST", "LAST TASK"];
     let mut table = Table::new(&headings);
     for failure in failures {

@@ -3,6 +3,7 @@ use ferry_api::{ForecastDocument, ForecastQuery};
 use ferry_types::QueueName;
 
 use crate::arguments::{self, Global};
+use crate::document::fetch;
 use crate::failure::Failure;
 
 /// Forecast waiting times and the number of workers needed
@@ -26,8 +27,8 @@ impl Forecast {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { queue, slo_ms, workers } = self;
         let query = ForecastQuery { slo_ms, workers };
-        let forecast = global.client()?.forecast(&queue, &query).await?;
-        global.output().show(&forecast, text)
+        let forecast = fetch(global.client()?.forecast(&queue, &query)).await?;
+        global.output().show(&forecast, |forecast| text(forecast))
     }
 }
 

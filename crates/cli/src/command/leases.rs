@@ -5,6 +5,7 @@ use ferry_api::{
 use ferry_types::{LeaseId, QueueName, WorkerName};
 
 use crate::arguments::{self, Global};
+use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 use crate::payload;
@@ -36,12 +37,12 @@ impl Dequeue {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { queues, max, wait_ms, lease_ms, worker } = self;
         let request = DequeueRequest { queues, max, wait_ms, lease_ms, worker, settle: Vec::new() };
-        let response = global.client()?.dequeue(&request).await?;
-        global.output().show_all(&response.tasks, "no task is ready", table)
+        let response = fetch(global.client()?.dequeue(&request)).await?;
+        global.output().show_all(&response.items("tasks")?, "no task is ready", table)
     }
 }
 
-fn table(tasks: &[TaskDocument]) -> String {
+fn table(tasks: &[Document<TaskDocument>]) -> String {
     let mut table = Table::new(&["LEASE", "TASK", "ATTEMPT", "EXPIRES", "PAYLOAD"]);
     for task in tasks {
         let lease = task.lease.as_ref();
@@ -71,7 +72,7 @@ impl Ack {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let request =
             AckRequest { result: self.result.as_deref().map(payload::json), report: None };
-        let settled = global.client()?.ack(self.lease, &request).await?;
+        let settled = fetch(global.client()?.ack(self.lease, &request)).await?;
         global.output().show(&settled, task_state)
     }
 }
@@ -100,7 +101,7 @@ impl Nack {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { lease, error, delay_ms, dead } = self;
         let request = NackRequest { error, delay_ms, dead, report: None };
-        let settled = global.client()?.nack(lease, &request).await?;
+        let settled = fetch(global.client()?.nack(lease, &request)).await?;
         global.output().show(&settled, task_state)
     }
 }
@@ -118,7 +119,7 @@ pub(crate) struct Extend {
 impl Extend {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let request = ExtendRequest { lease_ms: self.lease_ms, report: None };
-        let extended = global.client()?.extend(self.lease, &request).await?;
+        let extended = fetch(global.client()?.extend(self.lease, &request)).await?;
         let text = |_: &_| match extended.cancelled {
             true => format!("{} was cancelled", extended.task),
             false => format!("{} is leased until {}", extended.task, extended.expires_at),
@@ -143,11 +144,11 @@ pub(crate) struct Release {
 impl Release {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let request = ReleaseRequest { delay_ms: self.delay.unwrap_or(0) };
-        let settled = global.client()?.release(self.lease, &request).await?;
+        let settled = fetch(global.client()?.release(self.lease, &request)).await?;
         global.output().show(&settled, task_state)
     }
 }
 
-fn task_state(settled: &Settled) -> String {
-    format!("{}: {} (attempt {})", settled.task, settled.state, settled.attempt)
+fn task_state(settled: &Document<Settled>) -> String {
+    format!("{}: {} (attempt {})", settled.task, settled.word("state"), settled.attempt)
 }

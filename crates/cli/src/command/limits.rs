@@ -3,6 +3,7 @@ use ferry_api::{LimitDocument, LimitMatch, LimitSettings, PageQuery, Rate};
 use ferry_types::{LimitName, QueueName};
 
 use crate::arguments::Global;
+use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 
@@ -68,15 +69,12 @@ impl Limits {
         let (client, output) = (global.client()?, global.output());
         match self.action.unwrap_or(Action::List) {
             Action::List => {
-                let page = async |page: &PageQuery| {
-                    let list = client.limits(page).await?;
-                    Ok((list.limits, list.next_page_token))
-                };
-                output.show_pages(page, "no limits", table).await
+                let page = |page: &PageQuery| client.limits(page);
+                output.show_pages(page, "limits", "no limits", table).await
             }
-            Action::Show { limit } => output.show_indented(&client.limit(&limit).await?),
+            Action::Show { limit } => output.show_indented(&fetch(client.limit(&limit)).await?),
             Action::Put(put) => {
-                output.show_indented(&client.put_limit(&put.limit, &put.settings()).await?)
+                output.show_indented(&fetch(client.put_limit(&put.limit, &put.settings())).await?)
             }
             Action::Delete { limit } => {
                 client.delete_limit(&limit).await?;
@@ -101,11 +99,12 @@ impl Put {
     }
 }
 
-fn table(limits: &[LimitDocument]) -> String {
+fn table(limits: &[Document<LimitDocument>]) -> String {
     let headings =
         ["LIMIT", "QUEUE", "KEY", "TYPE", "LEASED", "MAX CONCURRENCY", "PER SECOND", "BURST"];
     let mut table = Table::new(&headings);
-    for LimitDocument { limit, scope, max_concurrency, rate, leased } in limits {
+    for document in limits {
+        let LimitDocument { limit, scope, max_concurrency, rate, leased } = &**document;
         table.row(vec![
             limit.to_string(),
             cell(scope.queue.as_ref()),

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::arguments::{self, Global};
+use crate::document::{Document, fetch, indent};
 use crate::failure::Failure;
 use crate::output::{self, Table, cell};
 
@@ -72,22 +73,18 @@ impl Queues {
         let (client, output) = (global.client()?, global.output());
         match self.action.unwrap_or(Action::List) {
             Action::List => {
-                let page = async |page: &PageQuery| {
-                    let list = client.queues(page).await?;
-                    Ok((list.queues, list.next_page_token))
-                };
-                output.show_pages(page, "no queues", table).await
+                let page = |page: &PageQuery| client.queues(page);
+                output.show_pages(page, "queues", "no queues", table).await
             }
-            Action::Show { queue } => output.show_indented(&client.queue(&queue).await?),
+            Action::Show { queue } => output.show_indented(&fetch(client.queue(&queue)).await?),
             Action::Put(put) => put.run(global).await,
             Action::Set(set) => set.run(global).await,
             Action::Pause { queue } => {
-                let paused = client.pause_queue(&queue).await?;
+                let paused = fetch(client.pause_queue(&queue)).await?;
                 output.show(&paused, |_| format!("paused {queue}; running tasks continue"))
             }
-            Action::Resume { queue } => {
-                output.show(&client.resume_queue(&queue).await?, |_| format!("resumed {queue}"))
-            }
+            Action::Resume { queue } => output
+                .show(&fetch(client.resume_queue(&queue)).await?, |_| format!("resumed {queue}")),
             Action::Purge(purge) => purge.run(global).await,
             Action::Redrive(redrive) => redrive.run(global).await,
             Action::Delete { queue, force } => {
@@ -100,14 +97,14 @@ impl Queues {
 }
 
 /// Formats the settings of a queue that was changed.
-fn settings_text(queue: &QueueDocument) -> String {
-    serde_json::to_string_pretty(&queue.settings).expect("settings can be written as JSON")
+fn settings_text(queue: &Document<QueueDocument>) -> String {
+    queue.fields().get("settings").map(indent).unwrap_or_default()
 }
 
 type Count = fn(&StateCounts) -> u64;
 
 /// Formats queues as a table. States without any task have no column.
-fn table(queues: &[QueueDocument]) -> String {
+fn table(queues: &[Document<QueueDocument>]) -> String {
     let states: [(&str, Count); 9] = [
         ("READY", |counts| counts.ready),
         ("LEASED", |counts| counts.leased),
@@ -150,15 +147,14 @@ impl Put {
         let (client, given) = (global.client()?, self.settings.named());
         let settings = QueueSettings::deserialize(&given)
             .map_err(|error| Failure::new(format!("the settings are not valid: {error}")))?;
-        let before = match client.queue(&self.queue).await {
-            Ok(queue) => Some(queue.settings),
+        let before = match fetch(client.queue(&self.queue)).await {
+            Ok(queue) => Some(queue.part::<Value>("settings")?),
             Err(Error::Refused(problem)) if problem.code == Code::QueueNotFound => None,
             Err(error) => return Err(error.into()),
         };
-        let queue = client.put_queue(&self.queue, &settings).await?;
-        let json = |settings: &QueueSettings| json!(settings);
-        let after = json(&queue.settings);
-        let reset = before.map(|before| reset_settings(&json(&before), &after, &given));
+        let queue = fetch(client.put_queue(&self.queue, &settings)).await?;
+        let after = queue.part::<Value>("settings")?;
+        let reset = before.map(|before| reset_settings(&before, &after, &given));
         if let Some(reset) = reset.filter(|reset| !reset.is_empty()) {
             let reset = reset.join(", ");
             eprintln!("reset to defaults: {reset}; `ferry queues set` keeps other settings");
@@ -199,7 +195,7 @@ impl Set {
         for setting in self.reset {
             changes[setting.replace('-', "_")] = Value::Null;
         }
-        let queue = global.client()?.change_queue(&self.queue, &changes).await?;
+        let queue = fetch(global.client()?.change_queue(&self.queue, &changes)).await?;
         global.output().show(&queue, settings_text)
     }
 }
@@ -353,7 +349,7 @@ impl ValueEnum for State {
 impl Purge {
     async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = global.bulk_client().await?;
-        let purged = client.purge(&self.queue, self.state.0).await?;
+        let purged = fetch(client.purge(&self.queue, self.state.0)).await?;
         let text = |_: &_| format!("removed {} from {}", output::tasks(purged.purged), self.queue);
         global.output().show(&purged, text)
     }
@@ -389,7 +385,8 @@ impl Redrive {
         let labels = labels.into_iter().collect();
         let filter = TaskFilter { task_type, key, labels, error, ..TaskFilter::default() };
         let client = global.bulk_client().await?;
-        let redriven = client.redrive(&queue, &RedriveRequest { filter, max, dry_run }).await?;
+        let redriven =
+            fetch(client.redrive(&queue, &RedriveRequest { filter, max, dry_run })).await?;
         let verb = if dry_run { "would redrive" } else { "redrove" };
         let text = |_: &_| format!("{verb} {} in {queue}", output::tasks(redriven.redriven));
         global.output().show(&redriven, text)

@@ -4,6 +4,7 @@ use ferry_client::Client;
 use ferry_types::{QueueName, ScheduleName};
 
 use crate::arguments::{self, Global};
+use crate::document::{Document, fetch, write_back};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 use crate::payload;
@@ -104,16 +105,14 @@ impl Schedules {
         let (client, output) = (global.client()?, global.output());
         match self.action.unwrap_or(Action::List) {
             Action::List => {
-                let page = async |page: &PageQuery| {
-                    let list = client.schedules(page).await?;
-                    Ok((list.schedules, list.next_page_token))
-                };
-                output.show_pages(page, "no schedules", table).await
+                let page = |page: &PageQuery| client.schedules(page);
+                output.show_pages(page, "schedules", "no schedules", table).await
             }
-            Action::Show { schedule } => output.show_indented(&client.schedule(&schedule).await?),
-            Action::Put(put) => {
-                output.show_indented(&client.put_schedule(&put.schedule, &put.settings()).await?)
+            Action::Show { schedule } => {
+                output.show_indented(&fetch(client.schedule(&schedule)).await?)
             }
+            Action::Put(put) => output
+                .show_indented(&fetch(client.put_schedule(&put.schedule, &put.settings())).await?),
             Action::Pause { schedule } => {
                 output.show_indented(&set_paused(&client, &schedule, true).await?)
             }
@@ -135,9 +134,11 @@ async fn set_paused(
     client: &Client,
     schedule: &ScheduleName,
     paused: bool,
-) -> Result<ScheduleDocument, Failure> {
-    let settings = client.schedule(schedule).await?.into_settings();
-    Ok(client.put_schedule(schedule, &ScheduleSettings { paused, ..settings }).await?)
+) -> Result<Document<ScheduleDocument>, Failure> {
+    let not_settings = ["schedule", "next_at", "last_at", "last_task", "last_skip"];
+    let mut settings = fetch(client.schedule(schedule)).await?.fields().without(&not_settings);
+    settings.set("paused", &paused);
+    Ok(write_back(|| client.put_schedule(schedule, &ScheduleSettings::default()), settings).await?)
 }
 
 impl Put {
@@ -166,7 +167,7 @@ impl Put {
     }
 }
 
-fn table(schedules: &[ScheduleDocument]) -> String {
+fn table(schedules: &[Document<ScheduleDocument>]) -> String {
     let headings = ["SCHEDULE", "QUEUE", "WHEN", "TIMEZONE", "NEXT", "LAST", "SKIPPED"];
     let mut table = Table::new(&headings);
     for schedule in schedules {

@@ -2,13 +2,14 @@ mod tables;
 
 use clap::{ArgGroup, Args, Subcommand};
 use ferry_api::{
-    ChangeTaskRequest, ChangeTasksRequest, TaskAction, TaskDocument, TaskFilter, TaskOrder,
+    ChangeTaskRequest, ChangeTasksRequest, Code, TaskAction, TaskDocument, TaskFilter, TaskOrder,
     TaskState, TasksQuery,
 };
 use ferry_client::{Client, Request};
 use ferry_types::{QueueName, TaskId, Timestamp, WorkerName, limits};
 
 use crate::arguments::{self, Global};
+use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output;
 use crate::payload;
@@ -160,10 +161,12 @@ impl Tasks {
             None => self.list.run(&client, global).await,
             Some(Action::List(list)) => list.run(&client, global).await,
             Some(Action::History { task }) => {
-                let events = client.task_history(task).await?.history;
+                let events = fetch(client.task_history(task)).await?.items("history")?;
                 global.output().show_all(&events, "no history", history_table)
             }
-            Some(Action::Show { task }) => global.output().show_indented(&client.task(task).await?),
+            Some(Action::Show { task }) => {
+                global.output().show_indented(&fetch(client.task(task)).await?)
+            }
             Some(Action::Set(set)) => {
                 let request = ChangeTaskRequest {
                     payload: set.payload.as_deref().map(payload::json),
@@ -172,7 +175,7 @@ impl Tasks {
                     run_at: set.run_at,
                     delay_ms: set.delay,
                 };
-                global.output().show_indented(&client.change_task(set.task, &request).await?)
+                global.output().show_indented(&fetch(client.change_task(set.task, &request)).await?)
             }
             Some(Action::Cancel(tasks)) => {
                 tasks.run(global, |task| client.cancel(task), TaskAction::Cancel).await
@@ -240,7 +243,7 @@ impl OneOrMany {
         action: TaskAction,
     ) -> Result<(), Failure> {
         match self.task {
-            Some(task) => global.output().show_indented(&one(task).await?),
+            Some(task) => global.output().show_indented(&fetch(one(task)).await?),
             None => self.many.run(global, action).await,
         }
     }
@@ -250,7 +253,7 @@ impl Many {
     async fn run(self, global: &Global, action: TaskAction) -> Result<(), Failure> {
         let Self { filter, max, dry_run } = self;
         let request = ChangeTasksRequest { action, filter: filter.into_filter(), max, dry_run };
-        let changed = global.bulk_client().await?.change_tasks(&request).await?;
+        let changed = fetch(global.bulk_client().await?.change_tasks(&request)).await?;
         global.output().show(&changed, |changed| {
             let count = output::tasks(changed.changed);
             let verb = match (action, dry_run) {
@@ -263,7 +266,11 @@ impl Many {
                 (TaskAction::RunNow, true) => "would make ready:",
                 (TaskAction::Delete, true) => "would delete",
             };
-            let stopped = if changed.stopped.is_some() { "; the queue is full" } else { "" };
+            let stopped = match changed.stopped {
+                None => String::new(),
+                Some(Code::QueueFull) => "; the queue is full".to_owned(),
+                Some(_) => format!("; stopped by {}", changed.word("stopped")),
+            };
             let ids: Vec<String> = changed.examples.iter().map(ToString::to_string).collect();
             let more = if changed.changed > ids.len() as u64 { ", ..." } else { "" };
             let examples =
@@ -279,13 +286,13 @@ async fn next_tasks(
     client: &Client,
     query: &mut TasksQuery,
     count: usize,
-) -> Result<Vec<TaskDocument>, Failure> {
+) -> Result<Vec<Document<TaskDocument>>, Failure> {
     let mut tasks = Vec::new();
     loop {
         query.limit = Some((count - tasks.len()).min(limits::PAGE_MAX));
-        let page = client.tasks(query).await?;
-        tasks.extend(page.tasks);
-        query.page_token = page.next_page_token;
+        let page = fetch(client.tasks(query)).await?;
+        tasks.extend(page.items("tasks")?);
+        query.page_token = page.next_page_token.clone();
         if tasks.len() >= count || query.page_token.is_none() {
             return Ok(tasks);
         }

@@ -3,6 +3,7 @@ use ferry_api::{PageQuery, WorkerDocument};
 use ferry_types::WorkerName;
 
 use crate::arguments::Global;
+use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output::{self, Table, cell};
 
@@ -50,23 +51,22 @@ impl Workers {
         let (client, output) = (global.client()?, global.output());
         match self.action.unwrap_or(Action::List) {
             Action::List => {
-                let page = async |page: &PageQuery| {
-                    let list = client.workers(page).await?;
-                    Ok((list.workers, list.next_page_token))
-                };
-                output.show_pages(page, "no workers are registered or have tasks", table).await
+                let page = |page: &PageQuery| client.workers(page);
+                output
+                    .show_pages(page, "workers", "no workers are registered or have tasks", table)
+                    .await
             }
-            Action::Show { worker } => output.show_indented(&client.worker(&worker).await?),
+            Action::Show { worker } => output.show_indented(&fetch(client.worker(&worker)).await?),
             Action::Drain { worker } => {
                 client.drain_worker(&worker).await?;
-                let drained = client.worker(&worker).await?;
+                let drained = fetch(client.worker(&worker)).await?;
                 if !drained.registered && drained.load.slots == 0 {
                     eprintln!("{worker} is not registered and has no tasks; check its name");
                 }
                 output.show(&drained, |drained| table(std::slice::from_ref(drained)))
             }
             Action::Resume { worker } => {
-                let resumed = client.resume_worker(&worker).await?;
+                let resumed = fetch(client.resume_worker(&worker)).await?;
                 output.show(&resumed, |resumed| table(std::slice::from_ref(resumed)))
             }
             Action::Delete { worker } => {
@@ -78,7 +78,7 @@ impl Workers {
     }
 }
 
-fn table(workers: &[WorkerDocument]) -> String {
+fn table(workers: &[Document<WorkerDocument>]) -> String {
     let now = output::now();
     let headings = ["WORKER", "TASKS", "OLDEST TASK", "SLOTS", "RESOURCES USED", "LABELS", "STATE"];
     let mut table = Table::new(&headings);

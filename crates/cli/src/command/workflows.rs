@@ -3,13 +3,13 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use ferry_api::{
-    GraphTask, PageQuery, SubmittedWorkflow, WorkflowDocument, WorkflowProgress, WorkflowRequest,
-    WorkflowStatus,
+    GraphTask, PageQuery, WorkflowGraph, WorkflowProgress, WorkflowRequest, WorkflowStatus,
 };
 use ferry_client::Client;
 use ferry_types::{WorkflowId, limits};
 
 use crate::arguments::Global;
+use crate::document::{Document, fetch, to_json};
 use crate::failure::Failure;
 use crate::output::{self, Table};
 
@@ -55,27 +55,23 @@ impl Workflows {
         match self.action.unwrap_or(Action::List) {
             Action::List => {
                 let client = global.client()?;
-                let page = async |page: &PageQuery| {
-                    let list = client.workflows(page).await?;
-                    Ok((list.workflows, list.next_page_token))
-                };
-                global.output().show_pages(page, "there are no workflows", list).await
+                let page = |page: &PageQuery| client.workflows(page);
+                global.output().show_pages(page, "workflows", "there are no workflows", list).await
             }
             Action::Submit { file } => {
                 let request = read(&file)?;
-                let submitted = global.bulk_client().await?.submit_workflow(&request).await?;
-                global
-                    .output()
-                    .show(&submitted, |submitted: &SubmittedWorkflow| submitted.id.to_string())
+                let submitted =
+                    fetch(global.bulk_client().await?.submit_workflow(&request)).await?;
+                global.output().show(&submitted, |submitted| submitted.id.to_string())
             }
             Action::Show { workflow } => {
-                let document = complete(&global.client()?, workflow).await?;
-                global.output().show(&document, |document: &WorkflowDocument| {
-                    format!("{}\n{}", progress_line(&document.status), table(&document.graph.tasks))
+                let (document, tasks) = complete(&global.client()?, workflow).await?;
+                global.output().show(&document, |document| {
+                    format!("{}\n{}", progress_line(document), table(&tasks))
                 })
             }
             Action::Cancel { workflow } => {
-                let status = global.bulk_client().await?.cancel_workflow(workflow).await?;
+                let status = fetch(global.bulk_client().await?.cancel_workflow(workflow)).await?;
                 global.output().show(&status, progress_line)
             }
         }
@@ -96,35 +92,43 @@ fn read(file: &Path) -> Result<WorkflowRequest, Failure> {
 }
 
 /// Fetches a workflow with all pages of its graph.
-async fn complete(client: &Client, workflow: WorkflowId) -> Result<WorkflowDocument, Failure> {
-    let mut page = PageQuery { limit: Some(limits::PAGE_MAX), page_token: None };
-    let mut document = client.workflow(workflow, &page).await?;
-    while let Some(token) = document.next_page_token.take() {
-        page.page_token = Some(token);
-        let WorkflowDocument { status, graph, next_page_token } =
-            client.workflow(workflow, &page).await?;
-        document.graph.tasks.extend(graph.tasks);
-        (document.status, document.next_page_token) = (status, next_page_token);
+async fn complete(
+    client: &Client,
+    workflow: WorkflowId,
+) -> Result<(Document<WorkflowStatus>, Vec<Document<GraphTask>>), Failure> {
+    let mut query = PageQuery { limit: Some(limits::PAGE_MAX), page_token: None };
+    let mut tasks = Vec::new();
+    loop {
+        let page = fetch(client.workflow(workflow, &query)).await?;
+        let graph = page.part::<WorkflowGraph>("graph")?;
+        tasks.extend(graph.items("tasks")?);
+        query.page_token = page.next_page_token.clone();
+        if query.page_token.is_none() {
+            let (mut whole, mut graph) = (page.fields(), graph.fields());
+            graph.set("tasks", &tasks);
+            whole.set("graph", &graph);
+            return Ok((Document::parse(to_json(&whole))?, tasks));
+        }
     }
-    Ok(document)
 }
 
-fn progress_line(status: &WorkflowStatus) -> String {
-    let WorkflowStatus { id, state, progress, .. } = status;
+fn progress_line(status: &Document<WorkflowStatus>) -> String {
+    let WorkflowStatus { id, progress, .. } = &**status;
     let WorkflowProgress { total, finished, counts, .. } = progress;
     let succeeded = counts.succeeded;
-    let state = state.as_str();
+    let state = status.word("state");
     format!("{id} {state}: {finished} of {total} tasks finished, {succeeded} succeeded")
 }
 
-fn list(workflows: &[WorkflowStatus]) -> String {
+fn list(workflows: &[Document<WorkflowStatus>]) -> String {
     let now = output::now();
     let mut table =
         Table::new(&["WORKFLOW", "STATE", "AGE", "TASKS", "FINISHED", "RUNNING", "DEAD"]);
-    for WorkflowStatus { id, state, submitted_at, progress } in workflows {
+    for workflow in workflows {
+        let WorkflowStatus { id, submitted_at, progress, .. } = &**workflow;
         table.row(vec![
             id.to_string(),
-            state.as_str().to_owned(),
+            workflow.word("state"),
             output::age(now.saturating_since(*submitted_at)),
             progress.total.to_string(),
             progress.finished.to_string(),
@@ -135,14 +139,14 @@ fn list(workflows: &[WorkflowStatus]) -> String {
     table.into_text()
 }
 
-fn table(tasks: &[GraphTask]) -> String {
+fn table(tasks: &[Document<GraphTask>]) -> String {
     let mut table = Table::new(&["REF", "TASK", "QUEUE", "STATE", "ATTEMPT", "DEPENDS ON"]);
     for task in tasks {
         table.row(vec![
             task.task_ref.to_string(),
             task.id.to_string(),
             task.queue.to_string(),
-            task.state.to_string(),
+            task.word("state"),
             task.attempt.to_string(),
             task.depends_on.join(","),
         ]);

@@ -2,18 +2,19 @@
 
 use ferry_api::{HistoryItem, TaskDocument, TaskState};
 
+use crate::document::Document;
 use crate::output::{self, Table, cell};
 use crate::payload;
 
-pub(super) fn history_table(events: &[HistoryItem]) -> String {
+pub(super) fn history_table(events: &[Document<HistoryItem>]) -> String {
     let headings = ["TIME", "INDEX", "EVENT", "STATE", "ATTEMPT", "NODE", "WORKER", "ERROR"];
     let mut table = Table::new(&headings);
     for event in events {
         table.row(vec![
             event.at.to_string(),
             event.index.to_string(),
-            event.change.to_string(),
-            event.state.to_string(),
+            event.word("change"),
+            event.word("state"),
             event.attempt.to_string(),
             cell(event.node),
             cell(event.worker.as_ref()),
@@ -24,10 +25,10 @@ pub(super) fn history_table(events: &[HistoryItem]) -> String {
 }
 
 /// A heading and the function that returns the cell of a task.
-type Column = (&'static str, fn(&TaskDocument) -> String);
+type Column = (&'static str, fn(&Document<TaskDocument>) -> String);
 
 /// Creates a table of tasks. Its columns depend on the state that the command line requests.
-pub(super) fn table(tasks: &[TaskDocument], state: Option<TaskState>) -> Table {
+pub(super) fn table(tasks: &[Document<TaskDocument>], state: Option<TaskState>) -> Table {
     let mut columns: Vec<Column> = vec![
         ("TASK", |task| task.id.to_string()),
         ("QUEUE", |task| task.queue.to_string()),
@@ -35,28 +36,28 @@ pub(super) fn table(tasks: &[TaskDocument], state: Option<TaskState>) -> Table {
         ("ATTEMPT", |task| task.attempt.to_string()),
     ];
     let state_columns: Vec<Column> = match state {
-        None => vec![
-            ("STATE", |task| task.state.to_string()),
-            ("AGE", age_in_state),
-            ("DETAILS", details),
-        ],
+        None => {
+            vec![("STATE", |task| task.word("state")), ("AGE", age_in_state), ("DETAILS", details)]
+        }
         Some(TaskState::Leased) => vec![
             ("AGE", age_in_state),
             ("WORKER", |task| cell(task.lease.as_ref().and_then(|lease| lease.worker.as_ref()))),
             ("LEASE", |task| cell(task.lease.as_ref().map(|lease| lease.id))),
             ("PROGRESS", progress),
-            ("PAYLOAD", payload::summary),
+            ("PAYLOAD", |task| payload::summary(task)),
         ],
         Some(TaskState::Dead) => vec![("AGE", age_in_state), ("ERROR", error)],
         Some(TaskState::Retrying) => vec![("DUE", age_in_state), ("ERROR", error)],
-        Some(TaskState::Scheduled) => vec![("DUE", age_in_state), ("PAYLOAD", payload::summary)],
+        Some(TaskState::Scheduled) => {
+            vec![("DUE", age_in_state), ("PAYLOAD", |task| payload::summary(task))]
+        }
         Some(
             TaskState::Blocked
             | TaskState::Ready
             | TaskState::Succeeded
             | TaskState::Cancelled
             | TaskState::Expired,
-        ) => vec![("AGE", age_in_state), ("PAYLOAD", payload::summary)],
+        ) => vec![("AGE", age_in_state), ("PAYLOAD", |task| payload::summary(task))],
     };
     columns.extend(state_columns);
     let headings: Vec<&str> = columns.iter().map(|(heading, _)| *heading).collect();
@@ -68,19 +69,19 @@ pub(super) fn table(tasks: &[TaskDocument], state: Option<TaskState>) -> Table {
 }
 
 /// Returns the beginning of the progress that the current attempt has reported.
-fn progress(task: &TaskDocument) -> String {
+fn progress(task: &Document<TaskDocument>) -> String {
     const CHARACTERS_MAX: usize = 20;
     let report = task.report.as_ref().filter(|report| report.attempt == task.attempt);
     let progress = report.and_then(|report| report.progress.as_ref());
     progress.map(|json| output::shorten(json.get(), CHARACTERS_MAX)).unwrap_or_default()
 }
 
-fn error(task: &TaskDocument) -> String {
+fn error(task: &Document<TaskDocument>) -> String {
     output::error_summary(task.last_error.as_deref().unwrap_or_default())
 }
 
 /// Returns the most important fact about a task in any state.
-fn details(task: &TaskDocument) -> String {
+fn details(task: &Document<TaskDocument>) -> String {
     let worker = task.lease.as_ref().and_then(|lease| lease.worker.as_ref());
     match (task.state, worker) {
         (TaskState::Dead | TaskState::Retrying, _) => error(task),
@@ -99,7 +100,7 @@ fn details(task: &TaskDocument) -> String {
 }
 
 /// Returns the time since a task entered its state, or the time until it is due.
-fn age_in_state(task: &TaskDocument) -> String {
+fn age_in_state(task: &Document<TaskDocument>) -> String {
     let now = output::now();
     let since = match task.state {
         TaskState::Scheduled | TaskState::Retrying => {
