@@ -56,6 +56,7 @@ fn page(document: &Value) -> String {
          [codes](#problemcode). This page is generated from the OpenAPI document, which every node \
          serves at `/openapi.json`.\n",
     );
+    newer_nodes(&mut out, &components["schemas"]);
     out.push_str("\n## Common parameters\n\nEach route lists those that it accepts.\n\n");
     for (_, parameter) in object(&components["parameters"]) {
         line(&mut out, &describe_parameter(parameter));
@@ -83,6 +84,28 @@ fn page(document: &Value) -> String {
     out
 }
 
+fn newer_nodes(out: &mut String, schemas: &Value) {
+    out.push_str(
+        "\n## Responses of newer nodes\n\n\
+         A client should ignore unknown fields, and skip unknown kinds of items in streams. If a \
+         problem has an unknown code, its HTTP status still applies. A status of 500 or more then \
+         means that the outcome is unknown.\n\n\
+         The Rust client reads an unknown value of an enum as the fallback below, which the \
+         OpenAPI document contains as `x-fallback`. `Request::send_with_json` also returns the \
+         response as the node sent it. The command line prints that response with `--json`.\n\n\
+         | enum | fallback |\n|---|---|\n",
+    );
+    for (name, schema) in object(schemas) {
+        let fields = object(&schema["properties"]);
+        let fields = fields.map(|(field, schema)| (format!("`{name}.{field}`"), schema));
+        for (name, schema) in [(format!("`{name}`"), schema)].into_iter().chain(fields) {
+            if let Some(fallback) = schema["x-fallback"].as_str() {
+                line(out, &format!("| {name} | `{fallback}` |"));
+            }
+        }
+    }
+}
+
 fn route(out: &mut String, path: &str, method: &str, operation: &Value) {
     write!(out, "\n### {} {path}\n\n", method.to_uppercase()).expect("a string accepts all writes");
     let summary = format!("{}. {}", text(&operation["summary"]), text(&operation["description"]));
@@ -106,7 +129,10 @@ fn route(out: &mut String, path: &str, method: &str, operation: &Value) {
     }
     let (mut returns, mut fails) = (Vec::new(), Vec::new());
     for (status, response) in object(&operation["responses"]) {
-        let schema = object(&response["content"]).next().map(|(_, body)| describe(&body["schema"]));
+        let schema = object(&response["content"]).next().map(|(media_type, body)| {
+            let stream = if media_type == "application/x-ndjson" { "stream of " } else { "" };
+            format!("{stream}{}", describe(&body["schema"]))
+        });
         match status.as_bytes()[0] {
             b'2' => returns.push(format!("{status} {}", schema.unwrap_or_default())),
             b'4' | b'5' => fails.push(format!("{status} {}", text(&response["description"]))),

@@ -20,6 +20,9 @@
 //!    outcome is unknown.
 //! 4. Concurrent enqueues and settlements share requests. Use one client, or clones of it, for the
 //!    whole process.
+//! 5. Responses of newer nodes are understood: see [`api::read_response`]. A document then lacks the
+//!    unknown parts, so a program that writes it back resets them. [`Request::send_with_json`] and
+//!    [`Request::json_body`] keep them.
 
 #![warn(missing_docs)]
 
@@ -28,6 +31,7 @@ pub mod worker;
 mod api_key;
 mod call;
 mod client;
+mod deprecated;
 mod error;
 mod keys;
 mod outbox;
@@ -37,6 +41,7 @@ mod streams;
 
 pub use api_key::read_api_key;
 pub use client::{Client, ClientBuilder};
+pub use deprecated::*;
 pub use error::{Cause, Error};
 pub use ferry_api as api;
 pub use ferry_types as types;

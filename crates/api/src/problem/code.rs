@@ -15,6 +15,7 @@ use strum::{Display, IntoStaticStr, VariantArray};
     JsonSchema,
     Display,
     IntoStaticStr,
+    strum::VariantNames,
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
@@ -164,8 +165,8 @@ impl Code {
     }
 
     /// The code as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 
     /// A short summary that is the same for every problem with this code.

@@ -23,6 +23,7 @@ pub struct PurgeRequest {
     Deserialize,
     JsonSchema,
     IntoStaticStr,
+    strum::VariantNames,
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
@@ -41,8 +42,8 @@ impl PurgedState {
     pub const ALL: &[Self] = Self::VARIANTS;
 
     /// The state as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 }
 

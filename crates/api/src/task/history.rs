@@ -21,10 +21,12 @@ use crate::json::Rfc3339;
     JsonSchema,
     Display,
     IntoStaticStr,
+    strum::VariantNames,
     VariantArray,
 )]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
+#[schemars(extend("x-fallback" = TaskChange::Changed))]
 pub enum TaskChange {
     /// Added to its queue.
     Enqueued,
@@ -71,8 +73,8 @@ impl TaskChange {
     pub const ALL: &[Self] = Self::VARIANTS;
 
     /// The change as it is written in JSON.
-    pub fn as_str(self) -> &'static str {
-        self.into()
+    pub const fn as_str(self) -> &'static str {
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
     }
 }
 
