@@ -7,35 +7,32 @@ use serde_json::{Value, json};
 
 use super::{FORMAT_0, LEVEL_1, release_command};
 
-/// Commands of all releases, in order, each with a part of its output.
+/// Commands of all releases, in order, each with a part of its output. The session of the worker
+/// has the first token.
 const COMMANDS: &[(&str, &str)] = &[
-    ("queues put mail --max-attempts 2 --lease-ms 600000", "mail"),
     ("enqueue mail hello --priority 9 --label team=blue --type send --key ann", "t1"),
     ("enqueue mail later --delay-ms 600000 --unique once", "t2"),
     ("enqueue mail last --depends-on t2", "t3"),
-    ("dequeue mail", "l1.1"),
-    ("extend l1.1", ""),
-    ("release l1.1", ""),
     ("dequeue mail", "l1.2"),
-    ("nack l1.2 --error timeout --dead", ""),
+    ("extend l1.2", ""),
+    ("release l1.2", ""),
+    ("dequeue mail", "l1.3"),
+    ("nack l1.3 --error timeout --dead", ""),
     ("tasks --queue mail --state dead", "t1"),
     ("tasks show t1", "timeout"),
     ("tasks history t1", "nacked"),
     ("queues redrive mail --error timeout", ""),
-    ("dequeue mail", "l1.3"),
-    ("ack l1.3", ""),
+    ("dequeue mail", "l1.4"),
+    ("ack l1.4", ""),
     ("tasks run-now t2", ""),
-    ("work mail --drain -- cat", ""),
-    ("tasks show t3", "succeeded"),
+    ("dequeue mail", "l2.5"),
+    ("ack l2.5", ""),
+    ("tasks show t3", "ready"),
     ("workflows submit workflow.json", "w4"),
     ("workflows show w4", "blocked"),
     ("workflows cancel w4", ""),
     ("enqueue mail again", "t6"),
     ("tasks cancel t6", ""),
-    ("queues pause mail", ""),
-    ("queues show mail", "paused"),
-    ("queues resume mail", ""),
-    ("queues", "mail"),
     ("forecast mail", "mail"),
     ("limits put smtp --type send --max-concurrency 20", ""),
     ("limits", "smtp"),
@@ -54,11 +51,18 @@ const COMMANDS: &[(&str, &str)] = &[
     ("queues delete mail --force", ""),
 ];
 
+/// The first release rejects the settings of queues from every later one (see `docs/upgrades.md`).
 const COMMANDS_OF_LEVEL_1: &[(&str, &str)] = &[
+    ("queues put bills --max-attempts 2", "bills"),
+    ("queues pause bills", ""),
+    ("queues show bills", "paused"),
+    ("queues resume bills", ""),
+    ("queues", "bills"),
     ("enqueue bills 1", "t7"),
     ("tasks set t7 --priority 2", ""),
     ("queues set bills --max-tasks 5", ""),
-    ("dequeue bills", "l7."),
+    ("work bills --drain -- cat", ""),
+    ("tasks show t7", "succeeded"),
     ("failures", ""),
     ("history", ""),
     ("workflows list", "w4"),

@@ -1,8 +1,9 @@
 use clap::{Args, Subcommand};
-use ferry_api::{AddNode, ClusterStatus, Digest, NodeRole};
+use ferry_api::{AddNode, ClusterStatus, Digest, NodeRole, NodeStatus};
 use ferry_types::NodeId;
 
 use crate::arguments::Global;
+use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 
@@ -56,9 +57,11 @@ impl Cluster {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         let status = match self.action.unwrap_or(Action::Status) {
-            Action::Status => client.cluster().await?,
-            Action::Add { id, http, peer } => client.add_node(&AddNode { id, http, peer }).await?,
-            Action::Transfer { id } => client.transfer_leader(id).await?,
+            Action::Status => fetch(client.cluster()).await?,
+            Action::Add { id, http, peer } => {
+                fetch(client.add_node(&AddNode { id, http, peer })).await?
+            }
+            Action::Transfer { id } => fetch(client.transfer_leader(id)).await?,
             Action::Remove { id } => {
                 client.remove_node(id).await?;
                 eprintln!("removed node {id}");
@@ -70,13 +73,15 @@ impl Cluster {
                 return Ok(());
             }
             Action::Digest => {
-                let digest = client.digest().await?;
-                let text =
-                    |digest: &Digest| format!("{} at index {}\n", digest.digest, digest.index);
+                let digest = fetch(client.digest()).await?;
+                let text = |digest: &Document<Digest>| {
+                    format!("{} at index {}\n", digest.digest, digest.index)
+                };
                 return global.output().show(&digest, text);
             }
         };
-        global.output().show(&status, text)
+        let nodes = status.items("nodes")?;
+        global.output().show(&status, |status| text(status, &nodes))
     }
 }
 
@@ -94,14 +99,14 @@ fn missing_leader(status: &ClusterStatus) -> String {
     format!("no leader: {reachable} of {total} voters reachable, no majority")
 }
 
-fn text(status: &ClusterStatus) -> String {
+fn text(status: &ClusterStatus, nodes: &[Document<NodeStatus>]) -> String {
     let leader = status.leader.map_or_else(|| missing_leader(status), |id| format!("leader {id}"));
     let headings = ["NODE", "ROLE", "REACHABLE", "HTTP", "PEER", "LOG", "APPLIED", "PID"];
     let mut table = Table::new(&headings);
-    for node in &status.nodes {
+    for node in nodes {
         table.row(vec![
             node.id.to_string(),
-            node.role.as_str().to_owned(),
+            node.word("role"),
             if node.reachable { "yes" } else { "no" }.to_owned(),
             node.http.clone(),
             node.peer.clone(),
