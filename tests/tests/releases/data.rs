@@ -1,4 +1,4 @@
-//! What a release has stored opens whole in this version.
+//! The data of each release opens whole in this version.
 
 use std::path::PathBuf;
 use std::time::Duration;

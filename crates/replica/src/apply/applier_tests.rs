@@ -34,7 +34,7 @@ async fn an_entry_of_a_higher_format_level_stops_the_node() {
     assert_eq!(*reason.borrow(), None);
     apply(2, highest + 1).await.expect_err("the level cannot be read");
     let reason = reason.borrow().clone().expect("the node stops");
-    for part in ["entry 2 ", "level 2", "upgrade the binary"] {
+    for part in ["entry 2 ", &format!("level {}", highest + 1), "upgrade the binary"] {
         assert!(reason.contains(part), "no {part:?} in: {reason}");
     }
     assert_eq!(applier.progress().borrow().index, LogIndex::new(1));

@@ -23,4 +23,6 @@ pub(crate) use lease_holders::LeaseHolders;
 pub(crate) use read::{ReadTarget, prepare_local_read, prepare_read, respond, respond_with_page};
 pub(crate) use sweep::{change_tasks, count_tasks, run_in_steps};
 pub(crate) use task_documents::{task_document, task_documents};
+#[cfg(test)]
+pub(crate) use write::explain_rejection;
 pub(crate) use write::{Applied, WriteOutcome, propose_and_respond, propose_once, record_change};

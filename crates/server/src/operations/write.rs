@@ -1,8 +1,9 @@
 use axum::response::Response;
 use ferry_core::command::{NewTask, Operation, RecordChange, Step};
 use ferry_core::{Command, FORMAT_LEVELS, Proposal, Rejection, Reply};
-use ferry_replica::Answer;
+use ferry_replica::{Answer, Replica};
 use ferry_types::{LogIndex, QueueName};
+use hyper::StatusCode;
 
 use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind, Routed};
@@ -66,9 +67,8 @@ pub(super) async fn propose<C>(
 ) -> Result<WriteOutcome<C>, ApiError> {
     loop {
         if let Routed::Forwarded(response) = router.route().await? {
-            if matches!(response.status().as_u16(), 400 | 404 | 405) {
-                Box::pin(check_feature(services, &build)).await?;
-            }
+            let command = || build().ok().map(|(command, _)| command);
+            explain_rejection(&services.replica, response.status(), command).await?;
             return Ok(WriteOutcome::Forwarded(response));
         }
         let (mut command, context) = build()?;
@@ -118,17 +118,18 @@ pub(super) async fn propose<C>(
     }
 }
 
-/// Explains why the leader has rejected a request during an upgrade. An old leader does not know the
-/// route or field of a new feature, so its own error would be misleading.
-async fn check_feature<C>(
-    services: &Services,
-    build: &impl Fn() -> Result<(Command, C), ApiError>,
+/// Replaces the error of an old leader, which does not know the route or field of a new feature,
+/// with one that names the feature.
+pub(crate) async fn explain_rejection(
+    replica: &Replica,
+    status: StatusCode,
+    command: impl FnOnce() -> Option<Command>,
 ) -> Result<(), ApiError> {
-    let replica = &services.replica;
-    let is_upgrading = replica.format_level() < *FORMAT_LEVELS.end();
-    let feature = is_upgrading.then(|| build().ok()?.0.feature()).flatten();
+    let is_unknown = matches!(status.as_u16(), 400 | 404 | 405);
+    let is_upgrading = || replica.format_level() < *FORMAT_LEVELS.end();
+    let feature = (is_unknown && is_upgrading()).then(|| command()?.feature()).flatten();
     let Some(feature) = feature else { return Ok(()) };
-    replica.check_feature(feature).await.map_err(|unavailable| (&unavailable).into())
+    Box::pin(replica.check_feature(feature)).await.map_err(|unavailable| (&unavailable).into())
 }
 
 /// Adds a request to the audit log whose change does not use a command. Call this before the change,

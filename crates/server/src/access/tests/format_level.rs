@@ -1,9 +1,12 @@
 //! A feature of a level that the cluster has not reached gets a clear error.
 
-use ferry_api::routes::PUT_API_KEY;
+use ferry_api::routes::{PUT_API_KEY, PUT_QUEUE};
+use ferry_core::Command;
+use hyper::StatusCode;
 use serde_json::json;
 
 use super::{Node, OPERATOR, sha256};
+use crate::operations::explain_rejection;
 
 /// API keys are a feature of level 1.
 #[tokio::test]
@@ -17,5 +20,20 @@ async fn the_error_names_the_feature_and_the_old_node() {
                   node 1 has only level 0; upgrade and start all nodes, without a lower \
                   format_level_max";
     assert_eq!(problem["detail"], detail);
+    node.replica.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_old_leader_that_does_not_know_a_feature_is_explained() {
+    let node = Node::start_with(0..=0).await;
+    node.as_operator(PUT_QUEUE, "mail", json!({})).await;
+    let is_explained = async |status, command: &Command| {
+        explain_rejection(&node.replica, status, || Some(command.clone())).await.is_err()
+    };
+    let (new, old) = (Command::PutApiKey(Box::default()), Command::PutQueue(Box::default()));
+    assert!(is_explained(StatusCode::BAD_REQUEST, &new).await);
+    assert!(is_explained(StatusCode::NOT_FOUND, &new).await);
+    assert!(!is_explained(StatusCode::FORBIDDEN, &new).await);
+    assert!(!is_explained(StatusCode::BAD_REQUEST, &old).await);
     node.replica.shutdown().await;
 }
