@@ -100,6 +100,14 @@ def test_new_worker_does_not_retry_a_task_of_the_old_package(cluster: Cluster, n
     assert (task["attempt"], task["payload"]) == (1, {"args": [-1], "kwargs": {}})
 
 
+def test_max_attempts_also_limits_lost_leases(cluster: Cluster, name: str) -> None:
+    with ferry.DistributedTaskScheduler(name, servers=cluster.servers) as scheduler:
+        once = scheduler.schedule_call(math.sqrt, [4], {}, ferry.TaskOptions(max_attempts=1))
+        plain = scheduler.schedule_task(math.sqrt, 4)
+    assert cluster.get(f"/v1/tasks/{once.task_id}")["max_lost_leases"] == 1
+    assert "max_lost_leases" not in cluster.get(f"/v1/tasks/{plain.task_id}")
+
+
 def test_old_worker_fails_a_task_once_and_all_releases_decode_it(
     cluster: Cluster, name: str
 ) -> None:

@@ -39,6 +39,9 @@ class DistributedTaskScheduler(aio.DistributedTaskScheduler):
         """Schedules a call. Functions of the running script are accepted without a worker."""
         name = self.functions.name_of(function, runs_here=True)
         options = options or TaskOptions()
+        # In release 0da5c6b0, `max_attempts` also limited lost leases.
+        if options.max_lost_leases is None:
+            options = dataclasses.replace(options, max_lost_leases=options.max_attempts)
         # Workers of release 0da5c6b0 would take a payload with `retry` for a single argument.
         if options.max_attempts is None or not retry:
             options = dataclasses.replace(options, max_attempts=1)
