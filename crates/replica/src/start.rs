@@ -52,6 +52,12 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let fail_stop = FailStop::new();
     let (lowest, highest) = options.format_levels.clone().into_inner();
     let offered = lowest..=options.format_level_max.clamp(lowest, highest);
+    if *offered.end() < highest {
+        tracing::warn!(
+            level = offered.end(),
+            "format_level_max keeps the format level from rising"
+        );
+    }
     let handshake = Handshake {
         cluster: options.cluster.clone(),
         node: options.node,

@@ -85,7 +85,10 @@ async fn a_thousand_waiting_dequeues_get_one_task_each() {
             request.timeout(Duration::from_secs(70)).send().await.expect(200)
         });
     }
-    until_waiting(&client, 1_000).await;
+    // The leader may change if the machine stalls under this load.
+    let waiters_at_leader =
+        async || cluster.client(cluster.leader().await).metric("ferry_waiters").await;
+    wait::until("1000 dequeues to wait", async || waiters_at_leader().await == 1_000.0).await;
     let enqueued: BTreeSet<_> = client.enqueue_many("mail", 1_000).await.into_iter().collect();
     let mut taken = BTreeSet::new();
     while let Some(answer) = waiters.join_next().await {

@@ -53,7 +53,7 @@ const COMMANDS: &[(&str, &str)] = &[
 
 /// The first release rejects the settings of queues from every later one (see `docs/upgrades.md`).
 const COMMANDS_OF_LEVEL_1: &[(&str, &str)] = &[
-    ("queues put bills --max-attempts 2", "bills"),
+    ("queues put bills --max-attempts 2", "max_attempts"),
     ("queues pause bills", ""),
     ("queues show bills", "paused"),
     ("queues resume bills", ""),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferry_prove::Outcome;
+use ferry_prove::{AttemptResult, Outcome};
 use ferry_tests::check::{self, Minimum};
 use ferry_tests::{Cluster, FaultKind, RunningWorkload, Workload, assert_digests_equal, wait};
 use serde_json::json;
@@ -47,6 +47,7 @@ impl Upgrade {
         let mut cluster = builder.setting("log_entries_kept", 10).prepare();
         (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(release)));
         cluster.wait_all_ready().await;
+        cluster.client(1).put_queue("mail", json!({})).await;
         let load = Workload::new(&cluster, "mail").producers(8).workers(8).start();
         load.wait_for_enqueues(300).await;
         Self { cluster, load, restarts: 0 }
@@ -86,6 +87,20 @@ impl Upgrade {
         }
     }
 
+    /// A node that stops may answer 503, or 504 to a dequeue that it has forwarded. The client then
+    /// repeats the request on another node.
+    fn assert_only_stopped_nodes_failed(&self) {
+        let (calls, faults) = (self.load.history().calls(), self.load.history().faults());
+        for attempt in calls.iter().flat_map(|call| &call.attempts) {
+            let is_stopped = faults.iter().any(|fault| {
+                let ends_after = fault.until.is_none_or(|until| attempt.span.0 <= until);
+                fault.node == attempt.node && fault.from <= attempt.span.1 && ends_after
+            });
+            let is_answered = matches!(attempt.result, AttemptResult::Status(..500));
+            assert!(is_answered || is_stopped, "{attempt:?}");
+        }
+    }
+
     /// Checks that no call has failed, no task is lost and the nodes are equal.
     async fn finish(mut self) {
         self.load.drain(&self.cluster).await;
@@ -111,7 +126,7 @@ async fn upgrade_in_order(is_leader_first: bool) {
         upgrade.replace(id, Binary::New).await;
     }
     upgrade.wait_for_level_2().await;
-    check::only_faulty_nodes_fail(upgrade.load.history());
+    upgrade.assert_only_stopped_nodes_failed();
     upgrade.finish().await;
 }
 
@@ -141,7 +156,7 @@ async fn nodes_go_back_before_the_last_one_is_upgraded() {
         upgrade.replace(id, Binary::Release(LEVEL_1)).await;
     }
     assert_eq!(upgrade.level().await, 1.0);
-    check::only_faulty_nodes_fail(upgrade.load.history());
+    upgrade.assert_only_stopped_nodes_failed();
     upgrade.finish().await;
 }
 
@@ -203,4 +218,31 @@ async fn a_migrated_node_rejects_nodes_of_format_0() {
     upgrade.load.wait_for_enqueues(500).await;
     upgrade.wait_for_level_2().await;
     upgrade.finish().await;
+}
+
+/// The release of level 1 can read simple entries of format 0, and stores their rows in its own way.
+#[tokio::test]
+async fn data_of_format_0_migrates_after_a_start_of_level_1() {
+    let mut cluster = Cluster::builder(3).prepare();
+    (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(FORMAT_0)));
+    cluster.wait_all_ready().await;
+    let client = cluster.client(1);
+    let mut ids = client.enqueue_many("mail", 5).await;
+    client.request("POST", "/v1/cluster/snapshot").send().await;
+    ids.extend(client.enqueue_many("mail", 5).await);
+    let lease = client.dequeue_one("mail", 600_000).await;
+    cluster.kill_all();
+
+    (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(LEVEL_1)));
+    cluster.wait_all_ready().await;
+    for id in 1..=3 {
+        cluster.node(id).terminate();
+        cluster.node(id).wait_exit(EXIT_TIMEOUT).await;
+    }
+
+    cluster.start_all();
+    cluster.wait_all_ready().await;
+    client.settle(&lease.id, "ack", json!({})).await.expect(200);
+    assert_eq!(client.count("mail", "ready").await, ids.len() as u64 - 1);
+    assert_digests_equal(&cluster).await;
 }

@@ -1,5 +1,8 @@
 //! The messages of format 0 that differ from those of level 1. The numbers are protobuf tags:
 //! `docs/format.md` has the new ones, and the same page in the release has the old ones.
+//!
+//! The release of level 1 opens some directories of format 0 and applies their entries. It then
+//! stores new messages in a state that still has level 0, so those are left as they are.
 
 use bytes::Bytes;
 use ferry_core::command::TaskAction;
@@ -79,8 +82,17 @@ fn put_max_attempts(out: &mut Output, options: u64, value: Value<'_>) {
     out.put(&[options, 14, 1], value);
 }
 
+/// Returns true if a message is new. It then always has `TaskOptions` at a tag that was a number.
+fn has_options(message: &[u8], options: u64) -> Result<bool, Malformed> {
+    let is_options = |field: &_| matches!(field, (tag, Value::Bytes(_)) if *tag == options);
+    Ok(fields(message)?.iter().any(is_options))
+}
+
 /// Moves fields into `TaskOptions` (6) and `Requirements` (7).
 fn new_task(old: &[u8]) -> Result<Vec<u8>, Malformed> {
+    if has_options(old, 6)? {
+        return Ok(old.into());
+    }
     rewrite(old, |out, tag, value| match tag {
         6 => put_max_attempts(out, 6, value),
         7 => out.put(&[6, 2], value),              // lease_ms
@@ -95,6 +107,9 @@ fn new_task(old: &[u8]) -> Result<Vec<u8>, Malformed> {
 
 /// Moves fields into `TaskOptions` (11) and `Requirements` (12), and renumbers the others.
 fn task_row(old: &[u8]) -> Result<Vec<u8>, Malformed> {
+    if has_options(old, 11)? {
+        return Ok(old.into());
+    }
     rewrite(old, |out, tag, value| match tag {
         11..=15 => out.put(&[tag + 3], value), // token to worker
         16 => out.put(&[21], value),           // finished_at_ms

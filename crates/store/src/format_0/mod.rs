@@ -11,16 +11,13 @@
 
 mod fields;
 mod messages;
+mod switch;
 
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Instant;
-
-use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 use crate::state::rewrite;
 use crate::{
@@ -43,9 +40,9 @@ pub fn migrate(group_dir: &Path) -> Result<(), StoreError> {
     directory::create(group_dir)?;
     // The group may be a link to another disk.
     let group = fs::canonicalize(group_dir).map_err(StoreError::io("find", group_dir))?;
-    let other = other_dir(&group);
+    let other = switch::other_dir(&group);
     if other.exists() {
-        remove_other(&group)?;
+        switch::remove_other(&group)?;
     }
     if group.join(MARK).try_exists().map_err(StoreError::io("read", &group))? {
         return Ok(());
@@ -53,29 +50,18 @@ pub fn migrate(group_dir: &Path) -> Result<(), StoreError> {
     if !has_format_0(&group)? {
         return mark(&group);
     }
+    switch::check(&group)?;
     let start = Instant::now();
     tracing::info!(path = %group.display(), "migrating data of format 0");
-    let migrated = translate(&group, &other).and_then(|()| exchange(&group, &other));
+    let migrated = translate(&group, &other).and_then(|()| switch::exchange(&group));
     if let Err(error) = migrated {
         // Frees the space, in case the disk is full. If this fails, the next start does it.
         let _ = directory::remove(&other);
         return Err(explain(group, error));
     }
-    remove_other(&group)?;
+    switch::remove_other(&group)?;
     tracing::info!(elapsed_ms = start.elapsed().as_millis(), "data of format 0 migrated");
     Ok(())
-}
-
-fn other_dir(group: &Path) -> PathBuf {
-    let mut path = OsString::from(group);
-    path.push(".migration");
-    path.into()
-}
-
-/// Deletes the other directory. An exchange must be durable before its old data is deleted.
-fn remove_other(group: &Path) -> Result<(), StoreError> {
-    directory::sync(directory::parent(group))?;
-    directory::remove(&other_dir(group))
 }
 
 /// Replaces the usual advice for damaged data. If no node can migrate, removing them loses it all.
@@ -173,15 +159,4 @@ fn mark(group: &Path) -> Result<(), StoreError> {
         .and_then(|file| file.sync_all())
         .map_err(StoreError::io("create", &path))?;
     directory::sync(group)
-}
-
-fn exchange(group: &Path, other: &Path) -> Result<(), StoreError> {
-    renameat2(AT_FDCWD, group, AT_FDCWD, other, RenameFlags::RENAME_EXCHANGE).map_err(|errno| {
-        if ![Errno::EINVAL, Errno::EBUSY, Errno::EXDEV].contains(&errno) {
-            return StoreError::io("replace", group)(errno.into());
-        }
-        let what = "its file system cannot exchange it with another directory; move the whole \
-                    data directory to a local file system such as ext4 or XFS";
-        StoreError::Migration { path: group.to_owned(), what: what.into() }
-    })
 }

@@ -7,7 +7,8 @@
 #[expect(dead_code, reason = "only the model test needs all of it")]
 mod steps;
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc;
@@ -20,7 +21,9 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use prost::Message;
 use steps::progress::Progress;
+use tempfile::TempDir;
 
+const FORMAT_0: &str = "0da5c6b0/histories.tar.gz";
 const HISTORIES: usize = 24;
 const STEPS: usize = 300;
 /// Larger entries are left out, to keep the archives small.
@@ -28,14 +31,11 @@ const ENTRY_BYTES_MAX: usize = 64 << 10;
 
 #[test]
 fn the_entries_of_every_release_produce_the_state_that_they_did() {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases");
-    let archives = entries_of(&releases).into_iter().map(|dir| dir.join("histories.tar.gz"));
+    let archives = entries_of(&releases()).into_iter().map(|dir| dir.join("histories.tar.gz"));
     let archives: Vec<_> = archives.filter(|archive| archive.exists()).collect();
     assert!(archives.len() >= 2, "only {archives:?} were found");
     for archive in archives {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let tar = Command::new("tar").arg("-xzf").arg(&archive).current_dir(&dir).status();
-        assert!(tar.expect("tar is installed").success());
+        let dir = unpack(&archive);
         let groups = entries_of(dir.path());
         assert!(groups.len() >= HISTORIES, "{} is incomplete", archive.display());
         let changed: Vec<_> = groups.iter().filter(|group| !is_reproduced(group)).collect();
@@ -58,6 +58,45 @@ fn the_entries_of_this_version_produce_the_same_state_twice() {
         assert!(tar.expect("tar is installed").success());
     }
     assert!(entries_of(dir.path()).iter().all(|group| is_reproduced(group)));
+}
+
+#[test]
+fn a_migration_keeps_the_owner_and_the_permissions() {
+    let dir = unpack(&releases().join(FORMAT_0));
+    let group = dir.path().join("0");
+    fs::set_permissions(&group, Permissions::from_mode(0o700)).expect("the test owns the group");
+    // Only root can give the group to another user.
+    let _ = chown(&group, Some(4_321), None);
+    let metadata = |path: &Path| fs::metadata(path).expect("the file exists");
+    let owner = metadata(&group).uid();
+    ferry_store::migrate(&group).expect("the group can be migrated");
+    assert_eq!(metadata(&group).mode() & 0o777, 0o700);
+    assert_eq!(metadata(&group.join("log/newest")).uid(), owner);
+}
+
+#[test]
+fn a_migration_does_not_move_a_log_from_another_disk() {
+    let dir = unpack(&releases().join(FORMAT_0));
+    let (group, elsewhere) = (dir.path().join("0"), dir.path().join("log"));
+    fs::rename(group.join("log"), &elsewhere).expect("the log can be moved");
+    symlink(&elsewhere, group.join("log")).expect("a link can be created");
+    let error = ferry_store::migrate(&group).expect_err("the log is a link").to_string();
+    assert!(error.contains("log is a link") && error.contains("unchanged"), "{error}");
+
+    fs::remove_file(group.join("log")).expect("the link can be removed");
+    fs::rename(&elsewhere, group.join("log")).expect("the log can be moved");
+    assert!(is_reproduced(&group));
+}
+
+fn releases() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases")
+}
+
+fn unpack(archive: &Path) -> TempDir {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let tar = Command::new("tar").arg("-xzf").arg(archive).current_dir(&dir).status();
+    assert!(tar.expect("tar is installed").success());
+    dir
 }
 
 fn entries_of(dir: &Path) -> Vec<PathBuf> {
