@@ -47,18 +47,20 @@ async fn a_feature_is_refused_until_every_member_has_it() {
     let reads = |highest| move |it| ReplicaOptions { format_levels: 0..=highest, ..it };
     let mut cluster = Cluster::start_with(3, reads(0)).await;
     let (old, feature) = (NodeId::new(3), Feature::ApiKeys);
+    cluster.linearize().await;
     for id in [1, 2].map(NodeId::new) {
         let dir = cluster.stop_node(id).await;
         cluster.start_node(id, dir, reads(1)).await.expect("the node starts");
+        cluster.linearize().await;
     }
     let put = PutApiKey { api_key: "billing".into(), ..PutApiKey::default() };
     let put = Proposal { command: Some(Command::PutApiKey(put.into())), ..Proposal::default() };
     let refusal = |level| FeatureUnavailable { feature, nodes: [(old, level)].into() };
 
     let leader = cluster.leader().await;
-    let written = leader.propose(enqueue("1"), TIMEOUT).await.expect("old commands work");
     assert_eq!(leader.propose(put.clone(), TIMEOUT).await.err(), Some(refusal(Some(0)).into()));
-    assert_eq!(leader.applied_index(), written.index, "the command is not in the log");
+    leader.propose(enqueue("1"), TIMEOUT).await.expect("old commands work");
+    assert!(leader.view(|_, machine| machine.api_key("billing").is_none()));
     for (replica, _) in cluster.nodes.values() {
         assert_eq!(replica.check_feature(feature).await, Err(refusal(Some(0))));
     }
@@ -73,6 +75,7 @@ async fn a_feature_is_refused_until_every_member_has_it() {
     assert_eq!(refused.err(), Some(refusal(None).into()));
 
     cluster.start_node(old, dir, reads(1)).await.expect("the node starts");
+    cluster.linearize().await;
     let leader = cluster.leader().await;
     let answer = leader.propose(put, TIMEOUT).await.expect("all members have the feature");
     assert!(answer.outcome.result.is_ok() && leader.view(|_, machine| machine.has(feature)));
@@ -87,7 +90,9 @@ async fn the_level_does_not_rise_while_a_member_is_stopped() {
     let mixed = |it: ReplicaOptions| ReplicaOptions { format_level_max: highest(it.node), ..it };
     let mut cluster = Cluster::start_with(3, mixed).await;
     cluster.leader().await.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
+    cluster.linearize().await;
     let _dir = cluster.stop_node(old).await;
+    cluster.linearize().await;
     let leader = cluster.leader().await;
     leader.inner.reads.peers.handshake.levels.record(old, 2);
     for _ in 0..20 {
