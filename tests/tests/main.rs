@@ -72,10 +72,12 @@ mod releases {
 /// Killed, paused and failing nodes.
 mod faults {
     mod bit_flips;
+    mod clocks;
     mod disk_full;
     mod fail_stop;
     mod failover;
     mod forwarded_writes;
+    mod old_disks;
     mod paused_leader;
 }
 

@@ -1,0 +1,1 @@
+//! Wrong clocks on one node and on all.

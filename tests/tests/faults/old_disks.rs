@@ -1,0 +1,1 @@
+//! Nodes that return with an older copy of their disk.
