@@ -86,6 +86,7 @@ mod requests {
     pub(crate) mod bad_input;
     mod bad_operations;
     mod combined_writes;
+    mod dashboard;
     mod fuzz;
 }
 

@@ -9,6 +9,8 @@ const UNRESERVED: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 
 /// Maximum number of characters of an error in a table.
 const ERROR_LENGTH_MAX: usize = 200;
+/// Size above which JSON is not indented. Indentation can make deeply nested JSON 60 times as large.
+const INDENTED_BYTES_MAX: usize = 64 << 10;
 
 /// Encodes a text for a path segment, a query or a cookie.
 pub(crate) fn encode(text: &str) -> String {
@@ -121,6 +123,10 @@ pub(crate) fn quote(text: &str) -> String {
 
 /// Formats a JSON value on several lines.
 pub(crate) fn pretty(value: &Value) -> String {
+    let compact = json(value);
+    if compact.len() > INDENTED_BYTES_MAX {
+        return compact;
+    }
     serde_json::to_string_pretty(value).unwrap_or_default()
 }
 
@@ -174,5 +180,12 @@ mod tests {
         }
         assert_eq!(["5", "x", "5 weeks", ""].map(parse_duration), [None; 4]);
         assert_eq!(parse_duration("1.5 min"), Some(90_000));
+    }
+
+    #[test]
+    fn only_small_json_is_indented() {
+        assert_eq!(pretty(&Value::from(vec![1])), "[\n  1\n]");
+        let large = Value::from(vec![1; INDENTED_BYTES_MAX]);
+        assert_eq!(pretty(&large), json(&large));
     }
 }

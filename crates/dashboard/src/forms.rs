@@ -7,70 +7,72 @@
 //! All other fields are the JSON body. Their names can have a type, as in `priority:number`, and
 //! name nested fields, as in `filter.queue`. The field `:json` contains the rest of the body. Empty
 //! fields are null, but those with a question mark after their type are left out.
+//!
+//! The requests do not pass the checks of a connection, so their size is limited here.
+
+mod body;
 
 use bytes::Bytes;
+use ferry_types::limits::{BODY_BYTES_MAX, URI_BYTES_MAX};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, StatusCode, Uri};
 use minijinja::Value;
 use minijinja::value::Serde;
-use serde_json::{Map, Value as Json};
 
+use self::body::Body;
 use crate::format;
-use crate::response::{Problem, local_path};
+use crate::response::Problem;
 
 /// Path to which all forms are sent.
 pub(crate) const PATH: &str = "/forms";
 
 /// Maximum number of requests of a form.
 const REQUESTS_MAX: usize = 200;
+const FIELDS_MAX: usize = REQUESTS_MAX + 100;
+
+/// Fields that are not a part of the body.
+const CONTROL_FIELDS: [&str; 3] = ["request", "next", "notice"];
+/// GET is missing, because some of its responses have no end.
+const METHODS: [Method; 4] = [Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
 
 /// A submitted form.
 pub(crate) struct Form {
     fields: Vec<(String, String)>,
     method: Method,
     paths: Vec<Uri>,
-    body: Json,
+    body: Bytes,
+    is_dry_run: bool,
 }
 
 impl Form {
     /// # Errors
     /// A field has an invalid value, or the form is not one of the dashboard.
-    pub(crate) fn parse(body: &Bytes) -> Result<Self, Problem> {
-        let fields: Vec<_> = form_urlencoded::parse(body).into_owned().collect();
+    pub(crate) fn parse(form: &Bytes) -> Result<Self, Problem> {
+        let fields = fields(form)?;
         let request = fields.iter().find(|(name, _)| name == "request").map(|(_, value)| value);
         let request = request.and_then(|request| request.split_once(' '));
         let (method, path) = request.ok_or_else(|| invalid("The form has no request."))?;
-        // Some GET requests have a response without an end.
-        let method = Some(method).filter(|method| *method != "GET").and_then(|it| it.parse().ok());
+        let method = METHODS.into_iter().find(|known| known == method);
         let method = method.ok_or_else(|| invalid("The form has an invalid method."))?;
         let (paths, in_path) = paths(path, &fields)?;
-        let mut json = Map::new();
+        let mut body = Body::default();
         for (name, text) in &fields {
-            if ["request", "next", "notice", in_path].contains(&name.as_str()) {
-                continue;
-            }
-            let (name, kind) = name.split_once(':').unwrap_or((name, "text"));
-            let (kind, is_optional) = kind.strip_suffix('?').map_or((kind, false), |it| (it, true));
-            if is_optional && text.trim().is_empty() {
-                continue;
-            }
-            let value = value(name, kind, text.trim())?;
-            if let (Json::Object(rest), "") = (&value, name) {
-                json.extend(rest.clone());
-            } else {
-                insert(&mut json, name, value);
+            if name != in_path && !CONTROL_FIELDS.contains(&name.as_str()) {
+                body.add(name, text.trim())?;
             }
         }
-        let body = if json.is_empty() { Json::Null } else { Json::Object(json) };
-        Ok(Self { method, paths, body, fields })
+        let (is_dry_run, body) = (body.is_true("dry_run"), body.to_bytes());
+        if body.len() * paths.len() > BODY_BYTES_MAX {
+            let limit = format::bytes(BODY_BYTES_MAX as u64);
+            return Err(invalid(format!("The requests of the form are larger than {limit}.")));
+        }
+        Ok(Self { fields, method, paths, body, is_dry_run })
     }
 
     /// Returns at least one request.
     pub(crate) fn requests(&self) -> impl Iterator<Item = Request<Bytes>> {
         self.paths.iter().map(|path| {
-            let body =
-                if self.body.is_null() { Bytes::new() } else { self.body.to_string().into() };
-            let mut request = Request::new(body);
+            let mut request = Request::new(self.body.clone());
             *request.method_mut() = self.method.clone();
             *request.uri_mut() = path.clone();
             let json = HeaderValue::from_static("application/json");
@@ -81,7 +83,7 @@ impl Form {
 
     /// Returns true if the request changes nothing yet. The user then has to confirm the change.
     pub(crate) fn is_dry_run(&self) -> bool {
-        self.body["dry_run"] == true
+        self.is_dry_run
     }
 
     /// Returns the fields without `dry_run`, for the form that confirms the change.
@@ -90,11 +92,10 @@ impl Form {
         Value::from(Serde(self.fields.iter().filter(kept).collect::<Vec<_>>()))
     }
 
-    /// Returns the page to show after the change: a path of this node. It can contain the `{id}` of
-    /// the response.
+    /// Returns the page to show after the change. It can contain the `{id}` of the response.
     pub(crate) fn next(&self, response: &Value) -> String {
         let id = response.get_attr("id").unwrap_or_default();
-        local_path(self.field("next")).replace("{id}", id.as_str().unwrap_or_default())
+        self.field("next").replace("{id}", id.as_str().unwrap_or_default())
     }
 
     /// Returns the text that confirms the change, with the number of `{changed}` tasks.
@@ -106,6 +107,19 @@ impl Form {
         let field = self.fields.iter().find(|(field, _)| field == name);
         field.map_or("", |(_, value)| value)
     }
+}
+
+fn fields(form: &[u8]) -> Result<Vec<(String, String)>, Problem> {
+    let fields: Vec<_> = form_urlencoded::parse(form).into_owned().take(FIELDS_MAX + 1).collect();
+    if fields.len() > FIELDS_MAX {
+        return Err(invalid(format!("A form can have at most {FIELDS_MAX} fields.")));
+    }
+    for (name, text) in &fields {
+        if text.len() > URI_BYTES_MAX && CONTROL_FIELDS.contains(&name.as_str()) {
+            return Err(invalid(format!("{name} is longer than {URI_BYTES_MAX} bytes.")));
+        }
+    }
+    Ok(fields)
 }
 
 /// Returns the paths of the requests, and the name of the field that they contain.
@@ -127,8 +141,9 @@ fn paths<'a>(path: &'a str, fields: &[(String, String)]) -> Result<(Vec<Uri>, &'
         1..=REQUESTS_MAX => {}
         _ => return Err(invalid(format!("At most {REQUESTS_MAX} can be selected."))),
     }
-    let paths = values.iter().map(|value| path.replace(&format!("{{{name}}}"), value));
-    let paths = paths.map(|path| path.parse().ok().filter(|_| path.starts_with("/v1/")));
+    let paths = values.iter().map(|value| path.replacen(&format!("{{{name}}}"), value, 1));
+    let is_allowed = |path: &str| path.starts_with("/v1/") && path.len() <= URI_BYTES_MAX;
+    let paths = paths.map(|path| path.parse().ok().filter(|_| is_allowed(&path)));
     let paths =
         paths.collect::<Option<_>>().ok_or_else(|| invalid("The form has an invalid path."));
     Ok((paths?, name))
@@ -136,46 +151,6 @@ fn paths<'a>(path: &'a str, fields: &[(String, String)]) -> Result<(Vec<Uri>, &'
 
 fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, detail)
-}
-
-fn value(name: &str, kind: &str, text: &str) -> Result<Json, Problem> {
-    if text.is_empty() {
-        return Ok(Json::Null);
-    }
-    let invalid = |expected: &str| invalid(format!("{name} must be {expected}, not {text}."));
-    match kind {
-        "json" => serde_json::from_str(text).map_err(|error| {
-            Problem::new(StatusCode::BAD_REQUEST, format!("{name} is not valid JSON: {error}."))
-        }),
-        "number" => serde_json::from_str::<serde_json::Number>(text)
-            .map(Json::Number)
-            .map_err(|_| invalid("a number")),
-        "duration" => format::parse_duration(text)
-            .map(Json::from)
-            .ok_or_else(|| invalid("a time like 30s, 5m or 2h")),
-        "labels" => {
-            let labels = text.split(',').map(|label| label.trim().split_once('='));
-            let labels = labels.map(|label| label.map(|(name, value)| (name.into(), value.into())));
-            labels
-                .collect::<Option<Map<_, _>>>()
-                .map(Json::Object)
-                .ok_or_else(|| invalid("name=value"))
-        }
-        _ => Ok(Json::String(text.to_owned())),
-    }
-}
-
-/// Sets a field, which can be nested in others.
-fn insert(json: &mut Map<String, Json>, name: &str, value: Json) {
-    match name.split_once('.') {
-        None => _ = json.insert(name.to_owned(), value),
-        Some((outer, inner)) => {
-            let nested = json.entry(outer).or_insert_with(|| Json::Object(Map::new()));
-            if let Json::Object(nested) = nested {
-                insert(nested, inner, value);
-            }
-        }
-    }
 }
 
 #[cfg(test)]
@@ -192,7 +167,7 @@ mod tests {
         assert_eq!((form.method.as_str(), form.paths[0].path()), ("POST", "/v1/tasks/change"));
         let body = json!({ "filter": { "queue": "mail", "key": null }, "max": 5, "dry_run": true,
                            "lease_ms": 90_000, "payload": { "a": 1 } });
-        assert_eq!(form.body, body);
+        assert_eq!(serde_json::from_slice(&form.body).ok(), Some(body));
         assert!(form.is_dry_run());
     }
 
@@ -203,7 +178,7 @@ mod tests {
         let form = Form::parse(&Bytes::from_static(form.as_bytes())).expect("the form is valid");
         let requests = form.requests().map(|request| request.uri().path().to_owned());
         assert_eq!(requests.collect::<Vec<_>>(), ["/v1/tasks/t1/retry", "/v1/tasks/t%2F2/retry"]);
-        assert!(form.body.is_null());
+        assert!(form.body.is_empty());
         assert_eq!(form.notice(2), "2 tried again");
         for form in ["request=POST+/v1/tasks/{task}/retry", "request=PUT+/v1/limits/{limit}&limit="]
         {
@@ -217,17 +192,26 @@ mod tests {
             "",
             "request=POST",
             "request=GET+/v1/events",
+            "request=HEAD+/v1/events",
             "request=POST+//evil.example/",
             "request=POST+/login",
         ] {
             assert!(Form::parse(&Bytes::from_static(form.as_bytes())).is_err(), "{form}");
         }
-        for next in ["//evil.example", "/%5Cevil.example", "https://evil.example", ""] {
+        for next in ["//a.example", "/%5Ca.example", "/%09/a.example", "/{id}/a.example", "a:", ""]
+        {
             let form = format!("request=POST+/v1/queues/a/pause&next={next}");
-            assert_eq!(
-                Form::parse(&form.into()).expect("the form is valid").next(&Value::UNDEFINED),
-                "/"
-            );
+            let form = Form::parse(&form.into()).expect("the form is valid");
+            let response = crate::redirect(&form.next(&Value::UNDEFINED));
+            assert_eq!(response.headers()["location"], "/", "{next}");
         }
+    }
+
+    #[test]
+    fn json_is_passed_on_as_it_was_typed_and_other_fields_change_it() {
+        let form =
+            r#"request=PUT+/v1/a&:json={"task":{"payload":1,"type":"t"}}&task.payload:json=1.10"#;
+        let form = Form::parse(&Bytes::from_static(form.as_bytes())).expect("the form is valid");
+        assert_eq!(form.body, r#"{"task":{"payload":1.10,"type":"t"}}"#);
     }
 }

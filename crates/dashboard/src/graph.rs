@@ -57,37 +57,33 @@ pub(crate) fn graph(tasks: Serde<Vec<GraphTask>>) -> Value {
 
 /// Returns the column and row of each task. A task is right of all that it depends on.
 fn places(tasks: &[GraphTask]) -> BTreeMap<&str, (usize, usize)> {
-    let mut columns = BTreeMap::new();
-    // Dependencies have no cycle, so each pass places at least the next column.
-    while columns.len() < tasks.len() {
-        let placed = columns.len();
-        for task in tasks {
-            let inner = || {
-                let is_inner =
-                    |name: &&String| tasks.iter().any(|task| task.task_ref.as_str() == **name);
-                task.depends_on.iter().filter(is_inner)
-            };
-            let before = inner().map(|name| columns.get(name.as_str()).copied());
-            let before: Option<Vec<usize>> = before.collect();
-            if let Some(before) = before {
-                let column = before.into_iter().map(|column| column + 1).max().unwrap_or(0);
-                columns.entry(task.task_ref.as_str()).or_insert(column);
-            }
-        }
-        if columns.len() == placed {
-            break;
+    let name = |number: usize| tasks[number].task_ref.as_str();
+    let numbers: BTreeMap<_, _> = (0..tasks.len()).map(|number| (name(number), number)).collect();
+    let mut dependants = vec![Vec::new(); tasks.len()];
+    let mut unplaced_dependencies = vec![0_usize; tasks.len()];
+    for (number, task) in tasks.iter().enumerate() {
+        for dependency in task.depends_on.iter().filter_map(|name| numbers.get(name.as_str())) {
+            dependants[*dependency].push(number);
+            unplaced_dependencies[number] += 1;
         }
     }
-    let mut used = BTreeMap::<usize, usize>::new();
-    let place = |task: &GraphTask| {
-        let name = task.task_ref.as_str();
-        let column = *columns.get(name)?;
-        let row = used.entry(column).or_default();
-        *row += 1;
-        Some((column, *row - 1))
-    };
-    let mut place = place;
-    tasks.iter().filter_map(|task| Some((task.task_ref.as_str(), place(task)?))).collect()
+    let mut places = BTreeMap::new();
+    let mut next: Vec<_> = (0..tasks.len()).filter(|it| unplaced_dependencies[*it] == 0).collect();
+    let mut column = 0;
+    while !next.is_empty() {
+        next.sort_unstable();
+        for (row, number) in std::mem::take(&mut next).into_iter().enumerate() {
+            places.insert(name(number), (column, row));
+            for &dependant in &dependants[number] {
+                unplaced_dependencies[dependant] -= 1;
+                if unplaced_dependencies[dependant] == 0 {
+                    next.push(dependant);
+                }
+            }
+        }
+        column += 1;
+    }
+    places
 }
 
 #[cfg(test)]

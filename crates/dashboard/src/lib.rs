@@ -22,7 +22,9 @@ mod troubles;
 use std::path::Path;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
+use futures::{StreamExt, stream};
+use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Uri};
 use minijinja::context;
 
@@ -43,6 +45,9 @@ pub const LOGOUT: &str = "/logout";
 
 /// Maximum size of a form in bytes.
 pub const FORM_BYTES_MAX: usize = 2 << 20;
+
+/// Maximum number of requests of a form that run at once. Each response can have megabytes.
+const CONCURRENT_REQUESTS_MAX: usize = 8;
 
 /// The pages and assets of the dashboard.
 pub struct Dashboard {
@@ -65,12 +70,14 @@ impl Dashboard {
             || Target::find(path).is_some()
     }
 
-    /// Responds with a page, or sends a form to the API.
+    /// Returns the style sheet, script or image at `path`. They need no session.
+    pub fn asset(path: &str) -> Option<Response<Bytes>> {
+        Asset::find(path).map(|asset| asset.response())
+    }
+
+    /// Responds with a page, or sends a form to the API. The caller must have checked the session.
     pub async fn respond(&self, request: Request<Bytes>, api: Api<'_>) -> Response<Bytes> {
         let path = request.uri().path();
-        if let Some(asset) = Asset::find(path) {
-            return asset.response();
-        }
         let response = match (request.method(), Target::find(path)) {
             (&Method::GET, _) if path == search::PATH => {
                 Ok(redirect(&search::find(request.uri().query().unwrap_or_default(), api).await))
@@ -79,7 +86,13 @@ impl Dashboard {
             (&Method::GET | &Method::HEAD, Some(target)) => self.page(&target, &request, api).await,
             _ => Err(Problem::new(StatusCode::NOT_FOUND, "This page does not exist.")),
         };
-        response.unwrap_or_else(|problem| self.problem(&request, problem))
+        response.unwrap_or_else(|problem| self.problem(&request.into_parts().0, problem))
+    }
+
+    /// Returns the page for a request that the server has rejected.
+    pub fn rejection(&self, request: &Parts, problem: &ferry_api::Problem) -> Response<Bytes> {
+        let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_REQUEST);
+        self.problem(request, Problem::new(status, &problem.detail))
     }
 
     /// Returns the page on which users enter an API key. It leads to the path `next`.
@@ -117,7 +130,9 @@ impl Dashboard {
     ) -> Result<Response<Bytes>, Problem> {
         let form = forms::Form::parse(request.body())?;
         let (mut last, mut changed, mut problems) = (None, 0, Vec::new());
-        for response in join_all(form.requests().map(api)).await {
+        let requests: Vec<_> = form.requests().map(api).collect();
+        let mut responses = stream::iter(requests).buffered(CONCURRENT_REQUESTS_MAX);
+        while let Some(response) = responses.next().await {
             match response::json(response) {
                 Ok(response) => {
                     pages::wait_for_change(&response.index, api).await;
@@ -142,12 +157,13 @@ impl Dashboard {
         Ok(response::with_notice(redirect(&form.next(&response)), &notice))
     }
 
-    fn problem(&self, request: &Request<Bytes>, problem: Problem) -> Response<Bytes> {
+    fn problem(&self, request: &Parts, problem: Problem) -> Response<Bytes> {
         if problem.status == StatusCode::UNAUTHORIZED {
-            let next = local_path(request.uri().path_and_query().map_or("/", |path| path.as_str()));
+            let page = request.uri.path_and_query().filter(|_| request.method != Method::POST);
+            let next = local_path(page.map_or("/", |path| path.as_str()));
             // When a link on another site leads here, the browser leaves out the session. It sends
             // the session if this page then loads itself.
-            if request.headers().get("sec-fetch-site").is_some_and(|site| site == "cross-site") {
+            if request.headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site") {
                 return self.templates.page(StatusCode::OK, "reload.html", context! { next });
             }
             return redirect(&format!("{LOGIN}?next={}", format::encode(next)));
@@ -155,7 +171,7 @@ impl Dashboard {
         let context = context! {
             status => problem.status.as_u16(),
             detail => problem.detail,
-            has_session => response::has_session(request.headers()),
+            has_session => response::has_session(&request.headers),
         };
         self.templates.page(problem.status, "problem.html", context)
     }

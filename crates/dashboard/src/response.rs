@@ -1,6 +1,7 @@
 //! Responses of the API and of the dashboard.
 
 use bytes::Bytes;
+use ferry_types::limits::URI_BYTES_MAX;
 use http::header::{COOKIE, HeaderMap, HeaderValue, LOCATION, SET_COOKIE};
 use http::{Response, StatusCode};
 use minijinja::Value;
@@ -12,6 +13,8 @@ use crate::format::encode;
 pub const SESSION_COOKIE: &str = "ferry_session";
 /// Cookie with the result of the last form, for the next page.
 const NOTICE_COOKIE: &str = "ferry_notice";
+/// Maximum number of characters of a notice. Browsers and proxies reject cookies above 4 KiB.
+const NOTICE_LENGTH_MAX: usize = 300;
 
 /// An error that is shown in place of a page.
 #[derive(Debug)]
@@ -59,20 +62,21 @@ pub(crate) fn json(response: Response<Bytes>) -> Result<Json, Problem> {
     Err(Problem::new(response.status(), detail.as_str().unwrap_or("The request failed.")))
 }
 
-/// Returns `path` if it belongs to this node, and otherwise the path of the overview.
+/// Returns `path` if it belongs to this node, and otherwise the path of the overview. Browsers
+/// remove tabs and line breaks from URLs and take a backslash for a slash, so these could hide `//`.
 pub fn local_path(path: &str) -> &str {
-    if path.starts_with('/') && !path.starts_with("//") && !path.contains('\\') {
-        path
-    } else {
-        "/"
-    }
+    let is_local = path.starts_with('/')
+        && !path.starts_with("//")
+        && path.len() <= URI_BYTES_MAX
+        && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    if is_local { path } else { "/" }
 }
 
-/// Returns a response that leads to another page.
+/// Returns a response that leads to a page of this node.
 pub fn redirect(path: &str) -> Response<Bytes> {
     let mut response = Response::new(Bytes::new());
     *response.status_mut() = StatusCode::SEE_OTHER;
-    let path = HeaderValue::from_str(path).unwrap_or(HeaderValue::from_static("/"));
+    let path = HeaderValue::from_str(local_path(path)).expect("local paths are visible ASCII");
     response.headers_mut().insert(LOCATION, path);
     response
 }
@@ -94,7 +98,8 @@ pub(crate) fn notice(headers: &HeaderMap) -> Option<String> {
 }
 
 pub(crate) fn with_notice(response: Response<Bytes>, notice: &str) -> Response<Bytes> {
-    set_notice(response, &encode(notice), 10)
+    let notice: String = notice.chars().take(NOTICE_LENGTH_MAX).collect();
+    set_notice(response, &encode(&notice), 10)
 }
 
 pub(crate) fn without_notice(response: Response<Bytes>) -> Response<Bytes> {

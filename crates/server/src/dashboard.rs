@@ -9,34 +9,39 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use ferry_api::Code;
 use ferry_api::headers::FERRY_TIMEOUT_MS;
 use ferry_api::routes::Access;
-use ferry_dashboard::{
-    Dashboard, FORM_BYTES_MAX, LOGIN, LOGOUT, SESSION_COOKIE, cookie, local_path, redirect,
-};
+use ferry_dashboard::{Dashboard, FORM_BYTES_MAX, LOGIN, LOGOUT, SESSION_COOKIE, cookie, redirect};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue, SET_COOKIE};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Uri};
+use tokio::time::timeout;
 use tower::Service;
 
 use crate::access::{self, SESSION_TIME, new_session, secret_of_session};
-use crate::request::read_body;
+use crate::request::{Caller, ReceivedBody, read_body};
 use crate::response::ApiError;
-use crate::shares::Client;
+use crate::shares::{Client, Turns};
 use crate::state::ProcessState;
 
 /// Variable with the folder of the templates, for people who change the dashboard.
 const TEMPLATES_VARIABLE: &str = "FERRY_DASHBOARD_TEMPLATES";
 /// Time limit of the API requests for a page.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of pages and forms in progress. Each of them keeps responses of the API in memory.
+const IN_PROGRESS_MAX: usize = 8;
+/// Maximum size of the only form that needs no session. It has a secret and an encoded path.
+const LOGIN_BYTES_MAX: usize = 32 << 10;
 
 /// Adds the dashboard to the routes of the API.
 pub(crate) fn with_dashboard(api: Router, process: Arc<ProcessState>) -> Router {
     let templates = std::env::var_os(TEMPLATES_VARIABLE).map(PathBuf::from);
     let dashboard = Dashboard::new(templates.as_deref());
-    let site = Arc::new(Site { dashboard, api: api.clone(), process });
+    let turns = Turns::new(IN_PROGRESS_MAX);
+    let site = Arc::new(Site { dashboard, api: api.clone(), process, turns });
     api.fallback(move |request: Request| {
         let site = Arc::clone(&site);
         async move { site.respond(request).await }
@@ -47,6 +52,7 @@ struct Site {
     dashboard: Dashboard,
     api: Router,
     process: Arc<ProcessState>,
+    turns: Turns,
 }
 
 impl Site {
@@ -54,29 +60,62 @@ impl Site {
         if !Dashboard::has(request.uri().path()) {
             return call(self.api.clone(), request).await;
         }
-        let (mut parts, body) = request.into_parts();
-        let client = parts.extensions.get::<Client>().cloned();
-        let (chunks, memory) = (body.into_data_stream(), &self.process.body_memory);
-        let body = read_body(&parts.headers, chunks, FORM_BYTES_MAX, memory, client.as_ref()).await;
-        let body = match body {
-            Ok(body) => body,
-            Err(error) => return error.into_response(),
-        };
+        let (parts, body) = request.into_parts();
         let response = match (&parts.method, parts.uri.path()) {
-            (&Method::POST, LOGIN) => self.log_in(&body.bytes).await,
-            (&Method::POST, LOGOUT) => self.set_session(redirect(LOGIN), "", Duration::ZERO),
+            (&Method::POST, LOGIN) => self.log_in(&parts, body).await,
+            (&Method::POST, LOGOUT) => {
+                Ok(self.set_session(&parts, redirect(LOGIN), "", Duration::ZERO))
+            }
             (_, LOGIN) => {
                 let query = parts.uri.query().unwrap_or_default();
-                self.dashboard.login(&field(query.as_bytes(), "next"), None)
+                Ok(self.dashboard.login(&field(query.as_bytes(), "next"), None))
             }
-            _ => {
-                let authorization = self.authorization(&parts.headers);
-                let api = |request| self.call_api(request, authorization.clone(), client.clone());
-                self.add_origin(&mut parts);
-                self.dashboard.respond(Request::from_parts(parts, body.bytes.clone()), &api).await
-            }
+            (_, path) => match Dashboard::asset(path) {
+                Some(asset) => Ok(asset),
+                None => self.respond_to_user(parts, body).await,
+            },
         };
-        response.map(Body::from)
+        response.map(|response| response.map(Body::from)).into_response()
+    }
+
+    /// Checks the session, and only then reads the rest of the request.
+    async fn respond_to_user(
+        &self,
+        mut parts: Parts,
+        body: Body,
+    ) -> Result<hyper::Response<Bytes>, ApiError> {
+        let authorization = self.authorization(&parts.headers);
+        let address = parts.extensions.get::<Client>().cloned();
+        let client = match self.admit(authorization.clone()).await {
+            Ok(caller) => caller.client().or(address.clone()),
+            Err(error) => return Ok(self.dashboard.rejection(&parts, error.problem())),
+        };
+        let bytes_max = if parts.method == Method::POST { FORM_BYTES_MAX } else { 0 };
+        let form = self.read_form(&parts, body, bytes_max, client.as_ref()).await?;
+        let Ok(_turn) = timeout(TIMEOUT, self.turns.take(client.as_ref())).await else {
+            let detail = "the node is busy with other pages; try again";
+            let error = ApiError::new(Code::TooManyConnections, detail);
+            return Ok(self.dashboard.rejection(&parts, error.problem()));
+        };
+        let api = |request| self.call_api(request, authorization.clone(), address.clone());
+        self.add_origin(&mut parts);
+        Ok(self.dashboard.respond(Request::from_parts(parts, form.bytes.clone()), &api).await)
+    }
+
+    async fn admit(&self, authorization: Option<HeaderValue>) -> Result<Caller, ApiError> {
+        let headers = authorization.map(|value| (AUTHORIZATION, value)).into_iter().collect();
+        access::admit(&self.process, &headers, Access::AnyKey).await
+    }
+
+    async fn read_form(
+        &self,
+        parts: &Parts,
+        body: Body,
+        bytes_max: usize,
+        client: Option<&Client>,
+    ) -> Result<ReceivedBody, ApiError> {
+        let memory = &self.process.body_memory;
+        read_body(&parts.headers, body.into_data_stream(), bytes_max, memory, client).await
     }
 
     /// Sends a request to the API for the user of the dashboard.
@@ -104,21 +143,19 @@ impl Site {
     }
 
     /// Starts a session if the form contains a valid API key.
-    async fn log_in(&self, form: &[u8]) -> hyper::Response<Bytes> {
-        let (secret, next) = (field(form, "key"), field(form, "next"));
-        let next = local_path(&next);
-        match self.session(secret.trim()).await {
-            Ok(session) => self.set_session(redirect(next), &session, SESSION_TIME),
-            Err(_) => self.dashboard.login(next, Some("This API key is not valid.")),
-        }
+    async fn log_in(&self, parts: &Parts, body: Body) -> Result<hyper::Response<Bytes>, ApiError> {
+        let form = self.read_form(parts, body, LOGIN_BYTES_MAX, parts.extensions.get()).await?;
+        let (secret, next) = (field(&form.bytes, "key"), field(&form.bytes, "next"));
+        Ok(match self.session(secret.trim()).await {
+            Ok(session) => self.set_session(parts, redirect(&next), &session, SESSION_TIME),
+            Err(_) => self.dashboard.login(&next, Some("This API key is not valid.")),
+        })
     }
 
     /// # Errors
     /// The secret belongs to no API key.
     async fn session(&self, secret: &str) -> Result<String, ApiError> {
-        let authorization = bearer(secret).ok_or_else(ApiError::unauthorized)?;
-        let headers = HeaderMap::from_iter([(AUTHORIZATION, authorization)]);
-        access::admit(&self.process, &headers, Access::AnyKey).await?;
+        self.admit(Some(bearer(secret).ok_or_else(ApiError::unauthorized)?)).await?;
         let now = self.process.services(TIMEOUT).await?.replica.now();
         Ok(new_session(&self.process.credentials.operator_keys, secret, now))
     }
@@ -134,11 +171,12 @@ impl Site {
     /// Other sites and scripts cannot use the cookie.
     fn set_session(
         &self,
+        request: &Parts,
         mut response: hyper::Response<Bytes>,
         session: &str,
         time: Duration,
     ) -> hyper::Response<Bytes> {
-        let secure = if self.process.credentials.certificates.is_some() { "; Secure" } else { "" };
+        let secure = if self.uses_tls(request) { "; Secure" } else { "" };
         let options = "Path=/; HttpOnly; SameSite=Strict";
         let seconds = time.as_secs();
         let cookie = format!("{SESSION_COOKIE}={session}; {options}; Max-Age={seconds}{secure}");
@@ -147,9 +185,21 @@ impl Site {
         response
     }
 
+    /// Returns true if the browser uses TLS, to this node or to a proxy. Clients that forge the
+    /// headers only restrict their own cookie.
+    fn uses_tls(&self, request: &Parts) -> bool {
+        let says_https = |name| {
+            let scheme = request.headers.get(name).and_then(|value| value.as_bytes().get(..5));
+            scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
+        };
+        self.process.credentials.certificates.is_some()
+            || says_https("x-forwarded-proto")
+            || says_https("origin")
+    }
+
     /// Adds the address with which the user has opened the page.
     fn add_origin(&self, parts: &mut Parts) {
-        let scheme = if self.process.credentials.certificates.is_some() { "https" } else { "http" };
+        let scheme = if self.uses_tls(parts) { "https" } else { "http" };
         let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
         let Some(host) = host.or(parts.uri.authority().map(|host| host.as_str())) else { return };
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());

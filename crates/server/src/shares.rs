@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 /// The client that uses a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -104,6 +104,27 @@ impl Drop for Share {
         if free.get(&self.client).is_some_and(|semaphore| Arc::strong_count(semaphore) == 1) {
             free.remove(&self.client);
         }
+    }
+}
+
+/// Limits the number of requests that do something at once. Each client gets at most half of the
+/// turns.
+pub(crate) struct Turns {
+    free: Semaphore,
+    shares: Arc<Shares>,
+}
+
+impl Turns {
+    pub(crate) fn new(count: usize) -> Self {
+        Self { free: Semaphore::new(count), shares: Shares::half_of(count) }
+    }
+
+    /// Waits for a turn, which ends when the result is dropped. All requests without a client count
+    /// as those of one client.
+    pub(crate) async fn take(&self, client: Option<&Client>) -> (Share, SemaphorePermit<'_>) {
+        let unknown = Client::Address(Ipv6Addr::UNSPECIFIED.into());
+        let share = self.shares.take(client.unwrap_or(&unknown), 1).await;
+        (share, self.free.acquire().await.expect("the semaphore is never closed"))
     }
 }
 

@@ -9,6 +9,8 @@ pub use crate::deprecated::limits::*;
 /// Maximum size of an HTTP request body, in bytes. Also limits the total size of the payloads and
 /// results on one page of tasks; a single task may exceed it.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
+/// Maximum length of the path and query of a request.
+pub const URI_BYTES_MAX: usize = 8 << 10;
 /// Maximum size of a task's payload and of its result, in bytes each.
 pub const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of tasks in one enqueue request.

@@ -71,3 +71,30 @@ async fn a_session_has_the_permissions_of_its_key_on_every_node() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_request_without_a_session_is_not_read() {
+    let cluster = SecureCluster::start(1).await;
+    let client = cluster.client(1, "unused");
+    // With a session, the response would explain that this form has no request.
+    let answer = client.request("POST", "/forms").raw(FORM, "a=1").send().await;
+    assert_eq!((answer.status, answer.header("location")), (303, Some("/login?next=%2F")));
+    let answer = page(&client, "/search?text=a", "").await;
+    assert_eq!(answer.header("location"), Some("/login?next=%2Fsearch%3Ftext%3Da"));
+    log_in(&client, &"a".repeat(40_000)).await.expect_problem(413, "body_too_large");
+    assert_eq!(client.get("/assets/dashboard.css").await.status, 200);
+}
+
+#[tokio::test]
+async fn the_login_leads_only_to_pages_of_the_node() {
+    let cluster = SecureCluster::start(1).await;
+    let secret = fs::read_to_string(cluster.folder().join("client/operator.key"));
+    let secret = secret.expect("the file was written");
+    let client = cluster.client(1, "unused");
+    for next in ["/%09/other.invalid/", "/%0A/other.invalid/", "/%5Cother.invalid/"] {
+        let form = format!("key={}&next={next}", secret.trim());
+        let answer = client.request("POST", "/login").raw(FORM, form).send().await;
+        assert_eq!(answer.header("location"), Some("/"), "{next}");
+        assert!(!client.get(&format!("/login?next={next}")).await.text.contains("other.invalid"));
+    }
+}

@@ -5,6 +5,7 @@ mod connection;
 mod hosts;
 pub(crate) mod listener;
 pub(crate) mod nodes;
+mod offload;
 mod protocol;
 mod service;
 mod tls;
@@ -30,6 +31,7 @@ use crate::shares::{Client, Share, Shares};
 use crate::state::ProcessState;
 use connection::{ConnectionActivity, Http1Connection, IDLE_TIMEOUT, head_timed_out};
 pub(crate) use hosts::Hosts;
+use offload::Offload;
 use protocol::{Protocol, detect_protocol};
 use service::{HttpService, Reserved, Sender};
 
@@ -61,6 +63,7 @@ type ConnectionPermit = (OwnedSemaphorePermit, Share);
 pub(crate) struct HttpServer {
     process: Arc<ProcessState>,
     router: Router,
+    offload: Arc<Offload>,
     connections: Arc<Semaphore>,
     reserved_connections: Arc<Semaphore>,
     held_connections: Arc<Semaphore>,
@@ -79,6 +82,7 @@ impl HttpServer {
         Self {
             process,
             router,
+            offload: Arc::default(),
             connections,
             reserved_connections,
             held_connections: Arc::new(Semaphore::new(HELD_CONNECTIONS)),
@@ -135,6 +139,7 @@ impl HttpServer {
         let service = HttpService {
             process: Arc::clone(&self.process),
             router: self.router.clone(),
+            offload: Arc::clone(&self.offload),
             activity: Arc::new(ConnectionActivity::default()),
             sender: Sender::Client { client, reserved },
         };

@@ -30,10 +30,12 @@ pub(crate) async fn serve(
     drain_timeout: Duration,
 ) {
     let tasks = TaskTracker::new();
+    let offload = Arc::default();
     while let Some(Some(connection)) = closing.run_until_cancelled(connections.recv()).await {
         let service = HttpService {
             process: Arc::clone(&process),
             router: router.clone(),
+            offload: Arc::clone(&offload),
             activity: Arc::new(ConnectionActivity::default()),
             sender: Sender::Node,
         };

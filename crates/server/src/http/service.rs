@@ -12,7 +12,8 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use ferry_api::{Code, routes};
-use futures::StreamExt;
+use ferry_types::limits::URI_BYTES_MAX;
+use futures::{FutureExt, StreamExt};
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONNECTION, HOST, HeaderValue};
 use hyper::{Method, Request, Version};
@@ -21,12 +22,12 @@ use tower::Service;
 
 use super::REJECTION_DELAY;
 use super::connection::{ConnectionActivity, HEAD_TIMEOUT, IDLE_TIMEOUT};
+use super::offload::Offload;
 use crate::request::ForwardedByNode;
 use crate::response::{self, ApiError, StreamingBody};
 use crate::shares::Client;
 use crate::state::ProcessState;
 
-const URI_BYTES_MAX: usize = 8 << 10;
 const HEADERS_MAX: usize = 64;
 /// Maximum total length of a header's name and value.
 const HEADER_BYTES_MAX: usize = 16 << 10;
@@ -36,6 +37,7 @@ const HEADER_BYTES_MAX: usize = 16 << 10;
 pub(super) struct HttpService {
     pub(super) process: Arc<ProcessState>,
     pub(super) router: Router,
+    pub(super) offload: Arc<Offload>,
     pub(super) activity: Arc<ConnectionActivity>,
     pub(super) sender: Sender,
 }
@@ -116,15 +118,21 @@ impl HttpService {
                 }
                 error.into_response()
             }
-            Ok(()) => match self.router.clone().call(request.map(Body::new)).await {
-                Ok(response) => response,
-                Err(never) => match never {},
-            },
+            Ok(()) if Offload::applies_to(&request) => {
+                let client = request.extensions().get::<Client>().cloned();
+                // Boxed, so that the other requests need no memory for it.
+                Box::pin(self.offload.run(client.as_ref(), self.handle(request))).await
+            }
+            Ok(()) => self.handle(request).await,
         };
         self.add_headers(&mut response, is_http1);
         let status = response.status().as_u16();
         self.process.metrics.request_finished(&path, status, started_at.elapsed());
         response
+    }
+
+    fn handle(&self, request: Request<Incoming>) -> impl Future<Output = Response> {
+        self.router.clone().call(request.map(Body::new)).map(|Ok(response)| response)
     }
 
     /// Checks the sender, and adds it to the request.

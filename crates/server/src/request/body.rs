@@ -33,7 +33,7 @@ pub(crate) struct Body {
     pub(crate) reservation: Option<Reservation>,
 }
 
-/// Reads the whole body. If it exceeds `bytes_max`, discards it and returns an error.
+/// Reads the whole body. Returns an error if it exceeds `bytes_max`.
 pub(crate) async fn read<S>(
     headers: &HeaderMap,
     mut chunks: S,
@@ -48,8 +48,8 @@ where
     let seconds =
         announced.unwrap_or(bytes_max).min(bytes_max) as f64 / BYTES_PER_SECOND_MIN as f64;
     let deadline = Instant::now() + TIMEOUT + Duration::from_secs_f64(seconds);
-    if announced.is_some_and(|bytes| bytes > bytes_max) {
-        if !headers.contains_key(EXPECT) {
+    if let Some(bytes) = announced.filter(|bytes| *bytes > bytes_max) {
+        if bytes <= DISCARDED_BYTES_MAX && !headers.contains_key(EXPECT) {
             discard(chunks, deadline).await;
         }
         return Err(too_large(bytes_max));

@@ -3,6 +3,7 @@ use ferry_types::ApiKeyName;
 use hyper::HeaderMap;
 
 use crate::response::ApiError;
+use crate::shares::Client;
 
 /// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +39,12 @@ impl Caller {
             Self::Operator => Self::OPERATOR,
             Self::ApiKey(name) => name.as_str(),
         }
+    }
+
+    /// Returns the client that shares are counted for, unless it is the address of the request. The
+    /// clients of an API key share what one client may use, whatever their addresses are.
+    pub(crate) fn client(&self) -> Option<Client> {
+        self.restricted().map(|name| Client::ApiKey(name.as_str().into()))
     }
 
     /// Returns the API key whose permissions have to be checked, or `None` if the caller has all

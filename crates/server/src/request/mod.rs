@@ -33,8 +33,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 use tokio::time::Instant;
 
-pub(crate) use body::BodyMemory;
-pub(crate) use body::read as read_body;
+pub(crate) use body::{Body as ReceivedBody, BodyMemory, read as read_body};
 pub(crate) use caller::Caller;
 pub(crate) use forwarded_headers::{ForwardedByNode, ForwardedHeaders};
 pub(crate) use key::{RequestKey, StoredKey};
@@ -93,11 +92,7 @@ impl ApiRequest {
             Some(Client::Address(address)) => Some(*address),
             Some(Client::ApiKey(_)) | None => forwarded.as_ref().and_then(|node| node.address),
         };
-        // The clients of an API key share what one client may use, whatever their addresses are.
-        let client = match &caller {
-            Caller::ApiKey(name) => Some(Client::ApiKey(name.as_str().into())),
-            Caller::Anonymous | Caller::Operator => parts.extensions.remove::<Client>(),
-        };
+        let client = caller.client().or_else(|| parts.extensions.remove::<Client>());
         negotiation::check_accept(&parts.headers, media_types(parts.uri.path()))?;
         let query = Query::parse(parts.uri.query().unwrap_or(""))?;
         let key = RequestKey::new(idempotency_key(&parts.headers)?, forwarded.as_ref());

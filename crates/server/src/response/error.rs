@@ -89,6 +89,10 @@ impl ApiError {
         Problem { task: Some(task), ..Problem::new(Code::TaskNotFound, detail) }.into()
     }
 
+    pub(crate) fn problem(&self) -> &Problem {
+        &self.problem
+    }
+
     /// Adds the log index of the state that the error reflects.
     pub(crate) fn at(self, index: LogIndex) -> Self {
         self.header(INDEX, index.get().into())

@@ -84,6 +84,7 @@ async fn an_idle_http2_connection_is_closed() {
     let (mut client, server) = connect().await;
     let process = ProcessState::new(NodeId::new(7), Hosts::new([]), Credentials::default());
     let service = HttpService {
+        offload: Arc::default(),
         router: router(Arc::clone(&process)),
         process,
         activity: Arc::default(),

@@ -1,0 +1,107 @@
+//! Builds the JSON body of a form.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ferry_types::limits::LABELS_MAX;
+use serde::Serialize;
+use serde_json::Number;
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::invalid;
+use crate::format;
+use crate::response::Problem;
+
+/// Maximum number of parts of a name such as `filter.queue`.
+const DEPTH_MAX: usize = 4;
+
+/// A JSON object.
+#[derive(Default, Serialize)]
+pub(super) struct Body(BTreeMap<String, Field>);
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Field {
+    /// Stays text, because parsed JSON can need a hundred times as much memory.
+    Json(Box<RawValue>),
+    Object(Body),
+}
+
+impl Body {
+    /// Adds a field of the form.
+    pub(super) fn add(&mut self, name: &str, text: &str) -> Result<(), Problem> {
+        let (name, kind) = name.split_once(':').unwrap_or((name, "text"));
+        let (kind, is_optional) = kind.strip_suffix('?').map_or((kind, false), |it| (it, true));
+        if is_optional && text.is_empty() {
+            return Ok(());
+        }
+        if name.split('.').nth(DEPTH_MAX).is_some() {
+            return Err(invalid(format!(
+                "The name of a field can have at most {DEPTH_MAX} parts."
+            )));
+        }
+        let value = value(name, kind, text)?;
+        match name.is_empty().then(|| Self::parse(&value)).flatten() {
+            Some(rest) => self.0.extend(rest.0),
+            None => self.insert(name, value),
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_true(&self, name: &str) -> bool {
+        matches!(self.0.get(name), Some(Field::Json(value)) if value.get() == "true")
+    }
+
+    /// Returns no bytes if there are no fields.
+    pub(super) fn to_bytes(&self) -> Bytes {
+        if self.0.is_empty() { Bytes::new() } else { json(self).get().to_owned().into() }
+    }
+
+    /// Returns `None` if the value is not an object.
+    fn parse(value: &RawValue) -> Option<Self> {
+        let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(value.get()).ok()?;
+        Some(Self(fields.into_iter().map(|(name, value)| (name, Field::Json(value))).collect()))
+    }
+
+    /// Sets a field, which can be nested in others.
+    fn insert(&mut self, name: &str, value: Box<RawValue>) {
+        let Some((outer, inner)) = name.split_once('.') else {
+            self.0.insert(name.to_owned(), Field::Json(value));
+            return;
+        };
+        let mut nested = match self.0.remove(outer) {
+            Some(Field::Object(nested)) => nested,
+            Some(Field::Json(text)) => Self::parse(&text).unwrap_or_default(),
+            None => Self::default(),
+        };
+        nested.insert(inner, value);
+        self.0.insert(outer.to_owned(), Field::Object(nested));
+    }
+}
+
+fn value(name: &str, kind: &str, text: &str) -> Result<Box<RawValue>, Problem> {
+    let expected = |expected: &str| invalid(format!("{name} must be {expected}, not {text}."));
+    Ok(match kind {
+        _ if text.is_empty() => RawValue::NULL.to_owned(),
+        "json" => serde_json::from_str(text)
+            .map_err(|error| invalid(format!("{name} is not valid JSON: {error}.")))?,
+        "number" => json(&text.parse::<Number>().map_err(|_| expected("a number"))?),
+        "duration" => {
+            let millis = format::parse_duration(text);
+            json(&millis.ok_or_else(|| expected("a time like 30s, 5m or 2h"))?)
+        }
+        "labels" if text.split(',').nth(LABELS_MAX).is_some() => {
+            return Err(invalid(format!("{name} can have at most {LABELS_MAX} labels.")));
+        }
+        "labels" => {
+            let labels = text.split(',').map(|label| label.trim().split_once('='));
+            let labels: Option<BTreeMap<_, _>> = labels.collect();
+            json(&labels.ok_or_else(|| expected("name=value"))?)
+        }
+        _ => json(&text),
+    })
+}
+
+fn json(value: &impl Serialize) -> Box<RawValue> {
+    to_raw_value(value).expect("all keys are strings")
+}
