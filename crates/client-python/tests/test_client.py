@@ -105,6 +105,19 @@ def test_rejected_requests_are_not_retried() -> None:
     assert len(keys) == 1
 
 
+@pytest.mark.parametrize("code", ["unauthorized", "forbidden", "lease_not_found", "disk_full"])
+def test_outcome_stays_unknown_if_a_retry_is_rejected_early(code: str) -> None:
+    # A forbidden write is sent once more, because there may be a new API key.
+    with fake_node([DROP, code, code]) as (url, keys), pytest.raises(OutcomeUnknown) as unknown:
+        write(url)
+    assert code in str(unknown.value) and unknown.value.key == keys[0]
+
+
+def test_a_rejection_by_the_state_machine_ends_an_unknown_outcome() -> None:
+    with fake_node([DROP, "wrong_state"]) as (url, _), pytest.raises(RequestRejected):
+        write(url)
+
+
 def test_outcome_is_unknown_only_if_a_write_was_sent() -> None:
     with pytest.raises(ClusterUnavailable):
         write(UNREACHABLE, timeout=0.2)

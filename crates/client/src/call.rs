@@ -92,7 +92,17 @@ impl Call {
                 }
                 Attempt::Refused(problem) => {
                     shared.servers.prefer(server);
-                    return Err(Error::Refused(problem));
+                    return Err(match &self.retry {
+                        Retry::WithKey(key)
+                            if maybe_applied && !CONCLUSIVE.contains(&problem.code) =>
+                        {
+                            let cause = Cause::Problem { url: node.name(), problem };
+                            Error::Unknown { key: Some(key.clone()), cause }
+                        }
+                        Retry::WithKey(_) | Retry::Always | Retry::IfNotApplied => {
+                            Error::Refused(problem)
+                        }
+                    });
                 }
                 Attempt::NotWritten(cause) => cause,
                 Attempt::Unknown(cause) => {
@@ -325,6 +335,23 @@ const NOT_PROCESSED: [Code; 5] = [
     Code::TooManyConnections,
     Code::TooManyRequests,
     Code::RequestTimeout,
+];
+
+/// Codes that a node only sends if it has no stored response for the idempotency key. Other
+/// rejections say nothing about an earlier attempt. For example, an API key that was deleted in the
+/// meantime gets `unauthorized`, and one that has lost a queue gets `task_not_found`.
+const CONCLUSIVE: [Code; 11] = [
+    Code::QueueNotFound,
+    Code::LimitNotFound,
+    Code::ApiKeyNotFound,
+    Code::LeaseLost,
+    Code::WrongState,
+    Code::AlreadyExists,
+    Code::NotEmpty,
+    Code::IdempotencyMismatch,
+    Code::DependencyCycle,
+    Code::QueueFull,
+    Code::QuotaExceeded,
 ];
 
 /// Determines the outcome of a failed attempt from the code of the problem. Codes without a special

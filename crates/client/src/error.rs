@@ -27,7 +27,8 @@ pub enum Error {
         cause: Cause,
     },
     /// The write may or may not have been applied. Retry with the same key: it is applied only
-    /// once.
+    /// once. If a retry was rejected, for example because the API key was deleted, `cause` contains
+    /// this problem. Remove its cause first.
     #[error("the outcome is unknown{}", hint(.key.as_ref()))]
     Unknown {
         /// Idempotency key for the retry. `None` for changes to the cluster's nodes: check the

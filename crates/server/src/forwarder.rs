@@ -13,8 +13,8 @@ use ferry_types::{IdempotencyKey, NodeId};
 use futures::StreamExt;
 use futures::future::ready;
 use hyper::header::{
-    ACCEPT, ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, LOCATION,
-    RETRY_AFTER, WWW_AUTHENTICATE,
+    ACCEPT, ALLOW, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, LOCATION, RETRY_AFTER,
+    WWW_AUTHENTICATE,
 };
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Request, StatusCode};
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 
 use self::connector::Connector;
 use crate::request::ApiRequest;
-use crate::response::{self, StreamingBody};
+use crate::response;
 
 /// Request headers that the leader needs.
 const REQUEST_HEADERS: [HeaderName; 6] = [
@@ -109,7 +109,7 @@ impl Forwarder {
         &self,
         forward: &ForwardRequest<'_>,
     ) -> Result<ForwardedResponse, ForwardError> {
-        let exchange = async { read_response(self.request(forward).await?).await };
+        let exchange = async { read_response(self.request(forward).await?, forward).await };
         let result = timeout(time_limit(forward), exchange).await;
         result.unwrap_or(Err(ForwardError::OutcomeUnknown))
     }
@@ -123,15 +123,13 @@ impl Forwarder {
         let sent = timeout(time_limit(forward), self.request(forward)).await;
         let stream = sent.map_err(|_elapsed| ForwardError::OutcomeUnknown)??;
         if !stream.status().is_success() {
-            return read_response(stream).await;
+            return read_response(stream, forward).await;
         }
-        let (status, mut headers) = (stream.status(), response_headers(&stream));
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        let (status, headers) = (stream.status(), response_headers(&stream));
         // If the connection breaks, the stream ends normally, as it does when the leader changes.
         let chunks = stream.into_body().into_data_stream().take_until(Box::pin(end));
         let body = Body::from_stream(chunks.take_while(|chunk| ready(chunk.is_ok())));
-        let mut response = (status, headers, body).into_response();
-        response.extensions_mut().insert(StreamingBody);
+        let response = response::mark_stream((status, headers, body).into_response());
         Ok(ForwardedResponse { response, is_rejected_before_log: false })
     }
 
@@ -197,7 +195,10 @@ fn response_headers(response: &Response) -> HeaderMap {
     headers
 }
 
-async fn read_response(response: Response) -> Result<ForwardedResponse, ForwardError> {
+async fn read_response(
+    response: Response,
+    forward: &ForwardRequest<'_>,
+) -> Result<ForwardedResponse, ForwardError> {
     let (status, headers) = (response.status(), response_headers(&response));
     let body = body::to_bytes(response.into_body(), usize::MAX).await;
     let body = body.map_err(|_| ForwardError::OutcomeUnknown)?;
@@ -205,7 +206,8 @@ async fn read_response(response: Response) -> Result<ForwardedResponse, ForwardE
         StatusCode::SERVICE_UNAVAILABLE if !is_final(&body) => Err(ForwardError::NotWritten),
         StatusCode::GATEWAY_TIMEOUT => Err(ForwardError::OutcomeUnknown),
         _ => {
-            let is_rejected_before_log = is_rejected_before_log(status, &body);
+            let is_rejected_before_log = is_rejected_before_log(status, &body)
+                || forward.request.caller.may_be_denied(status);
             let response = (status, headers, body).into_response();
             Ok(ForwardedResponse { response, is_rejected_before_log })
         }

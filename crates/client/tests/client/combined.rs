@@ -82,3 +82,25 @@ async fn forbidden_writes_are_repeated_with_a_new_api_key() {
     std::fs::write(&file, "new".repeat(12)).expect("the file is writable");
     tokio::try_join!(ack(&client, 1).send(), ack(&client, 2).send()).expect("the new key is used");
 }
+
+#[tokio::test]
+async fn combined_writes_stay_unknown_if_their_retry_lacks_a_permission() {
+    let retries: [fn() -> Reply; 2] = [
+        || Reply::problem(Code::Unauthorized),
+        || {
+            let result = json!({"status": 403, "body": Problem::new(Code::Forbidden, "changed")});
+            Reply::Json(200, json!({"results": [result, result]}).to_string())
+        },
+    ];
+    for retry in retries {
+        let script = move |number, _: &_| if number == 0 { Reply::Close } else { retry() };
+        let server = FakeServer::start(script).await;
+        // The second URL is tried without a pause.
+        let client = Client::builder().servers([&server.url; 2]).build().expect("the URL is valid");
+        let outcomes = tokio::join!(ack(&client, 1).send(), ack(&client, 2).send());
+        let are_unknown =
+            matches!(outcomes, (Err(Error::Unknown { .. }), Err(Error::Unknown { .. })));
+        assert!(are_unknown, "{outcomes:?}");
+        assert!(server.seen().iter().all(|seen| seen.line == "POST /v1/writes"));
+    }
+}

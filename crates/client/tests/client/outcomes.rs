@@ -104,6 +104,37 @@ async fn a_write_that_may_be_applied_stays_unknown() {
 }
 
 #[tokio::test]
+async fn only_a_rejection_by_the_state_machine_ends_an_unknown_outcome() {
+    for (code, is_unknown) in [
+        (Code::Unauthorized, true),
+        (Code::Forbidden, true),
+        (Code::TaskNotFound, true),
+        (Code::UnknownField, true),
+        (Code::DiskFull, true),
+        (Code::TooManyWaiters, true),
+        (Code::QueueFull, false),
+        (Code::LeaseLost, false),
+    ] {
+        let server = FakeServer::start(move |number, _| match number {
+            0 => Reply::Close,
+            _ => Reply::problem(code),
+        });
+        let server = server.await;
+        let client = Client::builder().server(&server.url).build().expect("the URL is valid");
+        let problem = match client.enqueue(&mail(), task()).await {
+            Err(Error::Unknown { key: Some(_), cause: Cause::Problem { problem, .. } })
+                if is_unknown =>
+            {
+                problem
+            }
+            Err(Error::Refused(problem)) if !is_unknown => problem,
+            other => panic!("{code}: {other:?}"),
+        };
+        assert_eq!((problem.code, server.seen().len()), (code, 2));
+    }
+}
+
+#[tokio::test]
 async fn rejections_are_not_retried() {
     for code in [Code::QueueFull, Code::InvalidArgument, Code::LeaseLost, Code::DiskFull] {
         let server = FakeServer::start(move |_, _| Reply::problem(code)).await;

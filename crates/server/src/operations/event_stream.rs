@@ -81,6 +81,7 @@ impl TaskEventStream {
             self.has_started = true;
             return Some(Bytes::from_static(b": events\n\n"));
         }
+        let keep_alive_at = Instant::now() + KEEP_ALIVE_INTERVAL;
         loop {
             let applied = self.replica.applied_index();
             let turn = self.stopping.run_until_cancelled(self.wait_for_turn()).await?;
@@ -98,8 +99,12 @@ impl TaskEventStream {
             if !text.is_empty() {
                 return Some(text.into());
             }
-            if !may_have_more && let Some(keep_alive) = self.wait().await? {
-                return Some(keep_alive);
+            if !may_have_more {
+                self.wait(keep_alive_at).await?;
+            }
+            if Instant::now() >= keep_alive_at {
+                // With the index, a client that reconnects skips the events that were filtered out.
+                return Some(format!(": alive\nid: {}\n\n", self.last).into());
             }
         }
     }
@@ -121,26 +126,14 @@ impl TaskEventStream {
         Some(self.reads.take(client, 1).await)
     }
 
-    /// Waits for new log entries. Returns `Some(None)` when there are some, a chunk if it is time
-    /// for a keep-alive, and `None` if the stream ends.
-    async fn wait(&self) -> Option<Option<Bytes>> {
+    /// Waits for new log entries, at most until `deadline`. Returns `None` if the stream ends.
+    async fn wait(&self, deadline: Instant) -> Option<()> {
         let next = LogIndex::new(self.last.get().saturating_add(1));
-        tokio::select! {
-            applied = self.replica.applied(next, KEEP_ALIVE_INTERVAL) => match applied {
-                Ok(_) => Some(None),
-                Err(ReadError::NotReached { .. }) => Some(Some(self.keep_alive())),
-                Err(ReadError::NoLeader | ReadError::Stopped) => None,
-            },
-            () = self.stopping.cancelled() => None,
-        }
-    }
-
-    /// Returns a keep-alive comment. With a queue filter, it includes the last index, so that the
-    /// client does not start too far back when it reconnects.
-    fn keep_alive(&self) -> Bytes {
-        match self.queue {
-            Some(_) => format!(": alive\nid: {}\n\n", self.last).into(),
-            None => Bytes::from_static(b": alive\n\n"),
+        let applied =
+            self.replica.applied(next, deadline.saturating_duration_since(Instant::now()));
+        match self.stopping.run_until_cancelled(applied).await? {
+            Ok(_) | Err(ReadError::NotReached { .. }) => Some(()),
+            Err(ReadError::NoLeader | ReadError::Stopped) => None,
         }
     }
 

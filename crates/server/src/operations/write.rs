@@ -72,7 +72,8 @@ pub(super) async fn propose<C>(
             return Ok(WriteOutcome::Forwarded(response));
         }
         let (mut command, context) = build()?;
-        access::authorize(services, request, &mut command, router.remaining()).await?;
+        let authorized = access::authorize(services, request, &mut command, router.remaining());
+        authorized.await.map_err(|error| router.final_error(error))?;
         if adds_tasks(&command)
             && let Some((node, shortage)) = services.resources.shortage()
         {

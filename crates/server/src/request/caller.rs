@@ -1,6 +1,6 @@
 use ferry_api::headers::FERRY_CALLER;
 use ferry_types::ApiKeyName;
-use hyper::HeaderMap;
+use hyper::{HeaderMap, StatusCode};
 
 use crate::response::ApiError;
 use crate::shares::Client;
@@ -45,6 +45,12 @@ impl Caller {
     /// clients of an API key share what one client may use, whatever their addresses are.
     pub(crate) fn client(&self) -> Option<Client> {
         self.restricted().map(|name| Client::ApiKey(name.as_str().into()))
+    }
+
+    /// Returns true if a response can mean that the API key lacks a permission or is not valid.
+    /// Such a response says nothing about an earlier attempt, because the key may have changed.
+    pub(crate) fn may_be_denied(&self, status: StatusCode) -> bool {
+        self.restricted().is_some() && matches!(status.as_u16(), 401 | 403 | 404)
     }
 
     /// Returns the API key whose permissions have to be checked, or `None` if the caller has all

@@ -73,12 +73,15 @@ pub(crate) fn stream(
     let chunks = chunks.inspect(move |_| {
         let _: &Option<Share> = &share;
     });
-    let headers = [
-        (CONTENT_TYPE, HeaderValue::from_static(media_type)),
-        (CACHE_CONTROL, HeaderValue::from_static("no-store")),
-        (INDEX, index.get().into()),
-    ];
-    let mut response = (StatusCode::OK, headers, Body::from_stream(chunks)).into_response();
+    let headers =
+        [(CONTENT_TYPE, HeaderValue::from_static(media_type)), (INDEX, index.get().into())];
+    mark_stream((StatusCode::OK, headers, Body::from_stream(chunks)).into_response())
+}
+
+/// Marks a response as a stream, which proxies must neither store nor delay.
+pub(crate) fn mark_stream(mut response: Response) -> Response {
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     response.extensions_mut().insert(StreamingBody);
     response
 }

@@ -35,12 +35,14 @@ pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Resp
         }
         let writes = request.json_with_bodies::<WritesRequest>()?.check()?;
         let responses = execute(&services, &request, writes).await;
-        // A write is rejected for lack of space even if an earlier attempt is still on its way to
-        // the log (G12).
+        // A write is rejected for lack of space or of a permission even if an earlier attempt is in
+        // the log, or on its way there (G12).
         let is_retry = request.forwarded.as_ref().is_some_and(|forwarded| forwarded.is_retry);
-        let lacks_space =
-            |response: &Response| response.status() == StatusCode::INSUFFICIENT_STORAGE;
-        if (is_retry || router.may_have_written()) && responses.iter().any(lacks_space) {
+        let is_inconclusive = |response: &Response| {
+            let status = response.status();
+            status == StatusCode::INSUFFICIENT_STORAGE || request.caller.may_be_denied(status)
+        };
+        if (is_retry || router.may_have_written()) && responses.iter().any(is_inconclusive) {
             return Err(ApiError::outcome_unknown());
         }
         if responses.iter().all(is_final) {

@@ -7,6 +7,7 @@ use ferry_core::TaskView;
 use ferry_replica::Replica;
 use ferry_types::{LeaseId, TaskId};
 use futures::{Stream, stream};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::Workers;
@@ -120,6 +121,7 @@ impl AssignmentStream {
                 return Some(text);
             }
         }
+        let keep_alive_at = Instant::now() + KEEP_ALIVE_INTERVAL;
         loop {
             tokio::select! {
                 tasks = self.receiver.next() => {
@@ -133,7 +135,7 @@ impl AssignmentStream {
                         return Some(text.into());
                     }
                 }
-                () = tokio::time::sleep(KEEP_ALIVE_INTERVAL) => {
+                () = sleep_until(keep_alive_at) => {
                     return Some(self.format.keep_alive());
                 }
                 () = self.stopping.cancelled() => return None,

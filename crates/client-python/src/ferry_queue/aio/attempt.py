@@ -23,6 +23,21 @@ MAYBE_WRITTEN = {"outcome_unknown", "index_not_reached", "idempotency_in_flight"
 TEMPORARY_STATUSES = {408, 429, 500, 502, 503, 504}
 # Codes that come with such a status, but that the caller has to handle.
 LIMIT_REACHED = {"queue_full", "quota_exceeded", "too_many_waiters"}
+# Codes that a node only sends if it has no stored response for the idempotency key. Other
+# rejections, such as that of a deleted API key, say nothing about an earlier attempt.
+CONCLUSIVE = {
+    "queue_not_found",
+    "limit_not_found",
+    "api_key_not_found",
+    "lease_lost",
+    "wrong_state",
+    "already_exists",
+    "not_empty",
+    "idempotency_mismatch",
+    "dependency_cycle",
+    "queue_full",
+    "quota_exceeded",
+}
 
 
 @dataclass

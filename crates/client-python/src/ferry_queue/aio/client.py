@@ -26,7 +26,14 @@ from urllib.parse import quote
 
 import httpx
 
-from ferry_queue.aio.attempt import RESPONSE_DELAY, Answer, AttemptFailed, Request, error_from
+from ferry_queue.aio.attempt import (
+    CONCLUSIVE,
+    RESPONSE_DELAY,
+    Answer,
+    AttemptFailed,
+    Request,
+    error_from,
+)
 from ferry_queue.aio.outbox import Outbox, is_combinable
 from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown, RequestRejected
 
@@ -202,8 +209,10 @@ class Client:
                 maybe_written = maybe_written or failure.maybe_written
                 retry_after = failure.retry_after
                 cause = f"{url}: {failure}"
-            except RequestRejected:
+            except RequestRejected as error:
                 self.servers.prefer(index)
+                if request.key is not None and maybe_written and error.code not in CONCLUSIVE:
+                    raise OutcomeUnknown(f"{url}: {error}", request.key) from error
                 raise
             else:
                 self.servers.prefer(index)
