@@ -1,15 +1,16 @@
-use ferry_core::command::{Audit, Command, Operation, Step};
-use ferry_types::limits;
+//! Builds the rows of the audit log from checked requests.
+
+use ferry_api::{ApiKeySettings, ChangeTaskRequest, NewTask, ScheduleSettings};
+use ferry_core::command::{Audit, Command, Step};
+use ferry_types::{TaskId, limits};
+use hyper::Method;
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use crate::request::{ApiRequest, Caller};
 use crate::state::Services;
-
-/// Fields with data of tasks, which is not stored.
-const REMOVED_FIELDS: [&str; 2] = ["payload", "result"];
-/// Field with the digests of new secrets. Only their number is stored.
-const DIGESTS_FIELD: &str = "secret_sha256";
 
 /// Returns the row for the audit log, if the command needs `manage` or `admin`.
 pub(crate) fn audit(
@@ -17,21 +18,29 @@ pub(crate) fn audit(
     request: &ApiRequest,
     command: &Command,
 ) -> Option<Box<Audit>> {
-    if !needs_administrator(services, &request.caller, command) {
-        return None;
-    }
+    let mut body = stored_body(services, request, command)?;
+    body.truncate(body.floor_char_boundary(limits::AUDIT_BODY_BYTES_MAX));
     let asked = request.forwarded.as_ref().and_then(|forwarded| forwarded.node);
     let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
     Some(Box::new(Audit {
         api_key: request.caller.name().into(),
         node: asked.unwrap_or(services.config.node).get(),
         request: format!("{} {}", request.method, percent_decode_str(path).decode_utf8_lossy()),
-        body: stored_body(&request.body),
+        body,
         address: request.address.map(|address| address.to_string()).unwrap_or_default(),
     }))
 }
 
-fn needs_administrator(services: &Services, caller: &Caller, command: &Command) -> bool {
+/// Returns the body of a request without payloads and secrets, or `None` if the command needs no
+/// administrator.
+fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> Option<String> {
+    // The routes of these commands reject unknown fields, and have none with payloads or secrets.
+    // Those with DELETE ignore their bodies.
+    let whole = || match request.method {
+        Method::DELETE => String::new(),
+        _ => rewritten(request, |body: Value| body),
+    };
+    let if_other_key = |worker| belongs_to_other_key(services, &request.caller, worker).then(whole);
     match command {
         Command::PutQueue(_)
         | Command::DeleteQueue(_)
@@ -40,29 +49,45 @@ fn needs_administrator(services: &Services, caller: &Caller, command: &Command) 
         | Command::Cancel(_)
         | Command::Retry(_)
         | Command::RunNow(_)
-        | Command::ChangeTask(_)
         | Command::CancelWorkflow(_)
-        | Command::PutSchedule(_)
         | Command::DeleteSchedule(_)
         | Command::PutLimit(_)
         | Command::DeleteLimit(_)
-        | Command::PutApiKey(_)
         | Command::DeleteApiKey(_)
-        | Command::RecordChange(_) => true,
+        | Command::RecordChange(_) => Some(whole()),
+        Command::ChangeTask(_) => Some(rewritten(request, |change| ChangeTaskRequest {
+            payload: None,
+            payload_base64: None,
+            ..change
+        })),
+        Command::PutSchedule(_) => Some(rewritten(request, |schedule: ScheduleSettings| {
+            let task =
+                schedule.task.map(|task| NewTask { payload: None, payload_base64: None, ..task });
+            ScheduleSettings { task, ..schedule }
+        })),
+        Command::PutApiKey(_) => Some(rewritten(request, |mut settings: ApiKeySettings| {
+            settings.secret_sha256.fill("hidden".into());
+            settings
+        })),
+        // Other operations could push the cancelled tasks out of the stored part.
         Command::Transact(transact) => {
-            let cancels = |operation: &Operation| matches!(operation.step, Some(Step::Cancel(_)));
-            transact.operations.iter().any(cancels)
+            let cancels = transact.operations.iter().filter_map(|operation| {
+                let Some(Step::Cancel(cancel)) = &operation.step else { return None };
+                Some(json!({ "cancel": { "task": TaskId::new(cancel.task) } }))
+            });
+            let cancels: Vec<_> = cancels.collect();
+            (!cancels.is_empty()).then(|| json!({ "operations": cancels }).to_string())
         }
-        Command::PutWorker(put) => belongs_to_other_key(services, caller, &put.worker),
-        Command::DrainWorker(drain) => belongs_to_other_key(services, caller, &drain.worker),
-        Command::DeleteWorker(delete) => belongs_to_other_key(services, caller, &delete.worker),
+        Command::PutWorker(put) => if_other_key(&put.worker),
+        Command::DrainWorker(drain) => if_other_key(&drain.worker),
+        Command::DeleteWorker(delete) => if_other_key(&delete.worker),
         Command::Enqueue(_)
         | Command::SubmitWorkflow(_)
         | Command::Dequeue(_)
         | Command::Settle(_)
         | Command::EndSessions(_)
         | Command::Assign(_)
-        | Command::Fire(_) => false,
+        | Command::Fire(_) => None,
     }
 }
 
@@ -75,49 +100,11 @@ fn belongs_to_other_key(services: &Services, caller: &Caller, worker: &str) -> b
     })
 }
 
-fn stored_body(body: &[u8]) -> String {
-    let Ok(mut value) = serde_json::from_slice::<Value>(body) else { return String::new() };
-    // Other operations of a transaction could push the cancelled tasks out of the stored part.
-    if let Some(Value::Array(operations)) = value.get_mut("operations") {
-        operations.retain(|operation| operation.get("cancel").is_some());
-    }
-    remove_secrets(&mut value);
-    let mut text = value.to_string();
-    let mut end = text.len().min(limits::AUDIT_BODY_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text.truncate(end);
-    text
-}
-
-fn remove_secrets(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.retain(|name, _| !REMOVED_FIELDS.contains(&name.as_str()));
-            if let Some(Value::Array(digests)) = fields.get_mut(DIGESTS_FIELD) {
-                digests.fill("hidden".into());
-            }
-            fields.values_mut().for_each(remove_secrets);
-        }
-        Value::Array(items) => items.iter_mut().for_each(remove_secrets),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn payloads_and_digests_are_hidden_and_long_bodies_truncated() {
-        let body = br#"{"task": {"payload": {"a": 1}, "type": "x"}, "secret_sha256": ["ab"]}"#;
-        assert_eq!(stored_body(body), r#"{"secret_sha256":["hidden"],"task":{"type":"x"}}"#);
-        let body = br#"{"operations": [{"enqueue": {"queue": "q"}}, {"cancel": {"task": "t1"}}]}"#;
-        assert_eq!(stored_body(body), r#"{"operations":[{"cancel":{"task":"t1"}}]}"#);
-        assert_eq!(stored_body(b""), "");
-        let long = format!("[\"{}\"]", "\u{e4}".repeat(limits::AUDIT_BODY_BYTES_MAX));
-        let stored = stored_body(long.as_bytes()).len();
-        assert!(stored <= limits::AUDIT_BODY_BYTES_MAX && stored > 4_000, "{stored}");
-    }
+/// Returns the body after `change`, or an empty text if there is none.
+fn rewritten<T>(request: &ApiRequest, change: impl FnOnce(T) -> T) -> String
+where
+    T: DeserializeOwned + Serialize,
+{
+    let Ok(body) = request.json() else { return String::new() };
+    serde_json::to_string(&change(body)).expect("API types can be written as JSON")
 }

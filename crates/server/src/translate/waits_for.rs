@@ -1,7 +1,8 @@
-//! Explains in sentences why tasks wait.
+//! Explains in sentences why tasks wait. They name only tasks and limits that the caller may read.
 
 use std::time::Duration;
 
+use ferry_api::routes;
 use ferry_api::{WaitReason, WaitsFor};
 use ferry_core::{Hold, Machine, StateName};
 use ferry_types::{Permission, TaskId, Timestamp};
@@ -18,10 +19,14 @@ pub(crate) fn queue_waits_for(
     if machine.queue(queue)?.counts.ready == 0 {
         return None;
     }
-    match machine.hold_of_queue(queue) {
-        Some(hold) => Some(describe(machine, grants, hold, now)),
-        None => no_worker(machine, queue, now),
+    let waits_for = match machine.hold_of_queue(queue) {
+        Some(hold) => describe(machine, grants, hold, now),
+        None => no_worker(machine, queue, now)?,
+    };
+    if grants.allows(Permission::Read, queue) {
+        return Some(waits_for);
     }
+    Some(because(waits_for.reason, "The details need the permission read for the queue.".into()))
 }
 
 /// Returns the reason why a task waits, if it does.
@@ -38,17 +43,27 @@ pub(crate) fn task_waits_for(
     no_worker(machine, task.queue.as_str(), now)
 }
 
+fn because(reason: WaitReason, message: String) -> WaitsFor {
+    WaitsFor { reason, message, task: None, name: None, until: None }
+}
+
 fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) -> WaitsFor {
-    let because =
-        |reason, message: String| WaitsFor { reason, message, task: None, name: None, until: None };
+    // Dependencies and holders of locks can be in any queue.
+    let is_readable = |task: &TaskId| {
+        let queue = machine.queue_of_task(*task);
+        queue.is_some_and(|queue| grants.allows(Permission::Read, queue.as_str()))
+    };
     match hold {
         Hold::NotDue(until) => WaitsFor {
             until: Some(until),
             ..because(WaitReason::Time, format!("It is due {}.", at(until, now)))
         },
         Hold::Dependencies(tasks) => WaitsFor {
-            task: tasks.first().copied(),
-            ..because(WaitReason::Dependencies, format!("It depends on {}.", list(&tasks)))
+            task: tasks.iter().copied().find(is_readable),
+            ..because(
+                WaitReason::Dependencies,
+                format!("It depends on {}.", list(&tasks, is_readable)),
+            )
         },
         Hold::Paused => because(WaitReason::Paused, "The queue is paused.".into()),
         Hold::Concurrency(max) => because(
@@ -62,6 +77,9 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
                 format!("The rate limit of the queue allows the next task {}.", at(until, now)),
             )
         },
+        Hold::Limit(..) if grants.check_route(routes::GET_LIMIT.access).is_err() => {
+            because(WaitReason::Limit, "A limit is reached.".into())
+        }
         Hold::Limit(name, until) => {
             let message = match until {
                 Some(until) => format!("The limit {name} allows the next task {}.", at(until, now)),
@@ -80,16 +98,12 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
             WaitsFor { task, name: Some(key), ..because(WaitReason::Key, message) }
         }
         Hold::Lock(lock, task) => {
-            // The task can be in any queue.
-            let queue = machine.queue_of_task(task);
-            let is_readable =
-                queue.is_some_and(|queue| grants.allows(Permission::Read, queue.as_str()));
-            let holder = match is_readable {
-                true => running(machine, task, now),
-                false => "a task of another queue".into(),
+            let task = Some(task).filter(is_readable);
+            let holder = match task {
+                Some(task) => running(machine, task, now),
+                None => "a task of another queue".into(),
             };
             let message = format!("The lock {lock} is held by {holder}.");
-            let task = Some(task).filter(|_| is_readable);
             WaitsFor { task, name: Some(lock), ..because(WaitReason::Lock, message) }
         }
         Hold::Requirements => because(
@@ -107,13 +121,8 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
 fn no_worker(machine: &Machine, queue: &str, now: Timestamp) -> Option<WaitsFor> {
     let is_idle = machine.traffic(queue, now).is_some_and(|traffic| traffic.workers == 0)
         && machine.queue(queue).is_some_and(|view| view.counts.leased == 0);
-    is_idle.then(|| WaitsFor {
-        reason: WaitReason::Worker,
-        message: "No worker has taken tasks from the queue in the last 5 minutes.".into(),
-        task: None,
-        name: None,
-        until: None,
-    })
+    let message = "No worker has taken tasks from the queue in the last 5 minutes.";
+    is_idle.then(|| because(WaitReason::Worker, message.into()))
 }
 
 /// Returns a task with its worker and the time since its lease began.
@@ -132,10 +141,16 @@ fn at(until: Timestamp, now: Timestamp) -> String {
     format!("in {}", words(until.saturating_since(now)))
 }
 
-fn list(tasks: &[TaskId]) -> String {
-    let names: Vec<String> = tasks.iter().map(ToString::to_string).collect();
-    let more = if tasks.len() == Hold::DEPENDENCIES_MAX { " and perhaps others" } else { "" };
-    format!("{}{more}", names.join(", "))
+fn list(tasks: &[TaskId], is_readable: impl Fn(&TaskId) -> bool) -> String {
+    let names: Vec<_> =
+        tasks.iter().filter(|task| is_readable(task)).map(TaskId::to_string).collect();
+    let rest = match names.len() {
+        0 => "tasks of other queues",
+        count if count < tasks.len() => ", and on tasks of other queues",
+        Hold::DEPENDENCIES_MAX => " and perhaps others",
+        _ => "",
+    };
+    names.join(", ") + rest
 }
 
 /// Formats a duration for a sentence, in its largest unit.
