@@ -25,12 +25,30 @@ impl EventStream {
     /// Returns the next event, or `None` once the stream has ended.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
-            while let Some((block, rest)) = self.text.split_once("\n\n") {
-                let event = parse_event(block);
+            if let Some(event) = parse_event(&self.block().await?) {
+                return Some(event);
+            }
+        }
+    }
+
+    /// Waits for a keep-alive, and returns the log index that it contains.
+    pub async fn keep_alive(&mut self) -> u64 {
+        loop {
+            let block = self.block().await.expect("the server keeps the stream open");
+            if let Some(rest) = block.strip_prefix(": alive") {
+                let index = rest.strip_prefix("\nid: ").and_then(|index| index.parse().ok());
+                return index.expect("a keep-alive has an id");
+            }
+        }
+    }
+
+    /// Returns the lines before the next empty one.
+    async fn block(&mut self) -> Option<String> {
+        loop {
+            if let Some((block, rest)) = self.text.split_once("\n\n") {
+                let block = block.to_owned();
                 self.text = rest.to_owned();
-                if event.is_some() {
-                    return event;
-                }
+                return Some(block);
             }
             let chunk = self.response.chunk().await.ok()??;
             self.text.push_str(std::str::from_utf8(&chunk).expect("events are valid UTF-8"));

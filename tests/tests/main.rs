@@ -81,6 +81,13 @@ mod faults {
     mod paused_leader;
 }
 
+/// Proxies, name servers and container platforms.
+mod networks {
+    mod kubernetes;
+    mod names;
+    mod streams;
+}
+
 /// Invalid requests, which must be rejected without any effect.
 mod requests {
     pub(crate) mod bad_input;
@@ -88,13 +95,16 @@ mod requests {
     mod combined_writes;
     mod dashboard;
     mod fuzz;
+    mod quoted_keys;
 }
 
 /// Attacks, and the replacement of keys and certificates.
 mod security {
     mod attacks;
+    pub(crate) mod borders;
     mod dashboard;
     mod renewal;
+    mod revocation;
 }
 
 mod command_line {

@@ -3,16 +3,28 @@
 use std::fs;
 use std::path::Path;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+};
 
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
     pub fn generate() -> Self {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("keys can be generated");
+        Self::until(4_000)
+    }
+
+    /// Generates an authority that expires when `year` begins.
+    pub fn until(year: i32) -> Self {
+        let (params, key) = authority_until(year);
         Self(CertifiedIssuer::self_signed(params, key).expect("the parameters are valid"))
+    }
+
+    /// Signs an intermediate authority that expires when `year` begins.
+    pub fn intermediate_until(&self, year: i32) -> Self {
+        let (mut params, key) = authority_until(year);
+        params.distinguished_name.push(DnType::CommonName, "intermediate");
+        Self(CertifiedIssuer::signed_by(params, key, &self.0).expect("the parameters are valid"))
     }
 
     pub fn pem(&self) -> String {
@@ -38,4 +50,11 @@ impl Authority {
         }
         certificate.der().to_vec()
     }
+}
+
+fn authority_until(year: i32) -> (CertificateParams, KeyPair) {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = date_time_ymd(year, 1, 1);
+    (params, KeyPair::generate().expect("keys can be generated"))
 }

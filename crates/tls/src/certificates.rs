@@ -58,7 +58,8 @@ impl Certificates {
         Ok(true)
     }
 
-    /// Returns the time from which the certificate, or all authorities, are no longer accepted.
+    /// Returns the time from which the certificate, an intermediate one or their authority is no
+    /// longer accepted.
     pub fn expires_at(&self) -> Timestamp {
         self.current().expires_at
     }
@@ -253,5 +254,25 @@ mod tests {
         assert!(is_valid_for(&by_address, "127.0.0.2") && !is_valid_for(&by_address, "127.0.0.1"));
         let by_address = write(dir.path(), &authority, "::1");
         assert!(is_valid_for(&by_address, "[::1]"));
+    }
+
+    #[test]
+    fn a_certificate_expires_with_the_first_one_on_the_path_to_its_authority() {
+        let dir = tempfile::tempdir().expect("a directory can be created");
+        let year_of_expiry = |root: &Authority, intermediate_until| {
+            let intermediate = root.intermediate_until(intermediate_until);
+            write(dir.path(), &intermediate, "node-1");
+            let files = files(dir.path());
+            let own = fs::read_to_string(&files.certificate).expect("the file was written");
+            fs::write(&files.certificate, own + &intermediate.pem()).expect("it is writable");
+            // While an authority is replaced, nodes also trust others.
+            let trusted = [&Authority::until(2_900), root, &Authority::until(2_100)];
+            fs::write(&files.authority, trusted.map(Authority::pem).concat())
+                .expect("it is writable");
+            let certificates = Certificates::load(files).expect("the files are valid");
+            certificates.expires_at().to_string()[..4].to_owned()
+        };
+        assert_eq!(year_of_expiry(&Authority::until(2_500), 2_200), "2200");
+        assert_eq!(year_of_expiry(&Authority::until(2_500), 2_700), "2500");
     }
 }

@@ -1,10 +1,14 @@
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use ferry_types::Timestamp;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
 use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::certificates::provider;
 
 /// Paths of PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,15 +74,28 @@ impl CertificateFiles {
         let end = |certificate: &CertificateDer<'_>, path| {
             expiry(certificate).ok_or_else(|| no_certificate(path))
         };
-        let mut expires_at = end(&chain[0], &self.certificate)?;
-        let (mut authorities, mut last) = (RootCertStore::empty(), Timestamp::default());
+        let mut chain_ends_at = Timestamp::MAX;
+        for certificate in &chain {
+            chain_ends_at = chain_ends_at.min(end(certificate, &self.certificate)?);
+        }
+        // Authorities that have not signed the chain only count if none has.
+        let (mut authorities, mut last) = (RootCertStore::empty(), (false, Timestamp::default()));
         for certificate in authority {
-            last = last.max(end(&certificate, &self.authority)?);
+            let ends_at = end(&certificate, &self.authority)?;
+            last = last.max((has_signed(&certificate, &chain, chain_ends_at), ends_at));
             authorities.add(certificate).map_err(|_| no_certificate(&self.authority))?;
         }
-        expires_at = expires_at.min(last);
-        Ok(Parsed { chain, key, authorities, expires_at })
+        Ok(Parsed { chain, key, authorities, expires_at: chain_ends_at.min(last.1) })
     }
+}
+
+/// Returns true if a node that trusts only `authority` accepts the chain at the given time.
+fn has_signed(authority: &CertificateDer<'_>, chain: &[CertificateDer<'_>], at: Timestamp) -> bool {
+    let mut trusted = RootCertStore::empty();
+    trusted.add_parsable_certificates([authority.clone()]);
+    let verifier = WebPkiClientVerifier::builder_with_provider(trusted.into(), provider()).build();
+    let at = UnixTime::since_unix_epoch(Duration::from_millis(at.as_millis()));
+    verifier.is_ok_and(|verifier| verifier.verify_client_cert(&chain[0], &chain[1..], at).is_ok())
 }
 
 fn expiry(certificate: &CertificateDer<'_>) -> Option<Timestamp> {

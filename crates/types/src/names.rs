@@ -127,6 +127,12 @@ impl IdempotencyKey {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// Returns the key between the quotes if this one is in quotes, as the draft of the IETF for the
+    /// header `Idempotency-Key` writes it.
+    pub fn unquoted(&self) -> Option<Self> {
+        self.0.strip_prefix('"')?.strip_suffix('"')?.parse().ok()
+    }
 }
 
 impl FromStr for IdempotencyKey {

@@ -146,7 +146,8 @@ async fn a_result_is_pending_until_the_task_ends() {
     let task = result(&client, &id, 60).await.expect(200);
     assert_eq!((&task["state"], &task["last_error"]), (&json!("dead"), &json!("boom")));
 
-    for prefer in ["wait=61", "wait=-1", "wait=soon"] {
+    assert_eq!(result(&client, &id, 600).await.header("preference-applied"), Some("wait=60"));
+    for prefer in ["wait=-1", "wait=soon"] {
         let answer = client.request("GET", &path).header("prefer", prefer).send().await;
         assert_eq!(answer.expect_problem(400, "invalid_argument")["field"], "prefer");
     }

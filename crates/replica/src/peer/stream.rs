@@ -1,5 +1,7 @@
 //! The transport of connections between nodes: TCP, and TLS 1.3 if the nodes have certificates.
 
+mod names;
+
 use std::io;
 use std::time::Duration;
 
@@ -29,7 +31,7 @@ pub(super) async fn connect(
     address: &str,
     certificates: Option<&Certificates>,
 ) -> io::Result<PeerStream> {
-    let stream = TcpStream::connect(address).await?;
+    let stream = names::connect(address).await?;
     set_options(&stream)?;
     let Some(certificates) = certificates else { return Ok(Either::Left(stream)) };
     let host = ServerName::try_from(host(address).to_owned()).map_err(invalid)?;

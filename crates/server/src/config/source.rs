@@ -146,6 +146,7 @@ impl Values {
             let name = name.to_ascii_lowercase();
             match ConfigKey::find(&name) {
                 Some(key) => self.set(key, from_text(key, &text), &variable),
+                None if is_from_kubernetes(&name, &text) => {}
                 // Clients and tools use the same prefix, so only likely typos are reported.
                 None if name.len() >= 8 && suggest(&name, names()).is_some() => {
                     self.unknown(&name, &variable);
@@ -210,6 +211,13 @@ impl Values {
         };
         self.problem(name, origin, detail);
     }
+}
+
+/// Returns true for the variables that Kubernetes sets for a Service such as `ferry-http`.
+fn is_from_kubernetes(name: &str, text: &str) -> bool {
+    let is_url_of_service = name.ends_with("_port") && text.contains("://");
+    is_url_of_service
+        || ["service_host", "service_port", "port_"].iter().any(|it| name.contains(it))
 }
 
 fn names() -> impl Iterator<Item = &'static str> {

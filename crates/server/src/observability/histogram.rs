@@ -14,7 +14,7 @@ pub(crate) struct Histogram {
 
 impl Histogram {
     pub(crate) fn record(&self, duration: Duration) {
-        let bucket = BOUNDS_MS.partition_point(|&bound| u128::from(bound) < duration.as_millis());
+        let bucket = BOUNDS_MS.partition_point(|&bound| Duration::from_millis(bound) < duration);
         self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         self.micros.fetch_add(micros, Ordering::Relaxed);
@@ -39,5 +39,22 @@ impl Histogram {
         let seconds = self.micros.load(Ordering::Relaxed) as f64 / 1_000_000.0;
         write_value(out, &format!("{name}_sum"), labels, seconds);
         write_value(out, &format!("{name}_count"), labels, total);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_counts_durations_up_to_its_bound() {
+        let histogram = Histogram::default();
+        for nanos in [1_000_000, 1_000_001, 1_970_000] {
+            histogram.record(Duration::from_nanos(nanos));
+        }
+        let mut text = String::new();
+        histogram.write(&mut text, "h", "");
+        let expected = "h_bucket{le=\"0.001\"} 1\nh_bucket{le=\"0.002\"} 3\n";
+        assert!(text.starts_with(expected), "{text}");
     }
 }

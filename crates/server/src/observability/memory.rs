@@ -39,26 +39,31 @@ fn free_in_groups(memberships: &str, mounted: &Path) -> Option<u64> {
 
 /// Names of the files that describe the memory of a control group.
 struct Files {
-    limit: &'static str,
+    /// The lowest one counts. Above `memory.high`, the kernel slows the processes down.
+    limits: &'static [&'static str],
     used: &'static str,
     /// Fields of `memory.stat` with memory that the kernel can reclaim.
     caches: [&'static str; 2],
 }
 
 const VERSION_1: Files = Files {
-    limit: "memory.limit_in_bytes",
+    limits: &["memory.limit_in_bytes"],
     used: "memory.usage_in_bytes",
     caches: ["total_active_file", "total_inactive_file"],
 };
-const VERSION_2: Files =
-    Files { limit: "memory.max", used: "memory.current", caches: ["active_file", "inactive_file"] };
+const VERSION_2: Files = Files {
+    limits: &["memory.max", "memory.high"],
+    used: "memory.current",
+    caches: ["active_file", "inactive_file"],
+};
 
 impl Files {
     /// Returns the free memory of a control group, or `None` if it has no limit.
     fn free_in(&self, group: &Path) -> Option<u64> {
         let read = |name: &str| fs::read_to_string(group.join(name)).ok();
         let number = |name| read(name)?.trim().parse::<u64>().ok();
-        let (limit, used) = (number(self.limit)?, number(self.used)?);
+        let limit = self.limits.iter().copied().filter_map(number).min()?;
+        let used = number(self.used)?;
         let stat = read("memory.stat").unwrap_or_default();
         let caches: u64 = self.caches.iter().filter_map(|name| field(&stat, name)).sum();
         Some(limit.saturating_sub(used.saturating_sub(caches)))
@@ -114,5 +119,14 @@ mod tests {
         ]);
         let memberships = "5:cpu,memory:/docker/1234\n1:name=systemd:/\n0::/\n";
         assert_eq!(free_in_groups(memberships, mounted.path()), Some(200));
+    }
+
+    #[test]
+    fn the_limit_at_which_the_kernel_throttles_counts_too() {
+        for (max, high) in [("1000", "max"), ("max", "1000"), ("2000", "1000"), ("1000", "2000")] {
+            let mounted =
+                cgroups(&[("memory.max", max), ("memory.high", high), ("memory.current", "700")]);
+            assert_eq!(free_in_groups("0::/\n", mounted.path()), Some(300), "{max} {high}");
+        }
     }
 }

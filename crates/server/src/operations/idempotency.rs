@@ -1,6 +1,8 @@
 //! Idempotency keys of proposals, and the fingerprints that detect different requests with the same
 //! key (G5).
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use ferry_core::command::{self, Sweep};
 use ferry_types::{IdempotencyKey, limits};
@@ -38,6 +40,21 @@ fn step_key(caller: &Caller, key: &IdempotencyKey, step: ProposalStep) -> String
     }
 }
 
+/// Removes the quotes around a key. They stay while a node of level 1, which keeps them, can become
+/// the leader, and if a reply was stored with them.
+fn without_quotes<'a>(
+    services: &Services,
+    request: &ApiRequest,
+    key: &'a IdempotencyKey,
+) -> Cow<'a, IdempotencyKey> {
+    let is_stored = || {
+        let key = step_key(&request.caller, key, ProposalStep::First);
+        services.replica.view(|_, machine| machine.has_cached_reply(&key, false))
+    };
+    let unquoted = key.unquoted().filter(|_| services.replica.format_level() > 1 && !is_stored());
+    unquoted.map_or(Cow::Borrowed(key), Cow::Owned)
+}
+
 /// Returns the idempotency data of a proposal, or `None` if the request has no key.
 pub(super) fn for_proposal(
     services: &Services,
@@ -51,7 +68,7 @@ pub(super) fn for_proposal(
     };
     let (path, query) = (request.uri.path(), request.uri.query());
     Some(command::Idempotency {
-        key: step_key(&request.caller, key, step),
+        key: step_key(&request.caller, &without_quotes(services, request, key), step),
         fingerprint: fingerprint(&request.method, path, query, &request.body),
         retention_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
         forwarded: by_node,
@@ -65,7 +82,7 @@ pub(super) fn has_stored_reply(
     step: ProposalStep,
 ) -> bool {
     request.key.get().is_some_and(|StoredKey { key, by_node }| {
-        let key = step_key(&request.caller, key, step);
+        let key = step_key(&request.caller, &without_quotes(services, request, key), step);
         services.replica.view(|_, machine| machine.has_cached_reply(&key, by_node))
     })
 }

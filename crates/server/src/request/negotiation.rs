@@ -1,5 +1,6 @@
 //! Content negotiation: the headers `Accept` and `Prefer`.
 
+use std::num::IntErrorKind;
 use std::time::Duration;
 
 use ferry_api::Code;
@@ -58,19 +59,17 @@ fn has_zero_weight(parameters: &str) -> bool {
     weights.next().is_some_and(|weight| weight.is_ok_and(|weight| weight <= 0.0))
 }
 
-/// Returns the time in `Prefer: wait=SECONDS` (RFC 7240). If there are several, the first one
-/// counts. Other preferences are ignored.
+/// Returns the time in `Prefer: wait=SECONDS` (RFC 7240), reduced to the maximum. If there are
+/// several, the first one counts. Other preferences are ignored.
 pub(crate) fn preferred_wait(headers: &HeaderMap) -> Result<Option<Duration>, ApiError> {
     let values = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok());
     let mut preferences = values.flat_map(|text| text.split(',')).map(preference);
     let wait = preferences.find(|(name, _)| name.eq_ignore_ascii_case("wait"));
     let Some((_, seconds)) = wait else { return Ok(None) };
-    let max = RESULT_WAIT_MAX.as_secs();
     match seconds.parse::<u64>() {
-        Ok(seconds) if seconds <= max => Ok(Some(Duration::from_secs(seconds))),
-        Ok(_) | Err(_) => {
-            Err(ApiError::invalid(PREFER, format!("must be wait=SECONDS, from 0 to {max}")))
-        }
+        Ok(seconds) => Ok(Some(Duration::from_secs(seconds).min(RESULT_WAIT_MAX))),
+        Err(error) if *error.kind() == IntErrorKind::PosOverflow => Ok(Some(RESULT_WAIT_MAX)),
+        Err(_) => Err(ApiError::invalid(PREFER, "must be wait=SECONDS, with a whole number")),
     }
 }
 
@@ -141,8 +140,11 @@ mod tests {
     }
 
     #[test]
-    fn a_preferred_wait_out_of_range_is_rejected() {
-        for value in ["wait=61", "wait=-1", "wait", "wait=1.5", "wait=soon"] {
+    fn a_long_wait_is_shortened_and_a_malformed_one_rejected() {
+        for value in ["wait=61", "wait=99999999999999999999"] {
+            assert_eq!(wait_seconds(&[value]), Some(Some(60)), "{value}");
+        }
+        for value in ["wait=-1", "wait", "wait=1.5", "wait=soon"] {
             assert_eq!(wait_seconds(&[value]), None, "{value}");
         }
     }

@@ -18,7 +18,7 @@ use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use prost::Message;
-use rocksdb::{DB, DBRawIterator, Direction, Options, ReadOptions};
+use rocksdb::{DB, DBRawIterator, Direction, LiveFile, Options, ReadOptions};
 
 use self::key::Key;
 use self::memtable::HighestKeys;
@@ -42,10 +42,18 @@ pub(super) struct Db {
     directory: OwnedDir,
 }
 
+/// The files that RocksDB checks when it opens a database.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    /// Up to 16, because the number of open files is limited.
+    SomeFiles,
+    AllFiles,
+}
+
 impl Db {
     /// Creates an empty database. Fails if the directory already contains one.
     pub(super) fn create(path: &Path, options: StateOptions) -> Result<Self, StoreError> {
-        let db = Self::new(path, options, |mut settings| {
+        let db = Self::new(path, options, Check::SomeFiles, |mut settings| {
             settings.create_if_missing(true);
             settings.set_error_if_exists(true);
             DB::open(&settings, path)
@@ -54,30 +62,51 @@ impl Db {
     }
 
     pub(super) fn open(path: &Path, options: StateOptions) -> Result<Self, StoreError> {
-        let open = || Self::new(path, options, |settings| DB::open(&settings, path));
-        new_file::open_or_restore(path, open)?.into_writable()
+        let open = |check| Self::new(path, options, check, |settings| DB::open(&settings, path));
+        // Checking all files keeps them open, so it is only done to find or restore a missing one.
+        let db = match open(Check::SomeFiles) {
+            Ok(db) if db.has_all_files() => db,
+            incomplete => {
+                let error = incomplete.err();
+                new_file::open_or_restore(path, error, || open(Check::AllFiles))?
+            }
+        };
+        db.into_writable()
     }
 
     /// Opens an existing database without writing to its directory.
     pub(super) fn open_read_only(path: &Path) -> Result<Self, StoreError> {
         let small = StateOptions { block_cache_bytes: 1 << 20, ..StateOptions::default() };
-        let db = Self::new(path, small, |settings| DB::open_for_read_only(&settings, path, false));
-        db.map_err(StoreError::database("open", path))
+        let open = |settings| DB::open_for_read_only(&settings, path, false);
+        Self::new(path, small, Check::SomeFiles, open).map_err(StoreError::database("open", path))
     }
 
     fn new(
         path: &Path,
         options: StateOptions,
+        check: Check,
         open: impl FnOnce(Options) -> Result<DB, rocksdb::Error>,
     ) -> Result<Self, rocksdb::Error> {
         let compactions = Pacer::default();
-        let files = open(settings::database(options, compactions.clone()))?;
+        let mut settings = settings::database(options, compactions.clone());
+        if check == Check::AllFiles {
+            settings.set_max_open_files(-1);
+        }
         Ok(Self {
-            tables: Arc::new(Tables::new(files, path, compactions)),
+            tables: Arc::new(Tables::new(open(settings)?, path, compactions)),
             memtable_bytes: options.memtable_bytes,
             flush_thread: None,
             directory: OwnedDir::kept(path.to_owned()),
         })
+    }
+
+    /// Returns true if all files that the manifest names exist and have their sizes.
+    fn has_all_files(&self) -> bool {
+        let is_complete = |file: &LiveFile| {
+            let metadata = self.path().join(file.name.trim_start_matches('/')).metadata();
+            metadata.is_ok_and(|metadata| metadata.len() == file.size as u64)
+        };
+        self.files().live_files().is_ok_and(|files| files.iter().all(is_complete))
     }
 
     fn into_writable(mut self) -> Result<Self, StoreError> {

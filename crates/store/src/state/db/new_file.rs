@@ -24,16 +24,18 @@ pub(super) fn remove_leftovers(database: &Path) -> Result<(), StoreError> {
     removed.map_err(StoreError::io("clean up", database))
 }
 
-/// Calls `open`. If the database lacks a file, restores that of a failed flush and tries again.
+/// Calls `open`, unless that has already failed with `error`. If the database lacks a file, restores
+/// that of a failed flush and tries again.
 ///
 /// If the fsync of its manifest fails, RocksDB deletes its own link to the new file, although the
 /// manifest may already name it. The manifest also contains the unique id of each file, so RocksDB
 /// rejects the restored file if another one is missing.
 pub(super) fn open_or_restore<T>(
     database: &Path,
+    error: Option<rocksdb::Error>,
     open: impl Fn() -> Result<T, rocksdb::Error>,
 ) -> Result<T, StoreError> {
-    let error = match open() {
+    let error = match error.map_or_else(&open, Err) {
         Ok(opened) => return Ok(opened),
         Err(error) => error,
     };

@@ -137,3 +137,30 @@ fn a_link_left_by_a_crash_is_not_overwritten() -> Result<(), StoreError> {
     assert_eq!(all_rows(&db).into_values().collect::<Vec<_>>(), ["first", "second"]);
     Ok(())
 }
+
+/// Creates more files than RocksDB opens at its start, and returns their paths.
+fn create_with_many_files(dir: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    let db = Db::create(dir, StateOptions::default())?;
+    for number in 0..24 {
+        db.write(|table| table.put(&[5, number], "payload".into()))?;
+        db.flush()?;
+    }
+    let files = db.files().live_files().expect("the files can be listed");
+    assert_eq!(files.len(), 24);
+    Ok(files.iter().map(|file| dir.join(file.name.trim_start_matches('/'))).collect())
+}
+
+#[test]
+fn every_missing_file_is_noticed_at_the_start() -> Result<(), StoreError> {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let elsewhere = dir.path().join("elsewhere");
+    for file in create_with_many_files(dir.path())? {
+        fs::rename(&file, &elsewhere).expect("the file exists");
+        let error = Db::open(dir.path(), StateOptions::default()).err().expect("a file is missing");
+        assert!(error.to_string().contains(&*file.to_string_lossy()), "{error}");
+        // With this name, it is the file of a failed flush.
+        fs::rename(&elsewhere, new_file::path(dir.path(), 0)).expect("the file exists");
+        assert_eq!(all_rows(&Db::open(dir.path(), StateOptions::default())?).len(), 24);
+    }
+    Ok(())
+}
