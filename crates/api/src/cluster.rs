@@ -20,6 +20,11 @@ pub struct ClusterStatus {
     /// the cluster has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format_level: Option<u32>,
+    /// The milliseconds by which the time of the cluster is ahead of the clocks of a majority;
+    /// negative if it is behind. Left out if they agree within two seconds, or if too few nodes
+    /// report their clocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_ahead_ms: Option<i64>,
     /// All members, sorted by id.
     pub nodes: Vec<NodeStatus>,
 }
@@ -50,6 +55,10 @@ pub struct NodeStatus {
     /// unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format_level_max: Option<u32>,
+    /// The milliseconds by which the node's clock is ahead of the time of the cluster; negative if
+    /// it is behind. Left out if they agree within two seconds, or if the clock is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_ms: Option<i64>,
 }
 
 /// The role of a node in the replication of the log.
@@ -105,6 +114,15 @@ pub struct TransferLeader {
     pub to: NodeId,
 }
 
+/// The body of `POST /v1/cluster/set-time`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SetTime {
+    /// The id of a voter whose clock is right.
+    pub node: NodeId,
+}
+
 /// A hash of a node's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Digest {
@@ -132,6 +150,21 @@ impl TransferLeader {
     /// If `to` is 0.
     pub fn check(self) -> Result<Self, InvalidField> {
         check_id("to", self.to).map(|()| self)
+    }
+}
+
+impl SetTime {
+    /// Creates a request to take the time from the clock of `node`.
+    pub const fn new(node: NodeId) -> Self {
+        Self { node }
+    }
+
+    /// Rejects the id 0, which no node can have.
+    ///
+    /// # Errors
+    /// If `node` is 0.
+    pub fn check(self) -> Result<Self, InvalidField> {
+        check_id("node", self.node).map(|()| self)
     }
 }
 

@@ -244,6 +244,9 @@ routes! {
     "/v1/cluster/transfer-leader" {
         TRANSFER_LEADER = Post, Access::Admin;
     }
+    "/v1/cluster/set-time" {
+        SET_TIME = Post, Access::Admin;
+    }
     "/v1/cluster/snapshot" {
         TAKE_SNAPSHOT = Post, Access::Admin;
     }

@@ -60,6 +60,10 @@ pub struct Entry {
     /// one. A node with a different digest stops; the state machine ignores this field.
     #[prost(message, optional, tag = "6")]
     pub majority: Option<DigestAt>,
+    /// Raises the offset between replicated time and real time to this number of milliseconds. Only
+    /// set when an operator ends a lead.
+    #[prost(uint64, tag = "40")]
+    pub time_offset_ms: u64,
 }
 
 /// A digest of the replicated state.

@@ -30,6 +30,8 @@ pub enum Feature {
     Search,
     /// A worker that is not registered can be drained.
     UnregisteredDrain,
+    /// Replicated time can have an offset to real time.
+    TimeOffset,
 }
 
 impl Feature {
@@ -43,6 +45,7 @@ impl Feature {
             | Self::TextBytes
             | Self::Search
             | Self::UnregisteredDrain => 1,
+            Self::TimeOffset => 2,
         }
     }
 }
@@ -58,6 +61,7 @@ impl fmt::Display for Feature {
             Self::TextBytes => "counting the bytes of labels",
             Self::Search => "searching for tasks",
             Self::UnregisteredDrain => "draining a worker that is not registered",
+            Self::TimeOffset => "setting the time back",
         })
     }
 }
@@ -72,6 +76,7 @@ impl Command {
         match self {
             Self::PutApiKey(_) | Self::DeleteApiKey(_) => Some(Feature::ApiKeys),
             Self::ChangeTask(_) => Some(Feature::TaskChanges),
+            Self::Fire(fire) if fire.only_moves => Some(Feature::TimeOffset),
             Self::Enqueue(_)
             | Self::Dequeue(_)
             | Self::Settle(_)

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 
 use ferry_types::{LogIndex, TaskId, Timestamp};
 
-use crate::row::CountersRow;
+use crate::row::{CountersRow, TimeOffset};
 use crate::view::QueueTotals;
 use crate::{Change, Effect, Feature, Rejection, Reply};
 use queue::Queues;
@@ -89,6 +89,7 @@ impl Default for Machine {
             next_generation: 1,
             level: 0,
             last_audit: 0,
+            time_offset: None,
         };
         Self {
             counters,
@@ -143,6 +144,11 @@ impl Machine {
     /// Returns the replicated time.
     pub fn now(&self) -> Timestamp {
         Timestamp::from_millis(self.counters.now_ms)
+    }
+
+    /// Returns the offset between replicated time and real time.
+    pub fn time_offset(&self) -> TimeOffset {
+        self.counters.time_offset.unwrap_or_default()
     }
 
     /// Returns the highest format level of all applied entries, or 0 if there are none.

@@ -3,6 +3,7 @@
 mod api_key;
 mod event;
 mod schedule;
+mod time_offset;
 
 use bytes::Bytes;
 
@@ -19,6 +20,7 @@ pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,
 };
 pub use schedule::{ScheduleRow, Skip, SkipReason};
+pub use time_offset::TimeOffset;
 
 /// The replicated time, and counters for ids and other numbers. There is one such row.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -53,6 +55,9 @@ pub struct CountersRow {
     /// Number of the newest row of the audit log, or 0 if there is none.
     #[prost(uint64, tag = "11")]
     pub last_audit: u64,
+    /// Absent until an operator ends a lead of replicated time.
+    #[prost(message, optional, tag = "40")]
+    pub time_offset: Option<TimeOffset>,
 }
 
 impl CountersRow {

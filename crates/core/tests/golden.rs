@@ -11,9 +11,9 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use ferry_core::command::DigestAt;
-use ferry_core::row::CountersRow;
-use ferry_core::{Entry, FORMAT_LEVELS};
+use ferry_core::command::{DigestAt, Fire};
+use ferry_core::row::{CountersRow, TimeOffset};
+use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal};
 use prost::Message;
 use samples::{
     api_keys, commands, order, rejections, replies, rows, schedule, tick, workers, workflows,
@@ -102,6 +102,7 @@ fn encodings_have_not_changed() {
     rejections().for_each(|sample| golden.check(sample));
     check_rows(&mut golden);
     check_feature_rows(&mut golden);
+    check_time_offset(&mut golden);
     golden.finish();
 }
 
@@ -154,6 +155,14 @@ fn check_feature_rows(golden: &mut Golden) {
     golden.check(("row-audit", rows.audit));
     golden.check(("row-counters-audit", rows.counters));
     golden.check(("row-worker-owner", rows.worker));
+}
+
+fn check_time_offset(golden: &mut Golden) {
+    let command = Some(Command::Fire(Fire { only_moves: true, ..Fire::default() }));
+    let proposals = vec![Proposal { command, ..Proposal::default() }];
+    golden.check(("entry-time-offset", Entry { time_offset_ms: 9, proposals, ..tick().1 }));
+    let time_offset = Some(TimeOffset { ms: 9, from_ms: 8, earlier_ms: 7 });
+    golden.check(("row-counters-time-offset", CountersRow { time_offset, ..Default::default() }));
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -22,6 +22,7 @@ const COUNTERS: CountersRow = CountersRow {
     next_generation: 3,
     level: 1,
     last_audit: 0,
+    time_offset: None,
 };
 
 fn queue(id: u32, name: &str) -> QueueRow {

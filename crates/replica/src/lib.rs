@@ -28,6 +28,7 @@ mod reads;
 mod replica;
 mod snapshotter;
 mod start;
+mod time;
 mod wire;
 
 pub use apply::answer::{Answer, LeasedTask};
@@ -38,5 +39,6 @@ pub use ferry_store::{Activity, ActivityKind, FsyncTimes, LogOptions, StateOptio
 pub use membership::status::{ClusterStatus, Membership, NodeStatus, Role};
 pub use options::{Bootstrap, ReplicaOptions};
 pub use peer::{Admission, PeerStream, RequestConnection};
+pub use propose::reading::ClockReading;
 pub use replica::Replica;
 pub use wire::{Resource, Shortage};

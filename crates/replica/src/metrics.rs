@@ -1,13 +1,14 @@
 //! Prometheus metrics of consensus and the log. Dashboards depend on their names, so these must not
 //! change.
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
+use std::time::Duration;
 
 use ferry_store::FsyncTimes;
 use ferry_types::GroupId;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::Replica;
+use crate::{ClockReading, Replica};
 
 impl Replica {
     /// Returns the durations of the fsyncs of the log since the node started.
@@ -57,13 +58,31 @@ impl Replica {
         ];
         let mut out = String::new();
         for (name, help, value) in gauges {
-            let group = GroupId::FIRST;
-            writeln!(
-                out,
-                "# HELP {name} {help}\n# TYPE {name} gauge\n{name}{{group=\"{group}\"}} {value}"
-            )
-            .expect("writing to a string cannot fail");
+            write_gauge(&mut out, name, help, value);
         }
+        self.write_time(&mut out);
         out
     }
+
+    fn write_time(&self, out: &mut String) {
+        let clock = &self.inner.clock;
+        let seconds = |ms: i64| {
+            let seconds = Duration::from_millis(ms.unsigned_abs()).as_secs_f64();
+            if ms < 0 { -seconds } else { seconds }
+        };
+        let help = "Seconds by which the time of the cluster is ahead of the clocks of a majority.";
+        let ahead = seconds(clock.ahead_of_majority().unwrap_or(0));
+        write_gauge(out, "ferry_time_ahead_seconds", help, ahead);
+        let help = "Seconds by which the clock of this node is ahead of the time of the cluster.";
+        let ahead = seconds(-clock.ahead_of(ClockReading::own()));
+        write_gauge(out, "ferry_clock_ahead_seconds", help, ahead);
+        let help = "Seconds by which operators have set the time of the cluster back, in total.";
+        write_gauge(out, "ferry_time_offset_seconds", help, self.time_offset().ms / 1_000);
+    }
+}
+
+fn write_gauge(out: &mut String, name: &str, help: &str, value: impl Display) {
+    let group = GroupId::FIRST;
+    writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge\n{name}{{group=\"{group}\"}} {value}")
+        .expect("writing to a string cannot fail");
 }

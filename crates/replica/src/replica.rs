@@ -1,6 +1,6 @@
 //! The public interface of the replica, for proposing commands and reading the state. Further
 //! methods are in [`leadership`](crate::leadership), [`membership`](crate::membership),
-//! [`apply`](crate::apply) and [`metrics`](crate::metrics).
+//! [`time`](crate::time), [`apply`](crate::apply) and [`metrics`](crate::metrics).
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ferry_core::row::{AuditRow, EventRow, ReportRow};
 use ferry_core::{Command, Machine, Proposal};
 use ferry_store::{Log, State, StoreError};
-use ferry_types::{LogIndex, NodeAddress, NodeId, TaskId, Timestamp};
+use ferry_types::{LogIndex, NodeAddress, NodeId, TaskId};
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +23,7 @@ use crate::leadership::leader_contact::LeaderContact;
 use crate::membership::format_level::ClusterLevel;
 use crate::propose::clock::SharedClock;
 use crate::propose::proposer::Proposer;
+use crate::propose::survey::ClockSurvey;
 use crate::raft::{ConsensusThread, Raft};
 use crate::reads::Reads;
 use crate::start::Started;
@@ -51,6 +52,7 @@ pub(crate) struct Inner {
     pub(crate) proposer: Proposer,
     pub(crate) applier: Applier,
     pub(crate) clock: SharedClock,
+    pub(crate) survey: ClockSurvey,
     pub(crate) log: Log,
     pub(crate) state: State,
     pub(crate) fail_stop: FailStop,
@@ -184,16 +186,6 @@ impl Replica {
         })
     }
 
-    /// Returns the time until this node's estimate of replicated time reaches `at`.
-    pub fn until(&self, at: Timestamp) -> Duration {
-        self.inner.clock.until(at)
-    }
-
-    /// Returns the replicated time that this node would write into an entry if it were the leader.
-    pub fn now(&self) -> Timestamp {
-        self.inner.clock.now()
-    }
-
     /// Returns the payload of each task, in the order of `tasks`; `None` if the task has been
     /// deleted. Reads from disk and may block.
     ///
@@ -219,14 +211,18 @@ impl Replica {
         self.inner.state.report(task)
     }
 
-    /// Returns the events of the entries after `after`, in order. Stops when their total size
-    /// exceeds `bytes_max`, but returns at least one row if there is any. Reads from disk and may
-    /// block.
+    /// Returns the events of the entries after `after`, in order and with real times. Stops when
+    /// their total size exceeds `bytes_max`, but returns at least one row if there is any. Reads from
+    /// disk and may block.
     ///
     /// # Errors
     /// The disk cannot be read.
     pub fn events(&self, after: LogIndex, bytes_max: usize) -> Result<Vec<EventRow>, StoreError> {
-        self.inner.state.events(after, bytes_max)
+        let (mut rows, offset) = (self.inner.state.events(after, bytes_max)?, self.time_offset());
+        for row in &mut rows {
+            row.at_ms = offset.real_of_millis(row.at_ms).as_millis();
+        }
+        Ok(rows)
     }
 
     /// Returns up to `limit` rows of the audit log with numbers below `before`, newest first. Reads
@@ -248,12 +244,14 @@ impl Replica {
         self.inner.contact.staleness()
     }
 
-    /// Returns true if this node knows a leader and has applied all committed entries of its log.
-    pub fn is_recovered(&self) -> bool {
-        let metrics = self.inner.raft.metrics().borrow_watched().clone();
-        metrics.current_leader.is_some()
-            && metrics.last_applied.map(|id| id.index)
-                >= metrics.cluster_committed.map(|id| id.index).min(metrics.last_log_index)
+    /// Returns true if this node has applied a commit index that the leader reported within two
+    /// election timeouts. The leader must have applied an entry of its own term.
+    pub fn is_caught_up(&self) -> bool {
+        if self.inner.reads.leader.is_this_node() {
+            let metrics = self.inner.raft.metrics().borrow_watched().clone();
+            return metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id);
+        }
+        self.staleness().is_some_and(|age| age < 2 * self.inner.options.election.1)
     }
 
     /// Takes a snapshot of the applied state, which allows the log to be purged. Works on any node.

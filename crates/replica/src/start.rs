@@ -17,6 +17,7 @@ use crate::apply::applier::Applier;
 use crate::apply::divergence::{CheckedDigests, DivergenceMonitor, StateChecks};
 use crate::background::{FailStop, Loops};
 use crate::leadership::fast_failover;
+use crate::leadership::known_commit::KnownCommit;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::leadership::leader_watch::LeaderWatch;
 use crate::membership::bootstrap;
@@ -28,6 +29,7 @@ use crate::peer::{
 use crate::propose::clock::SharedClock;
 use crate::propose::deadline_timer;
 use crate::propose::proposer::{EntryLevel, Proposer};
+use crate::propose::survey::{ClockSurvey, Surveys};
 use crate::raft::{ConsensusThread, LogStorage, NetworkFactory, Raft, StateMachine};
 use crate::reads::{FollowerAcks, LeaderReads, Reads};
 use crate::replica::Inner;
@@ -50,19 +52,14 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let (identity, log, opened) = open_data_dir(&options).await?;
     let state = opened.state.clone();
     let fail_stop = FailStop::new();
-    let (lowest, highest) = options.format_levels.clone().into_inner();
-    let offered = lowest..=options.format_level_max.clamp(lowest, highest);
-    if *offered.end() < highest {
-        tracing::warn!(
-            level = offered.end(),
-            "format_level_max keeps the format level from rising"
-        );
-    }
+    let reported = ferry_store::read_committed(&options.data_dir)?;
+    let commit = KnownCommit::new(opened.applied.max(log.state().committed), reported);
     let handshake = Handshake {
         cluster: options.cluster.clone(),
         node: options.node,
         identity: identity.clone(),
-        levels: Arc::new(FormatLevels::new(offered)),
+        levels: Arc::new(offered_levels(&options)),
+        commit: commit.clone(),
         certificates: options.certificates.clone(),
         rejections: Arc::default(),
         is_removed: Arc::default(),
@@ -75,7 +72,8 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         check_id_is_unused(&options, &peers).await?;
     }
 
-    let clock = SharedClock::after_start(opened.machine.now());
+    let clock = SharedClock::after_start(&opened.machine);
+    let surveys = Surveys::default();
     let (effects, effects_receiver) = mpsc::unbounded_channel();
     let (checks, digests) = StateChecks::new(options.state_check_interval, fail_stop.clone());
     let (applier, apply_thread) =
@@ -86,6 +84,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         peers: peers.clone(),
         append_timeout: options.election.1,
         clock: clock.clone(),
+        surveys: surveys.clone(),
         receivers: receivers.clone(),
         acks: acks.clone(),
     };
@@ -94,7 +93,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         options.node.get(),
         Arc::new(raft_config(&options)?),
         network,
-        LogStorage::new(log.clone(), identity),
+        LogStorage::new(log.clone(), identity, commit),
         StateMachine::new(applier.clone(), state.clone(), fail_stop.clone()),
     );
     let raft = consensus_thread.run(raft).await.map_err(StartError::Thread)?;
@@ -108,12 +107,20 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let progress = applier.progress();
     let (proposer, propose) = Proposer::new(
         raft.clone(),
-        EntryLevel { lowest, progress: progress.clone() },
+        EntryLevel { lowest: *options.format_levels.start(), progress: progress.clone() },
         clock.clone(),
         options.table_limits,
         options.node,
     );
     loops.spawn("proposer", stop.clone().run_until_cancelled_owned(propose));
+    let survey = ClockSurvey {
+        raft: raft.clone(),
+        peers: peers.clone(),
+        leader: leader.clone(),
+        clock: clock.clone(),
+        surveys,
+        election_timeout: options.election.1,
+    };
     let at_leader = LeaderReads { raft: raft.clone(), acks };
     let reads = Reads { at_leader, peers, leader, progress };
     let level =
@@ -126,6 +133,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         proposer,
         applier,
         clock,
+        survey,
         log,
         state,
         fail_stop,
@@ -140,6 +148,15 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     spawn_leadership_loops(&inner, listener, requests, digests.own.clone());
     spawn_maintenance_loops(&inner, digests, receivers);
     Ok((inner, effects_receiver, requests_receiver))
+}
+
+fn offered_levels(options: &ReplicaOptions) -> FormatLevels {
+    let (lowest, highest) = options.format_levels.clone().into_inner();
+    let level = options.format_level_max.clamp(lowest, highest);
+    if level < highest {
+        tracing::warn!(level, "format_level_max keeps the format level from rising");
+    }
+    FormatLevels::new(lowest..=level)
 }
 
 /// Starts the loops that serve other nodes, replace a dead leader, move replicated time forward and
@@ -162,6 +179,7 @@ fn spawn_leadership_loops(
         state: inner.state.clone(),
         contact: inner.contact.clone(),
         clock: inner.clock.clone(),
+        surveys: inner.survey.surveys.clone(),
         progress: reads.progress.clone(),
         digest,
         disconnects,
@@ -179,6 +197,10 @@ fn spawn_leadership_loops(
         stop.clone(),
     );
     loops.spawn("failover", failover);
+    let (data_dir, commit) = (inner.options.data_dir.clone(), reads.peers.handshake.commit.clone());
+    let store_commit = commit.store(inner.log.clone(), data_dir, inner.fail_stop.clone());
+    loops.spawn("known commit", stop.clone().run_until_cancelled_owned(store_commit));
+    loops.spawn("clock survey", stop.clone().run_until_cancelled_owned(inner.survey.clone().run()));
     let deadline_timer = deadline_timer::run(
         inner.applier.clone(),
         inner.clock.clone(),
@@ -315,6 +337,8 @@ fn raft_config(options: &ReplicaOptions) -> Result<Config, StartError> {
         replication_lag_threshold: 100,
         purge_batch_size: 1,
         max_payload_entries: 256,
+        // A follower that returns with an older copy of its disk gets the missing entries again.
+        allow_log_reversion: Some(true),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
         // openraft requires more than twice the leader's lease.

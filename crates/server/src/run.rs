@@ -122,7 +122,7 @@ pub async fn run_with(
         Arc::clone(&firings),
         next_firing_changed,
     ));
-    let recent = Arc::new(History::new(replica.now()));
+    let recent = Arc::new(History::new(replica.now(), replica.time_offsets()));
     let history_loop = tokio::spawn(history::run(replica.clone(), Arc::clone(&recent)));
     let peer = config.address.peer.clone();
     let credentials_loop = tokio::spawn(credentials::reload(Arc::clone(&process), peer, hangup()?));

@@ -1,6 +1,6 @@
 //! The nodes of a run, and a supervisor that restarts them as systemd would.
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{RefCell, RefMut};
 use std::convert::Infallible;
 use std::fs;
 use std::path::PathBuf;
@@ -11,6 +11,7 @@ use ferry_prove::{Error, Server, common_leader};
 use ferry_server::{Config, ConfigSource};
 use tokio::time::sleep;
 
+use crate::faults::Clocks;
 use crate::kernel::{self, HostId, ProcessId, address_of};
 use crate::{random, timeline};
 
@@ -23,7 +24,7 @@ pub(crate) struct Cluster {
     nodes: Vec<RefCell<Node>>,
     /// Settings of all nodes.
     settings: Vec<(&'static str, String)>,
-    has_started_with_wrong_clock: Cell<bool>,
+    pub(crate) clocks: Clocks,
 }
 
 #[derive(Default)]
@@ -92,7 +93,7 @@ impl Cluster {
                 ("log_entries_kept", random::pick(&["0", "5", "50"]).into()),
                 ("idempotency_retention_ms", "3600000".into()),
             ],
-            has_started_with_wrong_clock: Cell::new(false),
+            clocks: Clocks::default(),
         };
         cluster.hosts().into_iter().for_each(|host| cluster.start_node(host));
         Ok(cluster)
@@ -108,10 +109,6 @@ impl Cluster {
 
     pub(crate) fn server(&self, host: HostId) -> &Server {
         &self.servers[host - 1]
-    }
-
-    pub(crate) fn has_started_with_wrong_clock(&self) -> bool {
-        self.has_started_with_wrong_clock.get()
     }
 
     pub(crate) async fn wait_until_healthy(&self) {
@@ -172,9 +169,6 @@ impl Cluster {
         let mut node = self.node(host);
         if node.process.is_some() || node.holds > 0 {
             return;
-        }
-        if kernel::with(|kernel| kernel.hosts[host].clock_error_ms != 0) {
-            self.has_started_with_wrong_clock.set(true);
         }
         let (config, level) = (self.config(host, &node), node.format_level);
         let (sender, error) = mpsc::channel();

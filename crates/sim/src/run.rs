@@ -86,12 +86,12 @@ async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Erro
         never = cluster.supervise() => match never {},
     };
     timeline::record(|outcome| outcome.calls = experiment.load.history().calls().len());
-    // A restarted node uses its own clock until it hears from a leader (decision 5).
-    properties.retain(|it| it.name != STEADY_TIME || !cluster.has_started_with_wrong_clock());
+    // Time jumps together with the clocks of a majority (decision 5).
+    properties.retain(|it| it.name != STEADY_TIME || !cluster.clocks.have_all_jumped());
     for property in properties {
         if let Some(first) = property.violations.first() {
             timeline::fail(format!("\"{}\" does not hold: {first}", property.name));
         }
     }
-    Ok(())
+    faults::set_time(&cluster).await
 }

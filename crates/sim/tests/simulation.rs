@@ -31,7 +31,7 @@ fn a_seed_determines_the_trace_even_with_detailed_logging() {
 #[test]
 fn every_property_holds_under_every_fault() {
     let totals = result("--seeds 0..24");
-    assert_eq!(totals["faults"].as_object().map(serde_json::Map::len), Some(25), "{totals}");
+    assert_eq!(totals["faults"].as_object().map(serde_json::Map::len), Some(27), "{totals}");
     assert!(totals["calls"].as_u64() > Some(10_000), "{totals}");
 }
 
@@ -48,4 +48,15 @@ fn an_interrupted_first_start_survives_a_later_power_loss() {
 #[test]
 fn a_node_restarts_after_a_disk_error_during_a_snapshot() {
     simulate("--seeds 5..10 --faults error-midway");
+}
+
+#[test]
+fn a_node_with_an_old_disk_catches_up() {
+    simulate("--seeds 0..4 --faults old-disk");
+}
+
+#[test]
+fn time_follows_the_majority_of_clocks() {
+    simulate("--seeds 0..4 --faults clock-jump,kill-all");
+    simulate("--seeds 0..4 --faults clock-jump-all,upgrade");
 }

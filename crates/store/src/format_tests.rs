@@ -229,6 +229,7 @@ fn the_format_page_lists_every_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = "c".parse().expect("a cluster id");
     let _identity = Identity::open(dir.path(), &cluster, NodeId::new(1)).expect("an identity");
+    crate::write_committed(dir.path(), LogId::default()).expect("a committed entry");
     let group = dir.path().join("group-1");
     crate::migrate(&group).expect("a group");
     let options = LogOptions { segment_bytes: 4096, ..LogOptions::default() };

@@ -14,6 +14,7 @@
 
 mod activity;
 mod atomic_file;
+mod committed;
 mod directory;
 mod entry;
 mod error;
@@ -24,6 +25,7 @@ mod row;
 mod state;
 
 pub use activity::{Activity, ActivityKind};
+pub use committed::{read_committed, write_committed};
 pub use entry::{LogEntry, LogId, Member, Membership, Payload, Vote};
 pub use error::StoreError;
 pub use format_0::migrate;

@@ -164,6 +164,8 @@ pub const CRON_BYTES_MAX: usize = 256;
 /// Delay after which a firing counts as missed. A leader change takes less time, so it causes no
 /// missed firings.
 pub const FIRING_LATENESS_MAX: Duration = Duration::from_secs(30);
+/// Clocks that differ by at most this time agree.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(2);
 /// Maximum number of firings that the leader proposes at once.
 pub const FIRINGS_PER_LOOK_MAX: usize = 1_000;
 /// Maximum number of firings of a single schedule that the leader proposes at once.

@@ -38,7 +38,7 @@ fn request_reader(name: &str) -> Reader {
         AckRequest AddNode ApiKeySettings ChangeTaskRequest ChangeTasksRequest DequeueFromRequest
         DequeueRequest ExtendRequest LimitSettings NackRequest NewTask PurgeRequest QueueSettings
         RedriveRequest ReleaseRequest ScheduleSettings SettleRequest TaskBatch TransactionRequest
-        TransferLeader WorkerSettings WorkflowRequest WritesRequest
+        SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest
     }
 }
 

@@ -47,6 +47,12 @@ enum Action {
         #[arg(value_parser = node_id)]
         id: NodeId,
     },
+    /// Set the time of the cluster to the clock of a node, forward or back
+    SetTime {
+        /// Id of a node whose clock is right
+        #[arg(value_parser = node_id)]
+        id: NodeId,
+    },
     /// Take a snapshot on the first node of --server
     Snapshot,
     /// Show a digest of a node's state; nodes at the same index have the same digest
@@ -62,6 +68,7 @@ impl Cluster {
                 fetch(client.add_node(&AddNode { id, http, peer })).await?
             }
             Action::Transfer { id } => fetch(client.transfer_leader(id)).await?,
+            Action::SetTime { id } => fetch(client.set_time(id)).await?,
             Action::Remove { id } => {
                 client.remove_node(id).await?;
                 eprintln!("removed node {id}");
@@ -116,7 +123,28 @@ fn text(status: &ClusterStatus, nodes: &[Document<NodeStatus>]) -> String {
         ]);
     }
     let (table, upgrade) = (table.into_text(), upgrade(status).unwrap_or_default());
-    format!("cluster {}, {leader}, term {}\n{table}{upgrade}", status.cluster_id, status.term)
+    let (cluster, term, clocks) = (&status.cluster_id, status.term, clocks(status));
+    format!("cluster {cluster}, {leader}, term {term}\n{table}{upgrade}{clocks}")
+}
+
+/// Describes the differences between the time of the cluster and the clocks of its nodes.
+fn clocks(status: &ClusterStatus) -> String {
+    let cluster = status.time_ahead_ms.map(|ahead_ms| {
+        let (difference, advice) = (difference(ahead_ms), "run `ferry cluster set-time NODE`");
+        format!(
+            "the cluster is {difference} the clocks of a majority; if they are right, {advice}\n"
+        )
+    });
+    let nodes = status.nodes.iter().filter_map(|node| {
+        let difference = difference(node.clock_ahead_ms?);
+        Some(format!("the clock of node {} is {difference} the cluster\n", node.id))
+    });
+    cluster.into_iter().chain(nodes).collect()
+}
+
+fn difference(ahead_ms: i64) -> String {
+    let span = jiff::SignedDuration::from_secs((ahead_ms / 1_000).abs());
+    format!("{span:#} {}", if ahead_ms > 0 { "ahead of" } else { "behind" })
 }
 
 /// Names the nodes that keep the format level from rising, if there are any.

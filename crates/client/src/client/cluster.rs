@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use ferry_api::{
     AddNode, ApiKeyDocument, ApiKeyList, ApiKeySettings, AuditList, ClusterStatus, Digest,
-    Heartbeat, HistoryDocument, HistoryQuery, PageQuery, TransferLeader, WorkerDocument,
+    Heartbeat, HistoryDocument, HistoryQuery, PageQuery, SetTime, TransferLeader, WorkerDocument,
     WorkerList, WorkerSettings, routes,
 };
 use ferry_types::{ApiKeyName, NodeId, QueueName, WorkerName};
@@ -56,7 +56,7 @@ impl Client {
         Ok(())
     }
 
-    /// Returns true if a node can serve requests: it has recovered and knows the leader. Retries
+    /// Returns true if a node can serve requests: it has caught up with the leader. Retries
     /// for up to one second.
     ///
     /// # Errors
@@ -111,6 +111,12 @@ impl Client {
     pub fn transfer_leader(&self, to: NodeId) -> Request<ClusterStatus> {
         let call = self.call(routes::TRANSFER_LEADER, None);
         self.request(Call { body: Some(json(&TransferLeader { to })), ..call })
+    }
+
+    /// Sets the time of the cluster to the clock of a voter, forward or back.
+    pub fn set_time(&self, node: NodeId) -> Request<ClusterStatus> {
+        let call = self.call(routes::SET_TIME, None);
+        self.request(Call { body: Some(json(&SetTime::new(node))), ..call })
     }
 
     /// Takes a snapshot on one node.

@@ -115,6 +115,10 @@ pub struct Fire {
     /// task.
     #[prost(bool, tag = "7")]
     pub missed: bool,
+    /// True if nothing fires, and the next firing moves from `at_ms` to `next_at_ms`. Calendars
+    /// need this after the offset to real time has changed.
+    #[prost(bool, tag = "40")]
+    pub only_moves: bool,
 }
 
 /// The firing that enqueued a task.

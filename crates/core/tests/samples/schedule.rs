@@ -40,6 +40,7 @@ pub(crate) fn commands() -> [(&'static str, Command); 3] {
         next_at_ms: Some(307),
         run_at_ms: 308,
         missed: true,
+        only_moves: false,
     };
     [
         ("command-put-schedule", Command::PutSchedule(Box::new(put))),

@@ -58,6 +58,7 @@ pub(super) fn fire(words: &mut Words) -> Fire {
         next_at_ms: words.duration("next"),
         run_at_ms: words.duration("run_at").unwrap_or(last_ms),
         missed: words.flag("missed"),
+        only_moves: false,
     }
 }
 

@@ -40,6 +40,7 @@ impl Firing {
             next_at_ms: (!self.is_last).then_some(last_ms + INTERVAL),
             run_at_ms: last_ms + self.jitter,
             missed: self.missed,
+            only_moves: false,
         })
     }
 }

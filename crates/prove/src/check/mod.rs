@@ -20,9 +20,8 @@ macro_rules! require {
 
 mod order;
 
-pub(crate) use order::millis;
 pub use order::{
-    keys_keep_their_order, limits_hold, no_task_runs_early, reads_match_their_index,
+    keys_keep_their_order, limits_hold, millis, no_task_runs_early, reads_match_their_index,
     repeats_return_the_same_task, schedule_fires_once, time_is_steady,
 };
 

@@ -128,7 +128,8 @@ pub fn schedule_fires_once(tasks: &[Value], every_ms: usize, period_ms: Range<u6
 }
 
 /// Returns a time of the API in milliseconds.
-pub(crate) fn millis(time: &Value) -> Option<u64> {
+#[must_use]
+pub fn millis(time: &Value) -> Option<u64> {
     Some(Timestamp::parse_rfc3339(time.as_str()?)?.as_millis())
 }
 

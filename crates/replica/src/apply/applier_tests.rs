@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use ferry_core::{Entry, FORMAT_LEVELS};
 use ferry_store::{LogEntry, LogId, Payload, State, StateOptions};
-use ferry_types::{LogIndex, NodeId, Timestamp};
+use ferry_types::{LogIndex, NodeId};
 use prost::Message;
 use tokio::sync::mpsc;
 
@@ -16,7 +16,7 @@ use crate::propose::clock::SharedClock;
 async fn an_entry_of_a_higher_format_level_stops_the_node() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let opened = State::open(dir.path(), StateOptions::default()).expect("a new state");
-    let clock = SharedClock::after_start(Timestamp::default());
+    let clock = SharedClock::after_start(&opened.machine);
     let (effects, _) = mpsc::unbounded_channel();
     let fail_stop = FailStop::new();
     let reason = fail_stop.reason();

@@ -241,7 +241,7 @@ impl StateWriter {
     }
 
     fn publish_time(&self, machine: &Machine) {
-        self.clock.observe(machine.now());
+        self.clock.observe(machine);
         let next = machine.next_deadline();
         self.next_deadline.send_if_modified(|deadline| {
             let is_earlier = next.is_some_and(|next| deadline.is_none_or(|current| next < current));

@@ -10,6 +10,7 @@ use ferry_types::{NodeId, Timestamp};
 use super::{Cluster, TIMEOUT, enqueue};
 use crate::Replica;
 use crate::background::FailStop;
+use crate::leadership::known_commit::KnownCommit;
 use crate::membership::format_level::FormatLevels;
 use crate::peer::{Connection, Handshake};
 use crate::wire::{AppendReply, AppendRequest, Body, Purpose, VoteRequest};
@@ -52,25 +53,13 @@ async fn a_deposed_leader_does_not_set_the_clock_of_the_current_one() {
     cluster.stop().await;
 }
 
-/// G8, G9: a wrong time or term would stay in the cluster forever.
+/// G9: a wrong term would stay in the cluster forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn implausible_times_and_terms_are_rejected() {
+async fn implausible_terms_are_rejected() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
     let follower = cluster.other_than(leader);
-    let before = follower.now();
-
-    let vote = leader.inner.log.state().vote.expect("it was elected");
-    let mut connection =
-        connect(handshake(leader), follower, Purpose::Appends).await.expect("members may connect");
-    let later = heartbeat(vote, before + 10_000 * HOUR);
-    assert!(
-        connection.call(later, TIMEOUT).await.is_err(),
-        "a heartbeat from next year was accepted"
-    );
-    assert!(follower.now() < before + HOUR, "the clock was moved");
-
     let mut connection =
         connect(handshake(leader), follower, Purpose::Calls).await.expect("members may connect");
     let vote = Vote { term: u64::MAX - 1, node: leader.node(), committed: false };
@@ -99,6 +88,7 @@ async fn a_node_that_is_not_a_member_is_rejected_and_not_recorded() {
         node: id,
         identity,
         levels,
+        commit: KnownCommit::default(),
         certificates: None,
         rejections: Arc::default(),
         is_removed: Arc::default(),

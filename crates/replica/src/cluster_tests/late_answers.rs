@@ -20,6 +20,7 @@ use tokio_util::either::Either;
 use super::{TIMEOUT, enqueue, free_address, options};
 use crate::Replica;
 use crate::background::FailStop;
+use crate::leadership::known_commit::KnownCommit;
 use crate::membership::format_level::FormatLevels;
 use crate::peer::{Connection, Handshake, PeerStream, decode_frame, encode_frame};
 use crate::raft::Commands;
@@ -111,6 +112,7 @@ async fn a_late_reply_does_not_confirm_a_read() {
         node: follower,
         identity,
         levels,
+        commit: KnownCommit::default(),
         certificates: None,
         rejections: Arc::default(),
         is_removed: Arc::default(),

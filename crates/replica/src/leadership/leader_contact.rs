@@ -1,5 +1,5 @@
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Times at which this node last heard from its leader. While this node is the leader, `caught_up`
@@ -8,8 +8,11 @@ use std::time::{Duration, Instant};
 #[derive(Clone)]
 pub(crate) struct LeaderContact {
     start: Instant,
-    /// Time of the last append after which this node was caught up.
+    /// Time of the last append whose commit index this node has applied.
     caught_up: Arc<AtomicU64>,
+    /// Time and commit index of an append that this node has not caught up with yet. Under load,
+    /// each append commits further entries, so the latest one would never be reached.
+    goal: Arc<Mutex<Option<(Instant, u64)>>>,
     /// Time of the last accepted append.
     heard: Arc<AtomicU64>,
     /// Time at which a connection from the leader last closed.
@@ -19,16 +22,30 @@ pub(crate) struct LeaderContact {
 impl LeaderContact {
     pub(crate) fn new() -> Self {
         let never = Arc::<AtomicU64>::default;
-        Self { start: Instant::now(), caught_up: never(), heard: never(), disconnected: never() }
+        let (start, goal) = (Instant::now(), Arc::default());
+        Self { start, caught_up: never(), goal, heard: never(), disconnected: never() }
     }
 
-    /// Records an append that consensus has accepted. `is_caught_up` is true if this node has
-    /// applied everything that the append declares committed.
-    pub(crate) fn record_append(&self, received: Instant, is_caught_up: bool) {
+    /// Records an append that consensus has accepted, with the commit index of the leader and the
+    /// index that this node has applied.
+    pub(crate) fn record_append(&self, received: Instant, committed: Option<u64>, applied: u64) {
         self.record(&self.heard, received);
-        if is_caught_up {
-            self.record(&self.caught_up, received);
+        let mut goal = self.goal.lock().expect("nothing panics while holding the lock");
+        let goals = [goal.take(), committed.map(|index| (received, index))];
+        for (at, index) in goals.into_iter().flatten() {
+            if applied >= index {
+                self.record(&self.caught_up, at);
+            } else {
+                goal.get_or_insert((at, index));
+            }
         }
+    }
+
+    /// Records that a majority has confirmed this node as the leader. It counts as caught up,
+    /// because it applies committed entries almost at once.
+    pub(crate) fn record_confirmation(&self, at: Instant) {
+        self.record(&self.heard, at);
+        self.record(&self.caught_up, at);
     }
 
     /// Records that a connection from the leader has closed.

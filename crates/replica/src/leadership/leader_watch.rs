@@ -73,8 +73,7 @@ async fn run(
         let silence = acked.map(|acked| acked.elapsed());
         let confirmed_for = confirmed_for(&server, silence, quorum_timeout);
         if let Some(acked) = silence.and_then(|silence| now.checked_sub(silence)) {
-            // The leader counts as caught up, because it applies committed entries almost at once.
-            contact.record_append(acked, true);
+            contact.record_confirmation(acked);
         }
         let leader = server.current_leader.filter(|_| !is_this_node || confirmed_for.is_some());
         let leader = leader.and_then(|id| {

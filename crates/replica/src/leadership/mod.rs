@@ -14,5 +14,6 @@
 pub(crate) mod disk_watch;
 pub(crate) mod fast_failover;
 mod hand_over;
+pub(crate) mod known_commit;
 pub(crate) mod leader_contact;
 pub(crate) mod leader_watch;

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferry_store::{LogId, Member};
 use ferry_types::{ClusterId, LogIndex, NodeAddress, NodeId};
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 
+use crate::propose::survey::is_difference;
 use crate::wire::Shortage;
-use crate::{Bootstrap, Replica};
+use crate::{Bootstrap, ClockReading, Replica};
 
 /// Status of the cluster as seen by this node.
 #[derive(Clone, Debug)]
@@ -21,6 +22,8 @@ pub struct ClusterStatus {
     pub term: u64,
     /// Level of the entries that this node has applied.
     pub format_level: u32,
+    /// Time by which the cluster is ahead of the clocks of a majority, if they clearly differ.
+    pub time_ahead_ms: Option<i64>,
     /// All members, ordered by id.
     pub nodes: Vec<NodeStatus>,
 }
@@ -41,6 +44,8 @@ pub struct NodeStatus {
     pub pid: Option<u32>,
     /// Highest format level that the node offers, if it answered.
     pub format_level_max: Option<u32>,
+    /// Time by which its clock is ahead of the cluster, if it reports one and they clearly differ.
+    pub clock_ahead_ms: Option<i64>,
     /// A resource that the node is short of. Always `None` for this node.
     pub shortage: Option<Shortage>,
 }
@@ -82,6 +87,8 @@ impl Replica {
         };
         let (own_id, last_log_index) = (metrics.id, metrics.last_log_index.map(LogIndex::new));
         let levels = &inner.reads.peers.handshake.levels;
+        let clock_ahead_ms =
+            |clock| Some(-inner.clock.ahead_of(clock)).filter(|ms| is_difference(*ms));
         let node = |(id, member): (&u64, &Member)| {
             let (id, address) = (*id, member.address.clone());
             async move {
@@ -94,6 +101,7 @@ impl Replica {
                     applied_index: None,
                     pid: None,
                     format_level_max: None,
+                    clock_ahead_ms: None,
                     shortage: None,
                 };
                 if id == own_id {
@@ -103,9 +111,11 @@ impl Replica {
                         applied_index: Some(self.applied_index()),
                         pid: Some(std::process::id()),
                         format_level_max: Some(*levels.own.end()),
+                        clock_ahead_ms: clock_ahead_ms(ClockReading::own()),
                         ..node
                     };
                 }
+                let asked = Instant::now();
                 let status = inner.reads.peers.status(node.id, &node.address.peer, STATUS_TIMEOUT);
                 match tokio::time::timeout(STATUS_TIMEOUT, status).await {
                     Ok(Ok(status)) => NodeStatus {
@@ -114,6 +124,7 @@ impl Replica {
                         applied_index: status.applied.map(LogIndex::new),
                         pid: Some(status.pid),
                         format_level_max: levels.of(node.id),
+                        clock_ahead_ms: ClockReading::of(&status, asked).and_then(clock_ahead_ms),
                         shortage: status.shortage,
                         ..node
                     },
@@ -124,7 +135,8 @@ impl Replica {
         let nodes = join_all(membership.nodes().map(node)).await;
         let cluster = inner.options.cluster.clone();
         let (term, format_level) = (metrics.current_term, self.format_level());
-        ClusterStatus { cluster, leader, term, format_level, nodes }
+        let time_ahead_ms = inner.clock.ahead_of_majority().filter(|ms| is_difference(*ms));
+        ClusterStatus { cluster, leader, term, format_level, time_ahead_ms, nodes }
     }
 
     /// Returns the membership of this node, as far as it knows.

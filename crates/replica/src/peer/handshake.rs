@@ -9,6 +9,7 @@ use ferry_types::{ClusterId, NodeId};
 use super::rejections::Rejections;
 use crate::StartError;
 use crate::background::{FailStop, run_blocking};
+use crate::leadership::known_commit::KnownCommit;
 use crate::membership::format_level::FormatLevels;
 use crate::wire::{HandshakeReply, HandshakeRequest, Purpose, RejectReason};
 
@@ -21,6 +22,7 @@ pub(crate) struct Handshake {
     pub(crate) node: NodeId,
     pub(crate) identity: Arc<Identity>,
     pub(crate) levels: Arc<FormatLevels>,
+    pub(crate) commit: KnownCommit,
     /// If present, all connections between nodes are encrypted.
     pub(crate) certificates: Option<Certificates>,
     pub(crate) rejections: Arc<Rejections>,
@@ -42,6 +44,7 @@ impl Handshake {
             callee: callee.get(),
             purpose: purpose.into(),
             callee_disk: self.identity.disk_of(callee),
+            committed: self.commit.last(),
         }
     }
 
@@ -67,13 +70,15 @@ impl Handshake {
             RejectReason::UsedId
         } else {
             self.levels.record(caller, request.level_max);
+            self.commit.record_reported(request.committed);
             RejectReason::None
         };
         // The disk number proves the identity of a node, so rejected callers must not learn it.
         let disk = if reason == RejectReason::None { self.identity.disk() } else { 0 };
         let node = self.node.get();
         let level_max = *self.levels.own.end();
-        Ok(HandshakeReply { node, disk, reason: reason.into(), level_max })
+        let committed = self.commit.last().filter(|_| reason == RejectReason::None);
+        Ok(HandshakeReply { node, disk, reason: reason.into(), level_max, committed })
     }
 
     pub(crate) async fn check_reply(
@@ -122,6 +127,7 @@ impl Handshake {
             return rejected("has a different disk than before and is not trusted");
         }
         self.levels.record(callee, reply.level_max);
+        self.commit.record_reported(reply.committed);
         self.is_removed.store(false, Ordering::Relaxed);
         Ok(())
     }

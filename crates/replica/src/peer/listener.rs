@@ -27,6 +27,7 @@ use crate::apply::applier::Progress;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::leadership::leader_watch::LeaderWatch;
 use crate::propose::clock::SharedClock;
+use crate::propose::survey::Surveys;
 use crate::raft::Raft;
 use crate::reads::LeaderReads;
 use crate::wire::{FrameCodec, HandshakeRequest, Purpose, RejectReason, Shortage};
@@ -53,6 +54,7 @@ pub(crate) struct PeerService {
     pub(crate) state: State,
     pub(crate) contact: LeaderContact,
     pub(crate) clock: SharedClock,
+    pub(crate) surveys: Surveys,
     pub(crate) progress: watch::Receiver<Progress>,
     pub(crate) digest: watch::Receiver<Option<DigestAt>>,
     /// Reports the nodes whose connections have closed. If the channel is full, reports are

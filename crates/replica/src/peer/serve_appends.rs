@@ -5,11 +5,11 @@ use bytes::Bytes;
 use ferry_store::LogEntry;
 use ferry_types::Timestamp;
 use futures::{SinkExt, StreamExt};
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 
 use super::connection::invalid;
 use super::{Connection, PeerService, decode_frame, encode_frame};
-use crate::propose::clock;
 use crate::raft::{Config, convert};
 use crate::wire::{AppendReply, AppendRequest, Body, Frame};
 
@@ -21,9 +21,13 @@ const REPLIES_MAX: usize = 64;
 struct LeaderInfo {
     /// Replicated time of the leader.
     at: Timestamp,
-    committed: u64,
+    /// The commit index. `None` until the leader has committed an entry of its own, because it may
+    /// not know all committed entries before.
+    committed: Option<u64>,
     received: Instant,
 }
+
+type Append = (LeaderInfo, AppendEntriesRequest<Config>);
 
 /// Passes appends to consensus and replies in order, each time after the entries are on disk. Ends
 /// after the first rejected append.
@@ -31,9 +35,11 @@ pub(crate) async fn run(service: &PeerService, connection: Connection) -> io::Re
     let (mut replies, frames) = connection.frames.split();
     // Contains one item for each append that consensus is processing.
     let (infos, accepted) = std::sync::mpsc::channel();
+    let checker = service.clone();
     let requests = frames
-        .scan(infos, |infos, frame| {
-            let (info, request) = match frame.and_then(append_request) {
+        .scan(infos, move |infos, frame| {
+            let append = frame.and_then(append_request);
+            let (info, request) = match append.and_then(|append| check_leader(&checker, append)) {
                 Ok((info, request)) => (Ok(info), Some(request)),
                 Err(error) => (Err(error), None),
             };
@@ -73,30 +79,39 @@ pub(crate) async fn run(service: &PeerService, connection: Connection) -> io::Re
     accepted.try_recv().map_or(Ok(()), |info| info.map(|_| ()))
 }
 
+/// Rejects a deposed leader that consensus would accept, because this node has forgotten its later
+/// votes or has missed an election.
+fn check_leader(service: &PeerService, append: Append) -> io::Result<Append> {
+    let is_deposed = |vote| service.handshake.commit.is_deposed(convert::stored_vote(&vote));
+    if is_deposed(append.1.vote) && is_deposed(service.raft.server_metrics().borrow_watched().vote)
+    {
+        return Err(io::Error::other("a later leader has committed entries"));
+    }
+    Ok(append)
+}
+
 /// Adopts the time of the leader and records the contact.
 fn follow(service: &PeerService, info: &LeaderInfo) {
     service.clock.follow(info.at, info.received);
     let applied = service.progress.borrow().index.get();
-    service.contact.record_append(info.received, applied >= info.committed);
+    service.contact.record_append(info.received, info.committed, applied);
 }
 
-fn append_request(frame: Frame) -> io::Result<(LeaderInfo, AppendEntriesRequest<Config>)> {
+fn append_request(frame: Frame) -> io::Result<Append> {
     let Body::Append(request) = decode_frame(frame)? else {
         return Err(invalid("expected an append"));
     };
     let AppendRequest { vote, previous, committed, entries, at_ms } = request;
     let at = Timestamp::from_millis(at_ms);
-    if !clock::is_plausible(at) {
-        return Err(invalid("the leader's time is more than a year ahead of this node's clock"));
-    }
     let decode = |entry: Bytes| convert::entry(LogEntry::decode(entry).map_err(invalid)?);
-    let request = AppendEntriesRequest {
+    let request = AppendEntriesRequest::<Config> {
         vote: convert::vote(vote.into()),
         prev_log_id: previous.map(|id| convert::log_id(id.into())),
         leader_commit: committed.map(|id| convert::log_id(id.into())),
         entries: entries.into_iter().map(decode).collect::<io::Result<_>>()?,
     };
-    let committed = request.leader_commit.map_or(0, |id| id.index);
+    let own_commit = request.leader_commit.filter(|id| id.leader_id == request.vote.leader_id);
+    let committed = own_commit.map(|id| id.index);
     Ok((LeaderInfo { at, committed, received: Instant::now() }, request))
 }
 

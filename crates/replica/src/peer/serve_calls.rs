@@ -1,9 +1,11 @@
 use std::io;
 
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderError, TransferLeaderRequest};
 
 use super::peer_client::unexpected;
 use super::{Connection, PeerService};
+use crate::propose::clock::wall_clock;
 use crate::raft::convert;
 use crate::wire::{
     Body, ReadIndexReply, StatusReply, TransferReply, TransferRequest, VoteReply, VoteRequest,
@@ -14,6 +16,9 @@ use crate::wire::{
 pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io::Result<()> {
     loop {
         let reply = match connection.receive().await? {
+            Body::Vote(request) | Body::PreVote(request) if !may_lead(service, request).await => {
+                Body::Voted(refusal(service))
+            }
             Body::Vote(request) => {
                 let reply = service.raft.vote(vote_request(request)).await;
                 Body::Voted(vote_reply(reply.map_err(io::Error::other)?))
@@ -32,6 +37,19 @@ pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io
         };
         connection.send(reply).await?;
     }
+}
+
+/// Returns false if the candidate lacks a committed entry. After its start, this node first asks
+/// all members for such entries.
+async fn may_lead(service: &PeerService, request: VoteRequest) -> bool {
+    service.surveys.first().await;
+    service.handshake.commit.allows_candidate(request.vote.into(), request.last)
+}
+
+fn refusal(service: &PeerService) -> VoteReply {
+    let vote = service.raft.server_metrics().borrow_watched().vote;
+    let last = service.raft.data_metrics().borrow_watched().last_log;
+    vote_reply(openraft::raft::VoteResponse::new(vote, last, false))
 }
 
 fn vote_request(request: VoteRequest) -> openraft::raft::VoteRequest<crate::raft::Config> {
@@ -67,7 +85,6 @@ async fn transfer(service: &PeerService, request: TransferRequest) -> io::Result
 }
 
 fn status(service: &PeerService) -> StatusReply {
-    use openraft::async_runtime::WatchReceiver;
     let server = service.raft.server_metrics().borrow_watched().clone();
     let data = service.raft.data_metrics().borrow_watched().clone();
     let members = server.membership_config;
@@ -82,5 +99,6 @@ fn status(service: &PeerService) -> StatusReply {
         digest: service.digest.borrow().clone(),
         members_at: members.log_id().map(|id| convert::stored_log_id(&id).into()),
         members: members.nodes().map(|(id, member)| (*id, member.address.peer.clone())).collect(),
+        clock_us: wall_clock().as_micros().try_into().ok(),
     }
 }

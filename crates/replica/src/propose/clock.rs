@@ -1,40 +1,42 @@
-//! The clock of the leader. Replicated time continues smoothly when the leader changes, even if the
-//! clocks of the nodes differ (G8).
+//! Replicated time. It continues smoothly when the leader changes, and follows the clocks of a
+//! majority, never the clock of a single node (G8).
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use ferry_core::Machine;
+use ferry_core::row::TimeOffset;
 use ferry_types::Timestamp;
+use ferry_types::limits::CLOCK_TOLERANCE;
+use tokio::sync::watch;
 
-/// Fraction of the elapsed time by which replicated time may move towards the wall clock: one part
-/// in 20.
+use super::reading::ClockReading;
+
+/// Fraction of the elapsed time by which replicated time may move towards the clocks of a majority:
+/// one part in 20.
 const SLEW: u32 = 20;
-
-/// Maximum time by which the leader's time may be ahead of this node's wall clock.
-const AHEAD_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
-
-/// Returns false for a time that no working leader sends. Replicated time never goes back, so a
-/// cluster could not correct a wrong time that it has accepted.
-pub(crate) fn is_plausible(stamp: Timestamp) -> bool {
-    since_epoch(stamp) <= wall_clock() + AHEAD_MAX
-}
 
 /// The clock of a replica. It follows the leader's time, and stamps entries while this node is the
 /// leader.
 #[derive(Clone)]
-pub(crate) struct SharedClock(Arc<Mutex<Clock>>);
+pub(crate) struct SharedClock {
+    clock: Arc<Mutex<Clock>>,
+    offset: watch::Sender<TimeOffset>,
+}
 
 impl SharedClock {
-    /// Creates the clock of a node that has just started. `stamp` is the time of the last applied
-    /// entry, which may be old. If the wall clock is later, it is used until a leader sends its
-    /// time.
-    pub(crate) fn after_start(stamp: Timestamp) -> Self {
-        Self(Arc::new(Mutex::new(Clock::after_start(stamp))))
+    /// Creates the clock of a node that has just started. It shows this node's own time until a
+    /// leader or a majority confirms it.
+    pub(crate) fn after_start(machine: &Machine) -> Self {
+        let (applied, offset) = (since_epoch(machine.now()), machine.time_offset());
+        let time = applied.max(wall_clock() + Duration::from_millis(offset.ms));
+        let clock = Clock { applied, ..Clock::new(time, Instant::now(), offset) };
+        Self { clock: Arc::new(Mutex::new(clock)), offset: watch::Sender::new(offset) }
     }
 
     /// Returns the replicated time to write into an entry.
     pub(crate) fn now(&self) -> Timestamp {
-        self.lock().stamp(Instant::now(), wall_clock())
+        self.lock().stamp(Instant::now())
     }
 
     /// Returns the time until the clock reaches `at`.
@@ -42,53 +44,133 @@ impl SharedClock {
         self.lock().until(at, Instant::now())
     }
 
+    pub(crate) fn offset(&self) -> &watch::Sender<TimeOffset> {
+        &self.offset
+    }
+
+    /// Returns true if the time comes from a leader or a majority. Before, this node must not lead.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.lock().is_confirmed
+    }
+
+    /// Returns the milliseconds by which the time of the cluster is ahead of a clock.
+    pub(crate) fn ahead_of(&self, reading: ClockReading) -> i64 {
+        self.lock().ahead_of(reading, Instant::now())
+    }
+
+    /// Like [`ahead_of`](Self::ahead_of), for the clocks of a majority. `None` if too few nodes have
+    /// reported their clocks.
+    pub(crate) fn ahead_of_majority(&self) -> Option<i64> {
+        let mut clock = self.lock();
+        clock.majority.map(|majority| clock.ahead_of(majority, Instant::now()))
+    }
+
     /// Adopts the time that the leader sent with a message received at `received`. Call this only
     /// if consensus has accepted the sender as the leader.
     pub(crate) fn follow(&self, stamp: Timestamp, received: Instant) {
-        *self.lock() = Clock::new(stamp, received);
+        let mut clock = self.lock();
+        (clock.time, clock.seen, clock.is_confirmed) = (since_epoch(stamp), received, true);
     }
 
-    /// Moves the clock forward to the time of an applied entry, if that is later.
-    pub(crate) fn observe(&self, stamp: Timestamp) {
-        let mut clock = self.lock();
-        if since_epoch(stamp) > clock.time {
-            *clock = Clock::new(stamp, Instant::now());
+    /// Adopts the offset of the state, and its time if that is later.
+    pub(crate) fn observe(&self, machine: &Machine) {
+        let (mut clock, offset) = (self.lock(), machine.time_offset());
+        clock.applied = since_epoch(machine.now());
+        if clock.applied > clock.time {
+            (clock.time, clock.seen) = (clock.applied, Instant::now());
+        }
+        if clock.offset != offset {
+            clock.offset = offset;
+            self.offset.send_replace(offset);
         }
     }
 
+    /// Sets the time towards which the clock moves slowly.
+    pub(crate) fn set_majority(&self, majority: Option<ClockReading>) {
+        self.lock().majority = majority;
+    }
+
+    /// Replaces this node's own time after a majority has answered, unless a leader was faster.
+    pub(crate) fn confirm(&self) {
+        self.lock().confirm(Instant::now());
+    }
+
+    /// Moves the clock forward at once, if it is clearly behind `reading`.
+    pub(crate) fn catch_up(&self, reading: ClockReading) {
+        self.lock().catch_up(reading, Instant::now());
+    }
+
     fn lock(&self) -> MutexGuard<'_, Clock> {
-        self.0.lock().expect("nothing panics while holding the lock")
+        self.clock.lock().expect("nothing panics while holding the lock")
     }
 }
 
-/// Adds the elapsed time to the last known time, and moves towards the wall clock by at most one
-/// part in [`SLEW`]. If a new leader's clock is an hour ahead, leases must not expire at once. If
-/// it is an hour behind, time must not stop for an hour.
+/// Adds the elapsed time to the last known time, and moves towards the clocks of a majority by at
+/// most one part in [`SLEW`]. If they are an hour behind, time must not stop for an hour.
 ///
 /// The clock counts nanoseconds. If it counted milliseconds, as timestamps do, frequent calls would
 /// lose time to rounding.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
-    /// Time since 1970 at `seen`.
+    /// Replicated time since 1970 at `seen`.
     time: Duration,
     seen: Instant,
+    /// Time of the last applied entry.
+    applied: Duration,
+    offset: TimeOffset,
+    majority: Option<ClockReading>,
+    is_confirmed: bool,
 }
 
 impl Clock {
-    fn new(stamp: Timestamp, seen: Instant) -> Self {
-        Self { time: since_epoch(stamp), seen }
+    const fn new(time: Duration, seen: Instant, offset: TimeOffset) -> Self {
+        Self { time, seen, applied: Duration::ZERO, offset, majority: None, is_confirmed: false }
     }
 
-    fn after_start(stamp: Timestamp) -> Self {
-        Self { time: since_epoch(stamp).max(wall_clock()), seen: Instant::now() }
-    }
-
-    fn stamp(&mut self, now: Instant, wall_clock: Duration) -> Timestamp {
+    fn stamp(&mut self, now: Instant) -> Timestamp {
         let elapsed = now.saturating_duration_since(self.seen);
-        let slew = elapsed / SLEW;
-        self.time = wall_clock.clamp(self.time + elapsed - slew, self.time + elapsed + slew);
+        let (time, slew) = (self.time + elapsed, elapsed / SLEW);
+        let goal = self.majority.map_or(time, |majority| self.nearest(majority, time, now));
+        self.time = goal.clamp(time - slew, time + slew);
         self.seen = self.seen.max(now);
         Timestamp::default() + self.time
+    }
+
+    /// Returns the replicated time that agrees with a reading and is nearest to `time`.
+    fn nearest(&self, reading: ClockReading, time: Duration, now: Instant) -> Duration {
+        let (earliest, latest) = reading.bounds(now);
+        let offset = Duration::from_millis(self.offset.ms);
+        time.clamp(earliest + offset, latest + offset)
+    }
+
+    fn ahead_of(&mut self, reading: ClockReading, now: Instant) -> i64 {
+        self.stamp(now);
+        let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        millis(self.time) - millis(self.nearest(reading, self.time, now))
+    }
+
+    /// Continues from the last entry, and moves no further than a majority confirms. A new cluster
+    /// whose members report no clocks has only the clock of this node.
+    fn confirm(&mut self, now: Instant) {
+        if std::mem::replace(&mut self.is_confirmed, true) {
+            return;
+        }
+        let reached = self.majority.map(|majority| self.nearest(majority, Duration::ZERO, now));
+        if reached.is_some() || !self.applied.is_zero() {
+            (self.time, self.seen) = (reached.unwrap_or_default().max(self.applied), now);
+        }
+        if !self.applied.is_zero() && self.time > self.applied + CLOCK_TOLERANCE {
+            log_jump(self.time - self.applied);
+        }
+    }
+
+    fn catch_up(&mut self, reading: ClockReading, now: Instant) {
+        self.stamp(now);
+        let jump = self.nearest(reading, self.time, now).saturating_sub(self.time);
+        if jump > CLOCK_TOLERANCE {
+            self.time += jump;
+            log_jump(jump);
+        }
     }
 
     fn until(&self, at: Timestamp, now: Instant) -> Duration {
@@ -97,8 +179,12 @@ impl Clock {
     }
 }
 
+fn log_jump(jump: Duration) {
+    tracing::info!(seconds = jump.as_secs(), "time moved forward");
+}
+
 /// Returns the wall clock as time since 1970.
-fn wall_clock() -> Duration {
+pub(crate) fn wall_clock() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO)
 }
 
@@ -110,42 +196,55 @@ const fn since_epoch(stamp: Timestamp) -> Duration {
 mod tests {
     use super::*;
 
-    const START: Timestamp = Timestamp::from_millis(1_000_000_000);
+    const START: Duration = Duration::from_secs(1_000_000);
+    const SECOND: Duration = Duration::from_secs(1);
     const HOUR: Duration = Duration::from_secs(3_600);
 
-    fn at(start: Instant, millis: u64) -> Instant {
-        start + Duration::from_millis(millis)
+    /// Returns a clock at [`START`], whose majority shows `majority`.
+    fn clock(majority: Option<Duration>, now: Instant) -> Clock {
+        let majority = majority.map(|time| ClockReading::new(time, now, now));
+        Clock { majority, ..Clock::new(START, now, TimeOffset::default()) }
     }
 
-    /// G8: if the leader's clock is ahead, replicated time runs at most 5 % fast, so leases do not
-    /// expire all at once.
     #[test]
     fn a_clock_that_is_ahead_gains_at_most_five_percent() {
         let now = Instant::now();
-        let mut clock = Clock::new(START, now);
-        let stamp = clock.stamp(at(now, 10_000), since_epoch(START) + HOUR);
-        assert_eq!(stamp, START + Duration::from_millis(10_500));
+        let stamp = clock(Some(START + HOUR), now).stamp(now + 20 * SECOND);
+        assert_eq!(since_epoch(stamp), START + 21 * SECOND);
     }
 
-    /// G8: if the leader's clock is behind, replicated time runs at most 5 % slow and does not
-    /// stop.
+    /// G8: if the clocks are behind, replicated time runs at most 5 % slow and does not stop.
     #[test]
     fn a_clock_that_is_behind_loses_at_most_five_percent() {
         let now = Instant::now();
-        let mut clock = Clock::new(START + HOUR, now);
-        let stamp = clock.stamp(at(now, 10_000), since_epoch(START));
-        assert_eq!(stamp, START + HOUR + Duration::from_millis(9_500));
+        let stamp = clock(Some(START - HOUR), now).stamp(now + 20 * SECOND);
+        assert_eq!(since_epoch(stamp), START + 19 * SECOND);
     }
 
-    /// G8: leases do not expire early if a node restarts with its clock an hour ahead and then
-    /// becomes the leader.
+    /// G8: leases do not expire early if a node restarts with a wrong clock and then becomes the
+    /// leader.
     #[test]
     fn a_restarted_node_adopts_the_time_of_the_leader() {
-        let clock = SharedClock::after_start(Timestamp::default() + wall_clock() + HOUR);
+        let (clock, now) = (SharedClock::after_start(&Machine::default()), Instant::now());
+        clock.follow(Timestamp::default() + START, now);
+        clock.confirm();
+        assert_eq!(since_epoch(clock.lock().stamp(now + SECOND)), START + SECOND);
+    }
+
+    /// The node's own clock shows [`START`].
+    #[test]
+    fn after_a_restart_time_moves_as_far_as_a_majority_confirms() {
         let now = Instant::now();
-        clock.follow(START, now);
-        let stamp = clock.lock().stamp(at(now, 1_000), since_epoch(START) + HOUR);
-        assert_eq!(stamp, START + Duration::from_millis(1_050));
+        let confirmed = |applied, majority| {
+            let mut clock = Clock { applied, ..clock(majority, now) };
+            clock.confirm(now);
+            clock.time
+        };
+        assert_eq!(confirmed(HOUR, Some(2 * HOUR)), 2 * HOUR);
+        assert_eq!(confirmed(HOUR, Some(SECOND)), HOUR);
+        assert_eq!(confirmed(HOUR, None), HOUR);
+        assert_eq!(confirmed(Duration::ZERO, Some(HOUR)), HOUR);
+        assert_eq!(confirmed(Duration::ZERO, None), START);
     }
 
     /// I1: time never goes back, and no time is lost to rounding.
@@ -153,15 +252,10 @@ mod tests {
     fn frequent_stamps_lose_no_time() {
         let start = Instant::now();
         for step in [100, 700, 999, 1_001, 1_900].map(Duration::from_micros) {
-            let mut clock = Clock::new(START, start);
-            let mut last = START;
+            let mut clock = clock(Some(START), start);
             for elapsed in (0..10_000).map(|steps| step * steps) {
-                // The wall clock agrees, so only elapsed time counts.
-                let behind = clock.time + (start + elapsed - clock.seen);
-                let stamp = clock.stamp(start + elapsed, behind);
-                assert!(stamp >= last, "time went back");
-                last = stamp;
-                assert_eq!(stamp, START + elapsed, "time was lost at step {step:?}");
+                let expected = Timestamp::default() + (START + elapsed);
+                assert_eq!(clock.stamp(start + elapsed), expected, "at step {step:?}");
             }
         }
     }

@@ -15,9 +15,9 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before the next attempt after a failed proposal.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Maximum time to sleep. The clock may be moving towards the wall clock, so the remaining time is
-/// recalculated at least this often.
-const SLEEP_MAX: Duration = Duration::from_secs(10);
+/// Maximum time to sleep. Time may move forward to the clocks of a majority, so the remaining time
+/// is recalculated at least this often.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// On the leader, proposes an entry without commands if a deadline has passed and no other entry
 /// has moved the time past it.

@@ -7,3 +7,5 @@
 pub(crate) mod clock;
 pub(crate) mod deadline_timer;
 pub(crate) mod proposer;
+pub(crate) mod reading;
+pub(crate) mod survey;

@@ -37,6 +37,8 @@ enum Request {
     Tick(Option<DigestAt>, oneshot::Sender<TickResult>),
     /// Raises the format level.
     Raise(u32, oneshot::Sender<TickResult>),
+    /// Raises the offset to real time, in milliseconds.
+    Offset(u64, oneshot::Sender<TickResult>),
 }
 
 /// Determines the format level of entries that do not raise it.
@@ -82,6 +84,12 @@ impl Proposer {
     pub(crate) async fn raise(&self, level: u32, timeout: Duration) -> TickResult {
         let (result, receiver) = oneshot::channel();
         self.send(Request::Raise(level, result), receiver, timeout).await
+    }
+
+    /// Writes an entry that raises the offset between replicated time and real time.
+    pub(crate) async fn raise_time_offset(&self, offset_ms: u64, timeout: Duration) -> TickResult {
+        let (result, receiver) = oneshot::channel();
+        self.send(Request::Offset(offset_ms, result), receiver, timeout).await
     }
 
     async fn send<T>(
@@ -139,6 +147,7 @@ async fn run(
             node: node.get(),
             level: level.progress.borrow().format_level.max(level.lowest).max(callers.level),
             majority: callers.majority.take(),
+            time_offset_ms: callers.time_offset_ms,
         };
         let encoded = Commands(Bytes::from(entry.encode_to_vec()));
         if raft.client_write_ff(encoded, Some(callers.into_callback(permit))).await.is_err() {
@@ -165,6 +174,10 @@ fn fill(
                 callers.level = callers.level.max(level);
                 callers.ticks.push(result);
             }
+            Request::Offset(offset_ms, result) => {
+                callers.time_offset_ms = offset_ms;
+                callers.ticks.push(result);
+            }
             // The caller has stopped waiting. If this is a dequeue, nobody would run the tasks that
             // it leases.
             Request::Propose(_, result) if result.is_closed() => {}
@@ -183,13 +196,14 @@ fn fill(
     (proposals, callers)
 }
 
-/// Callers that wait for an entry, and the digest and the lowest level that they ask for.
+/// Callers that wait for an entry, and the digest, lowest level and offset that they ask for.
 #[derive(Default)]
 struct Callers {
     proposals: Vec<oneshot::Sender<ProposeResult>>,
     ticks: Vec<oneshot::Sender<TickResult>>,
     majority: Option<DigestAt>,
     level: u32,
+    time_offset_ms: u64,
 }
 
 impl Callers {

@@ -5,7 +5,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ferry_store::{Identity, Log, LogOptions, State, StateOptions};
-use ferry_types::{NodeId, Timestamp};
+use ferry_types::NodeId;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
@@ -15,6 +15,7 @@ use super::{Config, LogStorage, StateMachine};
 use crate::apply::applier::Applier;
 use crate::apply::divergence::StateChecks;
 use crate::background::FailStop;
+use crate::leadership::known_commit::KnownCommit;
 use crate::propose::clock::SharedClock;
 
 struct RealStore {
@@ -30,7 +31,7 @@ impl StoreBuilder<Config, LogStorage, StateMachine, TempDir> for RealStore {
         let log = Log::open(&dir.path().join("log"), options).expect("a new log");
         let opened = State::open(dir.path(), StateOptions::default()).expect("a new state");
         let state = opened.state.clone();
-        let clock = SharedClock::after_start(Timestamp::default());
+        let clock = SharedClock::after_start(&opened.machine);
         let (effects, _) = mpsc::unbounded_channel();
         let fail_stop = FailStop::new();
         let (checks, _) = StateChecks::new(Duration::from_secs(1), fail_stop.clone());
@@ -39,7 +40,7 @@ impl StoreBuilder<Config, LogStorage, StateMachine, TempDir> for RealStore {
         self.apply_threads.send(thread).expect("the test has the receiver");
         Ok((
             dir,
-            LogStorage::new(log, Arc::new(identity)),
+            LogStorage::new(log, Arc::new(identity), KnownCommit::default()),
             StateMachine::new(applier, state, fail_stop),
         ))
     }

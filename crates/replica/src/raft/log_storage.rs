@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::convert;
 use super::types::Config;
 use crate::background::run_blocking;
+use crate::leadership::known_commit::KnownCommit;
 
 /// Maximum size of the entries in one append to a follower, in bytes. openraft itself limits only
 /// their number.
@@ -23,11 +24,12 @@ const APPEND_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct LogStorage {
     log: Log,
     identity: Arc<Identity>,
+    commit: KnownCommit,
 }
 
 impl LogStorage {
-    pub(crate) fn new(log: Log, identity: Arc<Identity>) -> Self {
-        Self { log, identity }
+    pub(crate) fn new(log: Log, identity: Arc<Identity>, commit: KnownCommit) -> Self {
+        Self { log, identity, commit }
     }
 
     fn read(
@@ -113,7 +115,9 @@ impl RaftLogStorage<Config> for LogStorage {
     /// restart.
     async fn save_committed(&mut self, committed: Option<LogIdOf<Config>>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        self.log.save_committed(convert::stored_log_id(&committed)).map_err(io::Error::other)
+        let committed = convert::stored_log_id(&committed);
+        self.commit.record_own(committed);
+        self.log.save_committed(committed).map_err(io::Error::other)
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<Config>>> {
@@ -168,7 +172,7 @@ mod tests {
         let identity = Identity::open(dir.path(), &cluster, NodeId::new(1)).expect("it is empty");
         identity.record_vote().expect("the disk works");
         let open = || Log::open(&dir.path().join("log"), LogOptions::default()).expect("no damage");
-        let mut storage = LogStorage::new(open(), identity.into());
+        let mut storage = LogStorage::new(open(), identity.into(), KnownCommit::default());
         let (unblock, blocked) = std::sync::mpsc::channel::<()>();
         let block_writer = Box::new(move |_| _ = blocked.recv());
         storage.log.append(Vec::new(), block_writer).expect("the disk works");

@@ -24,6 +24,7 @@ use super::{append_stream, convert};
 use crate::background::run_blocking;
 use crate::peer::{Connection, PeerClient};
 use crate::propose::clock::SharedClock;
+use crate::propose::survey::Surveys;
 use crate::reads::FollowerAcks;
 use crate::snapshotter::SnapshotReceivers;
 use crate::wire::{self, Body, Purpose, SnapshotBegin, SnapshotChunk, SnapshotEnd};
@@ -41,6 +42,7 @@ pub(crate) struct NetworkFactory {
     /// Maximum time between two replies of a follower.
     pub(crate) append_timeout: Duration,
     pub(crate) clock: SharedClock,
+    pub(crate) surveys: Surveys,
     pub(crate) receivers: SnapshotReceivers,
     pub(crate) acks: FollowerAcks,
 }
@@ -55,6 +57,7 @@ impl RaftNetworkFactory<Config> for NetworkFactory {
             address: node.address.peer.clone(),
             append_timeout: self.append_timeout,
             clock: self.clock.clone(),
+            surveys: self.surveys.clone(),
             receivers: self.receivers.clone(),
             acks: self.acks.clone(),
             connection: None,
@@ -69,6 +72,7 @@ pub(crate) struct Network {
     address: String,
     append_timeout: Duration,
     clock: SharedClock,
+    surveys: Surveys,
     receivers: SnapshotReceivers,
     acks: FollowerAcks,
     /// An idle connection for appends.
@@ -96,11 +100,25 @@ impl Network {
             last: request.last_log_id.map(|id| convert::stored_log_id(&id).into()),
             is_transfer: request.leadership_transfer,
         };
+        self.check_candidacy(&request).await.map_err(unreachable)?;
         let Body::Voted(reply) = self.call(body(request), option).await? else {
             return Err(unexpected_reply());
         };
         let last = reply.last.map(|id| convert::log_id(id.into()));
         Ok(VoteResponse::new(convert::vote(reply.vote.into()), last, reply.granted))
+    }
+
+    /// Checks that this node may become the leader: it knows the time (G8), and has all entries that
+    /// the other members report as committed (G1).
+    async fn check_candidacy(&self, request: &wire::VoteRequest) -> io::Result<()> {
+        if !self.clock.is_confirmed() {
+            self.surveys.next().await;
+        }
+        let commit = &self.peers.handshake.commit;
+        if self.clock.is_confirmed() && commit.allows_candidate(request.vote.into(), request.last) {
+            return Ok(());
+        }
+        Err(io::Error::other("this node cannot become the leader yet"))
     }
 
     async fn send_snapshot(

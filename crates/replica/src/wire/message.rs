@@ -1,5 +1,5 @@
-//! Protobuf messages between nodes. The meaning of a tag never changes. A new message or field
-//! may only be sent to nodes that have its format level: see [`ferry_core::FORMAT_LEVELS`].
+//! Protobuf messages between nodes. The meaning of a tag never changes. Older nodes ignore new
+//! fields. A new message may only be sent at its format level: see [`ferry_core::FORMAT_LEVELS`].
 
 use std::collections::BTreeMap;
 
@@ -47,6 +47,9 @@ pub(crate) struct HandshakeRequest {
     /// Lowest format level that the caller reads.
     #[prost(uint32, tag = "8")]
     pub(crate) level_min: u32,
+    /// The last entry that the caller knows to be committed.
+    #[prost(message, optional, tag = "9")]
+    pub(crate) committed: Option<LogIdMessage>,
 }
 
 /// The callee's answer to a [`HandshakeRequest`].
@@ -62,6 +65,9 @@ pub(crate) struct HandshakeReply {
     /// Highest format level that the callee reads.
     #[prost(uint32, tag = "4")]
     pub(crate) level_max: u32,
+    /// The last entry that the callee knows to be committed.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) committed: Option<LogIdMessage>,
 }
 
 /// Result of a handshake: accepted, or the reason for the rejection.
@@ -313,6 +319,9 @@ pub(crate) struct StatusReply {
     /// Peer addresses of the members.
     #[prost(btree_map = "uint64, string", tag = "10")]
     pub(crate) members: BTreeMap<u64, String>,
+    /// Wall clock in microseconds since 1970. The release of level 1 does not send it.
+    #[prost(uint64, optional, tag = "11")]
+    pub(crate) clock_us: Option<u64>,
 }
 
 /// A resource of which a node has less than its configuration requires.

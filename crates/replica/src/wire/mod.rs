@@ -8,7 +8,8 @@ pub use message::{Resource, Shortage};
 
 pub(crate) use frame::{Frame, FrameCodec};
 pub(crate) use message::{
-    AppendReply, AppendRequest, Body, Empty, HandshakeReply, HandshakeRequest, Message, Purpose,
-    ReadIndexReply, RejectReason, SnapshotBegin, SnapshotChunk, SnapshotEnd, SnapshotFile,
-    SnapshotReply, StatusReply, TransferReply, TransferRequest, VoteReply, VoteRequest,
+    AppendReply, AppendRequest, Body, Empty, HandshakeReply, HandshakeRequest, LogIdMessage,
+    Message, Purpose, ReadIndexReply, RejectReason, SnapshotBegin, SnapshotChunk, SnapshotEnd,
+    SnapshotFile, SnapshotReply, StatusReply, TransferReply, TransferRequest, VoteReply,
+    VoteRequest,
 };

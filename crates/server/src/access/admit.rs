@@ -58,7 +58,7 @@ pub(super) fn secret_digest(authorization: &HeaderValue) -> Option<Digest> {
 }
 
 fn find(replica: &Replica, digest: &Digest, access: Access) -> Result<Caller, ApiError> {
-    let now = replica.now();
+    let now = replica.real_now();
     replica.view(|_, machine| {
         let api_key = machine.api_key_with_secret(digest);
         Grants::of(api_key, now)?.check_route(access)?;

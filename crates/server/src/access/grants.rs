@@ -23,11 +23,11 @@ impl<'a> Grants<'a> {
         now: Timestamp,
     ) -> Result<Self, ApiError> {
         let Some(name) = caller.restricted() else { return Ok(Self { api_key: None }) };
-        Self::of(machine.api_key(name.as_str()), now)
+        Self::of(machine.api_key(name.as_str()), machine.time_offset().real(now))
     }
 
     /// # Errors
-    /// There is no API key, or it has expired.
+    /// There is no API key, or it has expired at the real time `now`.
     pub(super) fn of(api_key: Option<ApiKeyView<'a>>, now: Timestamp) -> Result<Self, ApiError> {
         let valid = api_key.filter(|api_key| !api_key.has_expired(now));
         let api_key = valid.ok_or_else(ApiError::unauthorized)?;

@@ -94,7 +94,7 @@ fn is_valid(
     is_allowed: impl Fn(&Machine, &Grants<'_>) -> bool,
 ) -> bool {
     let Some(name) = caller.restricted() else { return services.operator_keys.matches(digest) };
-    let now = services.replica.now();
+    let now = services.replica.real_now();
     services.replica.view(|_, machine| {
         let api_key = machine.api_key_with_secret(digest);
         let api_key = api_key.filter(|api_key| api_key.name == name.as_str());

@@ -83,7 +83,7 @@ impl Node {
             combined_writes: Shares::half_of(2),
             workers: Arc::new(Workers::default()),
             firings: Arc::new(FiringMetrics::default()),
-            history: Arc::new(History::new(replica.now())),
+            history: Arc::new(History::new(replica.now(), replica.time_offsets())),
             forwarder: Forwarder::new(replica.clone()),
             catch_up: CatchUp::default(),
             operator_keys: process.credentials.operator_keys.clone(),
@@ -213,6 +213,7 @@ impl Target {
             }
             routes::PUT_LIMIT => json!({ "match": { "type": "x" }, "max_concurrency": 1 }),
             routes::PUT_API_KEY => json!({ "secret_sha256": ["ab".repeat(32)] }),
+            routes::SET_TIME => json!({ "node": 1 }),
             routes::TRANSFER_LEADER => json!({ "to": 1 }),
             _ => Value::Null,
         }

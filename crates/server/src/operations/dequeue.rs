@@ -358,9 +358,10 @@ impl<'a> DequeueOperation<'a> {
                 return Ok(Some(ApiError::rejected(&rejection, index).into_response()));
             }
         };
+        let offset = self.services.replica.time_offset();
         if self.settled.is_none() && !self.dequeue.settle.is_empty() {
             let leases: Vec<LeaseId> = self.dequeue.settle.iter().map(|item| item.lease).collect();
-            let items = translate::settled_items(leases.into_iter(), dequeued.settled);
+            let items = translate::settled_items(leases.into_iter(), dequeued.settled, offset);
             self.settled = Some(items);
         }
         if dequeued.leases.is_empty() {
@@ -371,7 +372,7 @@ impl<'a> DequeueOperation<'a> {
         let document = |LeasedTask { task, payload }| {
             // Both lists have the same order. `leased` lacks tasks that have been deleted.
             let lease = leases.find(|lease| lease.task == task.row.id)?;
-            Some(translate::leased_task_document(task, payload, lease, worker))
+            Some(translate::leased_task_document(task, payload, lease, worker, offset))
         };
         let tasks = leased.into_iter().filter_map(document).collect();
         Ok(Some(self.response(index, tasks)))

@@ -36,18 +36,19 @@ pub(crate) async fn task_documents(
             views[..fitting(&views)].iter().map(|view| TaskId::new(view.row.id)).collect();
         let payloads = reader.payloads(&ids).ok()?;
         let mut documents = Vec::with_capacity(ids.len());
+        let offset = reader.time_offset();
         let mut bytes = 0;
         for ((view, id), payload) in views.into_iter().zip(ids).zip(payloads) {
             let has_result = view.row.state == StateName::Succeeded as i32;
             let result = if has_result { reader.result(id).ok()? } else { None };
             let report = if view.row.has_report { reader.report(id).ok()? } else { None };
-            let report = report.map(translate::report_document);
+            let report = report.map(|row| translate::report_document(row, offset));
             bytes += payload.as_ref().map_or(0, Bytes::len) + result.as_ref().map_or(0, Bytes::len);
             bytes += report.as_ref().map_or(0, log_bytes);
             if bytes > limits::BODY_BYTES_MAX && !documents.is_empty() {
                 break;
             }
-            let document = translate::task_document(view, payload, result);
+            let document = translate::task_document(view, payload, result, offset);
             documents.push(TaskDocument { report, ..document });
         }
         Some(documents)

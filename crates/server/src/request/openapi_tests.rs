@@ -64,6 +64,7 @@ fn cases() -> Vec<Case> {
         case("ApiKeySettings", "{FIELDS}", "", "", api_key),
         case("AddNode", "{FIELDS}", NODE, "", add_node),
         case("TransferLeader", "{FIELDS}", "", "", transfer),
+        case("SetTime", "{FIELDS}", "", "", set_time),
         case("LimitMatch", r#"{"match": {FIELDS}, "max_concurrency": 1}"#, MATCH, "match.", limit),
         case("ChangeTasksRequest", "{FIELDS}", CHANGE, "", change_tasks),
         case("TaskFilter", r#"{"filter": {FIELDS}}"#, "", "filter.", redrive),
@@ -358,6 +359,10 @@ fn api_key(body: &str) -> Read {
 
 fn add_node(body: &str) -> Read {
     debug_text(parse::<api::AddNode>(body)?.check())
+}
+
+fn set_time(body: &str) -> Read {
+    debug_text(parse::<api::SetTime>(body)?.check())
 }
 
 fn transfer(body: &str) -> Read {

@@ -121,7 +121,8 @@ pub(super) async fn audit(services: Services, request: ApiRequest) -> Result<Res
     let has_more = rows.len() > page.limit;
     rows.truncate(page.limit);
     let last = rows.last().filter(|_| has_more).map(|row| row.number.to_string());
-    let changes = rows.into_iter().map(translate::audit_document).collect();
+    let offset = services.replica.time_offset();
+    let changes = rows.into_iter().map(|row| translate::audit_document(row, offset)).collect();
     let list = AuditList { changes, next_page_token: last.map(|last| page.token(&last)) };
     Ok(freshness.add_header(response::json(StatusCode::OK, index, &list)))
 }

@@ -1,8 +1,9 @@
-//! The cluster: status, history, members, leadership, snapshots and digests.
+//! The cluster: status, history, members, leadership, time, snapshots and digests.
 
 use axum::response::{IntoResponse, Response};
 use ferry_api as api;
-use ferry_api::{ActivityList, AddNode, Digest, TransferLeader};
+use ferry_api::{ActivityList, AddNode, Digest, SetTime, TransferLeader};
+use ferry_core::Feature;
 use ferry_replica::{AdminError, ClusterStatus, NodeStatus, Role, StateDigest};
 use ferry_types::{LogIndex, NodeAddress, NodeId};
 use hyper::StatusCode;
@@ -126,6 +127,35 @@ pub(super) async fn transfer(
     }
 }
 
+/// `POST /v1/cluster/set-time`: sets the time of the cluster to the clock of a voter.
+pub(super) async fn set_time(
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, ApiError> {
+    request.query.allow_write(&[])?;
+    request.reject_key(WITHOUT_KEY)?;
+    let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
+    loop {
+        if let Routed::Forwarded(response) = router.route().await? {
+            // An old leader does not know the route.
+            if response.status() == StatusCode::NOT_FOUND {
+                let checked = services.replica.check_feature(Feature::TimeOffset).await;
+                checked.map_err(|unavailable| ApiError::from(&unavailable))?;
+            }
+            return Ok(response);
+        }
+        let SetTime { node, .. } = request.json::<SetTime>()?.check()?;
+        let clock = services.replica.read_clock(node).await?;
+        if !record_change(&services, &request, &mut router).await {
+            continue;
+        }
+        let result = services.replica.set_time(clock, router.remaining()).await;
+        if is_done(&mut router, result).await? {
+            return Ok(status_response(&services, StatusCode::OK).await);
+        }
+    }
+}
+
 /// `POST /v1/cluster/snapshot`: takes a snapshot on this node. Never forwarded.
 pub(super) async fn snapshot(
     services: Services,
@@ -174,11 +204,18 @@ async fn is_done(
 
 async fn status_response(services: &Services, status: StatusCode) -> Response {
     let index = services.replica.applied_index();
-    let ClusterStatus { cluster, leader, term, format_level, nodes } =
+    let ClusterStatus { cluster, leader, term, format_level, time_ahead_ms, nodes } =
         services.replica.status().await;
     let nodes = nodes.into_iter().map(node_status).collect();
     let format_level = Some(format_level).filter(|level| *level > 0);
-    let document = api::ClusterStatus { cluster_id: cluster, leader, term, format_level, nodes };
+    let document = api::ClusterStatus {
+        cluster_id: cluster,
+        leader,
+        term,
+        format_level,
+        time_ahead_ms,
+        nodes,
+    };
     response::json(status, index, &document)
 }
 
@@ -197,5 +234,6 @@ fn node_status(node: NodeStatus) -> api::NodeStatus {
         applied_index: node.applied_index,
         pid: node.pid,
         format_level_max: node.format_level_max,
+        clock_ahead_ms: node.clock_ahead_ms,
     }
 }

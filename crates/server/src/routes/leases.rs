@@ -72,7 +72,11 @@ pub(super) async fn extend(
 ) -> Result<Response, ApiError> {
     let parse = || Ok(Action::Extend(request.json_or_default::<ExtendRequest>()?.check()?));
     let render = |index, accepted: &Accepted| {
-        response::json(StatusCode::OK, index, &translate::extended(accepted))
+        response::json(
+            StatusCode::OK,
+            index,
+            &translate::extended(accepted, services.replica.time_offset()),
+        )
     };
     settle_one(&services, &request, lease, parse, render).await
 }
@@ -101,7 +105,8 @@ pub(super) async fn settle(services: Services, request: ApiRequest) -> Result<Re
     propose_and_respond(&services, &request, build, |index, reply, (leases, holders)| {
         let Reply::Settled(settled) = reply else { return Err(ApiError::outcome_unknown()) };
         holders.record_accepted(&services, &settled.items);
-        let settled = translate::settled_items(leases.into_iter(), settled.items);
+        let offset = services.replica.time_offset();
+        let settled = translate::settled_items(leases.into_iter(), settled.items, offset);
         Ok(response::json(StatusCode::OK, index, &SettleResponse { settled }))
     })
     .await

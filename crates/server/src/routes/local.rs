@@ -19,7 +19,7 @@ pub(super) async fn live(request: LocalRequest) -> Result<Response, ApiError> {
     Ok(ok())
 }
 
-/// `GET /readyz`: succeeds if the node has recovered and can reach a leader.
+/// `GET /readyz`: succeeds if the node can reach a leader and has caught up with it.
 pub(super) async fn ready(
     State(process): State<Arc<ProcessState>>,
     request: LocalRequest,
@@ -27,7 +27,7 @@ pub(super) async fn ready(
     request.check(JSON)?;
     let services = process.services(Duration::ZERO).await?;
     let has_leader = services.replica.reachable_leader().is_some();
-    if has_leader && services.replica.is_recovered() {
+    if has_leader && services.replica.is_caught_up() {
         return Ok(ok());
     }
     services.check_membership()?;

@@ -89,6 +89,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::ADD_NODE, cluster::add)
         .on(routes::REMOVE_NODE, cluster::remove)
         .on(routes::TRANSFER_LEADER, cluster::transfer)
+        .on(routes::SET_TIME, cluster::set_time)
         .on(routes::TAKE_SNAPSHOT, cluster::snapshot)
         .on(routes::GET_DIGEST, cluster::digest)
         .on(routes::LIST_API_KEYS, api_keys::list)

@@ -31,7 +31,10 @@ pub(super) async fn put(
     propose_and_respond(&services, &request, build, |index, reply, put| {
         let Reply::SchedulePut(reply) = reply else { return Err(ApiError::outcome_unknown()) };
         let status = if reply.created { StatusCode::CREATED } else { StatusCode::OK };
-        let document = translate::schedule_document(view_after_put(put, &reply));
+        let document = translate::schedule_document(
+            view_after_put(put, &reply),
+            services.replica.time_offset(),
+        );
         Ok(response::json(status, index, &document))
     })
     .await
@@ -50,7 +53,8 @@ pub(super) async fn get(
     };
     let not_found = || ScheduleNotFound { schedule: schedule.as_str().into() };
     respond(&services, &request, select, |view| {
-        let document = view.and_then(translate::schedule_document);
+        let document = view
+            .and_then(|view| translate::schedule_document(view, services.replica.time_offset()));
         document.ok_or_else(|| Rejection::ScheduleNotFound(not_found()))
     })
     .await
@@ -74,7 +78,8 @@ pub(super) async fn delete(
 /// `GET /v1/schedules`.
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
     let render = |views: Vec<ScheduleView>, next_page_token| {
-        let schedules = views.into_iter().filter_map(translate::schedule_document).collect();
+        let document = |view| translate::schedule_document(view, services.replica.time_offset());
+        let schedules = views.into_iter().filter_map(document).collect();
         ScheduleList { schedules, next_page_token }
     };
     let select = |machine: &Machine, grants: &Grants<'_>, after: Option<&str>, max| {
@@ -97,7 +102,8 @@ fn put_schedule(
     let mut settings = translate::schedule_settings(settings.check()?, create_queue);
     let mut next_at = None;
     if let Some(recurrence) = settings.recurrence.take() {
-        let (first, recurrence) = Occurrences::first(recurrence, services.replica.now())?;
+        let (now, offset) = (services.replica.now(), services.replica.time_offset());
+        let (first, recurrence) = Occurrences::first(recurrence, now, offset)?;
         (next_at, settings.recurrence) = (Some(first), Some(recurrence));
     }
     let next_at_ms = next_at.map(Timestamp::as_millis);

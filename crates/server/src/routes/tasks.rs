@@ -39,14 +39,14 @@ pub(super) async fn enqueue(
     request.query.allow_write(&[])?;
     let build = || {
         let traceparent = traceparent(&request);
-        let now = services.replica.now();
+        let (now, offset) = (services.replica.real_now(), services.replica.time_offset());
         let (tasks, single) = match request.json()? {
             EnqueueRequest::One(task) => {
-                let task = translate::new_task(task.check(now)?, traceparent);
+                let task = translate::new_task(task.check(now)?, traceparent, offset);
                 (vec![task.clone()], Some(task))
             }
             EnqueueRequest::Many(batch) => {
-                let new_task = |task| translate::new_task(task, traceparent.clone());
+                let new_task = |task| translate::new_task(task, traceparent.clone(), offset);
                 (batch.check(now)?.into_iter().map(new_task).collect(), None)
             }
         };
@@ -72,7 +72,9 @@ pub(super) async fn enqueue(
         }
         (Some(task), None) => {
             let payload = Some(task.payload.clone());
-            let document = translate::task_document(enqueued.task(queue, task), payload, None);
+            let view = enqueued.task(queue, task);
+            let document =
+                translate::task_document(view, payload, None, services.replica.time_offset());
             response::json(status, index, &document)
         }
         (None, _) => {
@@ -181,7 +183,7 @@ pub(super) async fn history(
         Ok((index, grants.visible_task(machine, id)?.and_then(|id| machine.history(id))))
     })?;
     let events = events.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
-    let document = translate::history_document(events);
+    let document = translate::history_document(events, services.replica.time_offset());
     Ok(freshness.add_header(response::json(StatusCode::OK, index, &document)))
 }
 
@@ -212,7 +214,8 @@ pub(super) async fn failures(
             Rejection::QueueNotFound(QueueNotFound { queue })
         };
         let views = views.ok_or_else(not_found)?;
-        Ok(FailureList { failures: views.into_iter().map(translate::failure_document).collect() })
+        let document = |view| translate::failure_document(view, services.replica.time_offset());
+        Ok(FailureList { failures: views.into_iter().map(document).collect() })
     })
     .await
 }
@@ -316,8 +319,8 @@ pub(super) async fn change(
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
     let build = || {
-        let change = request.json::<ChangeTaskRequest>()?.check(services.replica.now())?;
-        let change = translate::task_change(id, change);
+        let change = request.json::<ChangeTaskRequest>()?.check(services.replica.real_now())?;
+        let change = translate::task_change(id, change, services.replica.time_offset());
         let payload = change.payload.clone();
         Ok((Command::ChangeTask(Box::new(change)), payload))
     };
@@ -356,7 +359,7 @@ async fn changed_task(
 ) -> Result<TaskDocument, ApiError> {
     // With their payloads, the response to a small request with many writes could have a gigabyte.
     if payload.is_some() || request.is_part {
-        return Ok(translate::task_document(view, payload, None));
+        return Ok(translate::task_document(view, payload, None, services.replica.time_offset()));
     }
     // The change was made, so the response must not say that nothing was written.
     let document = task_document(services, request, index, view).await;

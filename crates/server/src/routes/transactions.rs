@@ -7,6 +7,7 @@ use ferry_core::command::{
     Cancel, Command, Enqueue, LeaseAck, LeaseNack, Operation, Require, Step, Transact,
 };
 use ferry_core::reply::{self, Done};
+use ferry_core::row::TimeOffset;
 use ferry_types::LeaseId;
 use hyper::StatusCode;
 
@@ -21,11 +22,12 @@ use crate::translate;
 pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
     request.query.allow_write(&[])?;
     let build = || {
-        let checked = request.json::<TransactionRequest>()?.check(services.replica.now())?;
+        let checked = request.json::<TransactionRequest>()?.check(services.replica.real_now())?;
         let traceparent = traceparent(&request);
         let create_queue = services.config.auto_create_queues;
         let holders = LeaseHolders::find(&services, checked.iter().filter_map(settled_lease));
-        let step = |operation| step(operation, traceparent.as_deref(), create_queue);
+        let offset = services.replica.time_offset();
+        let step = |operation| step(operation, traceparent.as_deref(), create_queue, offset);
         let operations = checked.into_iter().map(step);
         let operations = operations.map(|step| Operation { step: Some(step) }).collect();
         Ok((Command::Transact(Transact { operations }), holders))
@@ -49,10 +51,15 @@ fn settled_lease(operation: &CheckedOperation) -> Option<LeaseId> {
     }
 }
 
-fn step(operation: CheckedOperation, traceparent: Option<&str>, create_queue: bool) -> Step {
+fn step(
+    operation: CheckedOperation,
+    traceparent: Option<&str>,
+    create_queue: bool,
+    offset: TimeOffset,
+) -> Step {
     match operation {
         CheckedOperation::Enqueue(queue, task) => {
-            let task = translate::new_task(*task, traceparent.map(Into::into));
+            let task = translate::new_task(*task, traceparent.map(Into::into), offset);
             Step::Enqueue(Enqueue { queue: queue.as_str().into(), tasks: vec![task], create_queue })
         }
         CheckedOperation::Ack(lease, ack) => Step::Ack(LeaseAck {

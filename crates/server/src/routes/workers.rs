@@ -106,10 +106,12 @@ async fn unregistered(
         if tasks.is_empty() && !is_draining {
             return Err(rejected(worker_not_found(worker)));
         }
-        let leases: Vec<_> = tasks.iter().filter_map(translate::worker_lease).collect();
+        let offset = services.replica.time_offset();
+        let leases: Vec<_> =
+            tasks.iter().filter_map(|task| translate::worker_lease(task, offset)).collect();
         let since = leases.iter().filter_map(|lease| lease.started_at).min();
         let held = WorkerLeases { leases: leases.len() as u64, since: since.unwrap_or_default() };
-        let document = translate::unregistered_worker(worker.clone(), held);
+        let document = translate::unregistered_worker(worker.clone(), held, offset);
         let leases = Some(leases);
         let document =
             WorkerDocument { draining: is_draining, oldest_lease_at: since, leases, ..document };
@@ -202,8 +204,10 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
     })?;
     let unregistered =
         leases.into_iter().filter(|(name, _)| after.is_none_or(|after| &**name > after));
-    let document =
-        |(name, held): (String, _)| Some(translate::unregistered_worker(name.parse().ok()?, held));
+    let offset = services.replica.time_offset();
+    let document = |(name, held): (String, _)| {
+        Some(translate::unregistered_worker(name.parse().ok()?, held, offset))
+    };
     let mut workers: BTreeMap<WorkerName, WorkerDocument> = unregistered
         .filter_map(document)
         .map(|document| (document.worker.clone(), document))
@@ -222,7 +226,7 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
 }
 
 fn document_with_start(machine: &Machine, view: WorkerView<'_>) -> Option<WorkerDocument> {
-    let oldest_lease_at = machine.oldest_lease_at(&view);
+    let oldest_lease_at = machine.oldest_lease_at(&view).map(|at| machine.time_offset().real(at));
     Some(WorkerDocument { oldest_lease_at, ..translate::worker_document(view)? })
 }
 
@@ -320,7 +324,8 @@ fn worker_not_found(worker: &WorkerName) -> Rejection {
 
 fn document_with_leases(machine: &Machine, view: WorkerView<'_>) -> Option<WorkerDocument> {
     let tasks = view.held.iter().filter_map(|task| machine.task(*task));
-    let leases = tasks.filter_map(|task| translate::worker_lease(&task)).collect();
+    let leases =
+        tasks.filter_map(|task| translate::worker_lease(&task, machine.time_offset())).collect();
     let document = document_with_start(machine, view)?;
     Some(WorkerDocument { leases: Some(leases), ..document })
 }

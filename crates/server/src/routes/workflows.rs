@@ -7,6 +7,7 @@ use ferry_api::{
 };
 use ferry_core::command::{CancelWorkflow, Command, SubmitWorkflow, WorkflowTask};
 use ferry_core::rejection::{Rejection, WorkflowNotFound};
+use ferry_core::row::TimeOffset;
 use ferry_core::{Machine, Reply};
 use ferry_types::{Permission, TaskId, TaskRef, WorkflowId};
 use hyper::StatusCode;
@@ -23,10 +24,10 @@ use crate::translate;
 pub(super) async fn submit(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
     request.query.allow_write(&[])?;
     let build = || {
-        let checked = request.json::<WorkflowRequest>()?.check(services.replica.now())?;
+        let checked = request.json::<WorkflowRequest>()?.check(services.replica.real_now())?;
         let refs: Vec<TaskRef> = checked.iter().map(|task| task.task_ref.clone()).collect();
         let traceparent = traceparent(&request);
-        let task = |task| workflow_task(task, traceparent.clone());
+        let task = |task| workflow_task(task, traceparent.clone(), services.replica.time_offset());
         let tasks = checked.into_iter().map(task).collect();
         let create_queues = services.config.auto_create_queues;
         Ok((Command::SubmitWorkflow(SubmitWorkflow { tasks, create_queues }), refs))
@@ -43,11 +44,15 @@ pub(super) async fn submit(services: Services, request: ApiRequest) -> Result<Re
     .await
 }
 
-fn workflow_task(task: CheckedWorkflowTask, traceparent: Option<String>) -> WorkflowTask {
+fn workflow_task(
+    task: CheckedWorkflowTask,
+    traceparent: Option<String>,
+    offset: TimeOffset,
+) -> WorkflowTask {
     WorkflowTask {
         task_ref: task.task_ref.as_str().into(),
         queue: task.queue.as_str().into(),
-        task: translate::new_task(task.task, traceparent),
+        task: translate::new_task(task.task, traceparent, offset),
         after: task.after,
     }
 }
@@ -60,7 +65,7 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
     let before = before.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
     let select = |machine: &Machine, _: &Grants<'_>| {
         let views = machine.workflows(before).take(page.limit + 1);
-        Ok(views.map(|view| translate::workflow_status(&view)).collect())
+        Ok(views.map(|view| translate::workflow_status(&view, machine.time_offset())).collect())
     };
     respond(&services, &request, select, |mut workflows: Vec<WorkflowStatus>| {
         let has_more = workflows.len() > page.limit;
@@ -98,7 +103,7 @@ pub(super) async fn get(
         let last = tasks.last().filter(|_| has_more).map(|last| TaskId::new(last.task.row.id));
         let tasks = tasks.into_iter().filter_map(translate::graph_task).collect();
         Ok(WorkflowDocument {
-            status: translate::workflow_status(&view),
+            status: translate::workflow_status(&view, services.replica.time_offset()),
             graph: WorkflowGraph { tasks },
             next_page_token: last.map(|last| page.token(&last.to_string())),
         })
@@ -120,7 +125,11 @@ pub(super) async fn cancel(
         Some((cancelled.workflow, cancelled.next))
     };
     run_in_steps(&services, &request, build, read, |index, view| {
-        response::json(StatusCode::OK, index, &translate::workflow_status(view))
+        response::json(
+            StatusCode::OK,
+            index,
+            &translate::workflow_status(view, services.replica.time_offset()),
+        )
     })
     .await
 }

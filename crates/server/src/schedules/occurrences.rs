@@ -2,22 +2,24 @@ use std::time::Duration;
 
 use ferry_api::InvalidField;
 use ferry_core::command::{Cron, Recurrence};
+use ferry_core::row::TimeOffset;
 use ferry_types::Timestamp;
 
 use super::calendar::{Calendar, never_fires};
 
 /// The times at which a schedule fires.
 pub(crate) enum Occurrences {
-    Calendar(Calendar),
+    /// Calendars are in real time, and all arguments and results in replicated time.
+    Calendar(Calendar, TimeOffset),
     /// The time between two firings.
     Interval(Duration),
 }
 
 impl Occurrences {
-    pub(super) fn parse(recurrence: &Recurrence) -> Result<Self, InvalidField> {
+    pub(super) fn parse(recurrence: &Recurrence, offset: TimeOffset) -> Result<Self, InvalidField> {
         match recurrence {
             Recurrence::Cron(Cron { expression, timezone }) => {
-                Calendar::new(expression, timezone).map(Self::Calendar)
+                Calendar::new(expression, timezone).map(|calendar| Self::Calendar(calendar, offset))
             }
             Recurrence::EveryMs(millis) => Ok(Self::Interval(Duration::from_millis(*millis))),
         }
@@ -28,11 +30,12 @@ impl Occurrences {
     pub(crate) fn first(
         recurrence: Recurrence,
         now: Timestamp,
+        offset: TimeOffset,
     ) -> Result<(Timestamp, Recurrence), InvalidField> {
-        let occurrences = Self::parse(&recurrence)?;
+        let occurrences = Self::parse(&recurrence, offset)?;
         let next = occurrences.next_after(now);
         match (recurrence, occurrences, next) {
-            (Recurrence::Cron(cron), Self::Calendar(calendar), Some(next)) => {
+            (Recurrence::Cron(cron), Self::Calendar(calendar, _), Some(next)) => {
                 let timezone = calendar.zone_name().to_owned();
                 Ok((next, Recurrence::Cron(Cron { timezone, ..cron })))
             }
@@ -45,7 +48,11 @@ impl Occurrences {
     /// or of the schedule's creation.
     pub(super) fn next_after(&self, at: Timestamp) -> Option<Timestamp> {
         match self {
-            Self::Calendar(calendar) => calendar.next_after(at),
+            Self::Calendar(calendar, offset) => {
+                // With the offset of earlier times, the result could be before `at`.
+                let real = Timestamp::from_millis(at.as_millis().saturating_sub(offset.ms));
+                calendar.next_after(real).map(|next| offset.replicated(next))
+            }
             Self::Interval(interval) => Some(at + *interval),
         }
     }
@@ -84,7 +91,8 @@ mod tests {
         let cron = |expression: &str| {
             let timezone = "Europe/Berlin".to_owned();
             let cron = Cron { expression: expression.into(), timezone };
-            Occurrences::parse(&Recurrence::Cron(cron)).expect("the expression is valid")
+            Occurrences::parse(&Recurrence::Cron(cron), TimeOffset::default())
+                .expect("the expression is valid")
         };
         let seconds = cron("* * * * * *");
         let (first, end) = (at("2026-01-01T00:00:00Z"), at("2026-12-31T10:00:00Z"));
@@ -93,7 +101,8 @@ mod tests {
         let new_year = cron("* * * 1 1 *");
         assert_eq!(new_year.last_before(first, end), at("2026-01-01T22:59:59Z"));
         assert_eq!(cron("0 1 1 1 *").last_before(first, end), first);
-        let every = Occurrences::parse(&Recurrence::EveryMs(1_500)).expect("the interval is valid");
+        let every = Occurrences::parse(&Recurrence::EveryMs(1_500), TimeOffset::default())
+            .expect("the interval is valid");
         let millis = Timestamp::from_millis;
         assert_eq!(every.last_before(millis(500), millis(5_000)), millis(3_500));
         assert_eq!(every.last_before(millis(500), millis(5_001)), millis(5_000));

@@ -2,7 +2,8 @@ use std::time::Duration;
 
 use ferry_api::InvalidField;
 use ferry_core::ScheduleView;
-use ferry_core::command::{CatchUp, Fire};
+use ferry_core::command::{CatchUp, Fire, Recurrence};
+use ferry_core::row::TimeOffset;
 use ferry_types::Timestamp;
 use ferry_types::limits::FIRING_LATENESS_MAX;
 
@@ -15,10 +16,11 @@ pub(super) fn plan_firings(
     schedule: &ScheduleView,
     now: Timestamp,
     max: usize,
+    offset: TimeOffset,
 ) -> Result<Vec<Fire>, InvalidField> {
     let settings = &schedule.settings;
     let Some(recurrence) = &settings.recurrence else { return Ok(Vec::new()) };
-    let occurrences = Occurrences::parse(recurrence)?;
+    let occurrences = Occurrences::parse(recurrence, offset)?;
     let late = now.as_millis().saturating_sub(millis(FIRING_LATENESS_MAX));
     let missed_before = Timestamp::from_millis(late).max(schedule.resumed_at).min(now);
     let catches_up_all = settings.catch_up() == CatchUp::All;
@@ -37,9 +39,30 @@ pub(super) fn plan_firings(
             next_at_ms: next.map(Timestamp::as_millis),
             run_at_ms: (last + jitter).as_millis(),
             missed,
+            only_moves: false,
         });
     }
     Ok(due)
+}
+
+/// Returns the command that moves the next firing of a calendar, if it was planned with another
+/// offset to real time.
+pub(super) fn plan_move(
+    schedule: ScheduleView,
+    now: Timestamp,
+    offset: TimeOffset,
+) -> Option<Fire> {
+    let recurrence @ Recurrence::Cron(_) = &schedule.settings.recurrence? else { return None };
+    let planned = schedule.next_at.filter(|at| *at > now)?;
+    let next = Occurrences::parse(recurrence, offset).ok()?.next_after(now)?;
+    (next != planned).then(|| Fire {
+        schedule: schedule.name,
+        generation: schedule.generation,
+        at_ms: planned.as_millis(),
+        next_at_ms: Some(next.as_millis()),
+        only_moves: true,
+        ..Fire::default()
+    })
 }
 
 /// Returns the delay of a firing's task in milliseconds, from 0 to `max`. It depends only on the
@@ -60,7 +83,7 @@ fn millis(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use ferry_core::command::{NewTask, Recurrence, ScheduleSettings};
+    use ferry_core::command::{NewTask, ScheduleSettings};
 
     use super::*;
 
@@ -89,8 +112,9 @@ mod tests {
 
     /// Returns the first and the last time of each planned firing, and true if it was missed.
     fn planned(schedule: &ScheduleView, now_ms: u64, max: usize) -> Vec<(u64, u64, bool)> {
-        let plan = plan_firings(schedule, Timestamp::from_millis(now_ms), max)
-            .expect("the schedule is valid");
+        let plan =
+            plan_firings(schedule, Timestamp::from_millis(now_ms), max, TimeOffset::default())
+                .expect("the schedule is valid");
         let mut next = schedule.next_at.map(Timestamp::as_millis);
         for fire in &plan {
             assert_eq!(Some(fire.at_ms), next, "the plan must not skip or repeat a firing");

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ferry_api as api;
 use ferry_core::row::AuditRow;
+use ferry_core::row::TimeOffset;
 use ferry_core::{ApiKeyView, command};
 use ferry_types::limits::API_KEY_SECRETS_MAX;
 use ferry_types::{ApiKeyName, LogIndex, NodeId, QueuePattern, Timestamp};
@@ -57,12 +58,12 @@ pub(crate) fn api_key_document_after_write(
     }
 }
 
-pub(crate) fn audit_document(row: AuditRow) -> api::AuditDocument {
+pub(crate) fn audit_document(row: AuditRow, offset: TimeOffset) -> api::AuditDocument {
     let command::Audit { api_key, node, request, body, address } = row.audit;
     let is_set = |text: &String| !text.is_empty();
     api::AuditDocument {
         index: LogIndex::new(row.index),
-        at: Timestamp::from_millis(row.at_ms),
+        at: offset.real_of_millis(row.at_ms),
         api_key: Some(api_key).filter(is_set),
         address: Some(address).filter(is_set),
         node: NodeId::new(node),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ferry_api as api;
+use ferry_core::row::TimeOffset;
 use ferry_core::row::{EventRow, TaskEvent};
 use ferry_core::{EventName, FailureView, HistoryView};
 use ferry_types::{LogIndex, QueueName, TaskId, Timestamp};
@@ -32,10 +33,10 @@ fn task_change(event: EventName) -> api::TaskChange {
     }
 }
 
-pub(crate) fn history_document(events: Vec<HistoryView>) -> api::TaskHistory {
+pub(crate) fn history_document(events: Vec<HistoryView>, offset: TimeOffset) -> api::TaskHistory {
     let item = |event: HistoryView| api::HistoryItem {
         index: event.index,
-        at: event.at,
+        at: offset.real(event.at),
         change: task_change(event.event),
         state: task_state(event.state),
         attempt: event.attempt,
@@ -46,20 +47,23 @@ pub(crate) fn history_document(events: Vec<HistoryView>) -> api::TaskHistory {
     api::TaskHistory { history: events.into_iter().map(item).collect() }
 }
 
-pub(crate) fn failure_document(FailureView { queue, row }: FailureView) -> api::FailureDocument {
+pub(crate) fn failure_document(
+    FailureView { queue, row }: FailureView,
+    offset: TimeOffset,
+) -> api::FailureDocument {
     api::FailureDocument {
         queue,
         task_type: Some(row.task_type).filter(|task_type| !task_type.is_empty()),
         error: row.error,
         count: row.count,
-        first_at: Timestamp::from_millis(row.first_at_ms),
-        last_at: Timestamp::from_millis(row.last_at_ms),
+        first_at: offset.real_of_millis(row.first_at_ms),
+        last_at: offset.real_of_millis(row.last_at_ms),
         last_task: TaskId::new(row.last_task),
     }
 }
 
 /// Returns the events of a log entry in the queues for which `is_included` returns true. Returns
-/// `None` if there are none.
+/// `None` if there are none. The row comes from `Replica::events`, so its time is real.
 pub(crate) fn event_document(
     row: &EventRow,
     is_included: impl Fn(&QueueName) -> bool,

@@ -2,6 +2,9 @@
 //!
 //! The API types are checked before they are converted. Conversions back cannot fail in practice:
 //! they return `None` for names that the API would have rejected.
+//!
+//! The state has replicated times, and the API has real times. A `TimeOffset` converts between them.
+//! Only the expiry of an API key is stored as real time.
 
 mod api_key;
 mod event;
@@ -18,8 +21,10 @@ mod worker;
 mod workflow;
 
 use ferry_api as api;
-use ferry_core::StateName;
+use ferry_core::{Machine, StateName};
+use ferry_types::{TaskId, Timestamp};
 
+use crate::access::Grants;
 pub(crate) use api_key::{
     api_key_document, api_key_document_after_write, api_key_settings, audit_document,
 };
@@ -38,12 +43,33 @@ pub(crate) use task::{
     leased_task_document, new_task, report_document, task_change, task_document,
 };
 pub(crate) use task_filter::{TaskSearch, task_action, task_filter};
-pub(crate) use waits_for::{queue_waits_for, task_waits_for};
 pub(crate) use worker::{
     unregistered_worker, worker_document, worker_document_after_write, worker_lease,
     worker_settings,
 };
 pub(crate) use workflow::{graph_task, workflow_status};
+
+pub(crate) fn queue_waits_for(
+    machine: &Machine,
+    grants: &Grants<'_>,
+    queue: &str,
+    now: Timestamp,
+) -> Option<api::WaitsFor> {
+    Some(in_real_time(machine, waits_for::queue_waits_for(machine, grants, queue, now)?))
+}
+
+pub(crate) fn task_waits_for(
+    machine: &Machine,
+    grants: &Grants<'_>,
+    id: TaskId,
+    now: Timestamp,
+) -> Option<api::WaitsFor> {
+    Some(in_real_time(machine, waits_for::task_waits_for(machine, grants, id, now)?))
+}
+
+fn in_real_time(machine: &Machine, reason: api::WaitsFor) -> api::WaitsFor {
+    api::WaitsFor { until: reason.until.map(|at| machine.time_offset().real(at)), ..reason }
+}
 
 pub(crate) fn state_name(state: api::TaskState) -> StateName {
     match state {

@@ -95,6 +95,10 @@ impl From<AdminError> for ApiError {
                 Code::WrongState,
                 "check that the node is running and reachable at its peer address, then try again",
             ),
+            AdminError::NoClock { .. } | AdminError::WrongClock { .. } => {
+                (Code::PreconditionFailed, "run `ferry cluster` and choose another node")
+            }
+            AdminError::Feature(unavailable) => return Self::from(&unavailable),
             AdminError::Busy => (Code::WrongState, "try again when it has finished"),
         };
         Self::new(code, format!("{error}; {advice}"))

@@ -1,7 +1,7 @@
 use ferry_api as api;
 use ferry_core::row::Skip;
+use ferry_core::row::TimeOffset;
 use ferry_core::{ScheduleView, command};
-use ferry_types::Timestamp;
 
 use super::task::{new_task, task_definition};
 
@@ -24,7 +24,8 @@ pub(crate) fn schedule_settings(
     command::ScheduleSettings {
         recurrence: Some(recurrence),
         queue: checked.queue.as_str().into(),
-        task: new_task(checked.task, None),
+        // The task of a schedule has no `run_at`.
+        task: new_task(checked.task, None, TimeOffset::default()),
         skips_overlap: checked.overlap == api::Overlap::Skip,
         catch_up: catch_up.into(),
         jitter_ms: checked.jitter_ms,
@@ -33,7 +34,10 @@ pub(crate) fn schedule_settings(
     }
 }
 
-pub(crate) fn schedule_document(view: ScheduleView) -> Option<api::ScheduleDocument> {
+pub(crate) fn schedule_document(
+    view: ScheduleView,
+    offset: TimeOffset,
+) -> Option<api::ScheduleDocument> {
     let settings = view.settings;
     let (cron, every_ms) = match settings.recurrence.clone() {
         Some(command::Recurrence::Cron(cron)) => (Some(cron), None),
@@ -47,7 +51,7 @@ pub(crate) fn schedule_document(view: ScheduleView) -> Option<api::ScheduleDocum
         command::CatchUp::All => api::CatchUp::All,
     };
     let skipped = |skip: Skip| api::SkippedFiring {
-        at: Timestamp::from_millis(skip.at_ms),
+        at: offset.real_of_millis(skip.at_ms),
         reason: skip.reason().as_str().into(),
     };
     Some(api::ScheduleDocument {
@@ -61,15 +65,18 @@ pub(crate) fn schedule_document(view: ScheduleView) -> Option<api::ScheduleDocum
         catch_up,
         jitter_ms: settings.jitter_ms,
         paused: settings.paused,
-        next_at: view.next_at.filter(|_| !settings.paused),
-        last_at: view.last_at,
+        next_at: view.next_at.filter(|_| !settings.paused).map(|at| offset.real(at)),
+        last_at: view.last_at.map(|at| offset.real(at)),
         last_task: view.last_task,
         last_skip: view.last_skip.map(skipped),
     })
 }
 
 /// Returns the schedule that created a task, and the time of the firing.
-pub(super) fn firing_document(firing: command::Firing) -> Option<api::FiringDocument> {
+pub(super) fn firing_document(
+    firing: command::Firing,
+    offset: TimeOffset,
+) -> Option<api::FiringDocument> {
     let schedule = firing.schedule.parse().ok()?;
-    Some(api::FiringDocument { schedule, at: Timestamp::from_millis(firing.at_ms) })
+    Some(api::FiringDocument { schedule, at: offset.real_of_millis(firing.at_ms) })
 }

@@ -5,8 +5,9 @@ use ferry_core::command::{self, Action};
 use ferry_core::rejection::LeaseNotFound;
 use ferry_core::reply::{Accepted, SettleOutcome, SettledItem};
 use ferry_core::row::TaskRow;
+use ferry_core::row::TimeOffset;
 use ferry_core::{Command, Rejection};
-use ferry_types::{LeaseId, TaskId, Timestamp};
+use ferry_types::{LeaseId, TaskId};
 use hyper::StatusCode;
 
 use super::task::json_bytes;
@@ -91,12 +92,12 @@ pub(crate) fn settled_row(row: &TaskRow) -> api::Settled {
 }
 
 /// Returns the response to the extension of a lease.
-pub(crate) fn extended(accepted: &Accepted) -> api::Extended {
+pub(crate) fn extended(accepted: &Accepted, offset: TimeOffset) -> api::Extended {
     api::Extended {
         task: TaskId::new(accepted.task),
         state: stored_state(accepted.state),
         attempt: accepted.attempt,
-        expires_at: Timestamp::from_millis(accepted.expires_at_ms.unwrap_or_default()),
+        expires_at: offset.real_of_millis(accepted.expires_at_ms.unwrap_or_default()),
         cancelled: is_cancelled(accepted),
     }
 }
@@ -109,6 +110,7 @@ fn is_cancelled(accepted: &Accepted) -> bool {
 pub(crate) fn settled_items(
     leases: impl Iterator<Item = LeaseId>,
     items: Vec<SettledItem>,
+    offset: TimeOffset,
 ) -> Vec<api::SettledItem> {
     let item = |(lease, item)| match outcome(lease, item) {
         Ok(accepted) => api::SettledItem {
@@ -119,7 +121,7 @@ pub(crate) fn settled_items(
             task: Some(TaskId::new(accepted.task)),
             state: Some(stored_state(accepted.state)),
             attempt: Some(accepted.attempt),
-            expires_at: accepted.expires_at_ms.map(Timestamp::from_millis),
+            expires_at: accepted.expires_at_ms.map(|at| offset.real_of_millis(at)),
             cancelled: accepted.expires_at_ms.map(|_| is_cancelled(&accepted)),
         },
         Err(rejection) => {

@@ -9,7 +9,8 @@ use ferry_core::TaskView;
 use ferry_core::command::{self, AttemptLimits, Requirements, TaskOptions};
 use ferry_core::reply::Lease;
 use ferry_core::row::ReportRow;
-use ferry_types::{LeaseId, LeaseToken, LogIndex, TaskId, Timestamp, WorkerName, WorkflowId};
+use ferry_core::row::TimeOffset;
+use ferry_types::{LeaseId, LeaseToken, LogIndex, TaskId, WorkerName, WorkflowId};
 use serde_json::value::RawValue;
 
 use super::queue::{retry_document, retry_policy};
@@ -21,10 +22,14 @@ pub(super) fn json_bytes(json: Box<RawValue>) -> Bytes {
     Bytes::from(String::from(text))
 }
 
-pub(crate) fn new_task(task: CheckedTask, traceparent: Option<String>) -> command::NewTask {
+pub(crate) fn new_task(
+    task: CheckedTask,
+    traceparent: Option<String>,
+    offset: TimeOffset,
+) -> command::NewTask {
     let CheckedTask { payload, due, priority, retry, request } = task;
     let (payload, payload_is_bytes) = stored_payload(payload);
-    let (run_at_ms, delay_ms) = run_at_or_delay(due);
+    let (run_at_ms, delay_ms) = run_at_or_delay(due, offset);
     let options = TaskOptions {
         max_attempts: request.max_attempts,
         attempt_limits: AttemptLimits::new(request.max_lost_leases, request.time_limit_ms),
@@ -52,10 +57,15 @@ pub(crate) fn new_task(task: CheckedTask, traceparent: Option<String>) -> comman
     }
 }
 
-pub(crate) fn task_change(task: TaskId, change: CheckedTaskChange) -> command::ChangeTask {
+pub(crate) fn task_change(
+    task: TaskId,
+    change: CheckedTaskChange,
+    offset: TimeOffset,
+) -> command::ChangeTask {
     let payload = change.payload.map(stored_payload);
     let payload_is_bytes = payload.as_ref().is_some_and(|(_, is_bytes)| *is_bytes);
-    let (run_at_ms, delay_ms) = change.due.map(run_at_or_delay).unwrap_or_default();
+    let (run_at_ms, delay_ms) =
+        change.due.map(|due| run_at_or_delay(due, offset)).unwrap_or_default();
     command::ChangeTask {
         task: task.get(),
         payload: payload.map(|(payload, _)| payload),
@@ -75,9 +85,9 @@ fn stored_payload(payload: Payload) -> (Bytes, bool) {
 }
 
 /// Returns either a time or a delay, in milliseconds.
-fn run_at_or_delay(due: Due) -> (Option<u64>, Option<u64>) {
+fn run_at_or_delay(due: Due, offset: TimeOffset) -> (Option<u64>, Option<u64>) {
     match due {
-        Due::At(at) => (Some(at.as_millis()), None),
+        Due::At(at) => (Some(offset.replicated(at).as_millis()), None),
         Due::After(delay) => (None, Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX))),
     }
 }
@@ -141,6 +151,7 @@ pub(crate) fn task_document(
     view: TaskView,
     payload: Option<Bytes>,
     result: Option<Bytes>,
+    offset: TimeOffset,
 ) -> TaskDocument {
     let TaskView { queue, row } = view;
     let (options, requirements) = (row.options, row.requirements.unwrap_or_default());
@@ -153,7 +164,7 @@ pub(crate) fn task_document(
             token: LeaseToken::new(token),
             worker: row.worker.and_then(|worker| worker.parse().ok()),
             attempt: row.attempt,
-            expires_at: Timestamp::from_millis(expires_at),
+            expires_at: offset.real_of_millis(expires_at),
         }),
         _ => None,
     };
@@ -170,10 +181,10 @@ pub(crate) fn task_document(
         lost_leases: row.lost_leases,
         max_lost_leases: attempt_limits.max_lost_leases,
         time_limit_ms: attempt_limits.time_limit_ms,
-        enqueued_at: Timestamp::from_millis(row.enqueued_at_ms),
-        run_at: row.run_at_ms.map(Timestamp::from_millis),
-        started_at: row.started_at_ms.map(Timestamp::from_millis),
-        finished_at: row.finished_at_ms.map(Timestamp::from_millis),
+        enqueued_at: offset.real_of_millis(row.enqueued_at_ms),
+        run_at: row.run_at_ms.map(|at| offset.real_of_millis(at)),
+        started_at: row.started_at_ms.map(|at| offset.real_of_millis(at)),
+        finished_at: row.finished_at_ms.map(|at| offset.real_of_millis(at)),
         last_error: row.last_error,
         result: result.and_then(|json| raw_json(&json)),
         report: None,
@@ -197,7 +208,7 @@ pub(crate) fn task_document(
         selector: requirements.selector,
         workflow: row.workflow.map(|first| WorkflowId::new(TaskId::new(first))),
         task_ref: row.task_ref.parse().ok(),
-        firing: options.firing.and_then(|firing| firing_document(*firing)),
+        firing: options.firing.and_then(|firing| firing_document(*firing, offset)),
         lease,
         index: LogIndex::new(row.index),
         existed: false,
@@ -205,12 +216,12 @@ pub(crate) fn task_document(
     }
 }
 
-pub(crate) fn report_document(row: ReportRow) -> ReportDocument {
+pub(crate) fn report_document(row: ReportRow, offset: TimeOffset) -> ReportDocument {
     let ReportRow { attempt, at_ms, report, .. } = row;
     let progress = Some(report.progress).filter(|progress| !progress.is_empty());
     ReportDocument {
         attempt,
-        at: Timestamp::from_millis(at_ms),
+        at: offset.real_of_millis(at_ms),
         progress: progress.and_then(|json| raw_json(&json)),
         log: report.log,
     }
@@ -222,19 +233,20 @@ pub(crate) fn leased_task_document(
     payload: Bytes,
     lease: &Lease,
     worker: Option<&WorkerName>,
+    offset: TimeOffset,
 ) -> TaskDocument {
-    let document = task_document(view, Some(payload), None);
+    let document = task_document(view, Some(payload), None, offset);
     let token = LeaseToken::new(lease.token);
     TaskDocument {
         state: TaskState::Leased,
         attempt: lease.attempt,
-        started_at: Some(Timestamp::from_millis(lease.started_at_ms)),
+        started_at: Some(offset.real_of_millis(lease.started_at_ms)),
         lease: Some(LeaseDocument {
             id: LeaseId { task: document.id, token },
             token,
             worker: worker.cloned(),
             attempt: lease.attempt,
-            expires_at: Timestamp::from_millis(lease.expires_at_ms),
+            expires_at: offset.real_of_millis(lease.expires_at_ms),
         }),
         ..document
     }

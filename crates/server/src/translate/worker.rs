@@ -1,7 +1,8 @@
 use ferry_api as api;
 use ferry_core::reply::WorkerStatus;
+use ferry_core::row::TimeOffset;
 use ferry_core::{TaskView, WorkerLeases, WorkerView, command};
-use ferry_types::{LeaseId, LeaseToken, QueueName, TaskId, Timestamp, WorkerName};
+use ferry_types::{LeaseId, LeaseToken, QueueName, TaskId, WorkerName};
 
 /// Checks and converts the settings of a worker.
 pub(crate) fn worker_settings(
@@ -27,10 +28,14 @@ pub(crate) fn worker_document(view: WorkerView<'_>) -> Option<api::WorkerDocumen
 }
 
 /// Returns a worker that is not registered, without its leases.
-pub(crate) fn unregistered_worker(name: WorkerName, held: WorkerLeases) -> api::WorkerDocument {
+pub(crate) fn unregistered_worker(
+    name: WorkerName,
+    held: WorkerLeases,
+    offset: TimeOffset,
+) -> api::WorkerDocument {
     let load = api::WorkerLoad { slots: held.leases, ..api::WorkerLoad::default() };
     let document = idle_worker(name, 0, command::WorkerSettings::default());
-    api::WorkerDocument { load, oldest_lease_at: Some(held.since), ..document }
+    api::WorkerDocument { load, oldest_lease_at: Some(offset.real(held.since)), ..document }
 }
 
 /// Returns a worker in its state after a command, without its leases.
@@ -69,7 +74,7 @@ fn idle_worker(
 }
 
 /// Returns the lease of a task, or `None` if the task is not leased.
-pub(crate) fn worker_lease(view: &TaskView) -> Option<api::WorkerLease> {
+pub(crate) fn worker_lease(view: &TaskView, offset: TimeOffset) -> Option<api::WorkerLease> {
     let task = TaskId::new(view.row.id);
     let lease = LeaseId { task, token: LeaseToken::new(view.row.token?) };
     Some(api::WorkerLease {
@@ -77,6 +82,6 @@ pub(crate) fn worker_lease(view: &TaskView) -> Option<api::WorkerLease> {
         task,
         queue: view.queue.clone(),
         task_type: view.row.options.task_type.clone(),
-        started_at: view.row.started_at_ms.map(Timestamp::from_millis),
+        started_at: view.row.started_at_ms.map(|at| offset.real_of_millis(at)),
     })
 }

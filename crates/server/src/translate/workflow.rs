@@ -1,12 +1,13 @@
 use ferry_api as api;
 use ferry_core::reply::WorkflowView;
+use ferry_core::row::TimeOffset;
 use ferry_core::{TaskView, WorkflowTaskView};
-use ferry_types::{TaskId, Timestamp, WorkflowId};
+use ferry_types::{TaskId, WorkflowId};
 
 use super::{counts, stored_state};
 
 /// Returns the state and the progress of a workflow. Deleted tasks count as finished.
-pub(crate) fn workflow_status(view: &WorkflowView) -> api::WorkflowStatus {
+pub(crate) fn workflow_status(view: &WorkflowView, offset: TimeOffset) -> api::WorkflowStatus {
     let WorkflowView { first_task, tasks, submitted_at_ms, cancelled, counts, removed } = *view;
     let total = u64::from(tasks);
     let state = match (counts.unfinished(), counts.succeeded == total, cancelled) {
@@ -18,7 +19,7 @@ pub(crate) fn workflow_status(view: &WorkflowView) -> api::WorkflowStatus {
     api::WorkflowStatus {
         id: WorkflowId::new(TaskId::new(first_task)),
         state,
-        submitted_at: Timestamp::from_millis(submitted_at_ms),
+        submitted_at: offset.real_of_millis(submitted_at_ms),
         progress: api::WorkflowProgress {
             total,
             finished: counts.finished() + removed,

@@ -170,7 +170,8 @@ impl AssignmentStream {
         let payloads = payloads.ok()?.ok()?;
         let mut text = Vec::new();
         for (view, payload) in views.into_iter().zip(payloads) {
-            let document = translate::task_document(view, payload, None);
+            let document =
+                translate::task_document(view, payload, None, self.replica.time_offset());
             if let Some(lease) = &document.lease {
                 let task = LeasedTaskJson::new(lease.id, &document);
                 self.sent.insert(task.lease);

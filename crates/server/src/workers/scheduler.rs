@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ferry_core::command::{Assign, Assignment};
 use ferry_core::reply::{Assigned, AssignedItem, AssignmentOutcome, Lease};
+use ferry_core::row::TimeOffset;
 use ferry_core::{Command, Proposal, Reply};
 use ferry_replica::{Answer, LeasedTask, ProposeError, Replica};
 use ferry_types::{LeaseId, LeaseToken, TaskId, Timestamp};
@@ -142,7 +143,7 @@ fn send_leases(
             continue;
         };
         let worker = &assignment.to.worker;
-        workers.streams.send(worker, leased_task_json(task, lease, worker));
+        workers.streams.send(worker, leased_task_json(task, lease, worker, replica.time_offset()));
     }
     workers.assigned.fetch_add(assigned, Ordering::Relaxed);
     workers.rejected.fetch_add(items.len() as u64 - assigned, Ordering::Relaxed);
@@ -164,9 +165,10 @@ fn leased_task_json(
     LeasedTask { task, payload }: LeasedTask,
     lease: &Lease,
     worker: &str,
+    offset: TimeOffset,
 ) -> LeasedTaskJson {
     let id = LeaseId { task: TaskId::new(lease.task), token: LeaseToken::new(lease.token) };
     let worker = worker.parse().ok();
-    let document = translate::leased_task_document(task, payload, lease, worker.as_ref());
+    let document = translate::leased_task_document(task, payload, lease, worker.as_ref(), offset);
     LeasedTaskJson::new(id, &document)
 }

@@ -1,4 +1,4 @@
-//! Faults of processes, clocks and disks.
+//! Faults of processes and disks.
 
 use std::time::Duration;
 
@@ -10,8 +10,6 @@ use crate::cluster::{CHECK_INTERVAL, Crash};
 use crate::kernel::{self, Disk, HostId, Space};
 use crate::random;
 
-/// Two clocks differ by less than the retention of the keys of forwarded requests.
-const CLOCK_ERROR_MAX_MS: i64 = 120_000;
 const CRASHES: [Crash; 2] = [Crash::Kill, Crash::PowerLoss];
 
 impl Incident<'_> {
@@ -69,7 +67,12 @@ impl Incident<'_> {
         self.keep_down(self.host, Crash::Kill, async {}).await;
     }
 
-    async fn keep_down(&self, host: HostId, crash: Crash, until: impl Future<Output = ()>) {
+    pub(super) async fn keep_down(
+        &self,
+        host: HostId,
+        crash: Crash,
+        until: impl Future<Output = ()>,
+    ) {
         self.cluster.crash(host, crash);
         self.cluster.node(host).holds += 1;
         until.await;
@@ -84,14 +87,6 @@ impl Incident<'_> {
         kernel::with(|kernel| kernel.set_frozen(id, true));
         self.expect_failover().await;
         kernel::with(|kernel| kernel.set_frozen(id, false));
-    }
-
-    /// Sets a wrong time, which stays until the next jump.
-    pub(super) fn change_clock(&self) {
-        kernel::with(|kernel| {
-            let error_ms = kernel.random.i64(-CLOCK_ERROR_MAX_MS..CLOCK_ERROR_MAX_MS);
-            kernel.hosts[self.host].clock_error_ms = error_ms;
-        });
     }
 
     pub(super) async fn slow_down_disk(&self) {

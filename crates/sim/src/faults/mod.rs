@@ -1,5 +1,6 @@
 //! Causes faults and repairs them. Up to three faults overlap.
 
+mod clocks;
 mod hosts;
 mod network;
 mod operator;
@@ -9,9 +10,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Mutex, Notify, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
+pub(crate) use self::clocks::{Clocks, set_time};
 use crate::cluster::{CHECK_INTERVAL, Cluster, Crash};
 use crate::kernel::{HostId, Space};
 use crate::{random, timeline};
@@ -51,8 +53,10 @@ pub(crate) enum Fault {
     CrashMidway,
     /// A process is suspended
     Freeze,
-    /// A wall clock changes by up to four minutes
+    /// The wall clock of one host changes by up to two years
     ClockJump,
+    /// All wall clocks change by up to 90 seconds; at the end, the operator sets the time
+    ClockJumpAll,
     /// A node is cut off from all others
     Isolate,
     /// The nodes form two groups
@@ -81,6 +85,8 @@ pub(crate) enum Fault {
     WipeDisk,
     /// A node restarts with its identity, but without its log and state
     LoseLog,
+    /// A node restarts with an older copy of its disk, while the others are healthy
+    OldDisk,
     /// The operator removes a node and adds a new one
     ReplaceNode,
     /// The operator moves the leadership
@@ -105,7 +111,7 @@ struct Incident<'a> {
 /// Causes random faults for some time. All of them are repaired on return.
 pub(crate) async fn run(cluster: &Cluster, faults: &[Fault], duration: Duration) {
     let (end, at_once) = (Instant::now() + duration, random::pick(&[1, 2, 3]));
-    let operator = Mutex::new(());
+    let (operator, running) = (Mutex::new(()), RwLock::new(()));
     let cause_faults = async |_| {
         while Instant::now() < end {
             pause().await;
@@ -113,11 +119,15 @@ pub(crate) async fn run(cluster: &Cluster, faults: &[Fault], duration: Duration)
             if is_alone {
                 expect_recovery(cluster).await;
             }
-            Incident::new(cluster, is_alone).await.run(random::pick(faults), &operator).await;
+            Incident::new(cluster, is_alone)
+                .await
+                .run(random::pick(faults), &operator, &running)
+                .await;
         }
     };
     join_all((0..at_once).map(&cause_faults)).await;
     expect_recovery(cluster).await;
+    clocks::expect_right_time(cluster).await;
 }
 
 async fn expect_recovery(cluster: &Cluster) {
@@ -143,11 +153,15 @@ impl<'a> Incident<'a> {
         Self { cluster, host, others, is_alone }
     }
 
-    async fn run(self, fault: Fault, operator: &Mutex<()>) {
+    /// All faults share `running`, so that one of them can wait until there is no other.
+    async fn run(self, fault: Fault, operator: &Mutex<()>, running: &RwLock<()>) {
         let Self { cluster, host, .. } = self;
         // A cluster only survives the loss of one disk at a time.
-        let loses_disk =
-            matches!(fault, Fault::BitFlip | Fault::WipeDisk | Fault::LoseLog | Fault::ReplaceNode);
+        let loses_disk = matches!(
+            fault,
+            Fault::BitFlip | Fault::WipeDisk | Fault::LoseLog | Fault::OldDisk | Fault::ReplaceNode
+        );
+        let shared = running.read().await;
         let Ok(_busy) = loses_disk.then(|| operator.try_lock()).transpose() else { return };
         tracing::info!("{fault} begins on host {host}");
         timeline::record(|outcome| *outcome.faults.entry(fault).or_default() += 1);
@@ -160,6 +174,7 @@ impl<'a> Incident<'a> {
             Fault::CrashMidway => self.crash_midway().await,
             Fault::Freeze => self.freeze().await,
             Fault::ClockJump => self.change_clock(),
+            Fault::ClockJumpAll => self.change_all_clocks().await,
             Fault::Isolate => self.isolate().await,
             Fault::Split => self.split().await,
             Fault::OneWay => self.cut_one_way().await,
@@ -175,6 +190,10 @@ impl<'a> Incident<'a> {
             Fault::BitFlip => self.flip_bit().await,
             Fault::WipeDisk => self.delete_files("").await,
             Fault::LoseLog => self.delete_files("group-1").await,
+            Fault::OldDisk => {
+                drop(shared);
+                self.restore_old_disk(running).await;
+            }
             Fault::ReplaceNode => self.replace_node().await,
             Fault::TransferLeader => self.transfer_leader().await,
             Fault::Snapshot => self.request_snapshot(host).await,
@@ -189,16 +208,18 @@ impl<'a> Incident<'a> {
 
     /// Waits during a fault. If there is no second one, the other nodes must accept writes (G9).
     async fn expect_failover(&self) {
-        let (server, task) = (self.cluster.server(self.others[0]), json!({"payload": 0}));
-        let write = async {
-            while server.post("/v1/queues/probes/tasks", &task).await.is_err() {
-                sleep(CHECK_INTERVAL).await;
-            }
-        };
-        if self.is_alone && timeout(FAILOVER_TIME, write).await.is_err() {
+        if self.is_alone && timeout(FAILOVER_TIME, self.write_elsewhere()).await.is_err() {
             timeline::fail(format!("the fault of host {} has stopped all writes", self.host));
         }
         wait_before_repair().await;
+    }
+
+    /// Waits until another node has confirmed a write.
+    async fn write_elsewhere(&self) {
+        let (server, task) = (self.cluster.server(self.others[0]), json!({"payload": 0}));
+        while server.post("/v1/queues/probes/tasks", &task).await.is_err() {
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 
     /// Allows the victim to stop with an error during a fault (G10).

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tokio::sync::RwLock;
 use tokio::time::{sleep, timeout};
 
-use super::{CHANGE, Incident, wait_before_repair};
+use super::{CHANGE, Incident, expect_recovery, wait_before_repair};
 use crate::cluster::{CHECK_INTERVAL, Crash, peer_address, url};
 use crate::kernel::{self, HostId};
 use crate::{random, timeline};
@@ -52,6 +53,30 @@ impl Incident<'_> {
             true
         };
         self.damage(delete).await;
+    }
+
+    /// Copies the files of the node, and puts the copy back once there is no other fault. The node
+    /// must catch up.
+    pub(super) async fn restore_old_disk(&self, running: &RwLock<()>) {
+        let backup = self.cluster.node(self.host).data_dir().with_extension("backup");
+        let shared = running.read().await;
+        self.cluster.crash(self.host, Crash::Kill);
+        copy(&self.cluster.node(self.host).data_dir(), &backup);
+        drop(shared);
+        wait_before_repair().await;
+
+        let _alone = running.write().await;
+        expect_recovery(self.cluster).await;
+        let restore = async {
+            // Afterwards, a majority has all confirmed writes without this node.
+            self.write_elsewhere().await;
+            self.change_files(|data_dir| {
+                empty(data_dir);
+                copy(&backup, data_dir);
+            });
+        };
+        self.keep_down(self.host, Crash::Kill, restore).await;
+        expect_recovery(self.cluster).await;
     }
 
     pub(super) async fn replace_node(&self) {
@@ -131,6 +156,18 @@ impl Incident<'_> {
         }
         tracing::info!("node {id} is added");
         cluster.wait_until_healthy().await;
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("there is enough memory");
+    for entry in fs::read_dir(from).expect("the directory exists").flatten() {
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if from.is_dir() {
+            copy(&from, &to);
+        } else {
+            kernel::outside(|| fs::copy(from, to)).expect("there is enough memory");
+        }
     }
 }
 

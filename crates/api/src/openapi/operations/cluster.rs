@@ -124,6 +124,15 @@ pub(super) fn cluster() -> Vec<Operation> {
         .body::<TransferLeader, TransferLeader>(r#"{"to": 2}"#)
         .returns::<ClusterStatus>(200)
         .fails(&[Code::WrongState, Code::NodeNotFound]),
+        admin(
+            SET_TIME,
+            "setTime",
+            "Set the time of the cluster to the clock of a node, forward or back. Can be repeated \
+             without an `Idempotency-Key`.",
+        )
+        .body::<SetTime, SetTime>(r#"{"node": 2}"#)
+        .returns::<ClusterStatus>(200)
+        .fails(&[Code::PreconditionFailed]),
         Operation::new(
             Kind::Local,
             TAKE_SNAPSHOT,
@@ -150,7 +159,7 @@ pub(super) fn health() -> Vec<Operation> {
         local(
             READYZ,
             "readyz",
-            "Check that this node is ready. It has recovered and knows a leader.",
+            "Check that this node is ready. It knows a leader and has caught up with it.",
         )
         .returns::<Object>(200)
         .fails(&[Code::NoLeader]),

@@ -41,6 +41,9 @@ impl Machine {
         // I1: a new leader's clock may be behind.
         self.counters.now_ms = Timestamp::from_millis(counters.now_ms.max(entry.at_ms)).as_millis();
         self.counters.level = counters.level.max(entry.level);
+        if let Some(offset) = self.time_offset().raised(entry.time_offset_ms, self.now()) {
+            self.counters.time_offset = Some(offset);
+        }
 
         let mut context = ApplyContext::new(self, index, &entry);
         context.process_deadlines();

@@ -70,12 +70,14 @@ impl ApplyContext<'_> {
             return Err(Rejection::ScheduleNotFound(ScheduleNotFound { schedule: name.clone() }));
         };
         let at = Timestamp::from_millis(command.at_ms);
-        let is_next = schedule.generation == command.generation && schedule.firing() == Some(at);
-        if !is_next || at > self.machine.now() {
+        let is_next = schedule.generation == command.generation && schedule.next_at == Some(at);
+        let is_due = !schedule.settings.paused && at <= self.machine.now();
+        if !is_next || !(is_due || command.only_moves) {
             return Err(Rejection::FiringOutdated(FiringOutdated { schedule: name.clone() }));
         }
         let mut schedule = schedule.clone();
         let outcome = match self.reason_to_skip(&schedule, command.missed) {
+            _ if command.only_moves => Err(SkipReason::None),
             Some(reason) => Err(reason),
             None => self.enqueue_firing(&schedule, command),
         };
@@ -85,6 +87,7 @@ impl ApplyContext<'_> {
                 schedule.last_at = Some(Timestamp::from_millis(command.last_ms));
                 schedule.last_task = Some(task);
             }
+            Err(SkipReason::None) => {}
             Err(reason) => {
                 let reason = reason.into();
                 schedule.last_skip = Some(Skip { at_ms: command.last_ms, reason });

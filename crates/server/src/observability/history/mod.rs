@@ -13,8 +13,10 @@ use std::time::{Duration, Instant};
 
 use ferry_api::{Election, HistoryDocument, HistoryStep};
 use ferry_core::QueueLoad;
+use ferry_core::row::TimeOffset;
 use ferry_replica::Replica;
 use ferry_types::{NodeId, QueueName, Timestamp};
+use tokio::sync::watch;
 
 use timeline::{Sample, Timeline, step_ms};
 
@@ -24,7 +26,10 @@ const ELECTIONS_MAX: usize = 1_000;
 /// Number of queues that are read at once. The state is unlocked in between.
 const QUEUES_PER_READ: usize = 500;
 
-pub(crate) struct History(Mutex<Measurements>);
+pub(crate) struct History {
+    measurements: Mutex<Measurements>,
+    offset: watch::Receiver<TimeOffset>,
+}
 
 struct Measurements {
     seconds: Timeline,
@@ -34,13 +39,14 @@ struct Measurements {
 
 impl History {
     /// Creates an empty history that begins at `now`.
-    pub(crate) fn new(now: Timestamp) -> Self {
+    pub(crate) fn new(now: Timestamp, offset: watch::Receiver<TimeOffset>) -> Self {
         let timeline = |step| Timeline::new(step, now.as_millis() / step_ms(step));
-        Self(Mutex::new(Measurements {
+        let measurements = Mutex::new(Measurements {
             seconds: timeline(HistoryStep::TenSeconds),
             minutes: timeline(HistoryStep::Minute),
             elections: VecDeque::new(),
-        }))
+        });
+        Self { measurements, offset }
     }
 
     /// Returns the time series of a queue and its number, or of the whole cluster.
@@ -59,16 +65,20 @@ impl History {
         let first_at = timeline.first_at();
         let (events, tasks, waits) = timeline.load(number);
         let elections = series.elections.iter().filter(|election| election.at >= first_at);
+        let offset = *self.offset.borrow();
+        let in_real_time =
+            |election: &Election| Election { at: offset.real(election.at), ..election.clone() };
         HistoryDocument {
             node,
-            first_at,
+            // The steps are even, so all of them have the current offset.
+            first_at: Timestamp::from_millis(first_at.as_millis().saturating_sub(offset.ms)),
             step_ms: step_ms(step),
             events,
             tasks,
             waits,
             fsyncs: queue.is_none().then(|| timeline.fsyncs()),
             queue,
-            elections: elections.cloned().collect(),
+            elections: elections.map(in_real_time).collect(),
         }
     }
 
@@ -92,7 +102,7 @@ impl History {
     }
 
     fn lock(&self) -> MutexGuard<'_, Measurements> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.measurements.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

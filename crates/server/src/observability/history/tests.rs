@@ -11,7 +11,7 @@ const STEP: u64 = step_ms(HistoryStep::TenSeconds);
 const START: u64 = 180_000_000;
 
 fn history() -> History {
-    History::new(Timestamp::from_millis(START * STEP))
+    History::new(Timestamp::from_millis(START * STEP), watch::Sender::default().subscribe())
 }
 
 fn load(number: u32, enqueued: u64, completed: u64) -> QueueLoad {
