@@ -3,8 +3,8 @@ use ferry_types::{LogIndex, TaskId};
 
 use crate::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyTurnRow,
-    LeadersRow, LimitRow, QueueRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow,
-    WorkflowRow,
+    LeadersRow, LimitRow, QueueRow, ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow,
+    WorkerRow, WorkflowRow,
 };
 
 /// A row to write or delete on disk. The changes of an entry contain each row at most once, in its
@@ -52,6 +52,10 @@ pub enum Change {
     PutKeyTurn(KeyTurnRow),
     /// Deletes the turn of a key by queue number and key.
     DeleteKeyTurn(u32, Box<str>),
+    /// Writes a lock that a later entry must offer to its waiting tasks.
+    PutReleasedLock(ReleasedLockRow),
+    /// Deletes the row of a released lock by name.
+    DeleteReleasedLock(Box<str>),
     /// Writes the registration of a worker.
     PutWorker(WorkerRow),
     /// Deletes the registration of a worker by name.
@@ -106,6 +110,8 @@ impl Change {
             | Self::DeleteLimit(_)
             | Self::PutKeyTurn(_)
             | Self::DeleteKeyTurn(..)
+            | Self::PutReleasedLock(_)
+            | Self::DeleteReleasedLock(_)
             | Self::PutWorker(_)
             | Self::DeleteWorker(_)
             | Self::PutWorkflow(_)

@@ -20,6 +20,7 @@ mod worker;
 mod workflow;
 
 use bytes::Bytes;
+use ferry_types::limits::TABLE_BYTES_MAX;
 
 pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
@@ -64,6 +65,9 @@ pub struct Entry {
     /// set when an operator ends a lead.
     #[prost(uint64, tag = "40")]
     pub time_offset_ms: u64,
+    /// Ends the hold on deadlines that began when an operator rejected an entry without commands.
+    #[prost(bool, tag = "7")]
+    pub resumes_deadlines: bool,
 }
 
 /// A digest of the replicated state.
@@ -91,6 +95,15 @@ pub struct TableLimits {
     /// Number of most recent log entries whose events are kept.
     #[prost(uint64, tag = "3")]
     pub events_max: u64,
+    /// Maximum size of the large rows in a table, or 0 for the default. From format level 2.
+    #[prost(uint64, tag = "4")]
+    pub table_bytes_max: u64,
+}
+
+impl TableLimits {
+    pub(crate) const fn table_bytes(&self) -> u64 {
+        if self.table_bytes_max == 0 { TABLE_BYTES_MAX } else { self.table_bytes_max }
+    }
 }
 
 /// A command with its idempotency key, if the client or a forwarding node set one.
@@ -126,6 +139,19 @@ pub struct Idempotency {
     /// True if a forwarding node generated the key to be able to repeat the request.
     #[prost(bool, tag = "4")]
     pub forwarded: bool,
+}
+
+impl Idempotency {
+    /// Returns the key under which the replies to an API key are cached. Keys of clients and names
+    /// of API keys contain no spaces.
+    pub fn key_of(api_key: &str, key: &str) -> String {
+        format!(" {api_key} {key}")
+    }
+
+    /// Returns the API key that [`key_of`](Self::key_of) was called with, or an empty name.
+    pub(crate) fn owner(key: &str) -> &str {
+        key.strip_prefix(' ').and_then(|rest| rest.split_once(' ')).map_or("", |(owner, _)| owner)
+    }
 }
 
 /// One of the requests that a log entry can contain.

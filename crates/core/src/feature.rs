@@ -32,6 +32,14 @@ pub enum Feature {
     UnregisteredDrain,
     /// Replicated time can have an offset to real time.
     TimeOffset,
+    /// An entry does a bounded amount of work, and leaves the rest to later entries. Without it,
+    /// only commands and tasks are counted.
+    BoundedWork,
+    /// Tables have a limit in bytes, and evict rows of the queue or API key that has the most.
+    /// Without it, they evict the oldest row, and cached replies contain whole tasks.
+    TableShares,
+    /// A lease belongs to a registered worker only if its API key took it, or could have.
+    WorkerOwners,
 }
 
 impl Feature {
@@ -45,7 +53,7 @@ impl Feature {
             | Self::TextBytes
             | Self::Search
             | Self::UnregisteredDrain => 1,
-            Self::TimeOffset => 2,
+            Self::TimeOffset | Self::BoundedWork | Self::TableShares | Self::WorkerOwners => 2,
         }
     }
 }
@@ -62,6 +70,9 @@ impl fmt::Display for Feature {
             Self::Search => "searching for tasks",
             Self::UnregisteredDrain => "draining a worker that is not registered",
             Self::TimeOffset => "setting the time back",
+            Self::BoundedWork => "bounding the work of an entry",
+            Self::TableShares => "limiting tables in bytes",
+            Self::WorkerOwners => "separating the workers of API keys",
         })
     }
 }
@@ -77,6 +88,7 @@ impl Command {
             Self::PutApiKey(_) | Self::DeleteApiKey(_) => Some(Feature::ApiKeys),
             Self::ChangeTask(_) => Some(Feature::TaskChanges),
             Self::Fire(fire) if fire.only_moves => Some(Feature::TimeOffset),
+            Self::Dequeue(dequeue) if !dequeue.api_key.is_empty() => Some(Feature::WorkerOwners),
             Self::Enqueue(_)
             | Self::Dequeue(_)
             | Self::Settle(_)

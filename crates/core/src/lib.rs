@@ -17,13 +17,15 @@
 //! - **I7** The counts and bytes of a queue are exact, and no command raises them above its
 //!   bounds (G6).
 //! - **I8** The numbers of queues, named limits, workers, schedules, API keys, cached replies, events,
-//!   audits, groups of failures and finished tasks are limited (G6). Dead tasks are an exception.
+//!   audits, groups of failures and finished tasks are limited, and so are their bytes (G6). Dead
+//!   tasks are an exception.
 //! - **I9** An idempotency key returns the same reply for the same request, and is rejected for a
 //!   different one (G5).
 //! - **I10** A rejected command changes nothing but the time. Exception: if an ack or nack is
-//!   rejected because the task was cancelled, the lease ends.
-//! - **I11** An entry processes a bounded number of deadlines and of tasks left by deleted queues.
-//!   Later entries process the rest.
+//!   rejected because the task was cancelled, the lease ends. A deferred command may have
+//!   done work that earlier entries left.
+//! - **I11** An entry does a bounded amount of work, and later entries do the rest. Only an atomic
+//!   command can exceed the bound, by the size of the tasks that it contains or names.
 //! - **I12** A registered worker gets a task only if it has a free slot, and the resources and
 //!   labels that the task requires. Unregistered workers get no tasks with requirements. The leases
 //!   of a registered worker end with its session.
@@ -41,7 +43,9 @@ pub mod command;
 mod effect;
 mod event;
 mod feature;
+mod footprint;
 mod format_level;
+mod hash;
 mod machine;
 pub mod rejection;
 pub mod reply;

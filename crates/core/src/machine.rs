@@ -42,6 +42,8 @@ pub struct Applied {
     pub effects: Vec<Effect>,
     /// Rows to write or delete, each at most once.
     pub changes: Vec<Change>,
+    /// The work of the entry.
+    pub steps: u64,
 }
 
 /// The result of a proposal.
@@ -88,8 +90,7 @@ impl Default for Machine {
             next_turn: 1,
             next_generation: 1,
             level: 0,
-            last_audit: 0,
-            time_offset: None,
+            ..CountersRow::default()
         };
         Self {
             counters,
@@ -167,9 +168,16 @@ impl Machine {
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let task = self.tasks.next_deadline().map(|(at, _)| at);
         let reply = self.idempotency.next_expiry();
-        let leftover = self.queues.next_deleted_task().map(|_| self.now());
-        let waiting = (!self.ended.is_empty()).then(|| self.now());
-        task.into_iter().chain(reply).chain(leftover).chain(waiting).min()
+        let has_work = self.queues.next_deleted_task().is_some()
+            || !self.ended.is_empty()
+            || self.queues.locks.has_released()
+            || !self.queues.updating_keys.is_empty();
+        task.into_iter().chain(reply).chain(has_work.then(|| self.now())).min()
+    }
+
+    /// Returns true while entries process no deadlines, after [`Machine::reject`].
+    pub const fn are_deadlines_held(&self) -> bool {
+        self.counters.deadlines_held
     }
 
     /// Returns the index of the first entry whose events are kept.

@@ -1,10 +1,16 @@
 //! Rejections of well-formed commands. They depend only on the log, so all nodes reject the same
 //! commands.
 
+mod capacity;
 mod display;
 
 use crate::reply::Refused;
 use crate::state::StateName;
+
+pub use capacity::{
+    Deferred, TableFull, TooManyApiKeys, TooManyKeys, TooManyLimits, TooManyQueues,
+    TooManySchedules, TooManyWorkers,
+};
 
 /// The reason why a command was rejected, and what the client can do.
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -88,6 +94,12 @@ pub enum Rejection {
     /// The queue has other settings than expected: read them again.
     #[prost(message, tag = "29")]
     SettingsChanged(SettingsChanged),
+    /// The entry has no room for the work of the command: propose it again.
+    #[prost(message, tag = "30")]
+    Deferred(Deferred),
+    /// A table has reached its limit in bytes: delete a large row first.
+    #[prost(message, tag = "31")]
+    TableFull(TableFull),
 }
 
 /// The queue does not exist.
@@ -210,14 +222,6 @@ pub struct IdempotencyMismatch {
     pub key: String,
 }
 
-/// The cluster has reached the maximum number of queues.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct TooManyQueues {
-    /// Maximum number of queues in the cluster.
-    #[prost(uint64, tag = "1")]
-    pub limit: u64,
-}
-
 /// The task does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TaskNotFound {
@@ -249,14 +253,6 @@ pub struct LimitNotFound {
     pub limit: String,
 }
 
-/// The cluster has reached the maximum number of named limits.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct TooManyLimits {
-    /// Maximum number of named limits in the cluster.
-    #[prost(uint64, tag = "1")]
-    pub limit: u64,
-}
-
 /// The schedule does not exist.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ScheduleNotFound {
@@ -265,31 +261,12 @@ pub struct ScheduleNotFound {
     pub schedule: String,
 }
 
-/// The cluster has reached the maximum number of schedules.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct TooManySchedules {
-    /// Maximum number of schedules in the cluster.
-    #[prost(uint64, tag = "1")]
-    pub limit: u64,
-}
-
 /// The schedule was changed or paused, has fired already, or is not due yet.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct FiringOutdated {
     /// Schedule that did not fire.
     #[prost(string, tag = "1")]
     pub schedule: String,
-}
-
-/// The setting affects all keys of the queue, and too many of them have tasks.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct TooManyKeys {
-    /// Queue whose settings were not changed.
-    #[prost(string, tag = "1")]
-    pub queue: String,
-    /// Maximum number of keys with tasks.
-    #[prost(uint64, tag = "2")]
-    pub limit: u64,
 }
 
 /// Another task owns the unique key, in the queue or in the same batch.
@@ -328,14 +305,6 @@ pub struct WorkerNotFound {
     pub worker: String,
 }
 
-/// The cluster has reached the maximum number of workers.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct TooManyWorkers {
-    /// Maximum number of registered workers in the cluster.
-    #[prost(uint64, tag = "1")]
-    pub limit: u64,
-}
-
 /// The workflow does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct WorkflowNotFound {
@@ -362,14 +331,6 @@ pub struct ApiKeyNotFound {
     /// Name of the missing API key.
     #[prost(string, tag = "1")]
     pub api_key: String,
-}
-
-/// The cluster has reached the maximum number of API keys.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct TooManyApiKeys {
-    /// Maximum number of API keys in the cluster.
-    #[prost(uint64, tag = "1")]
-    pub limit: u64,
 }
 
 /// A secret already belongs to another API key.

@@ -129,7 +129,7 @@ pub struct ExistingTask {
     /// Id of the task.
     #[prost(uint64, tag = "2")]
     pub task: u64,
-    /// The task after the enqueue, if the request contained no other.
+    /// The task after the enqueue, if the request contained no other and is not a transaction.
     #[prost(message, optional, boxed, tag = "3")]
     pub row: Option<Box<TaskRow>>,
 }
@@ -225,7 +225,7 @@ pub struct Refused {
     /// The reason for the rejection. Always set.
     #[prost(
         oneof = "Rejection",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub rejection: Option<Rejection>,
 }
@@ -321,10 +321,10 @@ pub enum Done {
     /// The new tasks.
     #[prost(message, tag = "1")]
     Enqueued(Enqueued),
-    /// The task after an ack or nack.
+    /// The task after an ack, a nack or a cancel.
     #[prost(message, tag = "2")]
     Settled(Accepted),
-    /// The cancelled task.
+    /// The cancelled task, below format level 2.
     #[prost(message, boxed, tag = "3")]
     Cancelled(Box<TaskChanged>),
     /// The task whose state was checked.

@@ -2,14 +2,13 @@
 
 mod api_key;
 mod event;
+mod queue;
 mod schedule;
 mod time_offset;
 
 use bytes::Bytes;
 
-use crate::command::{
-    LimitSettings, QueueSettings, Report, Requirements, TaskOptions, WorkerSettings,
-};
+use crate::command::{Report, Requirements, TaskOptions, WorkerSettings};
 use crate::event::EventName;
 use crate::rejection::StateCounts;
 use crate::reply::Reply;
@@ -19,6 +18,7 @@ pub use api_key::{ApiKeyRow, AuditRow};
 pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,
 };
+pub use queue::{KeyTurnRow, LimitRow, OldKeyRules, QueueRow, ReleasedLockRow};
 pub use schedule::{ScheduleRow, Skip, SkipReason};
 pub use time_offset::TimeOffset;
 
@@ -58,6 +58,20 @@ pub struct CountersRow {
     /// Absent until an operator ends a lead of replicated time.
     #[prost(message, optional, tag = "40")]
     pub time_offset: Option<TimeOffset>,
+    /// True after an operator has rejected an entry without commands, until an entry resumes the
+    /// deadlines.
+    #[prost(bool, tag = "12")]
+    pub deadlines_held: bool,
+    /// Estimated size of the events from `recent_events_from` on.
+    #[prost(uint64, tag = "13")]
+    pub recent_events_bytes: u64,
+    /// Log index after the entry at which the recent events last reached half of the limit in
+    /// bytes.
+    #[prost(uint64, tag = "14")]
+    pub recent_events_from: u64,
+    /// The previous value of `recent_events_from`. Earlier events are deleted.
+    #[prost(uint64, tag = "15")]
+    pub fitting_events_from: u64,
 }
 
 impl CountersRow {
@@ -74,33 +88,6 @@ impl CountersRow {
         self.next_generation += 1;
         generation
     }
-}
-
-/// A queue and its settings. Its tasks refer to it by number.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct QueueRow {
-    /// Number of the queue. It is never reused.
-    #[prost(uint32, tag = "1")]
-    pub id: u32,
-    /// Name of the queue. A deleted queue may have the same name as a newer one.
-    #[prost(string, tag = "2")]
-    pub name: String,
-    /// Settings from the last `PutQueue`, or the default settings.
-    #[prost(message, required, tag = "3")]
-    pub settings: QueueSettings,
-    /// True if the queue was deleted. Its row stays until its last task is removed.
-    #[prost(bool, tag = "4")]
-    pub deleted: bool,
-    /// A paused queue leases no tasks.
-    #[prost(bool, tag = "5")]
-    pub paused: bool,
-    /// Time at which the token bucket of the rate limit is full again, in nanoseconds since the
-    /// epoch.
-    #[prost(uint64, tag = "6")]
-    pub full_at_ns: u64,
-    /// In a fair queue, the turn that all tasks without a key share.
-    #[prost(uint64, optional, tag = "7")]
-    pub keyless_turn: Option<u64>,
 }
 
 /// A task. Its payload, result and report are stored separately.
@@ -206,6 +193,9 @@ pub struct TaskRow {
     /// True if the task has a `ReportRow`.
     #[prost(bool, tag = "32")]
     pub has_report: bool,
+    /// True if the last lease does not belong to the worker that is registered under its name.
+    #[prost(bool, tag = "33")]
+    pub has_namesake: bool,
 }
 
 /// The last report of a task's worker. Deleted with the task.
@@ -248,7 +238,8 @@ pub struct WorkflowRow {
     pub removed: u64,
 }
 
-/// An unfinished dependency of a workflow task.
+/// An unfinished dependency of a workflow task. If a task with more than 100 of them stops waiting,
+/// each row stays until its dependency finishes.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct WaitRow {
     /// Id of the waiting task.
@@ -257,35 +248,6 @@ pub struct WaitRow {
     /// Id of the task that must finish first.
     #[prost(uint64, tag = "2")]
     pub dependency: u64,
-}
-
-/// The turn of a key in a fair queue.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct KeyTurnRow {
-    /// Number of the queue, as in its `QueueRow`.
-    #[prost(uint32, tag = "1")]
-    pub queue: u32,
-    /// Key whose tasks share the turn.
-    #[prost(string, tag = "2")]
-    pub key: String,
-    /// The key with the lowest turn is next.
-    #[prost(uint64, tag = "3")]
-    pub turn: u64,
-}
-
-/// A named limit.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct LimitRow {
-    /// Name of the limit, unique in the cluster.
-    #[prost(string, tag = "1")]
-    pub limit: String,
-    /// Settings from the last `PutLimit`.
-    #[prost(message, required, tag = "2")]
-    pub settings: LimitSettings,
-    /// Time at which the token bucket of the rate limit is full again, in nanoseconds since the
-    /// epoch.
-    #[prost(uint64, tag = "3")]
-    pub full_at_ns: u64,
 }
 
 /// A registered worker.
@@ -311,7 +273,7 @@ pub struct WorkerRow {
 /// A reply that is cached under an idempotency key.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct IdempotencyRow {
-    /// Row number. Rows are evicted in this order.
+    /// Row number. The rows of an API key are evicted in this order.
     #[prost(uint64, tag = "1")]
     pub id: u64,
     /// Key chosen by the client or generated by a forwarding node.

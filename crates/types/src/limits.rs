@@ -79,11 +79,18 @@ pub const IDEMPOTENCY_RETENTION: Duration = Duration::from_secs(600);
 /// one request timeout.
 pub const FORWARDED_RETENTION: Duration = Duration::from_secs(300);
 /// Maximum number of answers stored for clients' idempotency keys. A separate limit of the same
-/// size applies to the keys of forwarding nodes. The oldest answers are removed first.
+/// size applies to the keys of forwarding nodes. The API key with the most answers loses its oldest.
 pub const IDEMPOTENCY_KEYS_MAX: u64 = 1_000_000;
-/// Maximum number of succeeded, cancelled and expired tasks that are kept. The oldest are removed
-/// first.
+/// Maximum number of succeeded, cancelled and expired tasks that are kept. The queue with the most
+/// loses its oldest.
 pub const FINISHED_TASKS_MAX: u64 = 1_000_000;
+/// Maximum total size of the large rows in each of these tables: stored answers, finished tasks,
+/// workers and schedules.
+pub const TABLE_BYTES_MAX: u64 = 128 << 20;
+/// Size from which a row is large, in bytes. Smaller rows are only limited by their number.
+pub const LARGE_ROW_BYTES: u64 = 1 << 10;
+/// Maximum size of the stored events, as a multiple of `table_bytes_max`. They are only on disk.
+pub const EVENT_TABLES_MAX: u64 = 32;
 /// Number of recent log entries whose events are kept for the event stream.
 pub const EVENTS_MAX: u64 = 100_000;
 /// Maximum number of events in a task's history. The enqueue is always kept; of the others, the
@@ -109,7 +116,7 @@ pub const FORECAST_WORKERS_MAX: u32 = 100_000;
 /// Maximum number of queues in a cluster.
 pub const QUEUES_MAX: usize = 10_000;
 /// Maximum number of keys with unfinished tasks that a queue may have when its `fair` or
-/// `key_concurrency` changes, because one log entry updates all of them.
+/// `key_concurrency` changes, because the queue leases no tasks until all of them are updated.
 pub const KEYS_SETTLED_MAX: usize = 100_000;
 /// Maximum number of named limits in a cluster.
 pub const LIMITS_MAX: usize = 1_000;
@@ -172,6 +179,9 @@ pub const FIRINGS_PER_LOOK_MAX: usize = 1_000;
 pub const FIRINGS_PER_SCHEDULE_MAX: usize = 100;
 /// Maximum number of locks of a task.
 pub const LOCKS_MAX: usize = 100;
+/// Maximum number of classes of tasks that compete for a lock at a time. A class is a combination
+/// of queue, type and requirements. Further classes wait until one of these is done.
+pub const LOCK_CLASSES_MAX: usize = 1_000;
 /// Maximum length of a task's key and of a lock's name, in bytes.
 pub const KEY_BYTES_MAX: usize = 256;
 /// Maximum value of a setting that limits how many tasks are leased at once.
@@ -184,14 +194,18 @@ pub const BURST_MAX: u64 = 1_000_000;
 pub const ENTRY_COMMANDS_MAX: usize = 1_000;
 /// Maximum size of the commands in a log entry, in bytes. A single command may be larger.
 pub const ENTRY_BYTES_MAX: usize = 256 << 10;
+/// Steps of work after which a part of a log entry ends, and leaves the rest to later entries. A
+/// change of a small task is 20 steps.
+pub const WORK_STEPS_MAX: u64 = 200_000;
 /// Maximum number of passed deadlines that one log entry processes; the next entry continues. Also
 /// bounds related work, such as updating the dependencies of tasks.
 pub const DUE_PER_ENTRY_MAX: usize = 1_000;
 /// Maximum number of tasks that one command changes when it changes many tasks or cancels a workflow. Also limits the dependencies that the command updates; the last task may exceed that
 /// limit.
 pub const SWEPT_TASKS_PER_ENTRY_MAX: usize = 1_000;
-/// Maximum number of old rows that are removed when an answer, a finished task or an event row is
-/// added. It is above 1, so that a table shrinks after its limit has been lowered.
+/// Maximum number of old rows that are removed when an event row is added, and below format level 2
+/// also an answer or a finished task. It is above 1, so that a table shrinks after its limit has
+/// been lowered.
 pub const EVICTIONS_PER_INSERT_MAX: usize = 2;
 /// Maximum number of tasks, and of blocks of 64 tasks, that one command or one step of a list
 /// examines.

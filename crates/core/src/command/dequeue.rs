@@ -19,4 +19,7 @@ pub struct Dequeue {
     /// Leases to settle first, for example of tasks that the worker has just finished.
     #[prost(message, repeated, tag = "5")]
     pub settle: Vec<Settlement>,
+    /// Name of the caller's API key, if `worker` is set and the key has limited permissions.
+    #[prost(string, tag = "6")]
+    pub api_key: String,
 }

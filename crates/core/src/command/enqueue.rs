@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -113,14 +113,6 @@ impl AttemptLimits {
     }
 }
 
-impl TaskOptions {
-    /// Returns the size of the labels and locks. It counts towards the queue's `max_bytes`.
-    pub(crate) fn text_bytes(&self) -> usize {
-        let locks: BTreeSet<&String> = self.locks.iter().collect();
-        pair_bytes(&self.labels) + locks.into_iter().map(String::len).sum::<usize>()
-    }
-}
-
 /// Resources and labels that a task requires of its worker.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Requirements {
@@ -141,15 +133,6 @@ impl Requirements {
         let is_empty = resources.is_empty() && selector.is_empty();
         (!is_empty).then_some(Self { resources, selector })
     }
-
-    /// Returns the size of the selector. It counts towards the queue's `max_bytes`.
-    pub(crate) fn text_bytes(&self) -> usize {
-        pair_bytes(&self.selector)
-    }
-}
-
-fn pair_bytes(pairs: &BTreeMap<String, String>) -> usize {
-    pairs.iter().map(|(name, value)| name.len() + value.len()).sum()
 }
 
 /// A key that only one task of a queue can own at a time.

@@ -46,6 +46,7 @@ impl Machine {
             let table = self.tasks.table();
             expected.update_task((id, task), DispatchState::Inactive, task.dispatch_state(), table);
         }
+        expected.forget_changes();
         for (number, queue) in self.queues.active().chain(self.queues.deleted()) {
             let expected = expected.any(number);
             if expected != queue {
@@ -61,21 +62,20 @@ impl Machine {
     /// In a fair queue every key with a ready task has a turn. In other queues no key has one.
     pub(crate) fn check_key_groups(&self) -> Result<(), String> {
         for (_, queue) in self.queues.active().chain(self.queues.deleted()) {
-            let is_fair = queue.settings.fair;
             let mut turns: Vec<u64> = queue.keyless_turn.into_iter().collect();
             for (key, group) in &queue.ready_index.key_groups {
                 if group.is_empty() {
                     return Err(format!("the key {key} has no tasks left"));
                 }
-                if is_fair && group.turn.is_none() && group.ready.first().is_some() {
-                    return Err(format!("the key {key} has no turn"));
+                let is_fair = queue.key_rule(key).is_fair();
+                let is_wrong = if is_fair { group.needs_turn() } else { group.turn.is_some() };
+                if is_wrong {
+                    return Err(format!("the turn of the key {key} is wrong"));
                 }
                 turns.extend(group.turn);
             }
             let are_allocated = turns.iter().all(|turn| *turn < self.counters.next_turn);
-            let are_expected =
-                if is_fair { queue.keyless_turn.is_some() } else { turns.is_empty() };
-            if !are_allocated || !are_expected {
+            if !are_allocated || queue.settings.fair != queue.keyless_turn.is_some() {
                 return Err(format!("the turns in {} are wrong", queue.name));
             }
         }
@@ -118,7 +118,17 @@ impl Machine {
 
     /// Each dependency of a blocked task is either unfinished or recorded as finished.
     fn check_dependencies(&self) -> Result<(), String> {
-        for id in self.tasks.dependencies() {
+        for (id, task) in self.tasks.after(None) {
+            let mut waits = task.waits().into_iter().flatten();
+            if !waits.all(|dependency| self.tasks.waits.contains(id, *dependency)) {
+                return Err(format!("a dependency of {id} is not indexed"));
+            }
+        }
+        for (id, waiting) in self.tasks.waits.pairs() {
+            let waiting = self.tasks.get(waiting).filter(|task| task.is_unfinished());
+            if waiting.is_some_and(|task| !task.waits().is_some_and(|waits| waits.contains(&id))) {
+                return Err(format!("a task is indexed that does not wait for {id}"));
+            }
             let is_unfinished = self.tasks.get(id).is_some_and(Task::is_unfinished);
             if is_unfinished == self.ended.contains_key(&id) {
                 return Err(format!("the finished dependency {id} is not recorded"));

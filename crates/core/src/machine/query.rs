@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use ferry_types::limits::BODY_BYTES_MAX;
 use ferry_types::{LeaseId, LogIndex, QueueName, TaskId, Timestamp, WorkflowId};
 
 use crate::Rejection;
@@ -83,7 +84,7 @@ impl Machine {
 
     /// Returns up to `max` matching tasks of visible queues, in the order of their ids, beginning after
     /// the task `after`. If there may be more, also returns the value of `after` for the next call. It
-    /// examines a bounded number of tasks, so the result may be short or empty although more follow.
+    /// examines and copies a bounded amount, so the result may be short or empty although more follow.
     ///
     /// # Errors
     /// `QueueNotFound` if the filter names a queue that does not exist.
@@ -99,9 +100,12 @@ impl Machine {
         let is_wanted = |_, task: &Task| {
             self.queues.get(task.queue).is_some_and(|queue| is_visible(&queue.name))
         };
-        let Found { ids, next } = self.search(&search, is_wanted)?;
-        let view = |id| self.task_view(id, self.tasks.get(id)?);
-        Ok((ids.into_iter().filter_map(view).collect(), next))
+        let Found { ids, next, .. } = self.search(&search, is_wanted)?;
+        let view = |id: &TaskId| self.task_view(*id, self.tasks.get(*id)?);
+        let views = within_body(ids.iter().filter_map(view), |view| view.row.lists_bytes());
+        let last = views.last().filter(|_| views.len() < ids.len());
+        let next = last.map(|last| TaskId::new(last.row.id)).or(next);
+        Ok((views, next))
     }
 
     pub(crate) fn task_view(&self, id: TaskId, task: &Task) -> Option<TaskView> {
@@ -320,6 +324,17 @@ impl Machine {
     pub fn schedule_count(&self) -> usize {
         self.schedules.len()
     }
+}
+
+/// Collects items until they are larger than a body.
+fn within_body<T>(items: impl Iterator<Item = T>, bytes: impl Fn(&T) -> u64) -> Vec<T> {
+    let mut sum = 0;
+    let fits = |item: &T| {
+        let had_room = sum < BODY_BYTES_MAX as u64;
+        sum += bytes(item);
+        had_room
+    };
+    items.take_while(fits).collect()
 }
 
 const fn api_key_view<'a>((name, settings): (&'a str, &'a ApiKeySettings)) -> ApiKeyView<'a> {

@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::{QueueName, TaskId, Timestamp};
 
+use crate::Feature;
 use crate::machine::Machine;
 use crate::machine::queue::{Limit, Queue, TokenBucket};
 use crate::machine::tables::{CachedReply, Leaders, Schedule};
@@ -9,7 +10,7 @@ use crate::machine::task::{Task, TaskState};
 use crate::machine::workers::Worker;
 use crate::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, FailureRow, IdempotencyRow, KeyTurnRow, LeadersRow,
-    LimitRow, QueueRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    LimitRow, QueueRow, ReleasedLockRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 
 /// Restores a state machine from its rows, which may be added in any order.
@@ -23,6 +24,7 @@ pub struct RestoreBuilder {
     leaders: LeadersRow,
     limits: Vec<LimitRow>,
     key_turns: Vec<KeyTurnRow>,
+    released_locks: Vec<ReleasedLockRow>,
     workers: Vec<WorkerRow>,
     workflows: Vec<WorkflowRow>,
     waits: Vec<WaitRow>,
@@ -74,6 +76,10 @@ impl RestoreBuilder {
 
     pub fn key_turn(&mut self, row: KeyTurnRow) {
         self.key_turns.push(row);
+    }
+
+    pub fn released_lock(&mut self, row: ReleasedLockRow) {
+        self.released_locks.push(row);
     }
 
     pub fn worker(&mut self, row: WorkerRow) {
@@ -140,10 +146,15 @@ impl RestoreBuilder {
         limits.into_iter().try_for_each(|row| machine.restore_limit(row))?;
         key_turns.into_iter().try_for_each(|row| machine.restore_key_turn(row))?;
         workers.into_iter().try_for_each(|row| machine.restore_worker(row))?;
+        if machine.has(Feature::BoundedWork) {
+            machine.queues.bound_lock_classes();
+        }
+        self.released_locks.iter().for_each(|row| machine.queues.locks.restore(&row.lock));
         tasks.sort_unstable_by_key(|(id, _)| *id);
-        restore_waits(&mut tasks, self.waits)?;
+        machine.restore_waits(&mut tasks, self.waits)?;
         self.workflows.into_iter().try_for_each(|row| machine.restore_workflow(row))?;
         machine.restore_tasks(tasks)?;
+        machine.queues.forget_changes();
         machine.tasks.workflows.check()?;
         machine.check_key_groups()?;
         idempotency.into_iter().try_for_each(|row| machine.restore_reply(row))?;
@@ -167,7 +178,7 @@ impl RestoreBuilder {
 
 impl Machine {
     fn restore_queue(&mut self, row: QueueRow) -> Result<(), String> {
-        let QueueRow { id, name, settings, deleted, paused, full_at_ns, keyless_turn } = row;
+        let QueueRow { id, name, settings, deleted, paused, full_at_ns, keyless_turn, .. } = row;
         let name: QueueName =
             name.parse().map_err(|_| format!("queue {id} has an invalid name"))?;
         if id >= self.counters.next_queue {
@@ -176,7 +187,7 @@ impl Machine {
         let mut queue = Queue::new(name, settings);
         queue.paused = paused;
         queue.bucket = TokenBucket::from_row(full_at_ns);
-        queue.keyless_turn = keyless_turn;
+        (queue.keyless_turn, queue.old_key_rules) = (keyless_turn, row.old_key_rules);
         let is_new = if deleted {
             self.queues.insert_deleted(id, queue)
         } else {
@@ -225,6 +236,7 @@ impl Machine {
             if task.has_lease() && task.locks().iter().any(|lock| self.queues.locks.is_held(lock)) {
                 return Err(format!("a lock of task {id} is also held by another task"));
             }
+            self.tasks.waits.insert_task(id, &task);
             self.tasks.insert(id, task, &mut self.queues);
             last = Some(id);
         }
@@ -337,19 +349,27 @@ impl Machine {
             false => Err(format!("the schedule {name} is stored twice")),
         }
     }
-}
 
-/// Adds dependencies to tasks, which must be sorted by id.
-pub(crate) fn restore_waits(
-    tasks: &mut [(TaskId, Task)],
-    waits: Vec<WaitRow>,
-) -> Result<(), String> {
-    for WaitRow { task, dependency } in waits {
-        let position = tasks.binary_search_by_key(&task, |(id, _)| id.get());
-        let waiting = position.ok().map(|position| &mut tasks[position].1);
-        if !waiting.is_some_and(|waiting| waiting.add_wait(TaskId::new(dependency))) {
-            return Err(format!("task {task} cannot wait for task {dependency}"));
+    /// Adds dependencies to tasks, which must be sorted by id.
+    fn restore_waits(
+        &mut self,
+        tasks: &mut [(TaskId, Task)],
+        waits: Vec<WaitRow>,
+    ) -> Result<(), String> {
+        for WaitRow { task, dependency } in waits {
+            let position = tasks.binary_search_by_key(&task, |(id, _)| id.get());
+            let waiting = position.ok().map(|position| &mut tasks[position].1);
+            let is_valid = match waiting.filter(|waiting| waiting.is_unfinished()) {
+                Some(waiting) => waiting.add_wait(TaskId::new(dependency)),
+                None => {
+                    self.has(Feature::BoundedWork)
+                        && self.tasks.waits.insert(TaskId::new(task), TaskId::new(dependency))
+                }
+            };
+            if !is_valid {
+                return Err(format!("task {task} cannot wait for task {dependency}"));
+            }
         }
+        Ok(())
     }
-    Ok(())
 }

@@ -36,6 +36,8 @@ pub(crate) struct Found {
     pub(crate) ids: Vec<TaskId>,
     /// The last visited task if there may be more matches; `None` otherwise.
     pub(crate) next: Option<TaskId>,
+    /// Number of visited tasks and blocks, multiplied by the number of conditions.
+    pub(crate) examined: u64,
 }
 
 impl Machine {
@@ -64,7 +66,7 @@ impl Machine {
         let states: Vec<StateName> = states.iter().filter(is_selected).copied().collect();
 
         let mut found = Found::default();
-        let mut steps = 0;
+        let (mut steps, conditions) = (0, 1 + sets.len() as u64);
         for number in self.blocks(&sets, after.map(Bitmap64::number), direction) {
             let all = self.tasks.table().block(number, &states);
             let ids = sets.iter().fold(all, |ids, set| ids.and(set.block(number)));
@@ -76,6 +78,7 @@ impl Machine {
                     return Ok(found);
                 }
                 steps += 1;
+                found.examined += conditions;
                 let task = self.known_task(id);
                 if task.is_some_and(|task| matches(filter, task) && is_wanted(id, task)) {
                     found.ids.push(id);
@@ -83,6 +86,7 @@ impl Machine {
                 found.next = Some(id);
             }
             steps += 1;
+            found.examined += conditions;
             found.next = Some(Bitmap64::end(number, direction));
             if steps >= SEARCH_STEPS_MAX {
                 return Ok(found);
@@ -103,7 +107,7 @@ impl Machine {
         let tasks = ids.take_while(|id| id.get() < before);
         let tasks = tasks.filter_map(|id| Some((id, self.tasks.get(id)?)));
         let tasks = tasks.filter(|(_, task)| !is_redrive || task.state().name() == StateName::Dead);
-        let (mut found, mut waits) = (Found { ids: Vec::new(), next: after }, 0);
+        let (mut found, mut waits) = (Found { next: after, ..Found::default() }, 0);
         for (steps, (id, task)) in tasks.enumerate() {
             if steps == SEARCH_STEPS_MAX || found.ids.len().max(waits) >= max {
                 return Ok(found);

@@ -24,6 +24,10 @@ impl fmt::Display for Rejection {
             Self::IdempotencyMismatch(IdempotencyMismatch { key }) => {
                 write!(out, "the key {key} belongs to another request")
             }
+            Self::Deferred(Deferred {}) => write!(out, "the entry has no room for the command"),
+            Self::TableFull(TableFull { table, limit }) => {
+                write!(out, "the {table} of the cluster already use the maximum of {limit} bytes")
+            }
             Self::TooManyQueues(TooManyQueues { limit }) => {
                 write!(out, "the cluster already has the maximum of {limit} queues")
             }

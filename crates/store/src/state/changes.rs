@@ -7,7 +7,8 @@ use super::db::Memtable;
 use super::keyspace::{
     APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, audit_key, ended_key,
     events_key, failure_key, idempotency_key, lane_key, limit_key, payload_key, queue_key,
-    report_key, result_key, schedule_key, task_key, wait_key, worker_key, workflow_key,
+    released_lock_key, report_key, result_key, schedule_key, task_key, wait_key, worker_key,
+    workflow_key,
 };
 use crate::row::{LogIdRow, StoredMembershipRow};
 use crate::{LogId, Membership};
@@ -65,6 +66,8 @@ fn add(table: &mut Memtable, change: &Change) {
         Change::DeleteSchedule(name) => table.delete(&schedule_key(name)),
         Change::PutKeyTurn(lane) => table.put(&lane_key(lane.queue, &lane.key), encoded(lane)),
         Change::DeleteKeyTurn(queue, key) => table.delete(&lane_key(*queue, key)),
+        Change::PutReleasedLock(row) => table.put(&released_lock_key(&row.lock), encoded(row)),
+        Change::DeleteReleasedLock(name) => table.delete(&released_lock_key(name)),
         Change::PutWorker(worker) => table.put(&worker_key(&worker.worker), encoded(worker)),
         Change::DeleteWorker(name) => table.delete(&worker_key(name)),
         Change::PutWorkflow(workflow) => {

@@ -46,11 +46,13 @@ pub(crate) enum Keyspace {
     Failure = 0x13,
     /// Followed by the task's number.
     Report = 0x14,
+    /// Followed by the lock's name.
+    ReleasedLock = 0x15,
 }
 
 impl Keyspace {
     /// All types in the order of their tags.
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Meta,
         Self::Counters,
         Self::Queue,
@@ -71,6 +73,7 @@ impl Keyspace {
         Self::Audit,
         Self::Failure,
         Self::Report,
+        Self::ReleasedLock,
     ];
 
     /// Returns the type of a row from its key; `None` if the tag is unknown.
@@ -144,6 +147,11 @@ pub(crate) fn lane_key(queue: u32, key: &str) -> Vec<u8> {
 /// Returns the key of a schedule: tag, name.
 pub(crate) fn schedule_key(name: &str) -> Vec<u8> {
     [&[Keyspace::Schedule as u8], name.as_bytes()].concat()
+}
+
+/// Returns the key of a released lock: tag, name.
+pub(crate) fn released_lock_key(name: &str) -> Vec<u8> {
+    [&[Keyspace::ReleasedLock as u8], name.as_bytes()].concat()
 }
 
 /// Returns the key of a task's outcome: tag, task number (u64, big-endian).

@@ -2,7 +2,7 @@
 
 use ferry_core::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, FailureRow, IdempotencyRow, KeyTurnRow, LeadersRow,
-    LimitRow, QueueRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    LimitRow, QueueRow, ReleasedLockRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 use ferry_core::{Machine, RestoreBuilder};
 use prost::Message;
@@ -41,6 +41,9 @@ pub(super) fn machine(db: &Db, highest: u32) -> Result<Machine, StoreError> {
             Keyspace::Lane => each::<KeyTurnRow>(db, keyspace, |row| restoring.key_turn(row))?,
             Keyspace::Schedule => {
                 each::<ScheduleRow>(db, keyspace, |row| restoring.schedule(row))?;
+            }
+            Keyspace::ReleasedLock => {
+                each::<ReleasedLockRow>(db, keyspace, |row| restoring.released_lock(row))?;
             }
             Keyspace::Ended => each::<EndedRow>(db, keyspace, |row| restoring.ended(row))?,
             Keyspace::Worker => each::<WorkerRow>(db, keyspace, |row| restoring.worker(row))?,

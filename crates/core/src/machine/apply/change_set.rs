@@ -1,11 +1,12 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::{replace, take};
 
 use bytes::Bytes;
 use ferry_types::TaskId;
 
 use crate::machine::Machine;
 use crate::machine::tables::Failure;
-use crate::machine::task::{Task, TaskState};
+use crate::machine::task::TaskState;
 use crate::row::{AuditRow, CountersRow, EndedRow, ReportRow, WaitRow};
 use crate::{Change, Effect};
 
@@ -83,11 +84,13 @@ impl ChangeSet {
         Self { tasks: Vec::with_capacity(2 * proposals), payloads, ..Self::default() }
     }
 
-    pub(crate) fn savepoint(&self) -> Savepoint {
+    /// Begins a transaction. Until it ends, `queues`, `ended` and `workflows` contain only its own
+    /// changes.
+    pub(crate) fn savepoint(&mut self) -> Savepoint {
         Savepoint {
-            queues: self.queues.clone(),
-            ended: self.ended.clone(),
-            workflows: self.workflows.clone(),
+            queues: take(&mut self.queues),
+            ended: take(&mut self.ended),
+            workflows: take(&mut self.workflows),
             waits: self.waits.len(),
             tasks: self.tasks.len(),
             payloads: self.payloads.len(),
@@ -96,6 +99,17 @@ impl ChangeSet {
             completed_tasks: self.completed_tasks.len(),
             failed_attempts: self.failed_attempts.len(),
         }
+    }
+
+    /// Keeps the changes since the savepoint.
+    pub(crate) fn commit(&mut self, savepoint: Savepoint) {
+        fn merge<T: Ord>(new: &mut BTreeSet<T>, old: BTreeSet<T>) {
+            let added = replace(new, old);
+            new.extend(added);
+        }
+        merge(&mut self.queues, savepoint.queues);
+        merge(&mut self.ended, savepoint.ended);
+        merge(&mut self.workflows, savepoint.workflows);
     }
 
     /// Forgets the changes since the savepoint, after the caller has restored the state. Some
@@ -119,8 +133,11 @@ impl ChangeSet {
     pub(crate) fn into_rows(mut self, machine: &Machine, before: CountersRow) -> StoredChanges {
         self.tasks.sort_unstable();
         self.tasks.dedup();
+        self.waits.sort_unstable();
+        self.waits.dedup();
         let tasks = self.tasks.len() + self.payloads.len() + self.results.len();
-        let rows = 1 + self.queues.len() + tasks + self.idempotency.len();
+        // Rows are large, so the vector should not have to grow. Counters and events need 4.
+        let rows = 4 + self.queues.len() + tasks + self.idempotency.len() + self.waits.len();
         let mut changes = Vec::with_capacity(rows);
         if machine.counters != before {
             changes.push(Change::PutCounters(machine.counters));
@@ -196,11 +213,8 @@ impl ChangeSet {
             let row = machine.tasks.workflows.row(first);
             row.map_or(Change::DeleteWorkflow(first), |row| Change::PutWorkflow(*row))
         }));
-        self.waits.sort_unstable();
-        self.waits.dedup();
         changes.extend(self.waits.into_iter().map(|(id, dependency)| {
-            let waits = machine.tasks.get(id).and_then(Task::workflow_waits);
-            if waits.is_some_and(|waits| waits.contains(&dependency)) {
+            if machine.tasks.waits.contains(id, dependency) {
                 Change::PutWait(WaitRow { task: id.get(), dependency: dependency.get() })
             } else {
                 Change::DeleteWait(id, dependency)

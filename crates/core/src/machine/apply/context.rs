@@ -1,16 +1,16 @@
-use std::collections::BTreeSet;
-
-use ferry_types::limits::DUE_PER_ENTRY_MAX;
+use ferry_types::limits::{DUE_PER_ENTRY_MAX, WORK_STEPS_MAX};
 use ferry_types::{LogIndex, QueueName, TaskId};
 
 use super::change_set::{ChangeSet, StoredChanges};
 use super::dependencies::has_failed;
 use super::events::{Events, task_event};
 use super::undo_log::UndoLog;
+use super::work::{ITEM_STEPS, TASK_STEPS, Work};
 use crate::command::TableLimits;
 use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::queue::Admission;
+use crate::machine::select::Effort;
 use crate::machine::stats::{Count, PickupSample, QueueStats, became_ready};
 use crate::machine::task::Task;
 use crate::machine::workers::Requester;
@@ -28,6 +28,7 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) undo_log: Option<UndoLog>,
     pub(crate) events: Events,
     pub(crate) deleted_queues: Vec<QueueName>,
+    pub(crate) work: Work,
     has_new_leader: bool,
 }
 
@@ -46,15 +47,27 @@ impl<'a> ApplyContext<'a> {
             undo_log: None,
             events,
             deleted_queues: Vec::new(),
+            work: Work::default(),
             has_new_leader,
         }
     }
 
+    /// Does what the commands of this entry and of earlier ones have left to do, as far as the steps
+    /// allow.
+    pub(crate) fn follow_up(&mut self) {
+        if !self.machine.counters.deadlines_held {
+            self.begin_part();
+            self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::resolve_next_dependent);
+            self.update_all_keys();
+            self.evict();
+        }
+        self.offer_released_locks();
+        self.wake_unblocked();
+        self.count_failures();
+    }
+
     /// Finishes the entry. Returns the effects and the rows to store.
     pub(crate) fn into_results(mut self, before: CountersRow) -> (Vec<Effect>, Vec<Change>) {
-        self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::resolve_next_dependent);
-        self.wake_after_freed_limits();
-        self.count_failures();
         let events = self.store_events();
         let capacity = std::mem::take(&mut self.changes.workers_with_capacity);
         let mut expired = std::mem::take(&mut self.changes.workers_with_expired_leases);
@@ -64,13 +77,20 @@ impl<'a> ApplyContext<'a> {
         if self.has_new_leader {
             rows.push(Change::PutLeaders(self.machine.leaders.row()));
         }
+        self.machine.queues.locks.store(&mut rows);
+        let mut effort = Effort::new(usize::MAX);
         let tasks_available = |(number, tasks): (u32, u64)| {
             let queue = self.machine.queues.get(number)?;
             let tasks = tasks.min(queue.counts().ready);
-            // A waiting dequeue would find nothing if limits block all tasks.
+            // A waiting dequeue would find nothing if limits block all tasks. If checking this takes
+            // too long, it is woken anyway.
             let is_available = tasks > 0
-                && self.machine.next_ready_task(queue, Requester::AnyWorker)
-                    != Err(Admission::Blocked);
+                && (effort.examined * ITEM_STEPS >= WORK_STEPS_MAX
+                    || self.machine.next_ready_task_within(
+                        queue,
+                        Requester::AnyWorker,
+                        &mut effort,
+                    ) != Err(Admission::Blocked));
             is_available.then(|| Effect::TasksAvailable { queue: queue.name.clone(), tasks })
         };
         let workers = &self.machine.queues.workers;
@@ -89,22 +109,6 @@ impl<'a> ApplyContext<'a> {
         (effects.collect(), rows)
     }
 
-    /// Repeats `step` until it returns false or `remaining` is used up (I11). Each step reduces
-    /// `remaining` by 1, or by the number of dependencies that it changed if that is higher.
-    pub(crate) fn run_bounded(
-        &mut self,
-        remaining: &mut usize,
-        mut step: impl FnMut(&mut Self) -> bool,
-    ) {
-        while *remaining > 0 {
-            let waits = self.changes.waits.len();
-            if !step(self) {
-                break;
-            }
-            *remaining = remaining.saturating_sub((self.changes.waits.len() - waits).max(1));
-        }
-    }
-
     /// Changes an existing task and records the event.
     pub(crate) fn change_task(
         &mut self,
@@ -115,12 +119,17 @@ impl<'a> ApplyContext<'a> {
         let (index, now) = (self.index, self.machine.now());
         let with_errors = self.machine.has(Feature::ErrorHistory);
         self.save_task(id);
-        let (mut finished, mut waits) = (None, BTreeSet::new());
+        let (mut finished, mut waits) = (None, None);
+        let work = &mut self.work;
         let (event, transition, ended_session) =
             self.machine.tasks.change(id, &mut self.machine.queues, |task| {
                 task.keep_history(with_errors);
+                let was_blocked = task.waits().is_some();
                 change(task);
-                waits = task.take_workflow_waits();
+                if was_blocked && task.waits().is_none() {
+                    waits = Some((task.end_waits(), task.workflow().is_some()));
+                }
+                work.add_task(id, task.footprint());
                 task.index = index;
                 task.note_event(event, now);
                 finished = (!task.is_unfinished()).then(|| has_failed(task));
@@ -132,7 +141,9 @@ impl<'a> ApplyContext<'a> {
         self.record_event(event);
         self.changes.tasks.push(id);
         self.note_capacity(ended_session);
-        self.changes.waits.extend(waits.into_iter().map(|dependency| (id, dependency)));
+        if let Some((waits, have_rows)) = waits {
+            self.stop_waiting(id, &waits, have_rows);
+        }
         if let Some(transition) = transition {
             self.apply_transition(id, &transition);
         }
@@ -144,6 +155,11 @@ impl<'a> ApplyContext<'a> {
     pub(crate) fn insert_task(&mut self, id: TaskId, task: Task) {
         self.save_task(id);
         let is_plain = task.is_plain();
+        self.work.add_task(id, task.footprint());
+        if let Some(waits) = task.waits() {
+            self.work.add(TASK_STEPS * waits.len() as u64);
+            self.machine.tasks.waits.insert_task(id, &task);
+        }
         task.key().into_iter().for_each(|key| self.save_turn(task.queue, key));
         let transition = self.machine.tasks.insert(id, task, &mut self.machine.queues);
         self.changes.tasks.push(id);
@@ -158,6 +174,10 @@ impl<'a> ApplyContext<'a> {
         self.save_task(id);
         let (task, transition, ended_session) =
             self.machine.tasks.remove(id, &mut self.machine.queues);
+        self.work.add_task(id, task.lists_bytes());
+        if let Some(waits) = task.waits() {
+            self.stop_waiting(id, waits, task.workflow().is_some());
+        }
         let queue = task.queue;
         self.record_event(task_event(id, EventName::Removed, &task));
         self.note_finished_dependency(id, has_failed(&task));
@@ -166,7 +186,7 @@ impl<'a> ApplyContext<'a> {
         if task.has_report {
             self.changes.reports.push((id, None));
         }
-        self.remove_from_workflow(id, &task);
+        self.remove_from_workflow(&task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(queue, key);

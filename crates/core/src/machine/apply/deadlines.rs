@@ -5,6 +5,7 @@ use ferry_types::TaskId;
 use ferry_types::limits::DUE_PER_ENTRY_MAX;
 
 use super::context::ApplyContext;
+use super::work::TASK_STEPS;
 use crate::Feature;
 use crate::command::Nack;
 use crate::event::EventName;
@@ -12,9 +13,12 @@ use crate::machine::task::{Task, TaskState};
 
 impl ApplyContext<'_> {
     /// Processes expired deadlines in order, then removes tasks of deleted queues, then updates
-    /// tasks that wait for finished ones. Stops after a fixed number of steps (I11).
+    /// tasks that wait for finished ones. Later entries continue if there are many (I11).
     pub(crate) fn process_deadlines(&mut self) {
-        self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::process_next_deadline);
+        if !self.machine.counters.deadlines_held {
+            self.begin_part();
+            self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::process_next_deadline);
+        }
     }
 
     /// Returns false if nothing is left to do.
@@ -27,6 +31,7 @@ impl ApplyContext<'_> {
                 self.process_task_deadline(id);
             }
             (_, Some(_)) => {
+                self.work.add(TASK_STEPS);
                 self.changes.idempotency.extend(self.machine.idempotency.remove_next_expired())
             }
             (_, None) => match self.machine.queues.next_deleted_task() {

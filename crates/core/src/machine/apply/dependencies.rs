@@ -8,8 +8,11 @@
 use std::collections::BTreeSet;
 
 use ferry_types::TaskId;
+use ferry_types::limits::DEPENDENCIES_MAX;
 
 use super::context::ApplyContext;
+use super::work::TASK_STEPS;
+use crate::Feature;
 use crate::command::NewTask;
 use crate::event::EventName;
 use crate::machine::task::{Task, TaskState};
@@ -40,7 +43,8 @@ impl ApplyContext<'_> {
 
     /// Records that a task has finished or was removed, if others wait for it.
     pub(crate) fn note_finished_dependency(&mut self, id: TaskId, failed: bool) {
-        if self.machine.tasks.first_dependent(id).is_some() && !self.machine.ended.contains_key(&id)
+        if self.machine.tasks.waits.first_dependent(id).is_some()
+            && !self.machine.ended.contains_key(&id)
         {
             self.machine.ended.insert(id, failed);
             self.changes.ended.insert(id);
@@ -68,7 +72,8 @@ impl ApplyContext<'_> {
     }
 
     fn resolve_dependent(&mut self, dependency: TaskId, failed: bool) {
-        match self.machine.tasks.first_dependent(dependency) {
+        self.work.add(TASK_STEPS);
+        match self.machine.tasks.waits.first_dependent(dependency) {
             Some(id) => self.dependency_ended(id, dependency, failed),
             None => {
                 self.machine.ended.remove(&dependency);
@@ -78,6 +83,11 @@ impl ApplyContext<'_> {
     }
 
     fn dependency_ended(&mut self, id: TaskId, dependency: TaskId, failed: bool) {
+        if self.machine.tasks.get(id).and_then(Task::waits).is_none() {
+            // The task has abandoned its pairs.
+            self.machine.tasks.waits.remove(id, dependency);
+            return self.changes.waits.push((id, dependency));
+        }
         let Some(task) = self.machine.known_task(id) else { return self.remove_task(id) };
         let workflow = task.workflow();
         let is_left =
@@ -87,6 +97,7 @@ impl ApplyContext<'_> {
         if is_left && runs {
             let now = self.machine.now();
             let others = task.relations().is_some_and(|relations| relations.waits_for.len() > 1);
+            self.machine.tasks.waits.remove(id, dependency);
             if workflow.is_some() {
                 self.changes.waits.push((id, dependency));
                 if others {
@@ -100,13 +111,29 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Removes the pairs of a task that has stopped waiting, unless it abandons them. `have_rows` is
+    /// true for a workflow task.
+    pub(super) fn stop_waiting(&mut self, id: TaskId, waits: &BTreeSet<TaskId>, have_rows: bool) {
+        if have_rows && self.abandons(waits) {
+            return;
+        }
+        self.work.add(TASK_STEPS * waits.len() as u64);
+        for dependency in waits.iter().copied() {
+            self.machine.tasks.waits.remove(id, dependency);
+            self.changes.waits.extend(have_rows.then_some((id, dependency)));
+        }
+    }
+
+    /// Returns true if a workflow task with these dependencies abandons its pairs.
+    pub(super) fn abandons(&self, waits: &BTreeSet<TaskId>) -> bool {
+        waits.len() > DEPENDENCIES_MAX && self.machine.has(Feature::BoundedWork)
+    }
+
     /// Removes a deleted task from its workflow. Also removes the workflow if this was its last
     /// task.
-    pub(crate) fn remove_from_workflow(&mut self, id: TaskId, task: &Task) {
+    pub(crate) fn remove_from_workflow(&mut self, task: &Task) {
         let Some(first) = task.workflow() else { return };
         self.save_workflow(first);
-        let waits = task.workflow_waits().into_iter().flatten();
-        self.changes.waits.extend(waits.map(|dependency| (id, *dependency)));
         self.machine.tasks.workflows.record_removal(first, task);
         if self.machine.tasks.workflows.is_empty(first) {
             self.machine.tasks.workflows.remove(first);

@@ -3,15 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferry_types::limits::EVICTIONS_PER_INSERT_MAX;
+use ferry_types::limits::{DUE_PER_ENTRY_MAX, EVENT_TABLES_MAX, EVICTIONS_PER_INSERT_MAX};
 use ferry_types::{LogIndex, TaskId};
 
 use super::context::ApplyContext;
-use crate::Change;
 use crate::event::EventName;
 use crate::machine::stats::totals;
 use crate::machine::task::Task;
 use crate::row::{EventQueue, EventRow, TaskEvent};
+use crate::{Change, Feature};
+
+/// Estimated size of a stored event, and of the name of its queue.
+const EVENT_BYTES: u64 = 16;
+const QUEUE_BYTES: u64 = 96;
 
 /// Events of the current entry.
 #[derive(Debug, Default)]
@@ -57,7 +61,7 @@ impl ApplyContext<'_> {
     }
 
     /// Returns the changes that store the events of this entry and delete the oldest rows beyond
-    /// the limit (I8). An entry deletes only a few rows.
+    /// the limit (I8). An entry deletes a bounded number of rows.
     pub(crate) fn store_events(&mut self) -> Vec<Change> {
         let Events { events, mut queues, was_truncated, .. } = std::mem::take(&mut self.events);
         if was_truncated {
@@ -67,16 +71,19 @@ impl ApplyContext<'_> {
         for events in events.chunk_by(|event, next| event.queue == next.queue) {
             self.add_to_totals(events[0].queue, &totals(events));
         }
-        let index = self.index.get();
+        let bytes = EVENT_BYTES * events.len() as u64 + QUEUE_BYTES * queues.len() as u64;
+        let (index, first_fitting) = (self.index.get(), self.count_event_bytes(bytes));
         let from = &mut self.machine.counters.events_from;
         if *from == 0 {
             // The state was written by a version without an event stream.
             *from = index;
         }
         let first_kept = index.saturating_add(1).saturating_sub(self.limits.events_max);
+        let count =
+            if *from < first_fitting { DUE_PER_ENTRY_MAX } else { EVICTIONS_PER_INSERT_MAX };
         let mut changes = Vec::new();
-        for _ in 0..EVICTIONS_PER_INSERT_MAX {
-            if *from >= first_kept {
+        for _ in 0..count {
+            if *from >= first_kept.max(first_fitting) {
                 break;
             }
             if *from < index {
@@ -91,6 +98,21 @@ impl ApplyContext<'_> {
             changes.push(Change::PutEvents(EventRow { index, at_ms, queues, events }));
         }
         changes
+    }
+
+    /// Adds the size of this entry's events. Returns the first entry whose events fit into the
+    /// limit. The sizes of single rows are not kept, so half of the limit is deleted at a time.
+    fn count_event_bytes(&mut self, bytes: u64) -> u64 {
+        if !self.machine.has(Feature::TableShares) {
+            return 0;
+        }
+        let counters = &mut self.machine.counters;
+        counters.recent_events_bytes += bytes;
+        if counters.recent_events_bytes / (EVENT_TABLES_MAX / 2) > self.limits.table_bytes() {
+            counters.fitting_events_from = counters.recent_events_from;
+            (counters.recent_events_from, counters.recent_events_bytes) = (self.index.get() + 1, 0);
+        }
+        counters.fitting_events_from
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ferry_types::limits::EVICTIONS_PER_INSERT_MAX;
 use ferry_types::{LeaseToken, TaskId, Timestamp};
 
 use super::context::ApplyContext;
+use super::work::TASK_STEPS;
 use crate::command::QueueSettings;
 use crate::event::EventName;
 use crate::machine::stats::Count;
@@ -88,16 +88,7 @@ impl ApplyContext<'_> {
         if kept_until <= finished_at {
             self.remove_task(id);
         } else {
-            self.evict_finished();
-        }
-    }
-
-    /// Removes the oldest finished tasks if there are too many (I8).
-    pub(crate) fn evict_finished(&mut self) {
-        for _ in 0..EVICTIONS_PER_INSERT_MAX {
-            let max = self.limits.finished_tasks_max;
-            let Some(oldest) = self.machine.tasks.oldest_finished_above(max) else { break };
-            self.remove_task(oldest);
+            self.evict_oldest_tasks();
         }
     }
 
@@ -107,6 +98,7 @@ impl ApplyContext<'_> {
             return;
         }
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
+        self.work.add(2 * TASK_STEPS);
         self.changes.failed_attempts.push(Failure {
             queue: task.queue,
             task: id.get(),
@@ -148,6 +140,6 @@ impl ApplyContext<'_> {
     /// Ends the lease of a cancelled task. After that, the task counts as finished.
     pub(crate) fn end_cancelled_lease(&mut self, id: TaskId) {
         self.change_task(id, EventName::Released, Task::end_cancelled_lease);
-        self.evict_finished();
+        self.evict_oldest_tasks();
     }
 }

@@ -9,10 +9,14 @@ mod context;
 mod deadlines;
 mod dependencies;
 mod events;
+mod eviction;
 mod finish;
+mod key_rules;
 mod undo_log;
 mod wakeups;
+mod work;
 
 pub(crate) use context::ApplyContext;
 pub(crate) use dependencies::Dependencies;
 pub(crate) use events::task_event;
+pub(crate) use work::{ITEM_STEPS, TASK_STEPS};

@@ -16,7 +16,6 @@ use crate::row::{CountersRow, WorkflowRow};
 pub(crate) struct UndoLog {
     counters: CountersRow,
     tasks: BTreeMap<TaskId, Option<Task>>,
-    ended: BTreeMap<TaskId, bool>,
     new_queues: BTreeSet<u32>,
     drained_queues: Vec<(u32, Queue)>,
     /// Previous turns, by queue number and key.
@@ -36,7 +35,6 @@ impl ApplyContext<'_> {
         self.undo_log = Some(UndoLog {
             counters: self.machine.counters,
             tasks: BTreeMap::new(),
-            ended: self.machine.ended.clone(),
             new_queues: BTreeSet::new(),
             drained_queues: Vec::new(),
             turns: BTreeMap::new(),
@@ -50,6 +48,7 @@ impl ApplyContext<'_> {
     /// Keeps all changes since [`begin`](Self::begin).
     pub(crate) fn commit(&mut self) {
         let Some(undo_log) = self.undo_log.take() else { return };
+        self.changes.commit(undo_log.changes);
         for (queue, count) in undo_log.counts {
             self.count(queue, count);
         }
@@ -58,6 +57,7 @@ impl ApplyContext<'_> {
     /// Reverts all changes since [`begin`](Self::begin).
     pub(crate) fn roll_back(&mut self) {
         let Some(undo_log) = self.undo_log.take() else { return };
+        undo_log.tasks.iter().for_each(|(id, saved)| self.restore_waits(*id, saved.as_ref()));
         let (tasks, queues) = (&mut self.machine.tasks, &mut self.machine.queues);
         for (number, queue) in undo_log.drained_queues {
             queues.insert_deleted(number, queue);
@@ -85,9 +85,22 @@ impl ApplyContext<'_> {
         new_workflows.for_each(|first| tasks.workflows.remove(first));
         self.events.truncate(undo_log.events, &undo_log.new_queues);
         undo_log.new_queues.into_iter().for_each(|number| queues.delete(number));
-        self.machine.ended = undo_log.ended;
+        // A transaction only adds to this table.
+        self.changes.ended.iter().for_each(|id| _ = self.machine.ended.remove(id));
         self.machine.counters = undo_log.counters;
         self.changes.roll_back_to(undo_log.changes);
+    }
+
+    /// Gives a task the pairs that it had before the transaction.
+    fn restore_waits(&mut self, id: TaskId, saved: Option<&Task>) {
+        let Some(saved) = saved else {
+            let waits = self.machine.tasks.get(id).and_then(Task::waits).cloned();
+            let waits = waits.into_iter().flatten();
+            return waits.for_each(|dependency| self.machine.tasks.waits.remove(id, dependency));
+        };
+        if !saved.workflow_waits().is_some_and(|waits| self.abandons(waits)) {
+            self.machine.tasks.waits.insert_task(id, saved);
+        }
     }
 
     /// Saves a task and the turn of its key, before the task changes.

@@ -2,10 +2,13 @@
 //! ready: a lease ended, a setting changed, or a key, lock or limit became free. An unnecessary
 //! wake-up is harmless.
 
+use std::collections::BTreeMap;
+
 use ferry_types::TaskId;
 
 use super::change_set::ChangeSet;
 use super::context::ApplyContext;
+use super::work::ITEM_STEPS;
 use crate::machine::queue::{DispatchTransition, Queues};
 use crate::machine::task::{DispatchState, Task};
 
@@ -16,6 +19,10 @@ impl ApplyContext<'_> {
         let queues = &self.machine.queues;
         let task = self.machine.tasks.get(id).expect("the caller has just changed the task");
         self.changes.add_wakeups(queues, task, transition);
+        if !queues.limits.is_empty() {
+            let limits = queues.limits.examined(queues.any(task.queue).name.as_str(), task);
+            self.work.add(3 * ITEM_STEPS * limits);
+        }
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             let (number, key) = (task.queue, Box::<str>::from(key));
             self.assign_turn(number, &key);
@@ -37,15 +44,32 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Wakes dequeues that a concurrency limit blocked until leases ended in this entry.
-    pub(crate) fn wake_after_freed_limits(&mut self) {
+    /// Offers released locks to their waiting tasks, as a part of its own.
+    pub(crate) fn offer_released_locks(&mut self) {
+        if self.machine.queues.locks.has_released() {
+            self.begin_part();
+            while self.has_steps_left() && self.machine.queues.offer_next_lock() {}
+        }
+    }
+
+    /// Wakes dequeues that a lock or a concurrency limit blocked until this entry.
+    pub(crate) fn wake_unblocked(&mut self) {
+        let queues = &mut self.machine.queues;
+        while let Some((number, tasks)) = queues.unlocked.pop_first() {
+            *self.changes.wakeups_by_queue.entry(number).or_default() += tasks;
+        }
+        if self.changes.freed_limits.is_empty() {
+            return;
+        }
+        let mut by_scope = BTreeMap::<Option<&str>, u64>::new();
         for (name, count) in std::mem::take(&mut self.changes.freed_limits) {
-            let Some(limit) = self.machine.queues.limits.get(&name) else { continue };
-            let max = limit.settings.max_concurrency;
-            if max.is_none_or(|max| limit.leased + count < max) {
-                continue;
+            let Some(limit) = queues.limits.get(&name) else { continue };
+            if limit.settings.max_concurrency.is_some_and(|max| limit.leased + count >= max) {
+                *by_scope.entry(limit.settings.scope.queue.as_deref()).or_default() += count;
             }
-            for number in self.machine.queues.queues_in_scope(&limit.settings.scope) {
+        }
+        for (queue, count) in by_scope {
+            for number in queues.with_ready_tasks(queue) {
                 *self.changes.wakeups_by_queue.entry(number).or_default() += count;
             }
         }
@@ -89,10 +113,6 @@ impl ChangeSet {
         let has_concurrency_limit = queues.any(task.queue).settings.max_concurrency.is_some();
         if !task.is_plain() || (lease_ended && has_concurrency_limit) {
             *self.wakeups_by_queue.entry(task.queue).or_default() += 1;
-        }
-        // Tasks of other queues may wait for the same lock.
-        for class in task.locks().iter().flat_map(|lock| queues.locks.waiting_classes(lock)) {
-            *self.wakeups_by_queue.entry(class.queue).or_default() += 1;
         }
         if lease_ended && !queues.limits.is_empty() {
             let queue = queues.any(task.queue).name.as_str();

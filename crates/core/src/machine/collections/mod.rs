@@ -3,8 +3,10 @@
 mod append_map;
 mod bitmap64;
 mod id_set;
+mod small_set;
 mod task_pages;
 
 pub(crate) use bitmap64::Bitmap64;
 pub(crate) use id_set::IdSet;
+pub(crate) use small_set::SmallSet;
 pub(crate) use task_pages::TaskPages;

@@ -2,7 +2,7 @@ use ferry_types::limits::API_KEYS_MAX;
 
 use crate::Rejection;
 use crate::command::{Audit, DeleteApiKey, PutApiKey};
-use crate::machine::apply::ApplyContext;
+use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::rejection::{ApiKeyNotFound, SecretTaken, TooManyApiKeys};
 use crate::reply::{ApiKeyDeleted, ApiKeyPut};
 use crate::row::AuditRow;
@@ -37,6 +37,8 @@ impl ApplyContext<'_> {
 
     /// Adds a row to the audit log, and removes an old one if there are too many (I8).
     pub(crate) fn record_audit(&mut self, audit: Audit) {
+        // Finding the row to remove visits all API keys.
+        self.work.add(TASK_STEPS + self.machine.audit_log.api_keys() as u64 / 8);
         let counters = &mut self.machine.counters;
         counters.last_audit += 1;
         let (number, index, at_ms) = (counters.last_audit, self.index.get(), counters.now_ms);

@@ -11,8 +11,10 @@ use crate::reply::{
 impl ApplyContext<'_> {
     /// Leases tasks to the workers that the leader chose, in order and independently of each other.
     /// The leader may have had an outdated view, so each assignment is checked against the state
-    /// (I12).
+    /// (I12). If the steps are used up, the leader is told to try the others again at once (I11).
     pub(crate) fn assign(&mut self, command: Assign) -> Assigned {
+        self.offer_released_locks();
+        self.begin_part();
         let outcome = |assignment| match self.assign_one(&assignment) {
             Ok(lease) => AssignmentOutcome::Leased(lease),
             Err(refused) => AssignmentOutcome::Refused(refused),
@@ -22,6 +24,10 @@ impl ApplyContext<'_> {
     }
 
     fn assign_one(&mut self, assignment: &Assignment) -> Result<Lease, NotAssigned> {
+        if !self.has_steps_left() {
+            let not_before_ms = Some(self.machine.now().as_millis());
+            return Err(NotAssigned { not_before_ms, ..refused(NotAssignedReason::HeldBack) });
+        }
         let Assignment { task, to } = assignment;
         let id = TaskId::new(*task);
         let workers = &self.machine.queues.workers;
@@ -55,7 +61,7 @@ impl ApplyContext<'_> {
         let has_resources =
             requirements.is_none_or(|requirements| worker.has_resources(requirements));
         require(has_resources, NotAssignedReason::NoResources)?;
-        Ok(self.lease(id, None, Some(&to.worker)))
+        Ok(self.lease(id, None, Some(&to.worker), false))
     }
 }
 

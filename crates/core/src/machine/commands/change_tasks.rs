@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use ferry_types::TaskId;
 use ferry_types::limits::{DUE_PER_ENTRY_MAX, SWEPT_TASKS_PER_ENTRY_MAX};
 
-use crate::command::{Cancel, ChangeTasks, Sweep, TaskAction};
+use crate::command::{ChangeTasks, Sweep, TaskAction};
 use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
@@ -21,7 +21,9 @@ impl ApplyContext<'_> {
     /// ends (I7); if not even the first one fits, the command is rejected.
     pub(crate) fn change_tasks(&mut self, command: &ChangeTasks) -> Result<Swept, Rejection> {
         let mut sweep = command.from.unwrap_or_else(|| self.machine.begin_sweep());
-        let Found { ids, mut next } = self.machine.find_changeable(command, sweep)?;
+        let Found { ids, mut next, examined } = self.machine.find_changeable(command, sweep)?;
+        self.work.add(examined);
+        self.begin_part();
         let (mut full, mut budget) = (false, DUE_PER_ENTRY_MAX);
         for id in ids {
             // Earlier changes of this command may have cancelled the task.
@@ -48,7 +50,7 @@ impl ApplyContext<'_> {
     }
 
     /// Changes a task, and subtracts the number of updated dependencies from `budget`. Returns false
-    /// if the budget does not suffice.
+    /// if the budget or the steps do not suffice.
     ///
     /// # Errors
     /// The queue has no space for a retried task.
@@ -58,7 +60,7 @@ impl ApplyContext<'_> {
         action: TaskAction,
         budget: &mut usize,
     ) -> Result<bool, Rejection> {
-        if *budget == 0 {
+        if *budget == 0 || !self.has_steps_left() {
             return Ok(false);
         }
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
@@ -66,7 +68,7 @@ impl ApplyContext<'_> {
         let waits = task.workflow_waits().map_or(0, BTreeSet::len);
         match action {
             TaskAction::Cancel => {
-                self.cancel(Cancel { task: id.get() })?;
+                self.cancel_task(id)?;
                 *budget = budget.saturating_sub(waits);
             }
             TaskAction::Retry => {
@@ -99,7 +101,7 @@ impl Machine {
     /// `QueueNotFound` if the filter names a queue that does not exist.
     pub fn preview_change(&self, command: &ChangeTasks) -> Result<(Vec<TaskId>, Swept), Rejection> {
         let from = command.from.unwrap_or_else(|| self.begin_sweep());
-        let Found { ids, next } = self.find_changeable(command, from)?;
+        let Found { ids, next, .. } = self.find_changeable(command, from)?;
         let done = from.done + ids.len() as u64;
         let next = next.filter(|_| command.max.is_none_or(|max| done < max));
         let next = next.map(|after| Sweep { after: after.get(), done, ..from });

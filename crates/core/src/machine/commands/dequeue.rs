@@ -7,22 +7,27 @@ use ferry_types::{LeaseToken, TaskId};
 
 use crate::command::Dequeue;
 use crate::event::EventName;
-use crate::machine::apply::ApplyContext;
+use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::queue::Admission;
+use crate::machine::select::Effort;
 use crate::machine::stats::PickupSample;
 use crate::machine::task::{Lease, Task};
 use crate::rejection::QueueNotFound;
 use crate::reply::Dequeued;
-use crate::{Rejection, reply};
+use crate::{Feature, Rejection, reply};
 
 impl ApplyContext<'_> {
     /// Settles leases, then leases ready tasks from the queues in the given order (I6). A
     /// registered worker gets no more tasks than it has capacity for.
     ///
     /// The dequeue ends at the first task that would make the reply too large, so that no smaller
-    /// task overtakes it. A single task may have any size.
+    /// task overtakes it, and when its steps are used up (I11). A single task may have any size.
     pub(crate) fn dequeue(&mut self, command: Dequeue) -> Result<Dequeued, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle } = command;
+        let Dequeue { queues, max, lease_ms, worker, settle, api_key } = command;
+        let names = queues.iter().map(String::as_str);
+        let worker = worker.as_deref();
+        let has_namesake = worker.is_some_and(|it| self.machine.is_namesake(it, &api_key, names));
+        let registration = worker.filter(|_| !has_namesake);
         let number = |queue: String| match self.machine.queues.number(&queue) {
             Some(number) => Ok(number),
             None => Err(Rejection::QueueNotFound(QueueNotFound { queue })),
@@ -30,25 +35,28 @@ impl ApplyContext<'_> {
         let queues = queues.into_iter().map(number).collect::<Result<Vec<_>, _>>()?;
 
         let settled = self.settle_all(settle);
-        let (worker, mut budget) = (worker.as_deref(), LINES_PER_DEQUEUE_MAX);
+        self.offer_released_locks();
+        self.begin_part();
+        let mut effort = Effort::new(LINES_PER_DEQUEUE_MAX);
         let (mut leases, mut bytes, mut blocked) = (Vec::new(), 0, Admission::Blocked);
         'queues: for queue in queues {
             while leases.len() < max.min(DEQUEUE_MAX) as usize {
-                if !self.machine.requester(worker).has_capacity() {
+                let is_spent = !leases.is_empty() && !self.has_steps_left();
+                if is_spent || !self.machine.requester(registration).has_capacity() {
                     break 'queues;
                 }
-                let id = match self.next_unexpired_task(queue, worker, &mut budget) {
+                let id = match self.next_unexpired_task(queue, registration, &mut effort) {
                     Ok(id) => id,
                     Err(admission) => {
                         blocked = blocked.or(admission);
                         break;
                     }
                 };
-                bytes += self.payload_bytes(id);
+                bytes += self.reply_bytes(id);
                 if bytes > DEQUEUE_BYTES_MAX && !leases.is_empty() {
                     break 'queues;
                 }
-                leases.push(self.lease(id, lease_ms, worker));
+                leases.push(self.lease(id, lease_ms, worker, has_namesake));
             }
         }
         let not_before_ms = match blocked {
@@ -64,27 +72,31 @@ impl ApplyContext<'_> {
         &mut self,
         queue: u32,
         worker: Option<&str>,
-        budget: &mut usize,
+        effort: &mut Effort,
     ) -> Result<TaskId, Admission> {
         for _ in 0..DUE_PER_ENTRY_MAX {
             let queue = self.machine.queues.get(queue).ok_or(Admission::Blocked)?;
-            let id = self.machine.next_ready_task_within(
-                queue,
-                self.machine.requester(worker),
-                budget,
-            )?;
+            let id =
+                self.machine.next_ready_task_within(queue, self.machine.requester(worker), effort);
+            self.work.add(ITEM_STEPS * (1 + std::mem::take(&mut effort.examined)));
+            let id = id?;
             let end = self.machine.tasks.get(id).and_then(Task::ttl_end);
             if end.is_none_or(|end| end > self.machine.now()) {
                 return Ok(id);
+            }
+            if !self.has_steps_left() {
+                break;
             }
             self.expire_ttl(id);
         }
         Err(Admission::Blocked)
     }
 
-    fn payload_bytes(&self, id: TaskId) -> u64 {
+    /// Returns the size of a task in the response to a dequeue.
+    fn reply_bytes(&self, id: TaskId) -> u64 {
         let task = self.machine.tasks.get(id).expect("ready tasks are in the table");
-        task.payload_bytes.into()
+        let has_lists = self.machine.has(Feature::BoundedWork);
+        u64::from(task.payload_bytes) + if has_lists { task.lists_bytes() } else { 0 }
     }
 
     /// Leases a ready task with the next fencing token (I3).
@@ -93,8 +105,10 @@ impl ApplyContext<'_> {
         id: TaskId,
         lease_ms: Option<u64>,
         worker: Option<&str>,
+        has_namesake: bool,
     ) -> reply::Lease {
         let task = self.machine.tasks.get(id).expect("ready tasks are in the table");
+        self.work.add_payload(task.payload_bytes.into());
         let attempt = task.attempt.saturating_add(1);
         let sample = PickupSample::new(task);
         let settings = self.settings(task.queue);
@@ -112,7 +126,7 @@ impl ApplyContext<'_> {
         self.change_task(id, EventName::Leased, |task| {
             let worker = worker.map(Into::into);
             task.start_lease(Lease { token, expires_at, length_ms, worker }, started_at);
-            task.attempt = attempt;
+            (task.attempt, task.has_namesake) = (attempt, has_namesake);
         });
         self.count_lease(&sample, worker);
         reply::Lease {

@@ -1,4 +1,4 @@
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ferry_types::{LogIndex, QueueName, TaskId, Timestamp};
@@ -16,7 +16,13 @@ use crate::{Rejection, TaskView};
 impl ApplyContext<'_> {
     /// Adds all tasks or none, within the queue's bounds (I7). If a unique key is taken, the task
     /// that owns it may be returned or changed instead.
-    pub(crate) fn enqueue(&mut self, command: Enqueue) -> Result<Enqueued, Rejection> {
+    ///
+    /// If `with_row` is set, the reply to the enqueue of a single task contains such an owner.
+    pub(crate) fn enqueue(
+        &mut self,
+        command: Enqueue,
+        with_row: bool,
+    ) -> Result<Enqueued, Rejection> {
         let Enqueue { queue: name, tasks, create_queue } = command;
         let queue = self.machine.queues.number(&name);
         if queue.is_none() && !create_queue {
@@ -78,7 +84,7 @@ impl ApplyContext<'_> {
             index: self.index.get(),
             state: state.into(),
             ttl_ms,
-            existing: self.existing_tasks(owners, count == 0),
+            existing: self.existing_tasks(owners, with_row && count == 0),
         })
     }
 
@@ -128,13 +134,11 @@ impl ApplyContext<'_> {
         queue: Option<u32>,
         tasks: &[NewTask],
     ) -> Result<Vec<(u32, TaskId)>, Rejection> {
-        let mut owners = Vec::new();
+        let (mut owners, mut positions) = (Vec::new(), BTreeMap::new());
         for (position, task) in tasks.iter().enumerate() {
             let Some(unique) = &task.options.unique else { continue };
-            let is_same = |other: &NewTask| {
-                other.options.unique.as_ref().is_some_and(|other| other.key == unique.key)
-            };
-            let sibling = tasks[..position].iter().position(is_same);
+            let sibling =
+                (tasks.len() > 1).then(|| positions.insert(&unique.key, position)).flatten();
             let owner = queue.and_then(|queue| self.unique_key_owner(queue, &unique.key));
             let owner = owner.filter(|_| sibling.is_none());
             let is_usable = owner.is_some_and(|owner| self.is_usable(owner, unique));
@@ -215,8 +219,8 @@ impl ApplyContext<'_> {
         (new + added).saturating_sub(replacements.iter().map(old).sum())
     }
 
-    fn existing_tasks(&self, owners: Vec<(u32, TaskId)>, only: bool) -> Vec<ExistingTask> {
-        let has_row = only && owners.len() == 1;
+    fn existing_tasks(&self, owners: Vec<(u32, TaskId)>, with_row: bool) -> Vec<ExistingTask> {
+        let has_row = with_row && owners.len() == 1;
         let existing = |(position, owner): (u32, TaskId)| ExistingTask {
             position,
             task: owner.get(),

@@ -2,7 +2,7 @@ use ferry_types::limits::LIMITS_MAX;
 
 use crate::Rejection;
 use crate::command::{DeleteLimit, LimitScope, PutLimit};
-use crate::machine::apply::ApplyContext;
+use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::queue::{Limit, TokenBucket};
 use crate::rejection::{LimitNotFound, TooManyLimits};
 use crate::reply::{LimitDeleted, LimitPut};
@@ -39,9 +39,10 @@ impl ApplyContext<'_> {
     /// Wakes waiting dequeues of all queues that a limit may have blocked. A limit on a key also
     /// affects other queues, because it puts the key's tasks in a separate class.
     pub(crate) fn wake_scope(&mut self, scope: &LimitScope) {
-        let queue = scope.queue.clone().filter(|_| scope.key.is_none());
-        let scope = LimitScope { queue, ..scope.clone() };
-        let numbers: Vec<u32> = self.machine.queues.queues_in_scope(&scope).collect();
+        let queue = scope.queue.as_deref().filter(|_| scope.key.is_none());
+        let numbers: Vec<u32> = self.machine.queues.with_ready_tasks(queue).collect();
+        // A change of a limit visits all queues several times.
+        self.work.add(4 * ITEM_STEPS * self.machine.queues.len_with_deleted() as u64);
         numbers.into_iter().for_each(|number| self.wake_queue(number));
     }
 

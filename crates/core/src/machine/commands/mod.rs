@@ -4,6 +4,7 @@
 
 mod api_key;
 mod assign;
+mod cached_reply;
 mod change_tasks;
 mod dependency_cycle;
 mod dequeue;
@@ -17,38 +18,42 @@ mod transact;
 mod worker;
 mod workflow;
 
-use std::time::Duration;
-
-use ferry_types::limits::EVICTIONS_PER_INSERT_MAX;
 use ferry_types::{LogIndex, Timestamp};
 
-use crate::command::{Audit, Idempotency, RecordChange};
-use crate::machine::apply::ApplyContext;
-use crate::machine::tables::CachedReply;
+use crate::command::{Audit, RecordChange};
+use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::machine::{Applied, Machine, Outcome};
-use crate::rejection::IdempotencyMismatch;
+use crate::rejection::Deferred;
 use crate::reply::{ChangeRecorded, TaskChanged};
-use crate::{Command, Effect, Entry, Proposal, Rejection, Reply};
+use crate::{Change, Command, Effect, Entry, Feature, Proposal, Rejection, Reply};
 
 impl Machine {
     /// Applies a committed entry: advances the time, processes deadlines, then executes the
     /// proposals in order.
     ///
-    /// Each entry processes a limited number of deadlines. Later entries process the rest (I11).
+    /// The work is bounded (I11). Later entries process the remaining deadlines, and the remaining
+    /// proposals are rejected as [`Deferred`].
     pub fn apply(&mut self, index: LogIndex, entry: Entry) -> Applied {
         let counters = self.counters;
         let (deadline, firing) = (self.next_deadline(), self.next_firing());
         // I1: a new leader's clock may be behind.
         self.counters.now_ms = Timestamp::from_millis(counters.now_ms.max(entry.at_ms)).as_millis();
-        self.counters.level = counters.level.max(entry.level);
         if let Some(offset) = self.time_offset().raised(entry.time_offset_ms, self.now()) {
             self.counters.time_offset = Some(offset);
         }
+        self.counters.deadlines_held &= !entry.resumes_deadlines;
+        self.raise_level(entry.level);
 
         let mut context = ApplyContext::new(self, index, &entry);
         context.process_deadlines();
-        let proposals = entry.proposals.into_iter();
-        let outcomes = proposals.map(|proposal| context.propose(proposal)).collect();
+        let end = context.begin_part();
+        let propose = |proposal| match context.steps() < end {
+            true => context.propose(proposal),
+            false => Outcome { result: Err(Rejection::Deferred(Deferred {})), replayed: false },
+        };
+        let outcomes = entry.proposals.into_iter().map(propose).collect();
+        context.follow_up();
+        let steps = context.steps();
         let (mut effects, changes) = context.into_results(counters);
         if let Some(at) =
             self.next_deadline().filter(|at| Some(*at) != deadline || *at <= self.now())
@@ -58,7 +63,26 @@ impl Machine {
         if let Some(at) = self.next_firing().filter(|at| Some(*at) != firing) {
             effects.push(Effect::NextFiringChanged { at });
         }
-        Applied { outcomes, effects, changes }
+        Applied { outcomes, effects, changes, steps }
+    }
+
+    /// Passes over an entry that an operator has rejected, and returns the rows to store.
+    ///
+    /// An entry without commands can only have failed on a deadline, which would stop the next one
+    /// too. Deadlines are therefore held until an entry resumes them.
+    pub fn reject(&mut self, entry: &Entry) -> Vec<Change> {
+        self.raise_level(entry.level);
+        self.queues.forget_changes();
+        self.counters.deadlines_held |= entry.proposals.is_empty();
+        vec![Change::PutCounters(self.counters)]
+    }
+
+    fn raise_level(&mut self, level: u32) {
+        let was_bounded = self.has(Feature::BoundedWork);
+        self.counters.level = self.counters.level.max(level);
+        if !was_bounded && self.has(Feature::BoundedWork) {
+            self.queues.bound_lock_classes();
+        }
     }
 }
 
@@ -66,6 +90,8 @@ impl ApplyContext<'_> {
     /// Executes a proposal, or returns the reply that is cached under its idempotency key.
     pub(crate) fn propose(&mut self, proposal: Proposal) -> Outcome {
         let command = proposal.command.expect("`Entry::read` rejects proposals without a command");
+        self.work.add(TASK_STEPS);
+        self.begin_part();
         let Some(idempotency) = proposal.idempotency else {
             return Outcome { result: self.run_audited(command, proposal.audit), replayed: false };
         };
@@ -74,10 +100,8 @@ impl ApplyContext<'_> {
             return Outcome { result: cached, replayed };
         }
         let result = self.run_audited(command, proposal.audit);
-        if let Ok(reply) = &result
-            && is_worth_caching(reply)
-        {
-            self.cache_reply(idempotency, reply.clone());
+        if let Ok(reply) = &result {
+            self.cache_reply(idempotency, reply);
         }
         Outcome { result, replayed: false }
     }
@@ -89,6 +113,7 @@ impl ApplyContext<'_> {
         audit: Option<Box<Audit>>,
     ) -> Result<Reply, Rejection> {
         let result = self.run(command);
+        self.work.add_bytes(result.as_ref().map_or(0, Reply::footprint));
         if let Some(audit) = audit.filter(|_| result.is_ok()) {
             self.record_audit(*audit);
         }
@@ -97,7 +122,7 @@ impl ApplyContext<'_> {
 
     fn run(&mut self, command: Command) -> Result<Reply, Rejection> {
         match command {
-            Command::Enqueue(enqueue) => self.enqueue(enqueue).map(Reply::Enqueued),
+            Command::Enqueue(enqueue) => self.enqueue(enqueue, true).map(Reply::Enqueued),
             Command::Dequeue(dequeue) => self.dequeue(dequeue).map(Reply::Dequeued),
             Command::Settle(settle) => Ok(Reply::Settled(self.settle(settle))),
             Command::PutQueue(put) => self.put_queue(*put).map(Reply::QueuePut),
@@ -132,53 +157,6 @@ impl ApplyContext<'_> {
             Command::RecordChange(RecordChange {}) => Ok(Reply::ChangeRecorded(ChangeRecorded {})),
         }
     }
-
-    /// Returns the cached reply, or a rejection if the key belongs to a different request.
-    fn cached_reply(&self, request: &Idempotency) -> Option<Result<Reply, Rejection>> {
-        let cached = self.machine.idempotency.namespace(request.forwarded).find(&request.key)?;
-        if cached.expires_at <= self.machine.now() {
-            return None;
-        }
-        if *cached.fingerprint == *request.fingerprint {
-            return Some(Ok(cached.reply.clone()));
-        }
-        let key = request.key.clone();
-        Some(Err(Rejection::IdempotencyMismatch(IdempotencyMismatch { key })))
-    }
-
-    /// Caches a reply, which replaces any expired reply with the same key. Evicts the oldest
-    /// replies if there are too many (I8).
-    fn cache_reply(&mut self, request: Idempotency, reply: Reply) {
-        let number = self.machine.counters.next_idempotency;
-        self.machine.counters.next_idempotency += 1;
-        let expires_at = self.machine.now() + Duration::from_millis(request.retention_ms);
-        let fingerprint = request.fingerprint.as_ref().into();
-        let cached = CachedReply { key: request.key.into(), fingerprint, expires_at, reply };
-
-        let namespace = self.machine.idempotency.namespace_mut(request.forwarded);
-        self.changes.idempotency.extend(namespace.insert(number, cached));
-        self.changes.idempotency.push(number);
-        for _ in 0..EVICTIONS_PER_INSERT_MAX {
-            let Some(oldest) = namespace.oldest_above(self.limits.idempotency_keys_max) else {
-                break;
-            };
-            namespace.remove(oldest);
-            self.changes.idempotency.push(oldest);
-            self.machine.evicted_replies += 1;
-        }
-    }
-}
-
-/// Returns false if the command had no effect. In that case, executing it again is harmless, and
-/// its reply is not cached.
-fn is_worth_caching(reply: &Reply) -> bool {
-    if let Reply::Dequeued(dequeued) = reply {
-        return !dequeued.leases.is_empty() || !dequeued.settled.is_empty();
-    }
-    if let Reply::Settled(settled) = reply {
-        return settled.items.iter().any(|item| item.is_accepted());
-    }
-    true
 }
 
 fn task_changed(changed: TaskChanged) -> Reply {

@@ -3,10 +3,12 @@ use ferry_types::limits::{KEYS_SETTLED_MAX, QUEUES_MAX};
 
 use crate::Rejection;
 use crate::command::{DeleteQueue, PauseQueue, PutQueue, QueueSettings};
-use crate::machine::apply::ApplyContext;
+use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::machine::queue::Queue;
 use crate::machine::task::Task;
-use crate::rejection::{QueueNotEmpty, QueueNotFound, SettingsChanged, TooManyKeys, TooManyQueues};
+use crate::rejection::{
+    Deferred, QueueNotEmpty, QueueNotFound, SettingsChanged, TooManyKeys, TooManyQueues,
+};
 use crate::reply::{QueueDeleted, QueuePaused, QueuePut, QueueStatus};
 
 impl ApplyContext<'_> {
@@ -24,11 +26,14 @@ impl ApplyContext<'_> {
             return Ok(QueuePut { created: true, status: self.queue_status(number) });
         };
         let queue = self.machine.queues.any(number);
-        if changes_key_rules(&queue.settings, &settings)
-            && queue.ready_index.key_groups.len() > KEYS_SETTLED_MAX
-        {
-            let limit = KEYS_SETTLED_MAX as u64;
-            return Err(Rejection::TooManyKeys(TooManyKeys { queue: name, limit }));
+        if changes_key_rules(&queue.settings, &settings) {
+            if queue.ready_index.key_groups.len() > KEYS_SETTLED_MAX {
+                let limit = KEYS_SETTLED_MAX as u64;
+                return Err(Rejection::TooManyKeys(TooManyKeys { queue: name, limit }));
+            }
+            if !self.update_keys(number) {
+                return Err(Rejection::Deferred(Deferred {}));
+            }
         }
         self.change_settings(number, settings);
         Ok(QueuePut { created: false, status: self.queue_status(number) })
@@ -54,6 +59,7 @@ impl ApplyContext<'_> {
         queue.keyless_turn = keyless_turn;
         let is_new = self.machine.queues.insert(number, queue);
         assert!(is_new, "the name or number of the new queue is taken");
+        self.work.add(2 * TASK_STEPS);
         self.save_new_queue(number);
         self.changes.queues.insert(number);
         Ok(number)
@@ -102,6 +108,7 @@ impl ApplyContext<'_> {
         self.machine.queues.delete(number);
         self.machine.stats.remove(&number);
         let slots = self.machine.failures.remove_queue(number);
+        self.work.add(TASK_STEPS * slots.len() as u64);
         self.changes.failures.extend(slots.into_iter().map(|slot| (number, slot)));
         self.changes.queues.insert(number);
         Ok(QueueDeleted {})
@@ -136,31 +143,11 @@ impl ApplyContext<'_> {
             queue.keyless_turn = settings.fair.then(|| self.machine.counters.allocate_turn());
         }
         if changes_key_rules(&old, &settings) {
-            self.update_key_groups(number, settings.fair != old.fair);
+            self.change_key_rules(number, &old);
         }
         self.machine.queues.update_assigning(number);
         if changes_selection(&old, &settings) {
             self.wake_queue(number);
-        }
-    }
-
-    /// Applies changed settings to all keys of a queue. If `with_turns` is true, also assigns or
-    /// removes their turns.
-    fn update_key_groups(&mut self, number: u32, with_turns: bool) {
-        let queue = self.machine.queues.any(number);
-        let keys: Vec<Box<str>> = queue.ready_index.key_groups.keys().cloned().collect();
-        for key in keys {
-            if with_turns {
-                let queue = self.machine.queues.any_mut(number);
-                let (is_fair, counters) = (queue.settings.fair, &mut self.machine.counters);
-                queue.ready_index.change_group(&key, |group| {
-                    let has_turn = is_fair && group.ready.first().is_some();
-                    group.turn = has_turn.then(|| counters.allocate_turn());
-                });
-                self.changes.key_turns.insert((number, key.clone()));
-            }
-            let table = self.machine.tasks.table();
-            self.machine.queues.change_group(number, &key, table, |_| {});
         }
     }
 }

@@ -1,3 +1,4 @@
+use bytes::Bytes;
 use ferry_types::limits::SCHEDULES_MAX;
 use ferry_types::{TaskId, Timestamp};
 
@@ -15,14 +16,18 @@ impl ApplyContext<'_> {
     /// because each version has its own generation. If the recurrence is the same, the next firing
     /// normally stays, so that repeated puts do not delay it.
     pub(crate) fn put_schedule(&mut self, command: PutSchedule) -> Result<SchedulePut, Rejection> {
-        let PutSchedule { schedule: name, settings, next_at_ms } = command;
-        let (now, schedules) = (self.machine.now(), &mut self.machine.schedules);
-        let old = schedules.get(&name).cloned();
+        let PutSchedule { schedule: name, mut settings, next_at_ms } = command;
+        let (now, schedules) = (self.machine.now(), &self.machine.schedules);
+        let old = schedules.get(&name);
         if old.is_none() && schedules.len() >= SCHEDULES_MAX {
             return Err(Rejection::TooManySchedules(TooManySchedules {
                 limit: SCHEDULES_MAX as u64,
             }));
         }
+        let old_bytes = old.map_or(0, |old| old.settings.footprint());
+        self.require_room("schedules", schedules.bytes(), old_bytes, settings.footprint())?;
+        // A slice would keep the whole entry in memory.
+        settings.task.payload = Bytes::copy_from_slice(&settings.task.payload);
         let mut schedule = Schedule {
             generation: self.machine.counters.allocate_generation(),
             next_at: next_at_ms.map(Timestamp::from_millis),
@@ -34,7 +39,7 @@ impl ApplyContext<'_> {
         };
         let created = old.is_none();
         if let Some(old) = old {
-            schedule.continue_from(&old, now);
+            schedule.continue_from(old, now);
         }
         let reply = SchedulePut {
             created,
@@ -43,7 +48,7 @@ impl ApplyContext<'_> {
             last_task: schedule.last_task.map(TaskId::get),
             last_skip: schedule.last_skip,
         };
-        schedules.insert(&name, schedule);
+        self.machine.schedules.insert(&name, schedule);
         self.changes.schedules.insert(name.into());
         Ok(reply)
     }
@@ -76,6 +81,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::FiringOutdated(FiringOutdated { schedule: name.clone() }));
         }
         let mut schedule = schedule.clone();
+        self.work.add_bytes(schedule.settings.footprint());
         let outcome = match self.reason_to_skip(&schedule, command.missed) {
             _ if command.only_moves => Err(SkipReason::None),
             Some(reason) => Err(reason),
@@ -120,7 +126,7 @@ impl ApplyContext<'_> {
         let firing = Firing { schedule: command.schedule.clone(), at_ms: command.last_ms };
         task.options.firing = Some(Box::new(firing));
         let (queue, create_queue) = (settings.queue.clone(), settings.create_queue);
-        match self.enqueue(Enqueue { queue, tasks: vec![task], create_queue }) {
+        match self.enqueue(Enqueue { queue, tasks: vec![task], create_queue }, false) {
             Ok(enqueued) => {
                 let (id, _) = enqueued.ids().next().expect("the enqueue contains one task");
                 Ok(id)

@@ -3,6 +3,7 @@ use std::time::Duration;
 use ferry_types::limits::DUE_PER_ENTRY_MAX;
 use ferry_types::{TaskId, Timestamp};
 
+use super::settle::accepted;
 use crate::Rejection;
 use crate::command::{Cancel, ChangeTask, Retry, RunNow};
 use crate::event::EventName;
@@ -10,35 +11,46 @@ use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
 use crate::machine::stats::Count;
 use crate::machine::task::{Size, Task, TaskState, clamped, payload_bytes};
-use crate::rejection::{TaskNotFound, WrongState};
-use crate::reply::TaskChanged;
+use crate::rejection::{Deferred, TaskNotFound, WrongState};
+use crate::reply::{Accepted, TaskChanged};
 use crate::row::TaskRow;
 use crate::state::StateName;
 
 impl ApplyContext<'_> {
-    /// Cancels a task. A leased task is cancelled at once, but its lease and locks stay until the
-    /// worker is notified or the lease expires, so that no other worker uses the same resources.
+    /// Cancels a task, and returns it.
     pub(crate) fn cancel(&mut self, command: Cancel) -> Result<TaskChanged, Rejection> {
         let id = TaskId::new(command.task);
         let task = self.find_task(id)?;
-        let (queue, state) = (task.queue, task.state().name());
+        if !task.is_unfinished() {
+            return Err(wrong_state(id, task.state().name()));
+        }
+        let (queue, mut row) = (task.queue, self.task_row(id));
+        self.cancel_task(id)?;
+        match self.machine.tasks.get(id) {
+            Some(task) => row = task.to_row_without_history(id),
+            // Removed already, because the queue has no retention.
+            None => row.state = StateName::Cancelled.into(),
+        }
+        Ok(self.task_changed(queue, row))
+    }
+
+    /// Cancels a task. A leased task is cancelled at once, but its lease and locks stay until the
+    /// worker is notified or the lease expires, so that no other worker uses the same resources.
+    pub(crate) fn cancel_task(&mut self, id: TaskId) -> Result<Accepted, Rejection> {
+        let task = self.find_task(id)?;
+        let (state, cancelled) =
+            (task.state().name(), accepted(id, StateName::Cancelled, task.attempt));
         match state {
             StateName::Scheduled | StateName::Blocked | StateName::Ready | StateName::Retrying => {
-                let mut row = self.task_row(id);
                 self.finish_cancelled(id);
-                match self.machine.tasks.get(id) {
-                    Some(task) => row = task.to_row_without_history(id),
-                    // Removed already, because the queue has no retention.
-                    None => row.state = StateName::Cancelled.into(),
-                }
-                Ok(self.task_changed(queue, row))
+                Ok(cancelled)
             }
             StateName::Leased => {
                 let (finished_at, kept_until) = (self.machine.now(), self.kept_until(id));
                 self.change_task(id, EventName::Cancelled, |task| {
                     task.cancel(finished_at, kept_until);
                 });
-                Ok(self.task_changed(queue, self.task_row(id)))
+                Ok(cancelled)
             }
             StateName::Unknown
             | StateName::Succeeded
@@ -49,7 +61,7 @@ impl ApplyContext<'_> {
     }
 
     /// Retries a dead task and resets its attempts, if the queue has space (I7). The task keeps its
-    /// old position (I6).
+    /// old position (I6). The command is deferred until all its dependants know that it has failed.
     pub(crate) fn retry(&mut self, command: Retry) -> Result<TaskChanged, Rejection> {
         let id = TaskId::new(command.task);
         let task = self.find_task(id)?;
@@ -59,7 +71,7 @@ impl ApplyContext<'_> {
         }
         self.require_capacity(queue, 1, self.machine.bytes(Size::of(task)))?;
         if !self.resolve_dependents(id, &mut DUE_PER_ENTRY_MAX.clone()) {
-            return Err(wrong_state(id, state));
+            return Err(Rejection::Deferred(Deferred {}));
         }
         self.reset_attempts(id, EventName::Retried);
         Ok(self.task_changed(queue, self.task_row(id)))

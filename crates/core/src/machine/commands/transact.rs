@@ -2,12 +2,12 @@ use ferry_types::{LeaseId, LeaseToken, TaskId};
 
 use super::settle::accepted;
 use super::task::wrong_state;
-use crate::Rejection;
 use crate::command::{Action, LeaseAck, LeaseNack, Require, Settlement, Step, Transact};
 use crate::machine::apply::ApplyContext;
 use crate::machine::task::{Task, TaskState};
 use crate::rejection::OperationRefused;
 use crate::reply::{Accepted, Done, OperationResult, Refused, Transacted};
+use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
     /// Executes operations in order. Each operation sees the changes of earlier operations. If one
@@ -37,8 +37,9 @@ impl ApplyContext<'_> {
     }
 
     fn step(&mut self, step: Step) -> Result<Done, Rejection> {
+        let has_rows = !self.machine.has(Feature::TableShares);
         match step {
-            Step::Enqueue(enqueue) => self.enqueue(enqueue).map(Done::Enqueued),
+            Step::Enqueue(enqueue) => self.enqueue(enqueue, has_rows).map(Done::Enqueued),
             Step::Ack(LeaseAck { task, token, ack }) => {
                 self.require_not_acked(TaskId::new(task), token)?;
                 let action = Some(Action::Ack(ack));
@@ -48,7 +49,10 @@ impl ApplyContext<'_> {
                 let action = Some(Action::Nack(nack));
                 self.settle_one(Settlement { task, token, action, report: None }).map(Done::Settled)
             }
-            Step::Cancel(cancel) => self.cancel(cancel).map(Box::new).map(Done::Cancelled),
+            Step::Cancel(cancel) if has_rows => {
+                self.cancel(cancel).map(Box::new).map(Done::Cancelled)
+            }
+            Step::Cancel(cancel) => self.cancel_task(TaskId::new(cancel.task)).map(Done::Settled),
             Step::Require(require) => self.require(require).map(Done::Met),
         }
     }

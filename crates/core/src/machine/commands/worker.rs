@@ -2,7 +2,7 @@ use ferry_types::TaskId;
 use ferry_types::limits::{LEASES_ENDED_PER_ENTRY_MAX, WORKERS_MAX};
 
 use crate::command::{DeleteWorker, DrainWorker, EndSessions, PutWorker, Session, WorkerSettings};
-use crate::machine::apply::ApplyContext;
+use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::task::TaskState;
 use crate::machine::workers::Worker;
 use crate::rejection::{TooManyWorkers, WorkerNotFound, WorkerTaken};
@@ -14,11 +14,18 @@ impl ApplyContext<'_> {
     /// and its leases, even if they exceed the new capacity.
     pub(crate) fn put_worker(&mut self, command: PutWorker) -> Result<WorkerPut, Rejection> {
         let PutWorker { worker: name, settings, owner } = command;
-        let workers = &mut self.machine.queues.workers;
-        // A restricted API key could otherwise take over the leases of the worker.
-        if workers.by_name(&name).is_some_and(|worker| !worker.accepts(&owner)) {
+        let workers = &self.machine.queues.workers;
+        let old = workers.by_name(&name);
+        // A restricted API key could otherwise take over the leases of the worker, or end the drain
+        // that an administrator has begun.
+        let is_protected =
+            |old: &Worker| old.is_registered() || self.machine.has(Feature::WorkerOwners);
+        if old.is_some_and(|old| !old.accepts(&owner) && is_protected(old)) {
             return Err(Rejection::WorkerTaken(WorkerTaken { worker: name }));
         }
+        let old_bytes = old.map_or(0, |old| old.settings.footprint());
+        self.require_room("workers", workers.bytes(), old_bytes, settings.footprint())?;
+        let workers = &mut self.machine.queues.workers;
         if workers.by_name(&name).is_some_and(|worker| !worker.is_registered()) {
             workers.session(&name).and_then(|session| workers.remove(session));
         }
@@ -27,13 +34,12 @@ impl ApplyContext<'_> {
             None => (true, self.new_session()?),
         };
         let workers = &mut self.machine.queues.workers;
-        if created {
-            workers.insert(session, Worker::new(&name, settings, owner));
-        } else {
-            workers.change(session, |worker| {
-                (worker.settings, worker.draining) = (settings, false);
-            });
-        }
+        let mut worker = match workers.remove(session) {
+            Some(worker) => worker,
+            None => Worker::new(&name, WorkerSettings::default(), owner),
+        };
+        (worker.settings, worker.draining) = (settings, false);
+        workers.insert(session, worker);
         self.changes.workers_with_capacity.insert(name.as_str().into());
         self.changes.workers.insert(name.into());
         Ok(WorkerPut { created, session, status: self.worker_status(session) })
@@ -76,8 +82,8 @@ impl ApplyContext<'_> {
 
     /// Wakes a dequeue of each queue with ready tasks.
     fn wake_all_queues(&mut self) {
-        let queues = self.machine.queues.active().filter(|(_, queue)| queue.counts().ready > 0);
-        for (number, _) in queues {
+        self.work.add(ITEM_STEPS * self.machine.queues.len() as u64);
+        for number in self.machine.queues.with_ready_tasks(None) {
             *self.changes.wakeups_by_queue.entry(number).or_default() += 1;
         }
     }
@@ -140,11 +146,11 @@ impl ApplyContext<'_> {
     }
 
     /// Removes workers whose sessions expired. Sessions that were replaced by a newer one are
-    /// skipped. Stops after a fixed number of leases (I11).
+    /// skipped. Stops after a bounded number of leases and steps (I11).
     pub(crate) fn end_sessions(&mut self, command: &EndSessions) -> SessionsEnded {
         let mut ended = SessionsEnded::default();
         for Session { worker, session } in &command.sessions {
-            if ended.leases >= LEASES_ENDED_PER_ENTRY_MAX {
+            if ended.leases >= LEASES_ENDED_PER_ENTRY_MAX || !self.has_steps_left() {
                 break;
             }
             ended.seen += 1;

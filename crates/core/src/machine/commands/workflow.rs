@@ -6,7 +6,7 @@ use ferry_types::limits::SWEPT_TASKS_PER_ENTRY_MAX;
 use super::dependency_cycle::require_acyclic;
 use super::enqueue::set_default_ttl;
 use crate::Rejection;
-use crate::command::{Cancel, CancelWorkflow, QueueSettings, SubmitWorkflow, Sweep, WorkflowTask};
+use crate::command::{CancelWorkflow, QueueSettings, SubmitWorkflow, Sweep, WorkflowTask};
 use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, Dependencies, task_event};
 use crate::machine::queue::count_of;
@@ -126,7 +126,9 @@ impl ApplyContext<'_> {
         let begin = Sweep { after: row.first_task - 1, before, done: 0 };
         let mut sweep = command.from.unwrap_or(begin);
         let mut batch = self.unfinished_tasks(first, sweep.after);
-        let next = batch.split_off(self.batch_size(&batch));
+        let mut has_more = !batch.split_off(self.batch_size(&batch)).is_empty();
+        self.work.add(row.tasks.into());
+        self.begin_part();
         if !row.cancelled && !batch.is_empty() {
             self.machine.tasks.workflows.put(WorkflowRow { cancelled: true, ..row });
             self.changes.workflows.insert(first);
@@ -135,13 +137,17 @@ impl ApplyContext<'_> {
         // that.
         let mut workflow = self.machine.tasks.workflows.view(first).ok_or_else(not_found)?;
         for id in batch {
+            if !self.has_steps_left() {
+                has_more = true;
+                break;
+            }
             let task = self.find_task(id)?;
             *count_of(&mut workflow.counts, task.state()) -= 1;
             workflow.counts.cancelled += 1;
-            self.cancel(Cancel { task: id.get() })?;
+            self.cancel_task(id)?;
             (sweep.after, sweep.done) = (id.get(), sweep.done + 1);
         }
-        Ok(WorkflowCancelled { workflow, next: (!next.is_empty()).then_some(sweep) })
+        Ok(WorkflowCancelled { workflow, next: has_more.then_some(sweep) })
     }
 
     /// Returns the number of tasks in `batch` that one command can cancel.

@@ -3,7 +3,6 @@ use std::collections::BTreeSet;
 use ferry_types::TaskId;
 
 use super::ready_index::{Rank, RankBy};
-use crate::command::QueueSettings;
 use crate::machine::collections::{IdSet, TaskPages};
 use crate::machine::task::DispatchState;
 
@@ -45,12 +44,16 @@ pub(crate) struct GroupUpdate {
 
 impl KeyRule {
     /// By default a key has one lease at a time, except in fair queues, where there is no limit.
-    pub(crate) fn of(settings: &QueueSettings) -> Self {
-        let (default_max, rank_by) = match settings.fair {
+    pub(crate) fn new(fair: bool, key_concurrency: Option<u64>) -> Self {
+        let (default_max, rank_by) = match fair {
             true => (None, RankBy::Turn),
             false => (Some(1), RankBy::Priority),
         };
-        Self { max_leased: settings.key_concurrency.or(default_max), rank_by }
+        Self { max_leased: key_concurrency.or(default_max), rank_by }
+    }
+
+    pub(crate) fn is_fair(self) -> bool {
+        self.rank_by == RankBy::Turn
     }
 }
 

@@ -3,7 +3,7 @@ use std::ops::Bound;
 
 use ferry_types::Timestamp;
 
-use super::ready_index::TaskClass;
+use super::ready_index::{TaskClass, hash_of};
 use super::token_bucket::TokenBucket;
 use crate::command::{LimitScope, LimitSettings};
 use crate::machine::task::Task;
@@ -131,8 +131,16 @@ impl Limits {
         TaskClass {
             task_type: task.task_type().map(Into::into),
             limited_key: limited_key.map(Into::into),
-            requirements: task.requirements().cloned(),
+            requirements: task.requirements().map(|requirements| hash_of(requirements)),
         }
+    }
+
+    /// Returns the number of limits that are examined when a task is leased or its lease ends.
+    pub(crate) fn examined(&self, queue: &str, task: &Task) -> u64 {
+        let of_key = task.key().and_then(|key| self.of_key.get(key));
+        let of_type = task.task_type().and_then(|task_type| self.of_type.get(task_type));
+        let names = of_key.into_iter().chain(of_type).chain(self.of_queue.get(queue));
+        names.map(|names| names.len() as u64).sum()
     }
 
     /// Checks the limits that apply to all tasks of a queue.

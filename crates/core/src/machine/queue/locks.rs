@@ -1,25 +1,59 @@
+//! Lock holders and waiting tasks, across all queues.
+//!
+//! A lock is released in two steps. The end of a lease only marks it, which is cheap and easy to
+//! undo in a transaction. Offering it to its waiting tasks follows in the same entry, or in a later
+//! one if there is too much to do (I11).
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::TaskId;
+use ferry_types::limits::LOCK_CLASSES_MAX;
 
+use super::lock::{Lock, LockState};
 use super::ready_index::{ClassKey, Rank};
+use crate::Change;
+use crate::hash::FixedHash;
+use crate::row::ReleasedLockRow;
 
-/// Lock holders and waiting tasks, across all queues.
+/// Steps of work for updating a lock, for offering it to a task, and for changing a candidate.
+const LOCK_STEPS: u64 = 10;
+const OFFER_STEPS: u64 = 1;
+const CANDIDATE_STEPS: u64 = 10;
+
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Locks {
     by_name: BTreeMap<Box<str>, Lock>,
+    waiters: Waiters,
+    /// Released locks that have a row, because the entry that released them did not offer them.
+    stored: BTreeSet<Box<str>>,
+    /// Locks that the current entry has released.
+    released: BTreeSet<Box<str>>,
+    /// Locks whose row the current entry deletes, unless it releases them again.
+    offered: BTreeSet<Box<str>>,
+    /// False below format level 2, where all classes compete.
+    is_bounded: bool,
 }
 
-/// A lock that at least one task holds or waits for.
+/// The tasks that wait for locks.
 #[derive(Debug, Default, PartialEq)]
-struct Lock {
-    holder: Option<TaskId>,
-    /// Tasks that wait for the lock, by class. Of tasks with the same key, only the head waits.
-    waiters: BTreeMap<QueueClass, BTreeSet<Rank>>,
+struct Waiters {
+    by_task: BTreeMap<TaskId, Waiter>,
+    /// Tasks that may have become candidates or stopped being ones. The caller takes them at once.
+    changed: Vec<TaskId>,
+    /// Work that the caller has not taken yet.
+    steps: u64,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct Waiter {
+    pub(super) class: QueueClass,
+    pub(super) rank: Rank,
+    /// Number of its locks that are not offered to it.
+    missing: usize,
 }
 
 /// A class of tasks. Tasks of different queues belong to different classes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QueueClass {
     pub(crate) queue: u32,
     pub(crate) key: ClassKey,
@@ -32,97 +66,149 @@ impl Locks {
 
     /// Returns the leased task that holds the lock.
     pub(crate) fn holder(&self, name: &str) -> Option<TaskId> {
-        self.by_name.get(name)?.holder
+        if let LockState::Held(id) = self.by_name.get(name)?.state { Some(id) } else { None }
     }
 
-    /// Returns true if the lock is free and the task is the first of its class to wait for it.
-    pub(crate) fn is_available_to(&self, name: &str, class: &QueueClass, rank: Rank) -> bool {
-        let lock = self.by_name.get(name).filter(|lock| lock.holder.is_none());
-        lock.and_then(|lock| lock.waiters.get(class)?.first()) == Some(&rank)
-    }
-
-    /// Returns the classes with tasks that wait for a lock.
-    pub(crate) fn waiting_classes(&self, name: &str) -> impl Iterator<Item = &QueueClass> {
-        self.by_name.get(name).into_iter().flat_map(|lock| lock.waiters.keys())
-    }
-
-    /// Assigns a free lock to a task. Returns the first waiting task of each class.
-    pub(crate) fn acquire(&mut self, name: &str, id: TaskId) -> Vec<(QueueClass, Rank)> {
-        self.update(name, |lock| {
-            let before = lock.holder.replace(id);
-            assert_eq!(before, None, "{id} gets the lock {name}, which another task holds");
-            lock.heads()
-        })
-    }
-
-    /// Releases a lock. Returns the first waiting task of each class.
-    pub(crate) fn release(&mut self, name: &str) -> Vec<(QueueClass, Rank)> {
-        let Some(lock) = self.by_name.get_mut(name) else { return Vec::new() };
-        lock.holder = None;
-        let heads = lock.heads();
-        if heads.is_empty() {
-            self.by_name.remove(name);
+    /// Assigns locks that no task holds to a task.
+    pub(super) fn acquire(&mut self, names: &[String], id: TaskId) {
+        for name in names {
+            self.released.remove(name.as_str());
+            self.update(name, |lock, waiters| {
+                let is_held = matches!(lock.state, LockState::Held(_));
+                assert!(!is_held, "{id} gets the lock {name}, which another task holds");
+                lock.set_state(LockState::Held(id), &mut waiters.offer());
+            });
         }
-        heads
     }
 
-    /// Adds a waiting task. Returns the previous first task of the class if this one displaced it.
-    pub(crate) fn add_waiter(
-        &mut self,
-        name: &str,
-        class: &QueueClass,
-        rank: Rank,
-    ) -> Option<Rank> {
-        self.update(name, |lock| {
-            let Some(ranks) = lock.waiters.get_mut(class) else {
-                lock.waiters.insert(class.clone(), BTreeSet::from([rank]));
-                return None;
-            };
-            let first = ranks.first().copied();
-            ranks.insert(rank);
-            first.filter(|first| rank < *first)
-        })
+    pub(super) fn release(&mut self, names: &[String]) {
+        for name in names {
+            let is_wanted = self.update(name, |lock, _| {
+                lock.state = if lock.has_waiters() { LockState::Released } else { LockState::Free };
+                lock.has_waiters()
+            });
+            if is_wanted {
+                self.released.insert(name.as_str().into());
+            }
+        }
     }
 
-    /// Removes a waiting task. If it was the first of its class and the lock is free, returns the
-    /// new first task.
-    pub(crate) fn remove_waiter(
-        &mut self,
-        name: &str,
-        class: &QueueClass,
-        rank: Rank,
-    ) -> Option<Rank> {
-        let lock = self.by_name.get_mut(name)?;
-        let ranks = lock.waiters.get_mut(class)?;
-        ranks.remove(&rank);
-        let first = ranks.first().copied();
-        if first.is_none() {
-            lock.waiters.remove(class);
-        }
-        let is_free = lock.holder.is_none();
-        if is_free && lock.waiters.is_empty() {
-            self.by_name.remove(name);
-        }
-        first.filter(|first| is_free && rank < *first)
+    pub(crate) fn has_released(&self) -> bool {
+        !self.stored.is_empty() || !self.released.is_empty()
     }
 
-    /// Updates a lock. Creates the lock if necessary.
-    fn update<T>(&mut self, name: &str, update: impl FnOnce(&mut Lock) -> T) -> T {
-        if let Some(lock) = self.by_name.get_mut(name) {
-            return update(lock);
+    /// Offers a released lock to its waiting tasks, beginning with those of earlier entries.
+    pub(super) fn offer_next(&mut self) {
+        let stored = self.stored.pop_first();
+        self.offered.extend(stored.clone());
+        let Some(name) = stored.or_else(|| self.released.pop_first()) else { return };
+        self.update(&name, |lock, waiters| lock.set_state(LockState::Free, &mut waiters.offer()));
+    }
+
+    pub(super) fn add_waiter(&mut self, names: &[String], class: QueueClass, rank: Rank) {
+        let (hash, max) = (class.hash(), self.classes_max());
+        self.waiters.by_task.insert(rank.id, Waiter { class, rank, missing: names.len() });
+        for name in names {
+            self.update(name, |lock, waiters| lock.add(hash, rank, max, &mut waiters.offer()));
         }
+    }
+
+    pub(super) fn remove_waiter(&mut self, names: &[String], id: TaskId) {
+        let Some(Waiter { class, rank, .. }) = self.waiters.by_task.remove(&id) else { return };
+        let (hash, max) = (class.hash(), self.classes_max());
+        for name in names {
+            self.update(name, |lock, waiters| lock.remove(hash, rank, max, &mut waiters.offer()));
+        }
+    }
+
+    /// Limits the number of classes that compete for each lock, from now on.
+    pub(super) fn bound_classes(&mut self) {
+        self.is_bounded = true;
+        for lock in self.by_name.values_mut() {
+            lock.balance(LOCK_CLASSES_MAX, &mut self.waiters.offer());
+        }
+    }
+
+    /// Passes each task that gained or lost the offers of all its locks to `update`, with true if
+    /// it has them now.
+    pub(super) fn take_changed(&mut self, mut update: impl FnMut(&Waiter, bool)) {
+        let Waiters { by_task, changed, .. } = &mut self.waiters;
+        for waiter in changed.drain(..).filter_map(|id| by_task.get(&id)) {
+            update(waiter, waiter.missing == 0);
+        }
+    }
+
+    /// Returns the steps of work since the last call.
+    pub(crate) fn take_steps(&mut self) -> u64 {
+        std::mem::take(&mut self.waiters.steps)
+    }
+
+    /// Adds the rows of released locks that the current entry changes.
+    pub(crate) fn store(&mut self, rows: &mut Vec<Change>) {
+        while let Some(name) = self.released.pop_first() {
+            self.offered.remove(&name);
+            rows.push(Change::PutReleasedLock(ReleasedLockRow { lock: name.to_string() }));
+            self.stored.insert(name);
+        }
+        while let Some(name) = self.offered.pop_first() {
+            rows.push(Change::DeleteReleasedLock(name));
+        }
+    }
+
+    /// Adds a stored row, before any task.
+    pub(crate) fn restore(&mut self, name: &str) {
         let mut lock = Lock::default();
-        let updated = update(&mut lock);
+        lock.state = LockState::Released;
         self.by_name.insert(name.into(), lock);
+        self.stored.insert(name.into());
+    }
+
+    /// Returns a copy without tasks; for tests.
+    pub(crate) fn without_tasks(&self) -> Self {
+        let mut copy = Self { is_bounded: self.is_bounded, ..Self::default() };
+        self.stored.iter().for_each(|name| copy.restore(name));
+        copy
+    }
+
+    const fn classes_max(&self) -> usize {
+        if self.is_bounded { LOCK_CLASSES_MAX } else { usize::MAX }
+    }
+
+    /// Updates a lock. Creates it if necessary, and removes it if it is no longer used.
+    fn update<T>(&mut self, name: &str, update: impl FnOnce(&mut Lock, &mut Waiters) -> T) -> T {
+        self.waiters.steps += LOCK_STEPS;
+        let Some(lock) = self.by_name.get_mut(name) else {
+            let mut lock = Lock::default();
+            let updated = update(&mut lock, &mut self.waiters);
+            self.by_name.insert(name.into(), lock);
+            return updated;
+        };
+        let updated = update(lock, &mut self.waiters);
+        if lock.state == LockState::Free && !lock.has_waiters() {
+            self.by_name.remove(name);
+        }
         updated
     }
 }
 
-impl Lock {
-    fn heads(&self) -> Vec<(QueueClass, Rank)> {
-        let first = |(class, ranks): (&QueueClass, &BTreeSet<Rank>)| {
-            ranks.first().map(|rank| (class.clone(), *rank))
-        };
-        self.waiters.iter().filter_map(first).collect()
+impl Waiters {
+    fn offer(&mut self) -> impl FnMut(TaskId, bool) {
+        |id, is_offered| {
+            self.steps += OFFER_STEPS;
+            let Some(waiter) = self.by_task.get_mut(&id) else { return };
+            let before = waiter.missing;
+            waiter.missing = if is_offered { before - 1 } else { before + 1 };
+            if before == 0 || waiter.missing == 0 {
+                self.steps += CANDIDATE_STEPS;
+                self.changed.push(id);
+            }
+        }
+    }
+}
+
+impl QueueClass {
+    /// If two classes had the same hash, their tasks would wait for a lock in one line.
+    fn hash(&self) -> u64 {
+        self.key.hash(FixedHash::default().number(self.queue.into())).finish()
     }
 }

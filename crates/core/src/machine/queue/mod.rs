@@ -8,7 +8,7 @@
 //!    leases.
 //! 2. Available tasks are sorted into classes ([`ready_index`]): tasks of a class are subject to
 //!    the same limits and have the same requirements. A task that needs locks is a candidate only
-//!    while all its locks are free and it is the first of its class to wait for them.
+//!    while all its locks are offered to it ([`lock`]).
 //! 3. The queue selects the first candidate among the classes whose limits allow another lease (see
 //!    `select`).
 //!
@@ -17,6 +17,7 @@
 
 mod key_group;
 mod limits;
+mod lock;
 mod locks;
 mod queues;
 mod ready_index;
@@ -31,9 +32,11 @@ use crate::command::QueueSettings;
 use crate::machine::collections::IdSet;
 use crate::machine::task::{Size, Task, TaskState};
 use crate::rejection::StateCounts;
+use crate::row::OldKeyRules;
+use key_group::KeyRule;
 use ready_index::ReadyIndex;
 
-pub(crate) use key_group::{GroupUpdate, KeyRule};
+pub(crate) use key_group::GroupUpdate;
 pub(crate) use limits::{Admission, Limit};
 pub(crate) use queues::Queues;
 pub(crate) use ready_index::{ClassKey, Rank, RankBy};
@@ -55,6 +58,8 @@ pub(crate) struct Queue {
     pub(crate) bucket: TokenBucket,
     /// The turn that tasks without a key share in a fair queue.
     pub(crate) keyless_turn: Option<u64>,
+    /// Set while some keys follow the previous settings. The queue leases no tasks then.
+    pub(crate) old_key_rules: Option<Box<OldKeyRules>>,
     /// Ready tasks that are not plain.
     pub(crate) ready_index: ReadyIndex,
     /// Plain ready tasks by priority.
@@ -77,6 +82,7 @@ impl Queue {
             leased: 0,
             bucket: TokenBucket::default(),
             keyless_turn: None,
+            old_key_rules: None,
             ready_index: ReadyIndex::default(),
             ready: Default::default(),
             unique: BTreeSet::new(),
@@ -89,10 +95,26 @@ impl Queue {
         let mut copy = Self::new(self.name.clone(), self.settings.clone());
         (copy.paused, copy.bucket) = (self.paused, self.bucket);
         copy.keyless_turn = self.keyless_turn;
+        copy.old_key_rules.clone_from(&self.old_key_rules);
         for (key, group) in &self.ready_index.key_groups {
             copy.ready_index.change_group(key, |new| new.turn = group.turn);
         }
         copy
+    }
+
+    /// Returns the rules that the tasks with a key follow.
+    pub(crate) fn key_rule(&self, key: &str) -> KeyRule {
+        match &self.old_key_rules {
+            Some(old) if old.updated.as_deref().is_none_or(|updated| updated < key) => {
+                KeyRule::new(old.fair, old.key_concurrency)
+            }
+            Some(_) | None => KeyRule::new(self.settings.fair, self.settings.key_concurrency),
+        }
+    }
+
+    /// Returns true if the queue leases no tasks at all.
+    pub(crate) const fn is_stopped(&self) -> bool {
+        self.paused || self.old_key_rules.is_some()
     }
 
     pub(crate) fn counts(&self) -> StateCounts {
@@ -113,7 +135,7 @@ impl Queue {
         let heads = [RankBy::Priority, RankBy::Turn].map(|rank_by| self.ready_index.heads(rank_by));
         let restricted = [RankBy::Priority, RankBy::Turn]
             .map(|rank_by| self.ready_index.restricted_heads(rank_by));
-        !self.paused
+        !self.is_stopped()
             && self.settings.max_concurrency.is_none()
             && self.settings.rate.is_none()
             && heads.iter().chain(&restricted).all(|heads| heads.is_empty())

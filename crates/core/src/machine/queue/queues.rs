@@ -5,7 +5,7 @@ use ferry_types::{QueueName, TaskId};
 
 use super::Queue;
 use super::limits::Limits;
-use super::locks::Locks;
+use super::locks::{Locks, Waiter};
 use crate::machine::task::Task;
 use crate::machine::workers::Workers;
 use crate::row::{KeyTurnRow, QueueRow};
@@ -20,6 +20,10 @@ pub(crate) struct Queues {
     numbers: BTreeMap<QueueName, u32>,
     /// Active queues with tasks to assign: not paused, with ready tasks and an assignment policy.
     assigning: BTreeSet<u32>,
+    /// Active queues in which some keys follow old rules.
+    pub(crate) updating_keys: BTreeSet<u32>,
+    /// Number of tasks to which the current entry has offered all their locks, by queue.
+    pub(crate) unlocked: BTreeMap<u32, u64>,
     pub(crate) locks: Locks,
     pub(crate) limits: Limits,
     pub(crate) workers: Workers,
@@ -59,6 +63,43 @@ impl Queues {
         (&mut self.limits, queue.expect("queues are removed after their tasks"))
     }
 
+    /// Changes the locks, then the candidates of the queues whose tasks wait for them.
+    pub(super) fn change_locks(&mut self, change: impl FnOnce(&mut Locks)) {
+        let Self { active, deleted, unlocked, locks, .. } = self;
+        change(locks);
+        locks.take_changed(|Waiter { class, rank, .. }, is_candidate| {
+            let queue = active.get_mut(&class.queue).or_else(|| deleted.get_mut(&class.queue));
+            let index = &mut queue.expect("queues are removed after their tasks").ready_index;
+            if is_candidate {
+                index.insert(&class.key, *rank);
+                *unlocked.entry(class.queue).or_default() += 1;
+            } else {
+                index.remove(&class.key, *rank);
+            }
+        });
+    }
+
+    /// Offers a released lock to its waiting tasks. Returns false if there is none.
+    pub(crate) fn offer_next_lock(&mut self) -> bool {
+        let has_released = self.locks.has_released();
+        if has_released {
+            self.change_locks(Locks::offer_next);
+        }
+        has_released
+    }
+
+    /// Limits the number of classes that compete for each lock, from now on.
+    pub(crate) fn bound_lock_classes(&mut self) {
+        self.change_locks(Locks::bound_classes);
+        self.locks.take_steps();
+    }
+
+    /// Forgets the work and the wake-ups of changes that no entry has made.
+    pub(crate) fn forget_changes(&mut self) {
+        self.unlocked.clear();
+        self.locks.take_steps();
+    }
+
     /// Returns true if changes to this task may affect when other tasks can be leased.
     pub(crate) fn is_constrained(&self, task: &Task) -> bool {
         !task.is_plain() || !self.limits.is_empty()
@@ -78,6 +119,11 @@ impl Queues {
     /// Returns the number of active queues.
     pub(crate) fn len(&self) -> usize {
         self.active.len()
+    }
+
+    /// Returns the number of active and deleted queues.
+    pub(crate) fn len_with_deleted(&self) -> usize {
+        self.active.len() + self.deleted.len()
     }
 
     pub(crate) fn active(&self) -> impl Iterator<Item = (u32, &Queue)> {
@@ -151,6 +197,7 @@ impl Queues {
             paused: queue.paused,
             full_at_ns: queue.bucket.to_row(),
             keyless_turn: queue.keyless_turn,
+            old_key_rules: queue.old_key_rules.clone(),
         })
     }
 
@@ -168,7 +215,9 @@ impl Queues {
             deleted: self.deleted.iter().map(copy).collect(),
             numbers: self.numbers.clone(),
             assigning: BTreeSet::new(),
-            locks: Locks::default(),
+            updating_keys: self.updating_keys.clone(),
+            unlocked: BTreeMap::new(),
+            locks: self.locks.without_tasks(),
             limits: self.limits.without_tasks(),
             workers: self.workers.without_tasks(),
         }
@@ -178,6 +227,7 @@ impl Queues {
     pub(crate) fn insert(&mut self, number: u32, queue: Queue) -> bool {
         let number_is_new = !self.contains(number);
         let name_is_new = self.numbers.insert(queue.name.clone(), number).is_none();
+        self.updating_keys.extend(queue.old_key_rules.as_ref().map(|_| number));
         self.active.insert(number, queue);
         name_is_new && number_is_new
     }
@@ -196,6 +246,7 @@ impl Queues {
         if let Some(queue) = self.active.remove(&number) {
             self.numbers.remove(&queue.name);
             self.assigning.remove(&number);
+            self.updating_keys.remove(&number);
             if queue.first_task().is_some() {
                 self.deleted.insert(number, queue);
             }

@@ -1,10 +1,10 @@
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use ferry_types::{Priority, TaskId};
 
 use super::key_group::KeyGroup;
 use crate::command::Requirements;
+use crate::hash::FixedHash;
 use crate::machine::collections::IdSet;
 
 /// Index of the ready tasks that are not plain.
@@ -145,6 +145,8 @@ pub(crate) enum RankBy {
 }
 
 impl Rank {
+    pub(crate) const LOWEST: Self = Self { order: 0, id: TaskId::new(0) };
+
     pub(crate) const fn by_priority(priority: Priority, id: TaskId) -> Self {
         Self::below_highest(Priority::COUNT as u64 - 1 - priority.get() as u64, id)
     }
@@ -168,11 +170,32 @@ pub(crate) struct TaskClass {
     pub(crate) task_type: Option<Box<str>>,
     /// Only set if a limit names the key.
     pub(crate) limited_key: Option<Box<str>>,
-    pub(crate) requirements: Option<Arc<Requirements>>,
+    /// A hash, because requirements can be too long to compare them often.
+    pub(crate) requirements: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClassKey {
     pub(crate) rank_by: RankBy,
     pub(crate) class: TaskClass,
+}
+
+impl ClassKey {
+    /// Adds the class to a hash.
+    pub(super) fn hash(&self, hash: FixedHash) -> FixedHash {
+        let TaskClass { task_type, limited_key, requirements } = &self.class;
+        let optional = |hash: FixedHash, text: &Option<Box<str>>| match text {
+            Some(text) => hash.number(1).text(text),
+            None => hash.number(0),
+        };
+        let hash = hash.number(u64::from(self.rank_by == RankBy::Turn));
+        optional(optional(hash, task_type), limited_key).number(requirements.unwrap_or(0))
+    }
+}
+
+pub(super) fn hash_of(requirements: &Requirements) -> u64 {
+    let Requirements { resources, selector } = requirements;
+    let hash = FixedHash::default().number(resources.len() as u64);
+    let hash = resources.iter().fold(hash, |hash, (name, amount)| hash.text(name).number(*amount));
+    selector.iter().fold(hash, |hash, (name, value)| hash.text(name).text(value)).finish()
 }

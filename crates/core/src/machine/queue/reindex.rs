@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ferry_types::TaskId;
 
-use super::key_group::{GroupUpdate, HeadChange, KeyGroup, KeyRule};
+use super::key_group::{GroupUpdate, HeadChange, KeyGroup};
 use super::limits::Limits;
 use super::locks::QueueClass;
 use super::queues::Queues;
@@ -56,11 +56,11 @@ impl Queues {
                     (state == DispatchState::Ready).then_some(rank)
                 };
                 let change = HeadChange { before: head(before), after: head(after) };
-                self.change_head(change, |_| task, table);
+                self.change_head(change, |_| task);
             }
         }
         if before == DispatchState::Leased {
-            self.release(task, table);
+            self.release(task);
         }
         group
     }
@@ -90,12 +90,12 @@ impl Queues {
         change: impl FnOnce(&mut KeyGroup),
     ) {
         let queue = self.any_mut(number);
-        let rule = KeyRule::of(&queue.settings);
+        let rule = queue.key_rule(key);
         let Some(group) = queue.ready_index.key_groups.get_mut(key) else { return };
         change(group);
         if let Some(change) = group.update_head(rule, table) {
             let find = |id| table.get(id).expect("the head of a key group is in the table");
-            self.change_head(change, find, table);
+            self.change_head(change, find);
         }
     }
 
@@ -104,7 +104,7 @@ impl Queues {
         let group = self.any_mut(number).ready_index.key_groups.get_mut(key);
         if let Some((rank_by, rank)) = group.and_then(|group| group.head.take()) {
             let task = table.get(rank.id).expect("the head of a key group is in the table");
-            self.remove_candidate(task, rank_by, rank, table);
+            self.remove_candidate(task, rank_by, rank);
         }
     }
 
@@ -115,7 +115,7 @@ impl Queues {
             Some(key) => self.clear_head(task.queue, key, table),
             None => {
                 let rank = Rank::by_priority(task.priority, id);
-                self.remove_candidate(task, RankBy::Priority, rank, table);
+                self.remove_candidate(task, RankBy::Priority, rank);
             }
         }
     }
@@ -127,7 +127,7 @@ impl Queues {
             Some(key) => self.change_group(task.queue, key, table, |_| {}),
             None => {
                 let rank = Rank::by_priority(task.priority, id);
-                self.add_candidate(task, RankBy::Priority, rank, table);
+                self.add_candidate(task, RankBy::Priority, rank);
             }
         }
     }
@@ -143,7 +143,7 @@ impl Queues {
     ) -> GroupUpdate {
         let Some(key) = task.key() else { return GroupUpdate::default() };
         let queue = self.any_mut(task.queue);
-        let (rule, is_fair) = (KeyRule::of(&queue.settings), queue.settings.fair);
+        let rule = queue.key_rule(key);
         let (change, is_empty, needs_turn) = queue.ready_index.change_group(key, |group| {
             group.move_task(id, before, after);
             (group.update_head(rule, table), group.is_empty(), group.needs_turn())
@@ -151,64 +151,38 @@ impl Queues {
         if is_empty {
             queue.ready_index.key_groups.remove(key);
         }
-        let turn_changed = is_fair && (is_empty || needs_turn);
+        let turn_changed = rule.is_fair() && (is_empty || needs_turn);
         let head_changed = change.as_ref().is_some_and(|change| change.after.is_some());
         let update = GroupUpdate { turn_changed, head_changed };
         let Some(change) = change else { return update };
         let other = |id| table.get(id).expect("the head of a key group is in the table");
         let find = |head| if head == id { task } else { other(head) };
-        self.change_head(change, find, table);
+        self.change_head(change, find);
         update
     }
 
-    fn change_head<'a>(
-        &mut self,
-        change: HeadChange,
-        find: impl Fn(TaskId) -> &'a Task,
-        table: &TaskPages,
-    ) {
+    fn change_head<'a>(&mut self, change: HeadChange, find: impl Fn(TaskId) -> &'a Task) {
         if let Some((rank_by, rank)) = change.before {
-            self.remove_candidate(find(rank.id), rank_by, rank, table);
+            self.remove_candidate(find(rank.id), rank_by, rank);
         }
         if let Some((rank_by, rank)) = change.after {
-            self.add_candidate(find(rank.id), rank_by, rank, table);
+            self.add_candidate(find(rank.id), rank_by, rank);
         }
     }
 
-    fn add_candidate(&mut self, task: &Task, rank_by: RankBy, rank: Rank, table: &TaskPages) {
+    fn add_candidate(&mut self, task: &Task, rank_by: RankBy, rank: Rank) {
         let class = self.queue_class(task, rank_by);
         if task.locks().is_empty() {
             return self.any_mut(class.queue).ready_index.insert(&class.key, rank);
         }
-        for lock in task.locks() {
-            if let Some(displaced) = self.locks.add_waiter(lock, &class, rank) {
-                self.any_mut(class.queue).ready_index.remove(&class.key, displaced);
-            }
-        }
-        self.refresh_lock_waiter(&class, rank, table);
+        self.change_locks(|locks| locks.add_waiter(task.locks(), class, rank));
     }
 
-    fn remove_candidate(&mut self, task: &Task, rank_by: RankBy, rank: Rank, table: &TaskPages) {
+    fn remove_candidate(&mut self, task: &Task, rank_by: RankBy, rank: Rank) {
         let class = self.queue_class(task, rank_by);
         self.any_mut(class.queue).ready_index.remove(&class.key, rank);
-        for lock in task.locks() {
-            if let Some(first) = self.locks.remove_waiter(lock, &class, rank) {
-                self.refresh_lock_waiter(&class, first, table);
-            }
-        }
-    }
-
-    /// Makes a task that needs locks a candidate if all of them are available to it. Otherwise
-    /// removes it from the candidates.
-    fn refresh_lock_waiter(&mut self, class: &QueueClass, rank: Rank, table: &TaskPages) {
-        let task = table.get(rank.id).expect("ready tasks are in the table");
-        let is_available =
-            task.locks().iter().all(|lock| self.locks.is_available_to(lock, class, rank));
-        let ready_index = &mut self.any_mut(class.queue).ready_index;
-        if is_available {
-            ready_index.insert(&class.key, rank)
-        } else {
-            ready_index.remove(&class.key, rank)
+        if !task.locks().is_empty() {
+            self.change_locks(|locks| locks.remove_waiter(task.locks(), rank.id));
         }
     }
 
@@ -219,25 +193,19 @@ impl Queues {
         task.task_type()
             .into_iter()
             .for_each(|task_type| queue.ready_index.count_leased(task_type));
-        for lock in task.locks() {
-            for (class, first) in self.locks.acquire(lock, id) {
-                self.any_mut(class.queue).ready_index.remove(&class.key, first);
-            }
+        if !task.locks().is_empty() {
+            self.change_locks(|locks| locks.acquire(task.locks(), id));
         }
     }
 
     /// Reverts [`acquire`](Self::acquire).
-    fn release(&mut self, task: &Task, table: &TaskPages) {
+    fn release(&mut self, task: &Task) {
         let (limits, queue) = self.limits_and_queue(task.queue);
         limits.release(queue.name.as_str(), task);
         task.task_type()
             .into_iter()
             .for_each(|task_type| queue.ready_index.uncount_leased(task_type));
-        for lock in task.locks() {
-            for (class, first) in self.locks.release(lock) {
-                self.refresh_lock_waiter(&class, first, table);
-            }
-        }
+        self.locks.release(task.locks());
     }
 
     /// Returns the class in which a task competes.
@@ -288,11 +256,12 @@ impl Queues {
         leased.sum()
     }
 
-    /// Returns the numbers of the active queues that have ready tasks and match the scope's queue.
-    pub(crate) fn queues_in_scope(&self, scope: &LimitScope) -> impl Iterator<Item = u32> {
-        let is_in_scope = |name: &str| scope.queue.as_deref().is_none_or(|queue| queue == name);
-        let bound = self.active().filter(move |(_, queue)| is_in_scope(queue.name.as_str()));
-        bound.filter(|(_, queue)| queue.counts().ready > 0).map(|(number, _)| number)
+    /// Returns the numbers of the active queues that have ready tasks: of all, or of the named one.
+    pub(crate) fn with_ready_tasks(&self, queue: Option<&str>) -> impl Iterator<Item = u32> {
+        let named = queue.and_then(|name| self.number(name));
+        let named = named.and_then(|number| Some((number, self.get(number)?)));
+        let all = queue.is_none().then(|| self.active()).into_iter().flatten();
+        all.chain(named).filter(|(_, queue)| queue.counts().ready > 0).map(|(number, _)| number)
     }
 }
 

@@ -8,7 +8,7 @@ use ferry_types::{Priority, QueueName, TaskId, Timestamp};
 use super::merged::{Candidate, ClassCandidates, MergedCandidates};
 use crate::command::AssignPolicy;
 use crate::machine::Machine;
-use crate::machine::queue::{Admission, KeyRule, Queue, Rank, RankBy};
+use crate::machine::queue::{Admission, Queue, Rank, RankBy};
 use crate::machine::task::Task;
 use crate::machine::workers::Requester;
 use crate::view::{ReadyTask, ScanStep};
@@ -72,7 +72,7 @@ impl<'a> CandidateScan<'a> {
         let (machine, queue, now) = (self.machine, self.queue, self.now);
         let assigned_by_key = self.assigned_by_key.entry(key).or_default();
         *assigned_by_key += 1;
-        let rule = KeyRule::of(&queue.settings);
+        let rule = queue.key_rule(key);
         let group = queue.ready_index.key_groups.get(key);
         let next = group.and_then(|group| group.next_head_after(rule, after, *assigned_by_key));
         let task = next.and_then(|id| Some((id, machine.tasks.get(id)?)));

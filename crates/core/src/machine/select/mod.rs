@@ -4,3 +4,5 @@
 mod candidates;
 mod merged;
 mod next_task;
+
+pub(crate) use next_task::Effort;

@@ -3,13 +3,28 @@
 use std::collections::BTreeSet;
 
 use ferry_types::limits::LINES_PER_PICK_MAX;
-use ferry_types::{TaskId, Timestamp};
+use ferry_types::{Permission, TaskId, Timestamp};
 
+use crate::Feature;
 use crate::machine::Machine;
 use crate::machine::queue::{Admission, Queue, Rank, RankBy};
 use crate::machine::task::Task;
 use crate::machine::workers::Requester;
-use crate::view::Availability;
+use crate::view::{ApiKeyView, Availability};
+
+/// The effort of one or more selections.
+pub(crate) struct Effort {
+    /// Number of classes with requirements that may still be examined.
+    pub(crate) restricted_left: usize,
+    /// Number of classes, requirements and limits that were examined.
+    pub(crate) examined: u64,
+}
+
+impl Effort {
+    pub(crate) const fn new(restricted_left: usize) -> Self {
+        Self { restricted_left, examined: 0 }
+    }
+}
 
 impl Machine {
     /// Checks whether a dequeue would get a task from this queue. Returns `None` if the queue does
@@ -61,21 +76,20 @@ impl Machine {
         requester: Requester<'_>,
         now: Timestamp,
     ) -> Result<TaskId, Admission> {
-        self.select_task(queue, requester, now, &mut LINES_PER_PICK_MAX.clone())
+        self.select_task(queue, requester, now, &mut Effort::new(LINES_PER_PICK_MAX))
     }
 
-    /// Returns the next task. Subtracts the number of examined classes with requirements from
-    /// `remaining`, so that several calls can share a budget.
+    /// Returns the next task, and adds to an effort that several calls can share.
     pub(crate) fn next_ready_task_within(
         &self,
         queue: &Queue,
         requester: Requester<'_>,
-        remaining: &mut usize,
+        effort: &mut Effort,
     ) -> Result<TaskId, Admission> {
-        let max = LINES_PER_PICK_MAX.min(*remaining);
-        let mut budget = max;
-        let selected = self.select_task(queue, requester, self.now(), &mut budget);
-        *remaining -= max - budget;
+        let reserved = effort.restricted_left.saturating_sub(LINES_PER_PICK_MAX);
+        effort.restricted_left -= reserved;
+        let selected = self.select_task(queue, requester, self.now(), effort);
+        effort.restricted_left += reserved;
         selected
     }
 
@@ -84,7 +98,7 @@ impl Machine {
         queue: &Queue,
         requester: Requester<'_>,
         now: Timestamp,
-        budget: &mut usize,
+        effort: &mut Effort,
     ) -> Result<TaskId, Admission> {
         if queue.is_plain() && self.queues.limits.is_empty() {
             return queue.first_plain().map(|rank| rank.id).ok_or(Admission::Blocked);
@@ -98,9 +112,9 @@ impl Machine {
             queue,
             queue.first_plain(),
             requester,
-            budget,
+            effort,
         );
-        let by_turn = self.first_ranked_by((RankBy::Turn, now), queue, None, requester, budget);
+        let by_turn = self.first_ranked_by((RankBy::Turn, now), queue, None, requester, effort);
         let selected = match (by_priority, by_turn) {
             // Tasks without a key share one turn.
             (Ok(one), Ok(other)) => {
@@ -119,7 +133,9 @@ impl Machine {
 
     /// Checks the pause, the rate and the limits that apply to the whole queue.
     pub(crate) fn queue_admission(&self, queue: &Queue, now: Timestamp) -> Admission {
-        if queue.paused || queue.settings.max_concurrency.is_some_and(|max| queue.leased() >= max) {
+        if queue.is_stopped()
+            || queue.settings.max_concurrency.is_some_and(|max| queue.leased() >= max)
+        {
             return Admission::Blocked;
         }
         let rate = Admission::from_rate(queue.bucket.not_before(queue.settings.rate.as_ref(), now));
@@ -131,32 +147,33 @@ impl Machine {
 
     /// Returns the first allowed task among `plain` and the candidates that are ranked by
     /// `rank_by`.
-    ///
-    /// Checks at most `budget` classes with requirements, and subtracts their number from `budget`.
     fn first_ranked_by(
         &self,
         (rank_by, now): (RankBy, Timestamp),
         queue: &Queue,
         plain: Option<Rank>,
         requester: Requester<'_>,
-        budget: &mut usize,
+        effort: &mut Effort,
     ) -> Result<Rank, Admission> {
-        let first = self.first_allowed(queue, queue.ready_index.heads(rank_by), plain, now);
+        let first = self.first_allowed(queue, queue.ready_index.heads(rank_by), plain, now, effort);
         let restricted = queue.ready_index.restricted_heads(rank_by);
         if restricted.is_empty() || !requester.accepts_requirements() {
             return first;
         }
         let mut blocked = Admission::Blocked;
-        for rank in restricted.iter().take(*budget) {
+        for rank in restricted.iter().take(effort.restricted_left) {
             if first.is_ok_and(|first| first < *rank) {
                 break;
             }
-            *budget -= 1;
             let task = self.tasks.get(rank.id).expect("candidates are in the table");
+            let required =
+                task.requirements().map_or(0, |it| it.selector.len() + it.resources.len());
+            effort.restricted_left -= 1;
+            effort.examined += required as u64;
             if !requester.meets(task.requirements().map(|requirements| &**requirements)) {
                 continue;
             }
-            match self.queues.limits.class_admission(queue.name.as_str(), task, now) {
+            match self.examine_class(queue, task, now, effort) {
                 Admission::Allowed => return Ok(*rank),
                 admission @ (Admission::NotBefore(_) | Admission::Blocked) => {
                     blocked = blocked.or(admission)
@@ -174,6 +191,7 @@ impl Machine {
         heads: &BTreeSet<Rank>,
         plain: Option<Rank>,
         now: Timestamp,
+        effort: &mut Effort,
     ) -> Result<Rank, Admission> {
         let mut blocked = Admission::Blocked;
         for rank in heads {
@@ -181,7 +199,7 @@ impl Machine {
                 return Ok(plain);
             }
             let task = self.tasks.get(rank.id).expect("candidates are in the table");
-            match self.queues.limits.class_admission(queue.name.as_str(), task, now) {
+            match self.examine_class(queue, task, now, effort) {
                 Admission::Allowed => return Ok(*rank),
                 admission @ (Admission::NotBefore(_) | Admission::Blocked) => {
                     blocked = blocked.or(admission)
@@ -189,6 +207,45 @@ impl Machine {
             }
         }
         plain.ok_or(blocked)
+    }
+
+    /// Checks the limits of the class whose first task is `task`.
+    fn examine_class(
+        &self,
+        queue: &Queue,
+        task: &Task,
+        now: Timestamp,
+        effort: &mut Effort,
+    ) -> Admission {
+        let (limits, name) = (&self.queues.limits, queue.name.as_str());
+        if limits.is_empty() {
+            return Admission::Allowed;
+        }
+        effort.examined += 1 + limits.examined(name, task);
+        limits.class_admission(name, task, now)
+    }
+
+    /// Returns true if a dequeue gives the name of a worker that another API key has registered. Its
+    /// leases are then those of an unregistered worker. `api_key` is empty for callers with all
+    /// permissions, which may act for any worker that could itself consume from the queues.
+    pub fn is_namesake<'a>(
+        &self,
+        worker: &str,
+        api_key: &str,
+        mut queues: impl Iterator<Item = &'a str>,
+    ) -> bool {
+        let workers = &self.queues.workers;
+        let Some(worker) = workers.by_name(worker).filter(|worker| worker.is_registered()) else {
+            return false;
+        };
+        let may_consume = |queue| {
+            let owner = self.api_keys.get(&worker.owner);
+            let owner = owner.map(|(name, settings)| ApiKeyView { name, settings });
+            owner.is_some_and(|owner| owner.allows(Permission::Consume, Some(queue)))
+        };
+        self.has(Feature::WorkerOwners)
+            && *worker.owner != *api_key
+            && !(api_key.is_empty() && queues.all(may_consume))
     }
 
     /// Returns the registered worker with this name. Any other dequeue counts as unregistered.

@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 use ferry_types::TaskId;
 
+use crate::hash::FixedHash;
 use crate::machine::collections::IdSet;
 use crate::machine::task::Task;
 
@@ -13,7 +13,7 @@ use crate::machine::task::Task;
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct AttributeIndex(BTreeMap<u16, IdSet>);
 
-#[derive(Clone, Copy, Hash)]
+#[derive(Clone, Copy)]
 pub(crate) enum Attribute<'a> {
     Type(&'a str),
     Key(&'a str),
@@ -53,8 +53,25 @@ fn attributes(task: &Task) -> impl Iterator<Item = Attribute<'_>> {
 }
 
 fn hash(attribute: Attribute<'_>) -> u16 {
-    let mut hasher = DefaultHasher::new();
-    attribute.hash(&mut hasher);
-    let [first, second, ..] = hasher.finish().to_le_bytes();
+    let hash = FixedHash::default();
+    let hash = match attribute {
+        Attribute::Type(task_type) => hash.number(0).text(task_type),
+        Attribute::Key(key) => hash.number(1).text(key),
+        Attribute::Label(name, value) => hash.number(2).text(name).text(value),
+    };
+    let [first, second, ..] = hash.finish().to_le_bytes();
     u16::from_le_bytes([first, second])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The values are those of the release of format level 1.
+    #[test]
+    fn the_hash_never_changes() {
+        let attributes =
+            [Attribute::Type("welcome"), Attribute::Key("Zoë"), Attribute::Label("team", "mail")];
+        assert_eq!(attributes.map(hash), [12109, 14576, 11964]);
+    }
 }

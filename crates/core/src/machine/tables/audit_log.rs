@@ -11,6 +11,11 @@ pub(crate) struct AuditLog {
 }
 
 impl AuditLog {
+    /// Returns the number of API keys that have rows.
+    pub(crate) fn api_keys(&self) -> usize {
+        self.by_api_key.len()
+    }
+
     /// Adds the newest row. If there are too many, removes the oldest row of the API key that has
     /// the most, and returns its number. An API key can therefore not remove all rows of another.
     pub(crate) fn add(&mut self, api_key: &str, number: u64) -> Option<u64> {

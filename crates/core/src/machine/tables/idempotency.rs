@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ferry_types::Timestamp;
 
+use super::shares::Shares;
+use crate::command::Idempotency;
 use crate::reply::Reply;
 use crate::row::{IdempotencyRow, StoredReply};
 
@@ -22,6 +24,8 @@ pub(crate) struct KeyNamespace {
     numbers: BTreeMap<Arc<str>, u64>,
     replies: BTreeMap<u64, CachedReply>,
     expiries: BTreeSet<(Timestamp, u64)>,
+    /// By name of the API key.
+    pub(crate) shares: Shares<String, u64>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -90,9 +94,11 @@ impl KeyNamespace {
     pub(crate) fn insert(&mut self, number: u64, cached: CachedReply) -> Option<u64> {
         let replaced = self.numbers.insert(cached.key.clone(), number);
         self.expiries.insert((cached.expires_at, number));
+        self.shares.insert(Idempotency::owner(&cached.key), number, cached.reply.footprint());
         self.replies.insert(number, cached);
         let (replaced, old) = self.replies.remove_entry(&replaced?)?;
         self.expiries.remove(&(old.expires_at, replaced));
+        self.shares.remove(Idempotency::owner(&old.key), replaced);
         Some(replaced)
     }
 
@@ -100,6 +106,7 @@ impl KeyNamespace {
         if let Some(cached) = self.replies.remove(&number) {
             self.numbers.remove(&cached.key);
             self.expiries.remove(&(cached.expires_at, number));
+            self.shares.remove(Idempotency::owner(&cached.key), number);
         }
     }
 
@@ -115,7 +122,11 @@ impl KeyNamespace {
         let numbers: BTreeMap<_, _> = expected.collect();
         let expiries: BTreeSet<_> =
             self.replies.iter().map(|(number, cached)| (cached.expires_at, *number)).collect();
-        if !self.numbers.iter().eq(numbers) || self.expiries != expiries {
+        let mut shares = Shares::default();
+        for (number, cached) in &self.replies {
+            shares.insert(Idempotency::owner(&cached.key), *number, cached.reply.footprint());
+        }
+        if !self.numbers.iter().eq(numbers) || self.expiries != expiries || self.shares != shares {
             return Err("the indexes do not match the cached replies".into());
         }
         Ok(())

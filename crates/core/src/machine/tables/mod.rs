@@ -7,7 +7,9 @@ mod failures;
 mod idempotency;
 mod leaders;
 mod schedules;
+mod shares;
 mod tasks;
+mod waits;
 mod workflows;
 
 pub(crate) use api_keys::ApiKeys;

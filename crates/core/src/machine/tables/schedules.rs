@@ -4,6 +4,7 @@ use std::ops::Bound;
 use ferry_types::{TaskId, Timestamp};
 
 use crate::command::ScheduleSettings;
+use crate::footprint::counted;
 use crate::row::{ScheduleRow, Skip};
 
 /// All schedules, with an index of their next firings.
@@ -12,6 +13,8 @@ pub(crate) struct Schedules {
     all: BTreeMap<Box<str>, Schedule>,
     /// Next firings of schedules that are not paused.
     next: BTreeSet<(Timestamp, Box<str>)>,
+    /// Total size of the large schedules.
+    bytes: u64,
 }
 
 /// A schedule and its progress.
@@ -35,6 +38,10 @@ pub(crate) struct Schedule {
 impl Schedules {
     pub(crate) fn len(&self) -> usize {
         self.all.len()
+    }
+
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Schedule> {
@@ -71,12 +78,14 @@ impl Schedules {
     pub(crate) fn insert(&mut self, name: &str, schedule: Schedule) -> bool {
         let is_new = self.remove(name).is_none();
         self.next.extend(schedule.firing().map(|at| (at, name.into())));
+        self.bytes += counted(schedule.settings.footprint());
         self.all.insert(name.into(), schedule);
         is_new
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Schedule> {
         let schedule = self.all.remove(name)?;
+        self.bytes -= counted(schedule.settings.footprint());
         if let Some(at) = schedule.firing() {
             self.next.remove(&(at, name.into()));
         }

@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 use ferry_types::{Priority, TaskId, Timestamp};
 
 use super::attributes::AttributeIndex;
+use super::shares::Shares;
+use super::waits::Waits;
 use super::workflows::Workflows;
 use crate::machine::collections::TaskPages;
 use crate::machine::queue::{DispatchTransition, GroupUpdate, Queues};
-use crate::machine::task::{DispatchState, RequirementsPool, Task, TaskState};
+use crate::machine::task::{DispatchState, RequirementsPool, Task};
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Tasks {
@@ -18,16 +20,16 @@ pub(crate) struct Tasks {
     attributes: AttributeIndex,
     requirements: RequirementsPool,
     pub(crate) workflows: Workflows,
+    /// Updated by the callers, because most changes of a task leave its many pairs as they are.
+    pub(crate) waits: Waits,
 }
 
 #[derive(Debug, Default, PartialEq)]
 struct TaskIndexes {
     /// The time at which each task changes by itself.
     deadlines: BTreeSet<(Timestamp, TaskId)>,
-    /// Finish times of tasks that are only kept for queries.
-    finished: BTreeSet<(Timestamp, TaskId)>,
-    /// Pairs of a dependency and the blocked task that waits for it.
-    waiting: BTreeSet<(TaskId, TaskId)>,
+    /// Finish times of tasks that are only kept for queries, by queue.
+    finished: Shares<u32, (Timestamp, TaskId)>,
 }
 
 impl Tasks {
@@ -44,16 +46,8 @@ impl Tasks {
         self.indexes.deadlines.first().copied()
     }
 
-    /// Returns the task that finished first, if more than `max` finished tasks are kept.
-    pub(crate) fn oldest_finished_above(&self, max: u64) -> Option<TaskId> {
-        let over = self.indexes.finished.len() as u64 > max;
-        self.indexes.finished.first().filter(|_| over).map(|(_, id)| *id)
-    }
-
-    /// Returns the first task that waits for `dependency`.
-    pub(crate) fn first_dependent(&self, dependency: TaskId) -> Option<TaskId> {
-        let waiting = self.indexes.waiting.range((dependency, TaskId::new(0))..).next();
-        waiting.filter(|(waits_for, _)| *waits_for == dependency).map(|(_, id)| *id)
+    pub(crate) const fn finished(&self) -> &Shares<u32, (Timestamp, TaskId)> {
+        &self.indexes.finished
     }
 
     pub(crate) const fn table(&self) -> &TaskPages {
@@ -169,7 +163,6 @@ impl Tasks {
     pub(crate) fn remove_wait(&mut self, id: TaskId, dependency: TaskId) {
         let mut task = self.table.get_mut(id).expect("the index only contains existing tasks");
         task.remove_wait(dependency);
-        self.indexes.waiting.remove(&(dependency, id));
     }
 
     /// Checks the indexes; for tests.
@@ -195,11 +188,6 @@ impl Tasks {
         }
         Ok(())
     }
-
-    /// Returns all tasks that others wait for.
-    pub(crate) fn dependencies(&self) -> impl Iterator<Item = TaskId> {
-        self.indexes.waiting.iter().map(|(dependency, _)| *dependency)
-    }
 }
 
 impl TaskIndexes {
@@ -208,11 +196,7 @@ impl TaskIndexes {
             self.deadlines.insert((deadline, id));
         }
         if let Some(finished_at) = task.finished_at() {
-            self.finished.insert((finished_at, id));
-        }
-        if let TaskState::Blocked = task.state() {
-            let waits_for = task.relations().into_iter().flat_map(|relations| &relations.waits_for);
-            self.waiting.extend(waits_for.map(|dependency| (*dependency, id)));
+            self.finished.insert(&task.queue, (finished_at, id), task.footprint());
         }
     }
 
@@ -221,14 +205,7 @@ impl TaskIndexes {
             self.deadlines.remove(&(deadline, id));
         }
         if let Some(finished_at) = task.finished_at() {
-            self.finished.remove(&(finished_at, id));
-        }
-        if let TaskState::Blocked = task.state() {
-            for dependency in
-                task.relations().into_iter().flat_map(|relations| &relations.waits_for)
-            {
-                self.waiting.remove(&(*dependency, id));
-            }
+            self.finished.remove(&task.queue, (finished_at, id));
         }
     }
 }

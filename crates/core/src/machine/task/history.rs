@@ -138,6 +138,10 @@ impl Task {
 }
 
 impl History {
+    pub(super) fn bytes(&self) -> usize {
+        self.written.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.index == LogIndex::default()
     }

@@ -45,6 +45,8 @@ pub(crate) struct Task {
     pub(crate) payload_is_bytes: bool,
     /// True if a worker has sent a report.
     pub(crate) has_report: bool,
+    /// True if the last lease does not belong to the worker that is registered under its name.
+    pub(crate) has_namesake: bool,
     /// `None` for tasks without options that have been ready since they were enqueued.
     pub(crate) details: Option<Box<TaskDetails>>,
 }
@@ -95,6 +97,7 @@ impl Task {
             priority: clamped(new.priority),
             payload_is_bytes: new.payload_is_bytes,
             has_report: false,
+            has_namesake: false,
             details: TaskDetails { options: active.boxed(), ..TaskDetails::new(state, due) }
                 .boxed(now),
         }

@@ -44,6 +44,12 @@ impl Task {
         options.relations.get_or_insert_default().membership = Some(membership);
     }
 
+    /// Returns the unfinished dependencies of a blocked task.
+    pub(crate) fn waits(&self) -> Option<&BTreeSet<TaskId>> {
+        let TaskState::Blocked = self.state() else { return None };
+        self.relations().map(|relations| &relations.waits_for)
+    }
+
     /// Returns the unfinished dependencies of a blocked workflow task, which are stored in separate
     /// rows. Returns `None` for all other tasks.
     pub(crate) fn workflow_waits(&self) -> Option<&BTreeSet<TaskId>> {
@@ -70,13 +76,15 @@ impl Task {
         relations.is_some_and(|relations| relations.waits_for.insert(dependency))
     }
 
-    /// Removes and returns the remaining dependencies of a workflow task that is no longer blocked.
-    pub(crate) fn take_workflow_waits(&mut self) -> BTreeSet<TaskId> {
-        let is_over = self.relations().is_some_and(|relations| relations.membership.is_some())
-            && !matches!(self.state(), TaskState::Blocked);
-        let options = is_over.then(|| self.details_mut().options.as_mut()).flatten();
-        let relations = options.and_then(|options| options.relations.as_mut());
-        relations.map(|relations| std::mem::take(&mut relations.waits_for)).unwrap_or_default()
+    /// Returns the remaining dependencies of a task that is no longer blocked. Only a task outside
+    /// of a workflow keeps them, in its row.
+    pub(crate) fn end_waits(&mut self) -> BTreeSet<TaskId> {
+        let options = self.details.as_mut().and_then(|details| details.options.as_mut());
+        match options.and_then(|options| options.relations.as_deref_mut()) {
+            Some(TaskRelations { waits_for, membership: Some(_) }) => std::mem::take(waits_for),
+            Some(TaskRelations { waits_for, membership: None }) => waits_for.clone(),
+            None => BTreeSet::new(),
+        }
     }
 
     pub(crate) fn relations(&self) -> Option<&TaskRelations> {

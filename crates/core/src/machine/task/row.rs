@@ -33,6 +33,7 @@ impl Task {
             payload_bytes: self.payload_bytes.into(),
             payload_is_bytes: self.payload_is_bytes,
             has_report: self.has_report,
+            has_namesake: self.has_namesake,
             enqueued_at_ms: self.enqueued_at.as_millis(),
             index: self.index.get(),
             run_at_ms: due_later.then_some(self.due().as_millis()),
@@ -103,6 +104,7 @@ impl Task {
             priority: priority.ok_or(format!("task {id} has an invalid priority"))?,
             payload_is_bytes: row.payload_is_bytes,
             has_report: row.has_report,
+            has_namesake: row.has_namesake,
             details: details.boxed(enqueued_at),
         })
     }

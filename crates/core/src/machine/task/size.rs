@@ -1,10 +1,12 @@
-//! The size of tasks, which a queue's `max_bytes` limits.
+//! The size of tasks, which a queue's `max_bytes` limits, and their size in memory.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Sum;
 use std::ops::{AddAssign, SubAssign};
 
 use super::Task;
-use crate::command::{NewTask, Requirements, TaskOptions};
+use crate::command::NewTask;
+use crate::footprint::lists_bytes;
 
 /// Bytes of one or more tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,16 +18,49 @@ pub(crate) struct Size {
 
 impl Size {
     pub(crate) fn of(task: &Task) -> Self {
-        let options = task.options().map_or(0, TaskOptions::text_bytes);
-        let requirements = task.requirements().map_or(0, |requirements| requirements.text_bytes());
-        Self { payload: task.payload_bytes.into(), text: (options + requirements) as u64 }
+        let text = task.options().map_or(0, |options| {
+            let selector = task.requirements().map(|requirements| &requirements.selector);
+            text_bytes(&options.labels, selector, &options.locks)
+        });
+        Self { payload: task.payload_bytes.into(), text }
     }
 
     /// Returns the size that a task will have when it is created.
     pub(crate) fn of_new(new: &NewTask) -> Self {
-        let requirements = new.requirements.as_ref().map_or(0, Requirements::text_bytes);
-        let text = new.options.text_bytes() + requirements;
-        Self { payload: new.payload.len() as u64, text: text as u64 }
+        let selector = new.requirements.as_ref().map(|requirements| &requirements.selector);
+        let text = match &new.options.locks[..] {
+            locks @ ([] | [_]) => text_bytes(&new.options.labels, selector, locks),
+            locks => text_bytes(&new.options.labels, selector, BTreeSet::from_iter(locks)),
+        };
+        Self { payload: new.payload.len() as u64, text }
+    }
+}
+
+fn text_bytes<'a>(
+    labels: &BTreeMap<String, String>,
+    selector: Option<&BTreeMap<String, String>>,
+    locks: impl IntoIterator<Item = &'a String>,
+) -> u64 {
+    let pairs = |pairs: &BTreeMap<String, String>| match pairs.is_empty() {
+        true => 0,
+        false => pairs.iter().map(|(name, value)| name.len() + value.len()).sum(),
+    };
+    let locks: usize = locks.into_iter().map(String::len).sum();
+    (pairs(labels) + selector.map_or(0, pairs) + locks) as u64
+}
+
+impl Task {
+    /// Returns the memory of the parts that can be large: lists, history and last error.
+    pub(crate) fn footprint(&self) -> u64 {
+        let Some(details) = &self.details else { return 0 };
+        let error = details.last_lease.as_ref().and_then(|last| last.error()).map_or(0, str::len);
+        self.lists_bytes() + (details.history.bytes() + error) as u64
+    }
+
+    /// Returns the memory of the labels, locks, dependencies and requirements.
+    pub(crate) fn lists_bytes(&self) -> u64 {
+        let active = self.active_options();
+        active.map_or(0, |active| lists_bytes(&active.options, active.requirements.as_deref()))
     }
 }
 

@@ -12,6 +12,7 @@ use std::ops::Bound;
 
 use ferry_types::TaskId;
 
+use crate::footprint::counted;
 use crate::machine::task::Task;
 use crate::row::WorkerRow;
 
@@ -24,6 +25,8 @@ pub(crate) struct Workers {
     sessions: BTreeMap<Box<str>, u64>,
     /// Sessions of workers with free slots.
     available: BTreeSet<u64>,
+    /// Total size of the large registrations.
+    bytes: u64,
 }
 
 impl Workers {
@@ -33,6 +36,10 @@ impl Workers {
 
     pub(crate) fn len(&self) -> usize {
         self.by_session.len()
+    }
+
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Returns the current session number of a registered worker.
@@ -74,6 +81,7 @@ impl Workers {
     /// Adds a worker. Returns false if its name or session number was taken.
     pub(crate) fn insert(&mut self, session: u64, worker: Worker) -> bool {
         let name_is_new = self.sessions.insert(worker.name.clone(), session).is_none();
+        self.bytes += counted(worker.settings.footprint());
         let is_new = self.by_session.insert(session, worker).is_none();
         self.change(session, |_| {});
         is_new && name_is_new
@@ -81,6 +89,7 @@ impl Workers {
 
     pub(crate) fn remove(&mut self, session: u64) -> Option<Worker> {
         let worker = self.by_session.remove(&session)?;
+        self.bytes -= counted(worker.settings.footprint());
         self.available.remove(&session);
         self.sessions.remove(&worker.name);
         Some(worker)
@@ -88,7 +97,7 @@ impl Workers {
 
     /// Returns the session that holds the lease on a task, if its worker is registered.
     pub(crate) fn session_of(&self, task: &Task) -> Option<u64> {
-        if self.is_empty() || !task.has_lease() {
+        if self.is_empty() || !task.has_lease() || task.has_namesake {
             return None;
         }
         let lease = task.lease()?;

@@ -35,7 +35,7 @@ impl Worker {
     /// Returns true if `caller` may register the worker again. Callers without restrictions have an
     /// empty name.
     pub(crate) fn accepts(&self, caller: &str) -> bool {
-        caller.is_empty() || !self.is_registered() || *self.owner == *caller
+        caller.is_empty() || *self.owner == *caller
     }
 
     pub(crate) const fn held(&self) -> &BTreeSet<TaskId> {

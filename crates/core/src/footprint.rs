@@ -1,0 +1,140 @@
+//! Estimates the memory of tasks, replies and settings.
+//!
+//! The estimates decide which rows are evicted and where the work of an entry ends. They must be
+//! the same on all nodes, so they do not depend on the layout of types, and changing one needs a
+//! new format level.
+
+use std::collections::BTreeMap;
+
+use ferry_types::limits::LARGE_ROW_BYTES;
+
+use crate::Reply;
+use crate::command::{Requirements, ScheduleSettings, TaskOptions, WorkerSettings};
+use crate::reply::{Done, Enqueued, OperationResult, WorkerStatus};
+use crate::row::TaskRow;
+
+/// Memory of a string without its text.
+const STRING: u64 = 48;
+/// Memory of an id in a list.
+const ID: u64 = 8;
+/// Memory of a lease, settlement or result in a reply.
+const ITEM: u64 = 96;
+/// Memory of a task in a reply, without its lists and its error.
+const ROW: u64 = 512;
+
+/// Returns the bytes of a row that count towards `table_bytes_max`.
+pub(crate) const fn counted(bytes: u64) -> u64 {
+    if bytes < LARGE_ROW_BYTES { 0 } else { bytes }
+}
+
+/// Returns the memory of the labels, locks, dependencies and requirements of a task.
+pub(crate) fn lists_bytes(options: &TaskOptions, requirements: Option<&Requirements>) -> u64 {
+    let required = |of: &Requirements| pairs(&of.selector) + strings(of.resources.keys());
+    pairs(&options.labels)
+        + strings(&options.locks)
+        + ID * options.depends_on.len() as u64
+        + requirements.map_or(0, required)
+}
+
+fn strings<'a>(strings: impl IntoIterator<Item = &'a String>) -> u64 {
+    strings.into_iter().map(|text| STRING + text.len() as u64).sum()
+}
+
+fn pairs(pairs: &BTreeMap<String, String>) -> u64 {
+    if pairs.is_empty() { 0 } else { strings(pairs.iter().flat_map(|(name, value)| [name, value])) }
+}
+
+impl TaskRow {
+    /// Returns the memory of the labels, locks, dependencies and requirements, in bytes.
+    pub fn lists_bytes(&self) -> u64 {
+        lists_bytes(&self.options, self.requirements.as_ref())
+    }
+
+    /// Leaves out the labels, locks, dependencies and requirements.
+    pub fn clear_lists(&mut self) {
+        let options = &mut self.options;
+        (options.labels, options.locks, options.depends_on) = Default::default();
+        self.requirements = None;
+    }
+
+    fn footprint(&self) -> u64 {
+        let waits = ID * self.waits_for.len() as u64;
+        ROW + self.lists_bytes() + waits + strings(&self.last_error)
+    }
+}
+
+impl WorkerSettings {
+    /// Returns the memory of the settings, in bytes.
+    pub fn footprint(&self) -> u64 {
+        pairs(&self.labels) + strings(&self.queues) + strings(self.resources.keys())
+    }
+}
+
+impl ScheduleSettings {
+    pub(crate) fn footprint(&self) -> u64 {
+        let task = &self.task;
+        task.payload.len() as u64 + lists_bytes(&task.options, task.requirements.as_ref())
+    }
+}
+
+impl Reply {
+    pub(crate) fn footprint(&self) -> u64 {
+        let items = |count: usize| ITEM * count as u64;
+        let worker = |status: Option<&WorkerStatus>| {
+            status.map_or(0, |it| it.row.settings.footprint() + strings(it.used.keys()))
+        };
+        match self {
+            Self::Enqueued(enqueued) => enqueued.footprint(),
+            Self::Dequeued(dequeued) => items(dequeued.leases.len() + dequeued.settled.len()),
+            Self::Settled(settled) => items(settled.items.len()),
+            Self::Assigned(assigned) => items(assigned.items.len()),
+            Self::TaskChanged(changed) => changed.row.footprint(),
+            Self::Transacted(all) => all.results.iter().map(OperationResult::footprint).sum(),
+            Self::WorkerPut(put) => worker(put.status.as_deref()),
+            Self::WorkerDrained(drained) => worker(drained.status.as_deref()),
+            Self::QueuePut(_)
+            | Self::QueueDeleted(_)
+            | Self::QueuePaused(_)
+            | Self::TasksChanged(_)
+            | Self::LimitPut(_)
+            | Self::LimitDeleted(_)
+            | Self::WorkerDeleted(_)
+            | Self::SessionsEnded(_)
+            | Self::WorkflowSubmitted(_)
+            | Self::WorkflowCancelled(_)
+            | Self::SchedulePut(_)
+            | Self::ScheduleDeleted(_)
+            | Self::Fired(_)
+            | Self::ApiKeyPut(_)
+            | Self::ApiKeyDeleted(_)
+            | Self::ChangeRecorded(_) => 0,
+        }
+    }
+
+    /// Returns the task in the reply to a command for a single task.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "new replies contain no tasks")]
+    pub(crate) fn task_mut(&mut self) -> Option<&mut TaskRow> {
+        match self {
+            Self::TaskChanged(changed) => Some(&mut changed.row),
+            Self::Enqueued(enqueued) => enqueued.existing.first_mut()?.row.as_deref_mut(),
+            _ => None,
+        }
+    }
+}
+
+impl Enqueued {
+    fn footprint(&self) -> u64 {
+        let row = self.existing.first().and_then(|existing| existing.row.as_deref());
+        3 * ID * self.existing.len() as u64 + row.map_or(0, TaskRow::footprint)
+    }
+}
+
+impl OperationResult {
+    fn footprint(&self) -> u64 {
+        ITEM + match &self.done {
+            Some(Done::Enqueued(enqueued)) => enqueued.footprint(),
+            Some(Done::Cancelled(changed)) => changed.row.footprint(),
+            Some(Done::Settled(_) | Done::Met(_)) | None => 0,
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Keeps tables within their limits (I8).
+
+use ferry_types::limits::{EVICTIONS_PER_INSERT_MAX, WORK_STEPS_MAX};
+
+use super::context::ApplyContext;
+use super::work::TASK_STEPS;
+use crate::footprint::counted;
+use crate::rejection::TableFull;
+use crate::{Feature, Rejection};
+
+/// Maximum number of rows that a part of an entry can evict.
+const ROWS_MAX: usize = (WORK_STEPS_MAX / TASK_STEPS) as usize;
+
+impl ApplyContext<'_> {
+    /// Evicts rows of the API keys and queues that have the most, at the end of an entry. Replies
+    /// come first, because only they add to the memory of a node.
+    pub(super) fn evict(&mut self) {
+        if !self.machine.has(Feature::TableShares) {
+            return;
+        }
+        self.begin_part();
+        self.evict_replies(false);
+        self.evict_replies(true);
+        let (max, bytes_max) = (self.limits.finished_tasks_max, self.limits.table_bytes());
+        loop {
+            let finished = self.machine.tasks.finished();
+            let (excess, owners) = (finished.excess(max, bytes_max, ROWS_MAX), finished.owners());
+            if !self.remove_all(excess, owners, |context, (_, id)| context.remove_task(id)) {
+                break;
+            }
+        }
+    }
+
+    fn evict_replies(&mut self, forwarded: bool) {
+        let (max, bytes_max) = (self.limits.idempotency_keys_max, self.limits.table_bytes());
+        loop {
+            let shares = &self.machine.idempotency.namespace(forwarded).shares;
+            let (excess, owners) = (shares.excess(max, bytes_max, ROWS_MAX), shares.owners());
+            if !self.remove_all(excess, owners, |context, row| context.evict_reply(forwarded, row))
+            {
+                break;
+            }
+        }
+    }
+
+    /// Removes the rows that were chosen among those of `owners`. Returns false if there are none,
+    /// or if the steps do not suffice.
+    fn remove_all<Row>(
+        &mut self,
+        rows: Vec<Row>,
+        owners: usize,
+        remove: impl Fn(&mut Self, Row),
+    ) -> bool {
+        if rows.is_empty() {
+            return false;
+        }
+        self.work.add(owners as u64);
+        for row in rows {
+            remove(self, row);
+            if !self.has_steps_left() {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn evict_reply(&mut self, forwarded: bool, number: u64) {
+        self.machine.idempotency.namespace_mut(forwarded).remove(number);
+        self.changes.idempotency.push(number);
+        self.machine.evicted_replies += 1;
+        self.work.add(TASK_STEPS);
+    }
+
+    /// Rejects the change of a row from `old` to `new` bytes if it makes a table too large that
+    /// evicts nothing.
+    pub(crate) fn require_room(
+        &self,
+        table: &str,
+        table_bytes: u64,
+        old: u64,
+        new: u64,
+    ) -> Result<(), Rejection> {
+        let (added, limit) = (counted(new).saturating_sub(counted(old)), self.limits.table_bytes());
+        if added > 0 && table_bytes + added > limit && self.machine.has(Feature::TableShares) {
+            return Err(Rejection::TableFull(TableFull { table: table.into(), limit }));
+        }
+        Ok(())
+    }
+
+    /// Without [`Feature::TableShares`], removes the oldest finished tasks after one has finished.
+    pub(crate) fn evict_oldest_tasks(&mut self) {
+        if self.machine.has(Feature::TableShares) {
+            return;
+        }
+        for _ in 0..EVICTIONS_PER_INSERT_MAX {
+            let finished = self.machine.tasks.finished();
+            let is_over = finished.rows() > self.limits.finished_tasks_max;
+            let Some((_, oldest)) = is_over.then(|| finished.oldest()).flatten() else { break };
+            self.remove_task(oldest);
+        }
+    }
+
+    /// Without [`Feature::TableShares`], removes the oldest replies after one was cached.
+    pub(crate) fn evict_oldest_replies(&mut self, forwarded: bool) {
+        if self.machine.has(Feature::TableShares) {
+            return;
+        }
+        for _ in 0..EVICTIONS_PER_INSERT_MAX {
+            let namespace = self.machine.idempotency.namespace(forwarded);
+            let Some(oldest) = namespace.oldest_above(self.limits.idempotency_keys_max) else {
+                break;
+            };
+            self.evict_reply(forwarded, oldest);
+        }
+    }
+}

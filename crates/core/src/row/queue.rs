@@ -1,0 +1,84 @@
+//! Rows of queues, and of the rules that order their tasks.
+
+use crate::command::{LimitSettings, QueueSettings};
+
+/// A queue and its settings. Its tasks refer to it by number.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct QueueRow {
+    /// Number of the queue. It is never reused.
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// Name of the queue. A deleted queue may have the same name as a newer one.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// Settings from the last `PutQueue`, or the default settings.
+    #[prost(message, required, tag = "3")]
+    pub settings: QueueSettings,
+    /// True if the queue was deleted. Its row stays until its last task is removed.
+    #[prost(bool, tag = "4")]
+    pub deleted: bool,
+    /// A paused queue leases no tasks.
+    #[prost(bool, tag = "5")]
+    pub paused: bool,
+    /// Time at which the token bucket of the rate limit is full again, in nanoseconds since the
+    /// epoch.
+    #[prost(uint64, tag = "6")]
+    pub full_at_ns: u64,
+    /// In a fair queue, the turn that all tasks without a key share.
+    #[prost(uint64, optional, tag = "7")]
+    pub keyless_turn: Option<u64>,
+    /// Set while a change of `fair` or `key_concurrency` has not reached all keys.
+    #[prost(message, optional, boxed, tag = "8")]
+    pub old_key_rules: Option<Box<OldKeyRules>>,
+}
+
+/// The settings that some keys of a queue still follow.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct OldKeyRules {
+    /// The last key that follows the new settings. Keys are updated in alphabetical order.
+    #[prost(string, optional, tag = "1")]
+    pub updated: Option<String>,
+    /// The previous value of `fair`.
+    #[prost(bool, tag = "2")]
+    pub fair: bool,
+    /// The previous value of `key_concurrency`.
+    #[prost(uint64, optional, tag = "3")]
+    pub key_concurrency: Option<u64>,
+}
+
+/// The turn of a key in a fair queue.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct KeyTurnRow {
+    /// Number of the queue, as in its `QueueRow`.
+    #[prost(uint32, tag = "1")]
+    pub queue: u32,
+    /// Key whose tasks share the turn.
+    #[prost(string, tag = "2")]
+    pub key: String,
+    /// The key with the lowest turn is next.
+    #[prost(uint64, tag = "3")]
+    pub turn: u64,
+}
+
+/// A lock that was released, but not yet offered to the tasks that wait for it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReleasedLockRow {
+    /// Name of the lock.
+    #[prost(string, tag = "1")]
+    pub lock: String,
+}
+
+/// A named limit.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LimitRow {
+    /// Name of the limit, unique in the cluster.
+    #[prost(string, tag = "1")]
+    pub limit: String,
+    /// Settings from the last `PutLimit`.
+    #[prost(message, required, tag = "2")]
+    pub settings: LimitSettings,
+    /// Time at which the token bucket of the rate limit is full again, in nanoseconds since the
+    /// epoch.
+    #[prost(uint64, tag = "3")]
+    pub full_at_ns: u64,
+}
