@@ -94,6 +94,7 @@ mod requests {
     mod bad_operations;
     mod combined_writes;
     mod dashboard;
+    mod expensive;
     mod fuzz;
     mod quoted_keys;
 }
@@ -105,6 +106,7 @@ mod security {
     mod dashboard;
     mod renewal;
     mod revocation;
+    mod shares;
 }
 
 mod command_line {

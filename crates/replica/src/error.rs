@@ -173,6 +173,17 @@ pub enum StartError {
         /// Index of the last entry that was purged from the log.
         purged: u64,
     },
+    /// The settings reject an entry that this node has applied.
+    #[error(
+        "reject_entry names entry {index}, but this node has applied the log up to entry {applied}, \
+         so clients may have got its answers; remove the setting from all nodes"
+    )]
+    Applied {
+        /// Index of the rejected entry.
+        index: u64,
+        /// Index of the last applied entry.
+        applied: u64,
+    },
     /// The disk has failed or is full, or its data is damaged.
     #[error(transparent)]
     Store(#[from] ferry_store::StoreError),

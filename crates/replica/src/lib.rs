@@ -37,7 +37,7 @@ pub use apply::task_waiters::TaskWaiter;
 pub use error::{AdminError, DigestError, FeatureUnavailable, ProposeError, ReadError, StartError};
 pub use ferry_store::{Activity, ActivityKind, FsyncTimes, LogOptions, StateOptions};
 pub use membership::status::{ClusterStatus, Membership, NodeStatus, Role};
-pub use options::{Bootstrap, ReplicaOptions};
+pub use options::{Bootstrap, RejectedEntry, ReplicaOptions};
 pub use peer::{Admission, PeerStream, RequestConnection};
 pub use propose::reading::ClockReading;
 pub use replica::Replica;

@@ -47,6 +47,15 @@ pub struct ReplicaOptions {
     /// Maximum sizes of tables in the state machine. The leader writes them into every log entry,
     /// so that all nodes apply the same limits.
     pub table_limits: TableLimits,
+    pub rejected_entry: Option<RejectedEntry>,
+}
+
+/// An entry that stops every node, and that the operator therefore rejects.
+#[derive(Clone, Copy, Debug)]
+pub struct RejectedEntry {
+    pub index: u64,
+    /// True if the agreement of a majority is enough while the other members do not answer.
+    pub on_majority: bool,
 }
 
 /// The way in which a node with an empty data directory becomes a member of a cluster.

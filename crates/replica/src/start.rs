@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use ferry_core::Effect;
 use ferry_store::{Identity, Log, LogId, OpenedState, State, StateOptions};
-use ferry_types::GroupId;
+use ferry_types::{GroupId, LogIndex};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::apply::applier::Applier;
+use crate::apply::applier::{Applier, Recovery};
 use crate::apply::divergence::{CheckedDigests, DivergenceMonitor, StateChecks};
+use crate::apply::marker::Marker;
+use crate::apply::rejection::Rejection;
 use crate::background::{FailStop, Loops};
 use crate::leadership::fast_failover;
 use crate::leadership::known_commit::KnownCommit;
@@ -76,8 +78,16 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let surveys = Surveys::default();
     let (effects, effects_receiver) = mpsc::unbounded_channel();
     let (checks, digests) = StateChecks::new(options.state_check_interval, fail_stop.clone());
+    let (is_agreed, agreement) = watch::channel(false);
+    let index = |id: Option<LogId>| id.map_or(LogIndex::default(), |id| id.index);
+    let rejected = options.rejected_entry.map(|entry| entry.index);
+    let mut marker = Marker::open(&options.data_dir, index(log.state().last));
+    marker.agree(rejected, index(opened.applied).get())?;
+    let mut storage = LogStorage::new(log.clone(), identity, commit);
+    storage.hides_committed = rejected > Some(index(opened.applied).get());
+    let recovery = Recovery { marker, rejected: rejected.map(|it| (LogIndex::new(it), agreement)) };
     let (applier, apply_thread) =
-        Applier::start(opened, clock.clone(), effects, fail_stop.clone(), checks)
+        Applier::start(opened, clock.clone(), effects, fail_stop.clone(), checks, recovery)
             .map_err(StartError::Thread)?;
     let (receivers, acks) = (SnapshotReceivers::default(), FollowerAcks::new());
     let network = NetworkFactory {
@@ -93,7 +103,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         options.node.get(),
         Arc::new(raft_config(&options)?),
         network,
-        LogStorage::new(log.clone(), identity, commit),
+        storage,
         StateMachine::new(applier.clone(), state.clone(), fail_stop.clone()),
     );
     let raft = consensus_thread.run(raft).await.map_err(StartError::Thread)?;
@@ -105,9 +115,18 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         LeaderWatch::new(raft.clone(), options.election.1, contact.clone(), stop.clone());
     loops.spawn("leader watch", watch_leader);
     let progress = applier.progress();
+    if let Some(entry) = options.rejected_entry {
+        let (raft, peers, progress) = (raft.clone(), peers.clone(), progress.clone());
+        let rejection = Rejection { entry, raft, peers, progress, is_agreed };
+        loops.spawn("rejection", stop.clone().run_until_cancelled_owned(rejection.run()));
+    }
     let (proposer, propose) = Proposer::new(
         raft.clone(),
-        EntryLevel { lowest: *options.format_levels.start(), progress: progress.clone() },
+        EntryLevel {
+            lowest: *options.format_levels.start(),
+            progress: progress.clone(),
+            is_rejecting: rejected.is_some(),
+        },
         clock.clone(),
         options.table_limits,
         options.node,

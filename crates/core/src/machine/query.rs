@@ -265,7 +265,8 @@ impl Machine {
         self.tasks.workflows.view(id.first_task())
     }
 
-    /// Returns up to `limit` tasks of a workflow with ids above `after`. Removed tasks are skipped.
+    /// Returns up to `limit` tasks of a workflow with ids above `after`, without their labels,
+    /// locks and requirements. Removed tasks are skipped.
     pub fn workflow_tasks(
         &self,
         id: WorkflowId,
@@ -278,7 +279,9 @@ impl Machine {
         let view = |(id, task): (TaskId, &Task)| {
             let depends_on = task.options().into_iter().flat_map(|options| &options.depends_on);
             let depends_on = depends_on.map(|id| self.name_in(first, TaskId::new(*id))).collect();
-            Some(WorkflowTaskView { task: self.task_view(id, task)?, depends_on })
+            let mut task = self.task_view(id, task)?;
+            task.row.clear_lists();
+            Some(WorkflowTaskView { task, depends_on })
         };
         members.filter_map(view).take(limit).collect()
     }

@@ -2,6 +2,8 @@ use bytes::Bytes;
 use ferry_core::{Outcome, Reply, TaskView};
 use ferry_types::{LogIndex, TaskId};
 
+use super::applier::AnswerCallback;
+
 /// The leader's answer to a proposal, after its entry was applied and stored.
 #[derive(Clone, Debug)]
 pub struct Answer {
@@ -30,4 +32,20 @@ pub(crate) fn leased_ids(outcome: &Outcome) -> impl Iterator<Item = TaskId> {
     }
     let assigned = assigned.iter().filter_map(|item| item.lease());
     leases.iter().chain(assigned).map(|lease| TaskId::new(lease.task))
+}
+
+/// Sends the answers of a batch. `leased` contains the tasks of all their leases, in order.
+pub(super) fn answer(
+    answers: Vec<(AnswerCallback, LogIndex, Vec<Outcome>)>,
+    leased: Vec<Option<LeasedTask>>,
+) {
+    let mut tasks = leased.into_iter();
+    for (callback, index, outcomes) in answers {
+        let answer = |outcome: Outcome| {
+            let leases = leased_ids(&outcome).count();
+            let leased = tasks.by_ref().take(leases).flatten().collect();
+            Answer { index, outcome, leased }
+        };
+        callback(outcomes.into_iter().map(answer).collect());
+    }
 }

@@ -1,18 +1,18 @@
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
 use ferry_core::{Effect, Machine};
 use ferry_store::{LogEntry, LogId, Membership, OpenedState, Snapshot};
 use ferry_types::{LogIndex, Timestamp};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
+use super::activity::Activity;
 use super::digest::{DIGESTS_MAX, DigestRequest, DigestRequests, DigestResult};
 use super::divergence::StateChecks;
-use super::state_writer::{StateWriter, UNPOISONED, Work};
+use super::marker::Marker;
+use super::state_writer::{StateWriter, UNPOISONED, Work, next_tick};
 use super::task_waiters::TaskWaiters;
 use crate::Answer;
 use crate::background::FailStop;
@@ -41,8 +41,12 @@ enum Job {
     Stop,
 }
 
-/// Time at which the state writer started its current step, or `None` while it is idle.
-pub(super) type BusySince = Arc<Mutex<Option<Instant>>>;
+/// The entry that the operator rejects, and the means to find one that must be.
+pub(crate) struct Recovery {
+    pub(crate) marker: Marker,
+    /// The entry, and whether the members have agreed to reject it.
+    pub(crate) rejected: Option<(LogIndex, watch::Receiver<bool>)>,
+}
 
 /// Handle to the apply thread, which runs until it is stopped or the last handle is dropped.
 #[derive(Clone)]
@@ -55,7 +59,8 @@ pub(crate) struct Applier {
     next_deadline: watch::Receiver<Option<Timestamp>>,
     task_waiters: TaskWaiters,
     digests: Arc<Semaphore>,
-    busy_since: BusySince,
+    activity: Activity,
+    rejected: Option<(LogIndex, watch::Receiver<bool>)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,6 +71,10 @@ pub(crate) struct Progress {
     pub(crate) bytes: u64,
     /// Highest format level of the applied entries.
     pub(crate) format_level: u32,
+    /// See [`Machine::are_deadlines_held`].
+    pub(crate) deadlines_held: bool,
+    /// The entry that this node rejects or has rejected, and true if it has failed there.
+    pub(crate) rejected: (u64, bool),
 }
 
 impl Applier {
@@ -77,21 +86,31 @@ impl Applier {
         effects: mpsc::UnboundedSender<Vec<Effect>>,
         fail_stop: FailStop,
         checks: StateChecks,
+        Recovery { marker, rejected }: Recovery,
     ) -> io::Result<(Self, JoinHandle<()>)> {
         let OpenedState { state: store, machine, applied, membership } = opened;
         let index = applied.map_or(LogIndex::default(), |id| id.index);
-        let (next_deadline, next_deadline_seen) = watch::channel(machine.next_deadline());
-        let progress = Progress { index, bytes: 0, format_level: machine.format_level() };
+        let (next_deadline, next_deadline_seen) =
+            watch::channel(next_tick(&machine, rejected.is_some()));
+        let progress = Progress {
+            index,
+            bytes: 0,
+            format_level: machine.format_level(),
+            deadlines_held: machine.are_deadlines_held(),
+            rejected: marker.rejected(),
+        };
         let (progress, progress_seen) = watch::channel(progress);
         let state = Arc::new(RwLock::new(AppliedState { machine, applied, membership }));
         let (jobs, queue) = channel();
         let task_waiters = TaskWaiters::default();
-        let busy_since = BusySince::default();
+        let activity = Activity::default();
         let writer = Arc::new(Mutex::new(StateWriter {
             digests: DigestRequests::new(store.clone()),
             store,
             state: state.clone(),
-            busy_since: busy_since.clone(),
+            activity: activity.clone(),
+            marker,
+            rejected: rejected.as_ref().map(|(index, _)| *index),
             clock,
             progress,
             next_deadline,
@@ -108,7 +127,8 @@ impl Applier {
             next_deadline: next_deadline_seen,
             task_waiters,
             digests: Arc::new(Semaphore::new(DIGESTS_MAX)),
-            busy_since,
+            activity,
+            rejected,
         };
         let thread = std::thread::Builder::new().name("apply".into());
         Ok((applier, thread.spawn(move || run_jobs(&writer, queue))?))
@@ -129,10 +149,8 @@ impl Applier {
         self.next_deadline.clone()
     }
 
-    /// Returns the duration of the current step, or zero if the thread is idle.
-    pub(crate) fn busy_for(&self) -> Duration {
-        let since = *self.busy_since.lock().expect("nothing panics while holding the lock");
-        since.map_or(Duration::ZERO, |since| since.elapsed())
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.activity
     }
 
     pub(crate) fn task_waiters(&self) -> &TaskWaiters {
@@ -146,12 +164,13 @@ impl Applier {
 
     /// Applies entries. The previous call of this method or of `install` must have returned.
     pub(crate) async fn apply(&self, entries: Vec<CommittedEntry>) -> io::Result<()> {
+        if let Some((index, is_agreed)) = &self.rejected
+            && entries.iter().any(|committed| committed.entry.id.index == *index)
+        {
+            is_agreed.clone().wait_for(|is_agreed| *is_agreed).await.map_err(io::Error::other)?;
+        }
         let left = match self.writer.upgrade().as_deref().map(Mutex::try_lock) {
-            Some(Ok(mut writer)) => {
-                // Without an error, consensus would keep waiting for these entries.
-                let applied = catch_unwind(AssertUnwindSafe(|| writer.apply_quickly(entries)));
-                applied.map_err(|_| io::Error::other("applying an entry has panicked"))??
-            }
+            Some(Ok(mut writer)) => writer.catching(|writer| writer.apply_quickly(entries))?,
             Some(Err(_)) | None => Some(Work::Apply(entries, Vec::new())),
         };
         match left {
@@ -196,7 +215,7 @@ fn run_jobs(writer: &Mutex<StateWriter>, jobs: Receiver<Job>) {
     for job in jobs {
         match job {
             Job::Work(work, done) => {
-                let result = writer().run(work);
+                let result = writer().catching(|writer| writer.run(work));
                 // The receiver is gone if openraft has stopped before this thread.
                 let _ = done.send(result);
             }

@@ -21,8 +21,10 @@ async fn an_entry_of_a_higher_format_level_stops_the_node() {
     let fail_stop = FailStop::new();
     let reason = fail_stop.reason();
     let (checks, _) = StateChecks::new(Duration::from_secs(1), fail_stop.clone());
-    let (applier, thread) =
-        Applier::start(opened, clock, effects, fail_stop, checks).expect("the thread starts");
+    let marker = super::marker::Marker::open(dir.path(), LogIndex::default());
+    let recovery = super::applier::Recovery { marker, rejected: None };
+    let (applier, thread) = Applier::start(opened, clock, effects, fail_stop, checks, recovery)
+        .expect("the thread starts");
     let apply = async |index, level| {
         let id = LogId { term: 1, node: NodeId::new(1), index: LogIndex::new(index) };
         let encoded = Entry { level, ..Entry::default() }.encode_to_vec();

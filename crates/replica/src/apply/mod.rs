@@ -8,12 +8,15 @@
 //! The [`applier`] decides where this work runs. A [`small_batch`] is applied by the thread that
 //! learned of its commit. The apply thread does everything that takes long or waits for the disk.
 
+pub(crate) mod activity;
 pub(crate) mod answer;
 pub(crate) mod applier;
 #[cfg(test)]
 mod applier_tests;
 pub(crate) mod digest;
 pub(crate) mod divergence;
+pub(crate) mod marker;
+pub(crate) mod rejection;
 mod small_batch;
 mod state_writer;
 pub(crate) mod task_waiters;

@@ -2,8 +2,9 @@
 //! one batch, and only then answers proposals.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, RwLock};
-use std::time::Instant;
+use std::time::Duration;
 use std::vec;
 
 use bytes::Bytes;
@@ -11,25 +12,31 @@ use ferry_core::command::{Audit, DigestAt};
 use ferry_core::row::AuditRow;
 use ferry_core::{Change, Effect, Entry, Machine, Outcome};
 use ferry_store::{LogId, Membership, Payload, Snapshot, State};
+use ferry_types::limits::WORK_STEPS_MAX;
 use ferry_types::{LogIndex, TaskId, Timestamp};
 use tokio::sync::{mpsc, watch};
 
-use super::answer::leased_ids;
-use super::applier::{AnswerCallback, AppliedState, BusySince, CommittedEntry, Progress};
+use super::activity::{ADVICE, Activity, Step, summary};
+use super::answer::{answer, leased_ids};
+use super::applier::{AnswerCallback, AppliedState, CommittedEntry, Progress};
 use super::digest::{DigestRequest, DigestRequests};
 use super::divergence::StateChecks;
+use super::marker::Marker;
 use super::small_batch;
 use super::task_waiters::TaskWaiters;
+use crate::LeasedTask;
 use crate::background::FailStop;
 use crate::propose::clock::SharedClock;
-use crate::{Answer, LeasedTask};
 
 pub(super) const UNPOISONED: &str = "the process ends if applying an entry panics";
 
 pub(super) struct StateWriter {
     pub(super) store: State,
     pub(super) state: Arc<RwLock<AppliedState>>,
-    pub(super) busy_since: BusySince,
+    pub(super) activity: Activity,
+    pub(super) marker: Marker,
+    /// The entry that the operator rejects.
+    pub(super) rejected: Option<LogIndex>,
     pub(super) clock: SharedClock,
     pub(super) progress: watch::Sender<Progress>,
     pub(super) next_deadline: watch::Sender<Option<Timestamp>>,
@@ -49,7 +56,9 @@ pub(super) struct AppliedBatch {
     changes: Vec<Change>,
     membership: Option<(Option<LogId>, Membership)>,
     bytes: u64,
+    steps: u64,
     format_level: u32,
+    deadlines_held: bool,
     majority_digest: Option<DigestAt>,
     is_check_due: bool,
 }
@@ -70,6 +79,24 @@ pub(super) enum Work {
 }
 
 impl StateWriter {
+    /// Runs `work`. If it panics, stops the node with a message that names the entry. Without an
+    /// error, consensus would keep waiting.
+    pub(super) fn catching<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> io::Result<T>,
+    ) -> io::Result<T> {
+        catch_unwind(AssertUnwindSafe(|| work(self))).unwrap_or_else(|_| {
+            let mut reason = "applying an entry has panicked".to_owned();
+            if let Some((index, encoded)) = self.activity.entry(Duration::ZERO) {
+                self.marker.begin(index);
+                let commands = summary(encoded);
+                reason =
+                    format!("applying entry {index} of the log has failed ({commands}); {ADVICE}");
+            }
+            self.finish(Err(io::Error::other(reason)))
+        })
+    }
+
     pub(super) fn run(&mut self, work: Work) -> io::Result<()> {
         let result = match work {
             Work::Apply(entries, decoded) => self.apply(entries, decoded),
@@ -89,10 +116,14 @@ impl StateWriter {
             return Ok(None);
         };
         let decoded = small_batch::decode(&entries, self.store.format_level_max());
-        if !small_batch::is_small(&entries, &decoded) || self.would_wait(&decoded, last) {
+        let is_small = small_batch::is_small(&entries, &decoded);
+        if !is_small
+            || self.marker.is_due(entries[0].entry.id.index)
+            || self.would_wait(&decoded, last)
+        {
             return Ok(Some(Work::Apply(entries, decoded)));
         }
-        let batch = self.apply_and_store(&mut entries.into_iter(), &mut decoded.into_iter(), last);
+        let batch = self.apply_and_store(&mut entries.into_iter(), &mut decoded.into_iter(), None);
         let batch = self.finish(batch)?;
         let ids = batch.leased_ids();
         let Some(payloads) = self.store.payloads_from_memory(&ids) else {
@@ -122,24 +153,21 @@ impl StateWriter {
     /// Stops the node if the work failed. openraft would stop as well, but with a less readable
     /// message.
     fn finish<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        self.set_busy(None);
+        self.activity.set(None);
         result.inspect_err(|error| {
             self.fail_stop.stop(error);
         })
     }
 
-    fn set_busy(&self, since: Option<Instant>) {
-        *self.busy_since.lock().expect("nothing panics while holding the lock") = since;
-    }
-
     /// Applies entries as one batch. The batch is split where the state must be hashed between two
-    /// entries.
+    /// entries, and after much work, so that its rows do not pile up in memory.
     fn apply(&mut self, entries: Vec<CommittedEntry>, decoded: Vec<Entry>) -> io::Result<()> {
         let (mut entries, mut decoded) = (entries.into_iter(), decoded.into_iter());
         while let Some(last) = entries.as_slice().last().map(|committed| committed.entry.id.index) {
             let end = self.digests.next(last).unwrap_or(last);
-            let batch = self.apply_and_store(&mut entries, &mut decoded, end)?;
+            let batch = self.apply_and_store(&mut entries, &mut decoded, Some(end))?;
             let (index, is_check_due) = (batch.last.index, batch.is_check_due);
+            self.marker.finish(index);
             self.read_and_publish(batch)?;
             self.digests.reached(index);
             if is_check_due {
@@ -150,22 +178,22 @@ impl StateWriter {
     }
 
     /// Applies and stores entries up to `end`, or up to the first entry after which the state must
-    /// be checked. `decoded` contains the commands of the first entries.
+    /// be checked. `decoded` contains the commands of the first entries. Without `end`, the entries
+    /// are small: all are applied, and the marker is not updated.
     fn apply_and_store(
-        &self,
+        &mut self,
         entries: &mut vec::IntoIter<CommittedEntry>,
         decoded: &mut vec::IntoIter<Entry>,
-        end: LogIndex,
+        end: Option<LogIndex>,
     ) -> io::Result<AppliedBatch> {
-        self.set_busy(Some(Instant::now()));
         let batch = self.apply_entries(entries, decoded, end)?;
-        self.set_busy(Some(Instant::now()));
+        self.activity.set(Some(Step::Disk));
         let stored = self.store.commit(batch.last, batch.membership.as_ref(), &batch.changes);
         stored.map(|()| batch).map_err(io::Error::other)
     }
 
     fn read_and_publish(&self, batch: AppliedBatch) -> io::Result<()> {
-        self.set_busy(Some(Instant::now()));
+        self.activity.set(Some(Step::Disk));
         let ids = batch.leased_ids();
         let payloads = self.store.payloads(&ids).map_err(io::Error::other)?;
         self.publish(batch, &ids, payloads);
@@ -180,6 +208,7 @@ impl StateWriter {
             progress.index = last.index;
             progress.bytes += batch.bytes;
             progress.format_level = batch.format_level;
+            progress.deadlines_held = batch.deadlines_held;
         });
         if batch.majority_digest.is_some() {
             self.checks.majority.send_replace(batch.majority_digest);
@@ -195,15 +224,14 @@ impl StateWriter {
     /// Applies entries to the state machine in memory. Readers see the result a moment before it is
     /// stored.
     fn apply_entries(
-        &self,
+        &mut self,
         entries: &mut vec::IntoIter<CommittedEntry>,
         decoded: &mut vec::IntoIter<Entry>,
-        end: LogIndex,
+        end: Option<LogIndex>,
     ) -> io::Result<AppliedBatch> {
         let mut batch = AppliedBatch::default();
         let mut state = self.state.write().expect(UNPOISONED);
         for CommittedEntry { entry, on_applied } in entries {
-            self.set_busy(Some(Instant::now()));
             let id = entry.id;
             let outcomes = match entry.payload {
                 Payload::Blank => Vec::new(),
@@ -214,6 +242,14 @@ impl StateWriter {
                 }
                 Payload::Commands(encoded) => {
                     batch.bytes += encoded.len() as u64;
+                    let is_rejected = self.rejected == Some(id.index);
+                    if end.is_some() && self.marker.begin(id.index) && !is_rejected {
+                        let (index, commands) = (id.index, summary(encoded.clone()));
+                        tracing::warn!(
+                            "the last run ended while applying entry {index} of the log ({commands}); if this happens again, {ADVICE}"
+                        );
+                    }
+                    self.activity.set(Some(Step::Compute(id.index, encoded.clone())));
                     let decode = || Entry::read(encoded, self.store.format_level_max());
                     let entry = decoded.next().map_or_else(decode, Ok).map_err(|error| {
                         let message =
@@ -221,7 +257,13 @@ impl StateWriter {
                         io::Error::other(message)
                     })?;
                     let before = state.machine.now();
-                    let outcomes = apply_commands(&mut state.machine, id.index, entry, &mut batch);
+                    let outcomes = match is_rejected {
+                        true => {
+                            batch.changes.extend(state.machine.reject(&entry));
+                            Vec::new()
+                        }
+                        false => apply_commands(&mut state.machine, id.index, entry, &mut batch),
+                    };
                     batch.is_check_due = self.checks.is_due(before, state.machine.now());
                     outcomes
                 }
@@ -231,18 +273,21 @@ impl StateWriter {
             if let Some(callback) = on_applied {
                 batch.answers.push((callback, id.index, outcomes));
             }
-            if id.index >= end || batch.is_check_due {
+            if end.is_some_and(|end| id.index >= end || batch.steps > WORK_STEPS_MAX)
+                || batch.is_check_due
+            {
                 break;
             }
         }
         batch.format_level = state.machine.format_level();
+        batch.deadlines_held = state.machine.are_deadlines_held();
         self.publish_time(&state.machine);
         Ok(batch)
     }
 
     fn publish_time(&self, machine: &Machine) {
         self.clock.observe(machine);
-        let next = machine.next_deadline();
+        let next = next_tick(machine, self.rejected.is_some());
         self.next_deadline.send_if_modified(|deadline| {
             let is_earlier = next.is_some_and(|next| deadline.is_none_or(|current| next < current));
             *deadline = next;
@@ -275,6 +320,7 @@ impl StateWriter {
         self.progress.send_modify(|progress| {
             progress.index = index;
             progress.format_level = state.machine.format_level();
+            progress.deadlines_held = state.machine.are_deadlines_held();
         });
         drop(state);
         self.task_waiters.wake_all();
@@ -283,16 +329,12 @@ impl StateWriter {
     }
 }
 
-/// Sends the answers of a batch. `leased` contains the tasks of all their leases, in order.
-fn answer(answers: Vec<(AnswerCallback, LogIndex, Vec<Outcome>)>, leased: Vec<Option<LeasedTask>>) {
-    let mut tasks = leased.into_iter();
-    for (callback, index, outcomes) in answers {
-        let answer = |outcome: Outcome| {
-            let leases = leased_ids(&outcome).count();
-            let leased = tasks.by_ref().take(leases).flatten().collect();
-            Answer { index, outcome, leased }
-        };
-        callback(outcomes.into_iter().map(answer).collect());
+/// Returns the time at which the leader must write an entry. While deadlines are held, only a leader
+/// that rejects no entry writes one, which resumes them.
+pub(super) fn next_tick(machine: &Machine, is_rejecting: bool) -> Option<Timestamp> {
+    match machine.are_deadlines_held() {
+        true => (!is_rejecting).then(|| machine.now()),
+        false => machine.next_deadline(),
     }
 }
 
@@ -317,7 +359,10 @@ fn apply_commands(
     batch: &mut AppliedBatch,
 ) -> Vec<Outcome> {
     batch.majority_digest = entry.majority.take().or(batch.majority_digest.take());
+    #[cfg(test)]
+    crate::cluster_tests::rejected_entry::fail_if_poisoned(machine, &entry);
     let applied = machine.apply(index, entry);
+    batch.steps += applied.steps;
     // Most batches have one entry, whose rows then need not be copied.
     if batch.changes.is_empty() {
         batch.changes = applied.changes;

@@ -25,6 +25,7 @@ mod hanging_disk;
 mod late_answers;
 mod malformed;
 mod membership;
+pub(crate) mod rejected_entry;
 mod request_connections;
 mod state_checks;
 
@@ -190,7 +191,9 @@ fn options(
         state_check_interval: Duration::from_secs(3_600),
         format_levels: FORMAT_LEVELS,
         format_level_max: u32::MAX,
+        rejected_entry: None,
         table_limits: TableLimits {
+            table_bytes_max: 0,
             idempotency_keys_max: 1_000,
             finished_tasks_max: 1_000,
             events_max: 1_000,

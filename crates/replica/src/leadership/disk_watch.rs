@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferry_types::LogIndex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -69,11 +70,12 @@ pub(crate) fn start(replica: &Replica) -> io::Result<()> {
     let runtime = Handle::current();
     let watch = move || {
         let mut handing_over: Option<JoinHandle<()>> = None;
-        let mut uptime = Uptime::new(Instant::now());
+        let (mut uptime, mut slow_entry) = (Uptime::new(Instant::now()), LogIndex::default());
         while !stop.is_cancelled() {
             std::thread::sleep(INTERVAL);
             let Some(inner) = inner.upgrade() else { return };
-            let age = inner.log.oldest_write_age().max(inner.applier.busy_for());
+            inner.applier.activity().report_slow_entry(&mut slow_entry);
+            let age = inner.log.oldest_write_age().max(inner.applier.activity().disk_wait());
             let age = age.min(uptime.check(Instant::now()));
             match reaction(age, inner.options.election.1) {
                 Reaction::None => {}

@@ -142,7 +142,9 @@ mod tests {
             state_check_interval: Duration::from_secs(3_600),
             format_levels: FORMAT_LEVELS,
             format_level_max: u32::MAX,
+            rejected_entry: None,
             table_limits: TableLimits {
+                table_bytes_max: 0,
                 idempotency_keys_max: count,
                 finished_tasks_max: count,
                 events_max: count,

@@ -88,7 +88,10 @@ fn status(service: &PeerService) -> StatusReply {
     let server = service.raft.server_metrics().borrow_watched().clone();
     let data = service.raft.data_metrics().borrow_watched().clone();
     let members = server.membership_config;
+    let (rejected, has_reached_rejected) = service.progress.borrow().rejected;
     StatusReply {
+        rejected,
+        has_reached_rejected,
         pid: std::process::id(),
         term: server.vote.leader_id.term,
         leads: server.state == openraft::ServerState::Leader,

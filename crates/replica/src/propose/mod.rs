@@ -6,6 +6,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod deadline_timer;
+mod deferred;
 pub(crate) mod proposer;
 pub(crate) mod reading;
 pub(crate) mod survey;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_core::command::{DigestAt, TableLimits};
-use ferry_core::{Entry, Proposal};
+use ferry_core::{Entry, Feature, Proposal, Rejection};
 use ferry_types::NodeId;
 use ferry_types::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
 use openraft::errors::ClientWriteError;
@@ -17,6 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::yield_now;
 
 use super::clock::SharedClock;
+use super::deferred::Deferred;
 use crate::apply::applier::Progress;
 use crate::raft::{Callback, Commands, Config, Raft};
 use crate::{Answer, ProposeError};
@@ -41,11 +42,13 @@ enum Request {
     Offset(u64, oneshot::Sender<TickResult>),
 }
 
-/// Determines the format level of entries that do not raise it.
+/// Determines the format level of entries that do not raise it, and whether they resume deadlines.
 pub(crate) struct EntryLevel {
     /// Level of a new cluster.
     pub(crate) lowest: u32,
     pub(crate) progress: watch::Receiver<Progress>,
+    /// True if the settings reject an entry. Held deadlines then stay held.
+    pub(crate) is_rejecting: bool,
 }
 
 /// Handle to the queue of proposals.
@@ -119,7 +122,7 @@ async fn run(
     mut requests: mpsc::Receiver<Request>,
 ) {
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
-    let mut left_over = None;
+    let (mut left_over, mut deferred, mut is_repeating) = (None, Deferred::new(), false);
     loop {
         let is_full = left_over.is_some() || requests.len() >= ENTRY_COMMANDS_MAX;
         let needed = if is_full { 1 } else { IN_FLIGHT_MAX };
@@ -128,43 +131,67 @@ async fn run(
             .acquire_many_owned(needed)
             .await
             .expect("the semaphore is never closed");
-        let first = match left_over.take() {
-            Some(first) => first,
-            None => match requests.recv().await {
-                Some(first) => first,
-                None => return,
-            },
-        };
+        if left_over.is_none() && deferred.is_empty() {
+            tokio::select! {
+                biased;
+                first = requests.recv() => match first {
+                    Some(first) => left_over = Some(first),
+                    None => return,
+                },
+                () = deferred.wait() => {}
+            }
+        }
         // Yields to other Tokio tasks, which may add proposals.
         yield_now().await;
-        let (proposals, mut callers) = fill(first, &mut requests, &mut left_over);
+        // Deferred and new proposals take turns, so that expensive ones hold up no others.
+        let has_new = left_over.is_some() || !requests.is_empty();
+        is_repeating = !(deferred.is_empty() || is_repeating && has_new);
+        let (proposals, mut callers) = if is_repeating {
+            let count = deferred.next_count().min(ENTRY_COMMANDS_MAX);
+            let (proposals, callers, rest) = fill(count, || deferred.pop());
+            rest.into_iter().for_each(|request| deferred.put_back(request));
+            (proposals, callers)
+        } else {
+            let next = || left_over.take().or_else(|| requests.try_recv().ok());
+            let (proposals, callers, rest) = fill(ENTRY_COMMANDS_MAX, next);
+            left_over = rest;
+            (proposals, callers)
+        };
+        let progress = *level.progress.borrow();
+        let entry_level = progress.format_level.max(level.lowest).max(callers.level);
+        // Nodes of a lower level stop at a field that they do not know.
+        let has_bytes = entry_level >= Feature::TableShares.level();
+        let table_bytes_max = if has_bytes { limits.table_bytes_max } else { 0 };
         let permit = permits.split(1).expect("at least one permit was acquired");
         drop(permits);
         let entry = Entry {
             at_ms: clock.now().as_millis(),
-            limits,
+            limits: TableLimits { table_bytes_max, ..limits },
+            resumes_deadlines: progress.deadlines_held && !level.is_rejecting,
             proposals,
             node: node.get(),
-            level: level.progress.borrow().format_level.max(level.lowest).max(callers.level),
+            level: entry_level,
             majority: callers.majority.take(),
             time_offset_ms: callers.time_offset_ms,
         };
         let encoded = Commands(Bytes::from(entry.encode_to_vec()));
-        if raft.client_write_ff(encoded, Some(callers.into_callback(permit))).await.is_err() {
+        let callback = callers.into_callback(entry.proposals, deferred.sender.clone(), permit);
+        if raft.client_write_ff(encoded, Some(callback)).await.is_err() {
             return;
         }
     }
 }
 
-/// Takes requests for one entry. A proposal that does not fit becomes `left_over`.
+/// Takes requests for one entry, with up to `count` proposals. Also returns a proposal that does
+/// not fit.
 fn fill(
-    first: Request,
-    requests: &mut mpsc::Receiver<Request>,
-    left_over: &mut Option<Request>,
-) -> (Vec<Proposal>, Callers) {
-    let (mut proposals, mut callers) = (Vec::new(), Callers::default());
-    let (mut bytes, mut next) = (0, Some(first));
-    while let Some(request) = next {
+    count: usize,
+    mut next: impl FnMut() -> Option<Request>,
+) -> (Vec<Proposal>, Callers, Option<Request>) {
+    let (mut proposals, mut callers, mut bytes) = (Vec::new(), Callers::default(), 0);
+    while proposals.len() < count
+        && let Some(request) = next()
+    {
         match request {
             Request::Tick(digest, result) => {
                 callers.majority = digest.or(callers.majority);
@@ -184,16 +211,14 @@ fn fill(
             Request::Propose(proposal, result) => {
                 bytes += proposal.encoded_len();
                 if bytes > ENTRY_BYTES_MAX && !proposals.is_empty() {
-                    *left_over = Some(Request::Propose(proposal, result));
-                    break;
+                    return (proposals, callers, Some(Request::Propose(proposal, result)));
                 }
                 proposals.push(proposal);
                 callers.proposals.push(result);
             }
         }
-        next = if proposals.len() < ENTRY_COMMANDS_MAX { requests.try_recv().ok() } else { None };
     }
-    (proposals, callers)
+    (proposals, callers, None)
 }
 
 /// Callers that wait for an entry, and the digest, lowest level and offset that they ask for.
@@ -207,15 +232,30 @@ struct Callers {
 }
 
 impl Callers {
-    /// Returns a callback that sends each caller its result.
-    fn into_callback(self, permit: OwnedSemaphorePermit) -> Callback<ClientWriteResult<Config>> {
+    /// Returns a callback that sends each caller its result, or its proposal to `deferred`.
+    fn into_callback(
+        self,
+        proposals: Vec<Proposal>,
+        deferred: mpsc::UnboundedSender<(Vec<Request>, usize)>,
+        permit: OwnedSemaphorePermit,
+    ) -> Callback<ClientWriteResult<Config>> {
         Callback(Box::new(move |result| {
             drop(permit);
             // Callers may have stopped waiting, so errors of `send` are ignored.
             match result {
                 Ok(response) => {
-                    for (caller, answer) in self.proposals.into_iter().zip(response.data) {
-                        let _ = caller.send(Ok(answer));
+                    let (count, mut again) = (proposals.len(), Vec::new());
+                    let callers = self.proposals.into_iter().zip(proposals);
+                    for ((caller, proposal), answer) in callers.zip(response.data) {
+                        if let Err(Rejection::Deferred(_)) = answer.outcome.result {
+                            again.push(Request::Propose(proposal, caller));
+                        } else {
+                            let _ = caller.send(Ok(answer));
+                        }
+                    }
+                    if !again.is_empty() {
+                        let executed = count - again.len();
+                        let _ = deferred.send((again, executed));
                     }
                     for caller in self.ticks {
                         let _ = caller.send(Ok(()));

@@ -25,11 +25,14 @@ pub(crate) struct LogStorage {
     log: Log,
     identity: Arc<Identity>,
     commit: KnownCommit,
+    /// openraft applies committed entries before other nodes can be asked. It must not do so if
+    /// their agreement is needed.
+    pub(crate) hides_committed: bool,
 }
 
 impl LogStorage {
     pub(crate) fn new(log: Log, identity: Arc<Identity>, commit: KnownCommit) -> Self {
-        Self { log, identity, commit }
+        Self { log, identity, commit, hides_committed: false }
     }
 
     fn read(
@@ -121,7 +124,7 @@ impl RaftLogStorage<Config> for LogStorage {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<Config>>> {
-        Ok(self.log.state().committed.map(convert::log_id))
+        Ok(self.log.state().committed.filter(|_| !self.hides_committed).map(convert::log_id))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Config>) -> io::Result<()>

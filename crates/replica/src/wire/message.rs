@@ -322,6 +322,12 @@ pub(crate) struct StatusReply {
     /// Wall clock in microseconds since 1970. The release of level 1 does not send it.
     #[prost(uint64, optional, tag = "11")]
     pub(crate) clock_us: Option<u64>,
+    /// The entry that the node rejects or has rejected, or 0.
+    #[prost(uint64, tag = "20")]
+    pub(crate) rejected: u64,
+    /// True if the node has failed at that entry, or has passed it.
+    #[prost(bool, tag = "21")]
+    pub(crate) has_reached_rejected: bool,
 }
 
 /// A resource of which a node has less than its configuration requires.

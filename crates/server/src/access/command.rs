@@ -10,7 +10,7 @@ use ferry_core::rejection::{
     WorkflowNotFound,
 };
 use ferry_core::reply::Refused;
-use ferry_core::{Machine, Rejection};
+use ferry_core::{Feature, Machine, Rejection};
 use ferry_types::{Permission, TaskId, WorkflowId};
 
 use super::{Grants, view};
@@ -22,7 +22,7 @@ use crate::state::Services;
 const NO_TASK: u64 = 0;
 
 /// Checks that the caller may propose a command. Also adds the name of the caller to the
-/// registration of a worker.
+/// registration of a worker, and to a dequeue in the name of one.
 ///
 /// A list of settlements can contain leases that the caller may not know. They are changed, so that
 /// the state machine rejects them like leases that do not exist.
@@ -109,7 +109,12 @@ impl CommandCheck<'_> {
                 for queue in &dequeue.queues {
                     self.queue(Permission::Consume, queue)?;
                 }
-                self.worker_name(dequeue.worker.as_deref())?;
+                match &dequeue.worker {
+                    Some(_) if self.machine.has(Feature::WorkerOwners) => {
+                        dequeue.api_key = self.grants.owner().into();
+                    }
+                    worker => self.worker_name(worker.as_deref())?,
+                }
                 self.settlements(&mut dequeue.settle)
             }
             Command::Settle(settle) => self.settlements(&mut settle.items),
@@ -275,7 +280,8 @@ impl CommandCheck<'_> {
         }
     }
 
-    /// Rejects a dequeue in the name of a worker that another API key has registered.
+    /// Below format level 2, rejects a dequeue in the name of a worker that another API key has
+    /// registered.
     fn worker_name(&self, worker: Option<&str>) -> Result<(), Denied> {
         match worker.and_then(|worker| self.machine.worker(worker)) {
             Some(worker) if worker.is_registered() && !self.grants.owns(&worker) => {

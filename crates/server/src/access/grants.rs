@@ -35,7 +35,7 @@ impl<'a> Grants<'a> {
     }
 
     /// Returns the name under which the caller registers workers. Empty if it has all permissions.
-    pub(super) fn owner(&self) -> &'a str {
+    pub(crate) fn owner(&self) -> &'a str {
         self.api_key.map_or("", |api_key| api_key.name)
     }
 

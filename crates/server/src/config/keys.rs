@@ -234,13 +234,19 @@ pub const KEYS: &[ConfigKey] = &[
         "idempotency_keys_max",
         (1_000, 100_000_000),
         limits::IDEMPOTENCY_KEYS_MAX,
-        "Maximum number of stored responses, counted separately for the keys of clients and of nodes. The oldest are deleted first.",
+        "Maximum number of stored responses, counted separately for the keys of clients and of nodes. The API key with the most loses its oldest.",
     ),
     integer(
         "finished_tasks_max",
         (0, 100_000_000),
         limits::FINISHED_TASKS_MAX,
-        "Maximum number of succeeded, cancelled and expired tasks. The oldest are deleted first.",
+        "Maximum number of succeeded, cancelled and expired tasks. The queue with the most loses its oldest.",
+    ),
+    integer(
+        "table_bytes_max",
+        (1 << 20, 1 << 40),
+        limits::TABLE_BYTES_MAX,
+        "Maximum memory of the rows of 1 KiB or more, in each of these tables: stored responses of clients, those of nodes, finished tasks, workers, schedules. Events may use 32 times as much disk.",
     ),
     integer(
         "events_max",
@@ -300,6 +306,18 @@ pub const KEYS: &[ConfigKey] = &[
         default: Fallback::Absent("no limit"),
         meaning: "Keeps the format level of the cluster from rising above this one, so that nodes \
                   can go back to the previous release after an upgrade.",
+    },
+    ConfigKey {
+        name: "reject_entry",
+        kind: Kind::Integer { min: 1, max: 1 << 62 },
+        default: Fallback::Absent("none"),
+        meaning: "Index of a log entry that stops every node, and that all nodes reject instead.",
+    },
+    ConfigKey {
+        name: "reject_entry_on_majority",
+        kind: Kind::Boolean,
+        default: Fallback::Text("false"),
+        meaning: "Reject that entry although a minority of the members does not answer.",
     },
     integer("worker_threads", (1, 256), 1, "Threads of the asynchronous runtime."),
     ConfigKey {

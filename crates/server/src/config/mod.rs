@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use ferry_core::FORMAT_LEVELS;
 use ferry_core::command::TableLimits;
-use ferry_replica::{Bootstrap, LogOptions, ReplicaOptions, StateOptions};
+use ferry_replica::{Bootstrap, LogOptions, RejectedEntry, ReplicaOptions, StateOptions};
 use ferry_tls::Certificates;
 use ferry_types::{ClusterId, NodeAddress, NodeId};
 
@@ -65,6 +65,7 @@ pub struct Config {
     pub memory_free_min_bytes: u64,
     /// The format level of the cluster does not rise above this one.
     pub format_level_max: u32,
+    pub rejected_entry: Option<RejectedEntry>,
     /// Number of threads of the asynchronous runtime. The caller creates the runtime.
     pub worker_threads: usize,
     /// Log level, or directives such as `info,ferry_server=debug`.
@@ -122,6 +123,7 @@ impl Config {
             state_check_interval: STATE_CHECK_INTERVAL,
             format_levels: FORMAT_LEVELS,
             format_level_max: self.format_level_max,
+            rejected_entry: self.rejected_entry,
             table_limits: self.table_limits,
         }
     }
@@ -150,6 +152,7 @@ impl Config {
             table_limits: TableLimits {
                 idempotency_keys_max: values.integer("idempotency_keys_max"),
                 finished_tasks_max: values.integer("finished_tasks_max"),
+                table_bytes_max: values.integer("table_bytes_max"),
                 events_max: values.integer("events_max"),
             },
             waiters_max: count("waiters_max"),
@@ -161,6 +164,10 @@ impl Config {
             log_entries_kept: values.integer("log_entries_kept"),
             disk_free_min_bytes: values.integer("disk_free_min_bytes"),
             memory_free_min_bytes: values.integer("memory_free_min_bytes"),
+            rejected_entry: values.get_integer("reject_entry").map(|index| RejectedEntry {
+                index,
+                on_majority: values.boolean("reject_entry_on_majority"),
+            }),
             format_level_max: values
                 .get_integer("format_level_max")
                 .and_then(|level| level.try_into().ok())

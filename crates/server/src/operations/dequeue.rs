@@ -20,7 +20,9 @@ use tokio::time::{Instant, sleep_until};
 use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind, Routed};
 use super::lease_holders::LeaseHolders;
-use super::queue_check::{QueueCheck, are_paused, check_queues, wake_next_waiters};
+use super::queue_check::{
+    QueueCheck, are_paused, check_queues, registered_worker, wake_next_waiters,
+};
 use crate::access;
 use crate::request::ApiRequest;
 use crate::response::{self, ApiError};
@@ -143,7 +145,7 @@ impl<'a> DequeueOperation<'a> {
         self.is_confirmed &= !self.request.key.may_have_reply();
         let patience = self.router.remaining();
         access::authorize_dequeue(self.services, self.request, &self.dequeue, patience).await?;
-        let worker = self.registered_worker();
+        let worker = registered_worker(self.services, self.request, &self.dequeue);
         let sessions = &self.services.workers.sessions;
         let _connection = worker.as_ref().map(|worker| sessions.connect(worker.as_str()));
         if self.settled.is_none() && !self.dequeue.settle.is_empty() {
@@ -254,19 +256,12 @@ impl<'a> DequeueOperation<'a> {
         Instant::now() >= self.wait_until
     }
 
-    /// Returns the name of the worker if it is registered.
-    fn registered_worker(&self) -> Option<WorkerName> {
-        let worker = self.dequeue.worker.as_ref()?;
-        let is_registered =
-            self.services.replica.view(|_, machine| machine.worker(worker.as_str()).is_some());
-        is_registered.then(|| worker.clone())
-    }
-
     fn check_queues(&self, waiter: Option<&WaiterHandle>) -> QueueCheck {
         if self.has_stored_reply() {
             return QueueCheck::Ready;
         }
-        let worker = self.dequeue.worker.as_ref().map(WorkerName::as_str);
+        let worker = registered_worker(self.services, self.request, &self.dequeue);
+        let worker = worker.as_ref().map(WorkerName::as_str);
         check_queues(&self.services.replica, &self.dequeue.queues, worker, waiter)
     }
 

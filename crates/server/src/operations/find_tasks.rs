@@ -1,6 +1,6 @@
 use ferry_api::TaskList;
 use ferry_core::TaskView;
-use ferry_types::limits::{PAGE_MAX, PAYLOADS_SEARCHED_MAX};
+use ferry_types::limits::{BODY_BYTES_MAX, PAGE_MAX, PAYLOADS_SEARCHED_MAX};
 use ferry_types::{LogIndex, Permission, QueueName, TaskId};
 use memchr::memmem;
 
@@ -34,7 +34,8 @@ pub(crate) async fn find_tasks(
             next = found.last().map(|view| TaskId::new(view.row.id));
             break index;
         }
-        if next.is_none() || searched >= PAYLOADS_SEARCHED_MAX {
+        let bytes: u64 = found.iter().map(|view| view.row.lists_bytes()).sum();
+        if next.is_none() || searched >= PAYLOADS_SEARCHED_MAX || bytes >= BODY_BYTES_MAX as u64 {
             break index;
         }
         tokio::task::yield_now().await;

@@ -20,22 +20,24 @@ pub(super) enum ProposalStep {
     First,
     /// The lease of tasks after a dequeue's settlements were applied.
     Lease,
-    /// A later step of a sweep.
-    Sweep(Sweep),
+    /// A later step of a sweep, with the number of such steps that began at the same position.
+    Sweep(Sweep, u64),
 }
 
 /// Returns a key that is different for each API key and for each step of a request.
 fn step_key(caller: &Caller, key: &IdempotencyKey, step: ProposalStep) -> String {
-    // Keys of clients and names of API keys contain no spaces.
     let key = match caller.restricted() {
-        Some(api_key) => format!(" {api_key} {key}"),
+        Some(api_key) => command::Idempotency::key_of(api_key.as_str(), key.as_str()),
         None => key.as_str().to_owned(),
     };
     match step {
         ProposalStep::First => key,
         ProposalStep::Lease => format!("{key} lease"),
-        ProposalStep::Sweep(Sweep { after, before, done }) => {
+        ProposalStep::Sweep(Sweep { after, before, done }, 0) => {
             format!("{key} from {after} {before} {done}")
+        }
+        ProposalStep::Sweep(Sweep { after, before, done }, repeats) => {
+            format!("{key} from {after} {before} {done} again {repeats}")
         }
     }
 }
@@ -109,8 +111,9 @@ mod tests {
         let steps = [
             ProposalStep::First,
             ProposalStep::Lease,
-            ProposalStep::Sweep(sweep),
-            ProposalStep::Sweep(next),
+            ProposalStep::Sweep(sweep, 0),
+            ProposalStep::Sweep(sweep, 1),
+            ProposalStep::Sweep(next, 0),
         ];
         let keys = steps.map(|step| step_key(&Caller::Anonymous, &key, step));
         let billing = Caller::ApiKey("billing".parse().expect("the name is valid"));

@@ -123,7 +123,7 @@ impl<'a> LeaderRouter<'a> {
             match leader {
                 // The node that forwarded the request looks for the leader again. So does the request
                 // that contains this one.
-                _ if self.request.forwarded.is_some() || self.request.is_part => {
+                _ if self.request.forwarded.is_some() || self.request.part_of.is_some() => {
                     return Err(self.final_error(ApiError::no_leader().retry_after_ms(1)));
                 }
                 _ if !self.request.may_forward && self.kind == RequestKind::Read => {

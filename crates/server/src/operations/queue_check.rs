@@ -1,10 +1,14 @@
 use std::time::Duration;
 
+use ferry_api::CheckedDequeue;
 use ferry_core::Availability;
 use ferry_replica::Replica;
-use ferry_types::{LogIndex, QueueName};
+use ferry_types::{LogIndex, QueueName, WorkerName};
 use tokio::time::Instant;
 
+use crate::access;
+use crate::request::ApiRequest;
+use crate::state::Services;
 use crate::waiters::WaiterHandle;
 
 /// The result of checking queues for tasks that a dequeue can lease.
@@ -66,4 +70,18 @@ pub(super) fn wake_next_waiters(replica: &Replica, queues: &[QueueName], waiter:
 /// Returns true if all of the queues are paused.
 pub(super) fn are_paused(replica: &Replica, queues: &[QueueName]) -> bool {
     replica.view(|_, machine| queues.iter().all(|queue| machine.is_paused(queue.as_str())))
+}
+
+/// Returns the name of the worker if it is registered, and the caller may act for it.
+pub(super) fn registered_worker(
+    services: &Services,
+    request: &ApiRequest,
+    dequeue: &CheckedDequeue,
+) -> Option<WorkerName> {
+    let worker = dequeue.worker.as_ref()?;
+    let is_own = access::view(services, request, |_, machine, grants| {
+        let (name, queues) = (worker.as_str(), dequeue.queues.iter().map(QueueName::as_str));
+        Ok(machine.worker(name).is_some() && !machine.is_namesake(name, grants.owner(), queues))
+    });
+    is_own.is_ok_and(|is_own| is_own).then(|| worker.clone())
 }

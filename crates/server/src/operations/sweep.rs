@@ -78,9 +78,9 @@ pub(crate) async fn run_in_steps<T>(
 ) -> Result<Response, ApiError> {
     request.key.get_or_generate(|| services.forwarder.generate_key());
     let mut router = LeaderRouter::new(services, request, RequestKind::Write);
-    let (mut position, mut all_replayed) = (None, true);
+    let (mut position, mut repeats, mut all_replayed) = (None, 0, true);
     loop {
-        let step = position.map_or(ProposalStep::First, ProposalStep::Sweep);
+        let step = position.map_or(ProposalStep::First, |from| ProposalStep::Sweep(from, repeats));
         let command = || Ok((build(position), ()));
         let outcome = propose(services, request, &mut router, step, command).await?;
         let Applied { index, reply, is_replayed, .. } = match outcome {
@@ -92,6 +92,8 @@ pub(crate) async fn run_in_steps<T>(
         if next.is_none() {
             return Ok(response::mark_replayed(render(index, &result), all_replayed));
         }
+        // A step may use all its work on the dependants of one task.
+        repeats = if next == position { repeats + 1 } else { 0 };
         position = next;
         router.mark_written();
     }

@@ -62,11 +62,11 @@ fn log_bytes(report: &ReportDocument) -> usize {
     report.log.iter().map(String::len).sum()
 }
 
-/// Returns the number of tasks whose payloads fit into a body, at least one.
+/// Returns the number of tasks whose payloads and lists fit into a body, at least one.
 fn fitting(views: &[TaskView]) -> usize {
     let mut bytes = 0;
     let first_beyond = views.iter().position(|view| {
-        bytes += view.row.payload_bytes;
+        bytes += view.row.payload_bytes + view.row.lists_bytes();
         bytes > limits::BODY_BYTES_MAX as u64
     });
     first_beyond.map_or(views.len(), |count| count.max(1))

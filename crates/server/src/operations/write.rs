@@ -2,6 +2,7 @@ use axum::response::Response;
 use ferry_core::command::{NewTask, Operation, RecordChange, Step};
 use ferry_core::{Command, FORMAT_LEVELS, Proposal, Rejection, Reply};
 use ferry_replica::{Answer, Replica};
+use ferry_types::limits::LARGE_ROW_BYTES;
 use ferry_types::{LogIndex, QueueName};
 use hyper::StatusCode;
 
@@ -74,7 +75,7 @@ pub(super) async fn propose<C>(
         let (mut command, context) = build()?;
         let authorized = access::authorize(services, request, &mut command, router.remaining());
         authorized.await.map_err(|error| router.final_error(error))?;
-        if adds_tasks(&command)
+        if needs_space(&command)
             && let Some((node, shortage)) = services.resources.shortage()
         {
             match find_stored_reply(services, request, router, step).await? {
@@ -91,7 +92,7 @@ pub(super) async fn propose<C>(
         // The steps of a sweep are one change.
         let audit = match step {
             ProposalStep::First => access::audit(services, request, &command),
-            ProposalStep::Lease | ProposalStep::Sweep(_) => None,
+            ProposalStep::Lease | ProposalStep::Sweep(..) => None,
         };
         let proposal = Proposal { command: Some(command), idempotency, audit };
         let proposed = services.replica.propose(proposal, router.remaining());
@@ -193,12 +194,14 @@ fn queue_with_new_task(command: &Command) -> Option<QueueName> {
 }
 
 /// Returns true if the command must be rejected during a shortage of disk space or memory, because
-/// it adds tasks or payloads. Firings also add tasks, but `schedules` proposes none during a
-/// shortage.
-fn adds_tasks(command: &Command) -> bool {
+/// it adds tasks, payloads, schedules or a large registration. Ordinary workers are needed to end
+/// the shortage. Firings also add tasks, but `schedules` proposes none during a shortage.
+fn needs_space(command: &Command) -> bool {
     match command {
         Command::Enqueue(_) | Command::SubmitWorkflow(_) => true,
         Command::ChangeTask(change) => change.payload.is_some(),
+        Command::PutSchedule(_) => true,
+        Command::PutWorker(put) => put.settings.footprint() >= 4 * LARGE_ROW_BYTES,
         Command::Dequeue(_)
         | Command::Settle(_)
         | Command::PutQueue(_)
@@ -209,11 +212,9 @@ fn adds_tasks(command: &Command) -> bool {
         | Command::PauseQueue(_)
         | Command::ChangeTasks(_)
         | Command::PutLimit(_)
-        | Command::PutSchedule(_)
         | Command::DeleteSchedule(_)
         | Command::Fire(_)
         | Command::DeleteLimit(_)
-        | Command::PutWorker(_)
         | Command::DrainWorker(_)
         | Command::DeleteWorker(_)
         | Command::EndSessions(_)

@@ -69,8 +69,8 @@ pub(crate) struct ApiRequest {
     pub(crate) forwarded: Option<ForwardedHeaders>,
     /// False if the client sent `forward=false`.
     pub(crate) may_forward: bool,
-    /// True for one of several combined writes. They are only forwarded together.
-    pub(crate) is_part: bool,
+    /// Number of the combined writes that this is one of. They are only forwarded together.
+    pub(crate) part_of: Option<usize>,
     pub(crate) received_at: Instant,
     /// Time limit of the request, excluding the time that a dequeue waits for tasks.
     pub(crate) timeout: Duration,
@@ -116,7 +116,7 @@ impl ApiRequest {
             access,
             forwarded,
             may_forward,
-            is_part: false,
+            part_of: None,
             received_at,
             timeout,
             _body_memory: reservation,
@@ -124,7 +124,12 @@ impl ApiRequest {
     }
 
     /// Returns one of the combined writes in this request as a request of its own.
-    pub(crate) fn part(&self, write: CombinedWrite, access: Access) -> Result<Self, ApiError> {
+    pub(crate) fn part(
+        &self,
+        write: CombinedWrite,
+        writes: usize,
+        access: Access,
+    ) -> Result<Self, ApiError> {
         let CombinedWrite { path, idempotency_key, traceparent, body } = write;
         let key = idempotency_key.parse();
         let key = key.map_err(|invalid| ApiError::invalid_name("idempotency_key", &invalid))?;
@@ -145,7 +150,7 @@ impl ApiRequest {
             caller: self.caller.clone(),
             access,
             forwarded: None,
-            is_part: true,
+            part_of: Some(writes),
             _body_memory: None,
             ..*self
         })

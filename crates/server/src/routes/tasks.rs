@@ -13,6 +13,7 @@ use ferry_core::command::{
 use ferry_core::rejection::QueueNotFound;
 use ferry_core::reply::TaskChanged;
 use ferry_core::{Machine, Rejection, Reply, TaskView};
+use ferry_types::limits::BODY_BYTES_MAX;
 use ferry_types::{LogIndex, Permission, QueueName, TaskId};
 use hyper::StatusCode;
 use hyper::header::{HeaderName, HeaderValue};
@@ -354,11 +355,18 @@ async fn changed_task(
     services: &Services,
     request: &ApiRequest,
     index: LogIndex,
-    view: TaskView,
+    mut view: TaskView,
     payload: Option<Bytes>,
 ) -> Result<TaskDocument, ApiError> {
-    // With their payloads, the response to a small request with many writes could have a gigabyte.
-    if payload.is_some() || request.is_part {
+    // With their payloads and lists, the response to a small request with many writes could have a
+    // gigabyte.
+    if request
+        .part_of
+        .is_some_and(|writes| view.row.lists_bytes() > (BODY_BYTES_MAX / writes) as u64)
+    {
+        view.row.clear_lists();
+    }
+    if payload.is_some() || request.part_of.is_some() {
         return Ok(translate::task_document(view, payload, None, services.replica.time_offset()));
     }
     // The change was made, so the response must not say that nothing was written.

@@ -7,13 +7,13 @@ use ferry_api::{Heartbeat, WorkerDocument, WorkerList, WorkerSettings};
 use ferry_core::command::{Command, DeleteWorker, DrainWorker, PutWorker, TaskFilter};
 use ferry_core::rejection::{Rejection, WorkerNotFound};
 use ferry_core::reply::{WorkerDrained, WorkerPut};
-use ferry_core::{Direction, Machine, Reply, StateName, WorkerLeases, WorkerView};
+use ferry_core::{Direction, Machine, Reply, StateName, TaskView, WorkerLeases, WorkerView};
 use ferry_types::limits::PAGE_MAX;
 use ferry_types::{LogIndex, Permission, QueueName, WorkerName};
 use futures::StreamExt;
 use hyper::StatusCode;
 
-use crate::access;
+use crate::access::{self, Grants};
 use crate::operations::{
     LeaderRouter, ReadTarget, RequestKind, Routed, prepare_read, propose_and_respond,
 };
@@ -65,7 +65,7 @@ pub(super) async fn get(
         if !grants.may_read_worker(&view) {
             return Err(ApiError::rejected(&worker_not_found(&worker), index));
         }
-        Ok(document_with_leases(machine, view).map(|document| (index, document)))
+        Ok(document_with_leases(machine, grants, view).map(|document| (index, document)))
     })?;
     let (index, document) = match registered {
         Some(found) => found,
@@ -97,7 +97,10 @@ async fn unregistered(
             })?;
         let rejected = |rejection| ApiError::rejected(&rejection, index);
         let (views, next) = found.map_err(rejected)?;
-        tasks.extend(views);
+        tasks.extend(views.into_iter().map(|mut view| {
+            view.row.clear_lists();
+            view
+        }));
         if next.is_some() && tasks.len() < PAGE_MAX {
             after = next;
             tokio::task::yield_now().await;
@@ -322,8 +325,17 @@ fn worker_not_found(worker: &WorkerName) -> Rejection {
     Rejection::WorkerNotFound(WorkerNotFound { worker: worker.as_str().into() })
 }
 
-fn document_with_leases(machine: &Machine, view: WorkerView<'_>) -> Option<WorkerDocument> {
-    let tasks = view.held.iter().filter_map(|task| machine.task(*task));
+/// A worker can lease tasks of any queue, so each lease needs the permission for its own.
+fn document_with_leases(
+    machine: &Machine,
+    grants: &Grants<'_>,
+    view: WorkerView<'_>,
+) -> Option<WorkerDocument> {
+    let is_visible = |task: &TaskView| {
+        let allows = |permission| grants.allows(permission, task.queue.as_str());
+        allows(Permission::Read) || grants.owns(&view) && allows(Permission::Consume)
+    };
+    let tasks = view.held.iter().filter_map(|task| machine.task(*task)).filter(is_visible);
     let leases =
         tasks.filter_map(|task| translate::worker_lease(&task, machine.time_offset())).collect();
     let document = document_with_start(machine, view)?;

@@ -74,14 +74,14 @@ async fn execute(
     writes: Vec<CombinedWrite>,
 ) -> Vec<Response> {
     let mut responses = Vec::with_capacity(writes.len());
-    let mut writes = writes.into_iter();
+    let (count, mut writes) = (writes.len(), writes.into_iter());
     while writes.len() > 0 {
         let (mut group, mut bytes) = (Vec::new(), 0);
         while bytes < ENTRY_BYTES_MAX
             && let Some(write) = writes.next()
         {
             bytes += write.body.as_ref().map_or(0, |body| body.get().len());
-            let started = start(services.clone(), request, write);
+            let started = start(services.clone(), request, write, count);
             group.push(started.unwrap_or_else(|error| err(error).boxed()));
         }
         responses.extend(join_all(group).await.into_iter().map(IntoResponse::into_response));
@@ -94,13 +94,14 @@ fn start(
     services: Services,
     combined: &ApiRequest,
     write: CombinedWrite,
+    writes: usize,
 ) -> Result<BoxFuture<'static, Result<Response, ApiError>>, ApiError> {
     let find = |route: &Route| Some((*route, route.parameter_in(&write.path)?.to_owned()));
     let Some((route, parameter)) = routes::COMBINABLE.iter().find_map(find) else {
         let paths = routes::COMBINABLE.map(|route| route.path).join(", ");
         return Err(ApiError::invalid("path", format!("must be one of {paths}")));
     };
-    let request = combined.part(write, route.access)?;
+    let request = combined.part(write, writes, route.access)?;
     let lease = || PathParam::parse(&parameter);
     Ok(match route {
         routes::ENQUEUE => tasks::enqueue(PathParam::parse(&parameter)?, services, request).boxed(),

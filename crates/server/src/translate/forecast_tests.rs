@@ -53,7 +53,12 @@ impl Load {
 
     fn apply(&mut self, at_ms: u64, command: Command) -> Option<Reply> {
         self.index += 1;
-        let limits = TableLimits { idempotency_keys_max: 1, finished_tasks_max: 1, events_max: 1 };
+        let limits = TableLimits {
+            idempotency_keys_max: 1,
+            finished_tasks_max: 1,
+            events_max: 1,
+            table_bytes_max: 0,
+        };
         let proposals = vec![Proposal { command: Some(command), idempotency: None, audit: None }];
         let entry = Entry { at_ms, limits, proposals, node: 1, ..Entry::default() };
         let applied = self.machine.apply(LogIndex::new(self.index), entry);
@@ -63,7 +68,7 @@ impl Load {
     /// Settles the worker's task, if any, and leases the next one.
     fn dequeue(&mut self, at_ms: u64, worker: u32, settle: Vec<Settlement>) {
         let (queues, name) = (vec!["mail".to_owned()], Some(format!("worker-{worker}")));
-        let dequeue = Dequeue { queues, max: 1, lease_ms: None, worker: name, settle };
+        let dequeue = Dequeue { queues, max: 1, worker: name, settle, ..Dequeue::default() };
         let reply = self.apply(at_ms, Command::Dequeue(dequeue));
         let Some(Reply::Dequeued(dequeued)) = reply else { panic!("{reply:?}") };
         match dequeued.leases.first() {

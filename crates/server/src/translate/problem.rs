@@ -72,6 +72,12 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
             let problem = with(Code::QuotaExceeded, "delete a queue first");
             Problem { limit: Some(limit.limit), retry_after_ms: Some(1_000), ..problem }
         }
+        Rejection::TableFull(full) => {
+            let problem = with(Code::QuotaExceeded, "delete large ones, or raise table_bytes_max");
+            Problem { limit: Some(full.limit), retry_after_ms: Some(1_000), ..problem }
+        }
+        // The leader proposes the command again, so no client gets this error.
+        Rejection::Deferred(_) => with(Code::NoLeader, "try again"),
         Rejection::LimitNotFound(_) => {
             with(Code::LimitNotFound, "create the limit or check its name")
         }

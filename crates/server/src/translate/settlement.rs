@@ -21,6 +21,7 @@ pub(crate) fn dequeue<'a>(
     Command::Dequeue(command::Dequeue {
         queues: dequeue.queues.iter().map(|queue| queue.as_str().into()).collect(),
         max: dequeue.max,
+        api_key: String::new(),
         lease_ms: dequeue.lease_ms,
         worker: dequeue.worker.as_ref().map(|worker| worker.as_str().into()),
         settle: settle.cloned().map(settlement).collect(),

@@ -54,8 +54,12 @@ impl History {
             idempotency,
         };
         let proposals = self.proposals(index).into_iter().map(proposal);
-        let limits =
-            TableLimits { idempotency_keys_max: 20, finished_tasks_max: 1000, events_max: 50 };
+        let limits = TableLimits {
+            idempotency_keys_max: 20,
+            finished_tasks_max: 1000,
+            events_max: 50,
+            table_bytes_max: 0,
+        };
         let entry = Entry {
             at_ms: 1_000_000 + index,
             limits,
