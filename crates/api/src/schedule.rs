@@ -22,7 +22,8 @@ const DEFAULT_TIMEZONE: &str = "UTC";
 pub struct ScheduleSettings {
     /// A cron expression: minute, hour, day of month, month and day of week, optionally with
     /// seconds first. If day of month and day of week are both restricted, only one of them has to
-    /// match.
+    /// match. `5/15` is stored as `5-59/15`, and `@hourly`, `@daily`, `@midnight`, `@weekly`,
+    /// `@monthly`, `@yearly` and `@annually` as five fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = CRON_BYTES_MAX))]
     pub cron: Option<String>,

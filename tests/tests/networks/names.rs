@@ -69,6 +69,20 @@ async fn a_leader_is_replaced_while_the_name_server_hangs() {
 }
 
 #[tokio::test]
+async fn restarted_followers_elect_a_leader_while_the_name_server_hangs() {
+    let mut cluster = prepare();
+    start_all(&mut cluster).await;
+    let leader = cluster.leader().await;
+    for id in cluster.others(leader) {
+        cluster.node(id).kill();
+        start(&mut cluster, id);
+        cluster.wait_ready(id).await;
+    }
+    answer(&cluster, "hang");
+    fail_over(&mut cluster).await;
+}
+
+#[tokio::test]
 async fn a_leader_is_replaced_while_lookups_fail_and_the_nodes_warn() {
     let mut cluster = prepare();
     start_all(&mut cluster).await;

@@ -203,6 +203,20 @@ async fn a_firing_into_a_full_queue_is_skipped() {
 }
 
 #[tokio::test]
+async fn short_forms_of_cron_are_stored_as_older_leaders_read_them() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    for (name, cron, stored) in
+        [("a", "@daily", "0 0 * * *"), ("b", "5/15 * * * *", "5-59/15 * * * *")]
+    {
+        let path = format!("/v1/schedules/{name}");
+        let body = json!({"cron": cron, "queue": "ticks", "task": {"payload": 1}});
+        client.put(&path, body).await.expect(201);
+        assert_eq!(client.get(&path).await.expect(200)["cron"], stored);
+    }
+}
+
+#[tokio::test]
 async fn invalid_schedules_are_rejected_with_field_and_position() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
@@ -216,7 +230,7 @@ async fn invalid_schedules_are_rejected_with_field_and_position() {
         (cron("61 * * * *", "UTC"), "cron", Some(1)),
         (cron("0 9 * * FOO", "UTC"), "cron", Some(9)),
         (cron("* * * *", "UTC"), "cron", Some(8)),
-        (cron("@daily", "UTC"), "cron", Some(7)),
+        (cron("@reboot", "UTC"), "cron", Some(1)),
         (cron("0 9 * * *", "Europe/Berlln"), "timezone", Some(12)),
         (cron("0 9 * * *", ""), "timezone", Some(1)),
         (cron(&"1,".repeat(200), "UTC"), "cron", None),

@@ -42,6 +42,7 @@ struct SharedHeaders {
     )]
     timeout: Option<u64>,
     /// A key that you choose for this write. Repeating the write with the same key is safe.
+    /// Quotes around the key are ignored from format level 2 on.
     #[schemars(rename = "Idempotency-Key", regex(pattern = "^[!-~]{1,255}$"))]
     key: Option<String>,
 }
@@ -69,8 +70,9 @@ pub(super) struct EnqueueHeaders {
 
 #[derive(JsonSchema)]
 pub(super) struct ResultHeaders {
-    /// `wait=SECONDS`, from 0 to 60: the maximum time to wait until the task ends (RFC 7240).
-    #[schemars(rename = "Prefer", regex(pattern = "^wait=([0-9]|[1-5][0-9]|60)$"))]
+    /// `wait=SECONDS`: the maximum time to wait until the task ends (RFC 7240). More than 60 counts
+    /// as 60.
+    #[schemars(rename = "Prefer", regex(pattern = "^wait=[0-9]+$"))]
     prefer: Option<String>,
 }
 

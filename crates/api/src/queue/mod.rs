@@ -61,9 +61,9 @@ pub struct QueueSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub ttl_ms: Option<u64>,
-    /// The time for which succeeded, cancelled and expired tasks are kept, in milliseconds. The
-    /// oldest are deleted earlier if the cluster has more than 1,000,000. With 0, tasks are deleted
-    /// at once: a repeated ack or a request for the result returns 404.
+    /// The time for which succeeded, cancelled and expired tasks are kept, in milliseconds. If the
+    /// cluster has more than 1,000,000, the queue with the most loses its oldest earlier. With 0,
+    /// tasks are deleted at once: a repeated ack or a request for the result returns 404.
     #[serde(deserialize_with = "json::or_result_retention")]
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub result_retention_ms: u64,

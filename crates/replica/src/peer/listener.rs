@@ -96,6 +96,15 @@ impl PeerService {
             || server.current_leader == Some(node)
     }
 
+    /// Looks up the names of the members. A follower may first connect to another one in an
+    /// election, when the name server may have failed together with the leader.
+    fn prepare_names(&self) {
+        let server = self.raft.server_metrics().borrow_watched().clone();
+        for (_, member) in server.membership_config.nodes() {
+            stream::names::prepare(&member.address.peer);
+        }
+    }
+
     /// Returns false if the node was removed from the cluster.
     fn may_stay_connected(&self, node: u64) -> bool {
         let server = self.raft.server_metrics().borrow_watched().clone();
@@ -131,6 +140,7 @@ impl Listener {
                 () = service.stop.cancelled() => break,
                 accepted = self.tcp.accept() => accepted,
                 _ = revoke.tick() => {
+                    service.prepare_names();
                     service.admissions.revoke(|node| service.may_stay_connected(node));
                     continue;
                 }

@@ -1,6 +1,6 @@
 //! The transport of connections between nodes: TCP, and TLS 1.3 if the nodes have certificates.
 
-mod names;
+pub(super) mod names;
 
 use std::io;
 use std::time::Duration;

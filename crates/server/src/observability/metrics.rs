@@ -92,7 +92,6 @@ pub(crate) struct HttpMetrics {
     routes: [RouteMetrics; routes::PATHS.len() + 1],
 }
 
-#[derive(Default)]
 struct RouteMetrics {
     /// Number of responses by status.
     statuses: Mutex<BTreeMap<u16, u64>>,
@@ -104,7 +103,11 @@ impl Default for HttpMetrics {
         Self {
             in_flight: AtomicU64::default(),
             connections: AtomicU64::default(),
-            routes: std::array::from_fn(|_| RouteMetrics::default()),
+            routes: std::array::from_fn(|_| RouteMetrics {
+                // Prometheus sees no increase in the first value of a series.
+                statuses: Mutex::new([(503, 0), (504, 0)].into()),
+                seconds: Histogram::default(),
+            }),
         }
     }
 }
@@ -363,6 +366,8 @@ mod tests {
         let tasks = "route=\"/v1/queues/{queue}/tasks\"";
         for expected in [
             format!("ferry_http_requests_total{{{tasks},status=\"201\"}} 2\n"),
+            format!("ferry_http_requests_total{{{tasks},status=\"503\"}} 0\n"),
+            format!("ferry_http_requests_total{{{tasks},status=\"504\"}} 0\n"),
             format!("ferry_http_request_seconds_bucket{{{tasks},le=\"0.002\"}} 1\n"),
             format!("ferry_http_request_seconds_bucket{{{tasks},le=\"+Inf\"}} 2\n"),
             "ferry_http_requests_total{route=\"/v1/leases/settle\",status=\"200\"} 1\n".into(),

@@ -10,6 +10,7 @@
 use croner::parser::CronParser;
 use ferry_api::InvalidField;
 use ferry_types::Timestamp;
+use ferry_types::limits::CRON_BYTES_MAX;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
@@ -37,6 +38,17 @@ const HOUR: usize = 2;
 const DAY_OF_MONTH: usize = 3;
 const DAY_OF_WEEK: usize = 5;
 
+/// Names for whole expressions.
+const NICKNAMES: [(&str, &str); 7] = [
+    ("@hourly", "0 * * * *"),
+    ("@daily", "0 0 * * *"),
+    ("@midnight", "0 0 * * *"),
+    ("@weekly", "0 0 * * 0"),
+    ("@monthly", "0 0 1 * *"),
+    ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
+];
+
 /// Number of years that are searched for the next firing. February 29 can be eight years after the
 /// previous one.
 const YEARS_MAX: i16 = 12;
@@ -45,6 +57,8 @@ const YEAR_MAX: i16 = 5_000;
 
 /// The times of a cron expression in a time zone.
 pub(crate) struct Calendar {
+    /// The expression without nicknames and steps such as `5/15`, which older leaders cannot read.
+    expression: String,
     /// Six fields, of which the first contains the seconds.
     fields: String,
     zone: TimeZone,
@@ -58,6 +72,7 @@ pub(crate) struct Calendar {
 impl Calendar {
     /// Parses an expression and the name of its time zone.
     pub(super) fn new(expression: &str, timezone: &str) -> Result<Self, InvalidField> {
+        let expression = without_nickname(expression)?;
         let fields = six_fields(expression)?;
         for (index, (position, field)) in fields.iter().enumerate() {
             if let Some(rule) = FIELDS[index].broken_rule(index, field) {
@@ -70,8 +85,20 @@ impl Calendar {
         // As in Vixie cron, `*/2` also counts as a star.
         let needs_both_days =
             [DAY_OF_MONTH, DAY_OF_WEEK].iter().any(|day| fields[*day].1.starts_with(['*', '?']));
-        let fields = fields.map(|(_, field)| field).join(" ");
-        Ok(Self { fields, zone: find_zone(timezone)?, is_hourly, needs_both_days })
+        let expanded: [_; 6] = std::array::from_fn(|index| FIELDS[index].expand(fields[index].1));
+        let expression = if expanded == fields.map(|(_, field)| field) {
+            expression.to_owned()
+        } else {
+            let omitted = FIELDS.len() - expression.split_whitespace().count();
+            expanded[omitted..].join(" ")
+        };
+        if expression.len() > CRON_BYTES_MAX {
+            let detail =
+                format!("must have at most {CRON_BYTES_MAX} bytes with `5/15` as `5-59/15`");
+            return Err(InvalidField::new("cron", detail));
+        }
+        let fields = expanded.join(" ");
+        Ok(Self { expression, fields, zone: find_zone(timezone)?, is_hourly, needs_both_days })
     }
 
     /// Returns the first firing after `after`, or `None` if there is none within [`YEARS_MAX`]
@@ -81,6 +108,11 @@ impl Calendar {
         let after = after.ok()?;
         let next = if self.is_hourly { self.next_elapsed(after) } else { self.next_local(after) };
         Some(Timestamp::from_millis(u64::try_from(next?.as_millisecond()).ok()?))
+    }
+
+    /// Returns the expression in the form that is stored.
+    pub(super) fn expression(&self) -> &str {
+        &self.expression
     }
 
     /// Returns the canonical name of the time zone.
@@ -140,11 +172,22 @@ impl Calendar {
 }
 
 impl Field {
+    /// Adds the end to each step that has only a start: `5/15` becomes `5-59/15`.
+    fn expand(&self, value: &str) -> String {
+        let is_single = |start: &str| !start.is_empty() && start.chars().all(char::is_alphanumeric);
+        let parts = value.split(',').map(|part| match part.split_once('/') {
+            Some((start, step)) if is_single(start) => format!("{start}-{}/{step}", self.max),
+            Some(_) | None => part.to_owned(),
+        });
+        parts.collect::<Vec<_>>().join(",")
+    }
+
     /// Returns the rule that `value` breaks, if any.
     fn broken_rule(&self, index: usize, value: &str) -> Option<String> {
         let Self { name, range, max, has_names } = self;
+        let expanded = self.expand(value);
         let mut fields = ["*"; 6];
-        fields[index] = value;
+        fields[index] = &expanded;
         // `croner` accepts the name of a month as an hour.
         let has_unknown_name = !has_names && value.contains(|c: char| c.is_ascii_alphabetic());
         if has_unknown_name || CronParser::new().parse(&fields.join(" ")).is_err() {
@@ -166,6 +209,20 @@ pub(super) fn never_fires(expression: &str) -> InvalidField {
          selected month"
     );
     InvalidField::new("cron", detail).at(position)
+}
+
+/// Returns the five fields for a nickname such as `@daily`, and any other expression unchanged.
+fn without_nickname(expression: &str) -> Result<&str, InvalidField> {
+    let name = expression.trim();
+    if !name.starts_with('@') {
+        return Ok(expression);
+    }
+    let found = NICKNAMES.iter().find(|(nickname, _)| nickname.eq_ignore_ascii_case(name));
+    found.map(|(_, fields)| *fields).ok_or_else(|| {
+        let known = NICKNAMES.map(|(nickname, _)| nickname).join(", ");
+        let detail = format!("has the unknown name {name:?} at character 1; use one of {known}");
+        InvalidField::new("cron", detail).at(1)
+    })
 }
 
 /// Returns the fields and the positions of their first characters. If there are only five, adds `0`

@@ -156,6 +156,26 @@ fn a_leap_day_can_be_eight_years_away() {
 }
 
 #[test]
+fn nicknames_and_steps_without_an_end_are_expanded() {
+    for (expression, stored) in [
+        ("@daily", "0 0 * * *"),
+        (" @Weekly ", "0 0 * * 0"),
+        ("5/15 * * * *", "5-59/15 * * * *"),
+        ("0/20 1,5/15 */2 2/10 FEB/3 *", "0-59/20 1,5-59/15 */2 2-31/10 FEB-12/3 *"),
+        ("0 0 * * MON/2", "0 0 * * MON-7/2"),
+        ("0  9-17/2 * * *", "0  9-17/2 * * *"),
+    ] {
+        let calendar = Calendar::new(expression, "UTC").expect("the expression is valid");
+        assert_eq!(calendar.expression(), stored);
+    }
+    assert_eq!(
+        berlin("5/15 * * * *", "2026-01-01T11:30:00Z"),
+        ["01-01 12:35:00 +01:00", "01-01 12:50:00 +01:00", "01-01 13:05:00 +01:00"]
+    );
+    assert_eq!(berlin("@daily", "2026-01-01T11:30:00Z")[0], "01-02 00:00:00 +01:00");
+}
+
+#[test]
 fn errors_have_a_position() {
     let error = |expression: &str| {
         let error = Calendar::new(expression, "UTC").err().expect("the expression is invalid");
@@ -170,7 +190,10 @@ fn errors_have_a_position() {
     assert_eq!(error("0 0 9 * FEV *"), (month.into(), Some(9)));
     assert_eq!(error("* * * *").1, Some(8));
     assert_eq!(error("* * * * * * 2030").1, Some(13));
-    assert_eq!(error("@daily").1, Some(7));
+    assert_eq!(error("@reboot").1, Some(1));
+    assert_eq!(error("5/15 24/2 * * *").1, Some(6));
+    assert_eq!(error("5/60 * * * *").1, Some(1));
+    assert_eq!(error(&format!("{}1 * * * *", "1/2,".repeat(50))).1, None);
     assert_eq!(error("").1, Some(1));
     let never = "`cron` never fires, because the day of month at character 5 does not exist in any \
                  selected month";

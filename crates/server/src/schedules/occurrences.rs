@@ -26,7 +26,7 @@ impl Occurrences {
     }
 
     /// Returns the first firing of a schedule that is created at `now`, and its recurrence with the
-    /// canonical name of the time zone.
+    /// expanded expression and the canonical name of the time zone.
     pub(crate) fn first(
         recurrence: Recurrence,
         now: Timestamp,
@@ -35,9 +35,10 @@ impl Occurrences {
         let occurrences = Self::parse(&recurrence, offset)?;
         let next = occurrences.next_after(now);
         match (recurrence, occurrences, next) {
-            (Recurrence::Cron(cron), Self::Calendar(calendar, _), Some(next)) => {
+            (Recurrence::Cron(_), Self::Calendar(calendar, _), Some(next)) => {
+                let expression = calendar.expression().to_owned();
                 let timezone = calendar.zone_name().to_owned();
-                Ok((next, Recurrence::Cron(Cron { timezone, ..cron })))
+                Ok((next, Recurrence::Cron(Cron { expression, timezone })))
             }
             (Recurrence::Cron(cron), _, None) => Err(never_fires(&cron.expression)),
             (recurrence, _, next) => Ok((next.unwrap_or(Timestamp::MAX), recurrence)),

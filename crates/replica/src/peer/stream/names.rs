@@ -47,6 +47,15 @@ pub(super) async fn connect(address: &str) -> io::Result<TcpStream> {
     }
 }
 
+/// Looks up a name that has no addresses yet, so that they are known when they are needed.
+pub(in crate::peer) fn prepare(address: &str) {
+    let has_addresses = |name: &Name| matches!(*name.addresses.borrow(), Some(Ok(_)));
+    let is_known = names().get(address).is_some_and(has_addresses);
+    if !is_known && address.parse::<SocketAddr>().is_err() {
+        look_up(address);
+    }
+}
+
 /// Starts a lookup, unless one is running.
 fn look_up(address: &str) -> watch::Receiver<Addresses> {
     let mut names = names();
