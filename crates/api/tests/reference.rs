@@ -56,6 +56,7 @@ fn page(document: &Value) -> String {
          [codes](#problemcode). This page is generated from the OpenAPI document, which every node \
          serves at `/openapi.json`.\n",
     );
+    large_tasks(&mut out);
     newer_nodes(&mut out, &components["schemas"]);
     out.push_str("\n## Common parameters\n\nEach route lists those that it accepts.\n\n");
     for (_, parameter) in object(&components["parameters"]) {
@@ -82,6 +83,19 @@ fn page(document: &Value) -> String {
         line(&mut out, &format!("| `{code}` | {status} |"));
     }
     out
+}
+
+fn large_tasks(out: &mut String) {
+    out.push_str(
+        "\n## Large tasks\n\n\
+         The lists of a task are its labels, locks, dependencies and requirements. If they are \
+         large, responses can be shorter:\n\n\
+         - A dequeue or a page can contain fewer tasks than you asked for.\n\
+         - `POST /v1/writes` returns an existing task without its lists if they exceed the share \
+         of that write in 4 MiB.\n\
+         - The response to a repeated request lacks lists of 1 KiB or more, but only if the task \
+         has been deleted since.\n",
+    );
 }
 
 fn newer_nodes(out: &mut String, schemas: &Value) {
