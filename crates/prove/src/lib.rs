@@ -27,7 +27,7 @@ pub use report::report;
 pub use run::{Subject, run};
 pub use server::Server;
 pub use verdict::{FaultSummary, Property, Verdict};
-pub use workload::{RunningWorkload, Workload};
+pub use workload::{RunningWorkload, Workload, send_expensive_requests};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use ferry_prove::check::STEADY_TIME;
-use ferry_prove::{Error, Experiment, Limits, Workload};
+use ferry_prove::{Error, Experiment, Limits, Workload, send_expensive_requests};
 use nix::sys::resource::{Resource, setrlimit};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
 use crate::faults::{self, Fault};
@@ -77,7 +77,10 @@ async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Erro
     let limits = Limits { tasks: random::pick(&[8, 100]), leases: random::pick(&[3, 20]) };
     let mut experiment = Experiment::start(workload, limits, true).await?;
     let under_faults = async {
-        faults::run(&cluster, &faults, Duration::from_secs(seconds)).await;
+        tokio::select! {
+            () = faults::run(&cluster, &faults, Duration::from_secs(seconds)) => {}
+            Err(error) = expensive_requests(&cluster) => return Err(error),
+        }
         experiment.load.wait_for_enqueues(5).await?;
         experiment.finish().await
     };
@@ -94,4 +97,13 @@ async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Erro
         }
     }
     faults::set_time(&cluster).await
+}
+
+/// Sends expensive requests at random times, in some runs.
+async fn expensive_requests(cluster: &Cluster) -> Result<(), Error> {
+    for round in 0..random::pick(&[0, 0, 2]) {
+        sleep(random::millis(0..30_000)).await;
+        send_expensive_requests(&random::pick(&cluster.servers), round).await?;
+    }
+    Ok(())
 }

@@ -1,4 +1,5 @@
 mod client;
+mod expensive;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,6 +9,8 @@ use tokio::task::JoinSet;
 
 use self::client::{Client, counts};
 use crate::{Error, History, Operation, Server, wait_for};
+
+pub use self::expensive::send_expensive_requests;
 
 /// Time in which the workers must empty the queue after the producers have stopped.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(90);
