@@ -186,7 +186,11 @@ fn the_format_page_lists_every_keyspace() {
                 coded.insert((tag(keyspace), "nothing".into()));
             }
             Keyspace::Queue => drop(coded.insert((tag(keyspace), "u32".into()))),
-            Keyspace::Limit | Keyspace::Worker | Keyspace::Schedule | Keyspace::ApiKey => {
+            Keyspace::Limit
+            | Keyspace::Worker
+            | Keyspace::Schedule
+            | Keyspace::ApiKey
+            | Keyspace::ReleasedLock => {
                 coded.insert((tag(keyspace), "text".into()));
             }
             Keyspace::Wait => drop(coded.insert((tag(keyspace), "u64, u64".into()))),

@@ -12,8 +12,9 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::{Config, LogStorage, StateMachine};
-use crate::apply::applier::Applier;
+use crate::apply::applier::{Applier, Recovery};
 use crate::apply::divergence::StateChecks;
+use crate::apply::marker::Marker;
 use crate::background::FailStop;
 use crate::leadership::known_commit::KnownCommit;
 use crate::propose::clock::SharedClock;
@@ -35,8 +36,11 @@ impl StoreBuilder<Config, LogStorage, StateMachine, TempDir> for RealStore {
         let (effects, _) = mpsc::unbounded_channel();
         let fail_stop = FailStop::new();
         let (checks, _) = StateChecks::new(Duration::from_secs(1), fail_stop.clone());
-        let (applier, thread) = Applier::start(opened, clock, effects, fail_stop.clone(), checks)
-            .expect("the thread starts");
+        let recovery =
+            Recovery { marker: Marker::open(dir.path(), Default::default()), rejected: None };
+        let (applier, thread) =
+            Applier::start(opened, clock, effects, fail_stop.clone(), checks, recovery)
+                .expect("the thread starts");
         self.apply_threads.send(thread).expect("the test has the receiver");
         Ok((
             dir,
