@@ -245,8 +245,9 @@ fn row(key: &ConfigKey) -> String {
 fn the_example_file_has_all_settings_with_their_defaults() {
     let path = repository().join("deploy/ferry.toml");
     let text = std::fs::read_to_string(&path).expect("the file exists");
-    // This setting is a comment, because a copy of the file must not hold the level back.
+    // These settings are comments, because a copy of the file must not use them.
     let text = text.replace("# format_level_max =", "format_level_max =");
+    let text = text.replace("# reject_entry =", "reject_entry =");
     let table: toml::Table = text.parse().expect("the file is valid TOML");
     let names: Vec<&str> = table.keys().map(String::as_str).collect();
     for key in KEYS {

@@ -9,23 +9,25 @@ use serde_json::{Value, json};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Starts a node whose allocations fail beyond 1 GiB.
-fn start_capped(cluster: &mut Cluster, id: u64, flags: &[&str]) {
+/// Starts a node whose allocations fail beyond a number of MiB.
+fn start_capped(cluster: &mut Cluster, id: u64, mib: u64, flags: &[&str]) {
     let node = cluster.node(id);
     let (serve, mut shell) = (node.command(), Command::new("sh"));
-    shell.args(["-c", r#"ulimit -c 0 && ulimit -d 1048576 && exec "$@""#, "sh"]);
+    let script = format!(r#"ulimit -c 0 && ulimit -d {} && exec "$@""#, mib << 10);
+    shell.args(["-c", &script, "sh"]);
     shell.arg(serve.get_program()).args(serve.get_args()).args(flags).env_clear();
     node.start_as(shell);
 }
 
-/// Returns the cluster at a format level, and a client for its leader.
-async fn capped_cluster(level: i64) -> (Cluster, Client) {
-    let mut cluster = Cluster::builder(3).setting("format_level_max", level).prepare();
-    (1..=3).for_each(|id| start_capped(&mut cluster, id, &[]));
+/// Returns the cluster, and a client for its leader.
+async fn capped_cluster() -> (Cluster, Client) {
+    let mut cluster = Cluster::builder(3).prepare();
+    (1..=3).for_each(|id| start_capped(&mut cluster, id, 1_024, &[]));
     cluster.wait_all_ready().await;
     let client = cluster.client(cluster.leader().await);
-    let has_level = async || client.get("/v1/cluster").await.body["format_level"] == level;
-    wait::until("the format level", has_level).await;
+    let has_level =
+        async || client.get("/v1/cluster").await.body["format_level"].as_u64() >= Some(2);
+    wait::until("format level 2", has_level).await;
     (cluster, client)
 }
 
@@ -84,7 +86,7 @@ fn conflicts(on_conflict: &str) -> Value {
 
 #[tokio::test]
 async fn thousands_of_types_with_the_same_locks_expire_and_are_purged() {
-    let (mut cluster, client) = capped_cluster(2).await;
+    let (mut cluster, client) = capped_cluster().await;
     let locks: Vec<String> = (0..100).map(|n| format!("l{n}")).collect();
     let task = |n| json!({"payload": 0, "type": format!("t{n}"), "locks": locks, "ttl_ms": 5_000});
     enqueue_all(&client, "ttl", 0..8_000, task).await;
@@ -102,7 +104,7 @@ async fn thousands_of_types_with_the_same_locks_expire_and_are_purged() {
 
 #[tokio::test]
 async fn conflicts_with_the_largest_task_get_small_replies() {
-    let (mut cluster, client) = capped_cluster(2).await;
+    let (mut cluster, client) = capped_cluster().await;
     let id = largest_task(&client).await;
     for (number, on_conflict) in ["return", "replace"].repeat(4).into_iter().enumerate() {
         let (key, body) = (format!("k{number}"), conflicts(on_conflict));
@@ -127,7 +129,7 @@ async fn conflicts_with_the_largest_task_get_small_replies() {
 
 #[tokio::test]
 async fn a_task_with_many_dependants_is_retried_and_redriven() {
-    let (mut cluster, client) = capped_cluster(2).await;
+    let (mut cluster, client) = capped_cluster().await;
     for queue in ["retried", "redriven"] {
         let id = client.enqueue(queue, json!({"payload": 0})).await;
         let dependants = format!("after-{queue}");
@@ -147,32 +149,27 @@ async fn a_task_with_many_dependants_is_retried_and_redriven() {
     assert_all_serve(&mut cluster).await;
 }
 
-/// At format level 1, replies contain whole tasks, so a few requests use up the memory.
+/// At format level 1, replies contain whole tasks, so one request uses up the memory.
 #[tokio::test]
 async fn an_entry_that_uses_up_the_memory_is_named_and_rejected() {
     let mut cluster = Cluster::builder(1).setting("format_level_max", 1).prepare();
-    start_capped(&mut cluster, 1, &[]);
+    start_capped(&mut cluster, 1, 400, &[]);
     cluster.wait_ready(1).await;
     let client = cluster.client(1);
     let id = largest_task(&client).await;
-    for number in 0.. {
-        assert!(number < 10, "the node survives");
-        let request = client.request("POST", "/v1/transactions").key(&format!("k{number}"));
-        if request.json(&conflicts("return")).timeout(PATIENCE).attempt().await.is_err() {
-            break;
-        }
-    }
+    let request = client.request("POST", "/v1/transactions").key("k").json(&conflicts("return"));
+    assert!(request.timeout(PATIENCE).attempt().await.is_err(), "the node survives");
     cluster.node(1).wait_exit(PATIENCE).await;
     let marker = std::fs::read_to_string(cluster.node(1).data_dir().join("applying"));
     let index: u64 = marker.expect("the node has written it")[..20].parse().expect("a number");
 
-    start_capped(&mut cluster, 1, &[]);
+    start_capped(&mut cluster, 1, 400, &[]);
     cluster.node(1).wait_exit(PATIENCE).await;
     let named = format!("while applying entry {index} of the log (transaction of 1000 operations)");
     assert!(cluster.node(1).log().contains(&named), "{}", cluster.node(1).log());
 
     let length = cluster.node(1).log().len();
-    start_capped(&mut cluster, 1, &["--reject-entry", &(index - 1).to_string()]);
+    start_capped(&mut cluster, 1, 400, &["--reject-entry", &(index - 1).to_string()]);
     let refusal = cluster.node(1).wait_error_exit(length, PATIENCE).await;
     assert!(refusal.contains("this node has applied the log up to"), "{refusal}");
 
