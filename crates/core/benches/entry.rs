@@ -43,6 +43,7 @@ fn entry(commands: usize) -> Entry {
             idempotency_keys_max: IDEMPOTENCY_KEYS_MAX,
             finished_tasks_max: FINISHED_TASKS_MAX,
             events_max: EVENTS_MAX,
+            ..TableLimits::default()
         },
         proposals: vec![proposal; commands],
         node: 1,

@@ -11,9 +11,11 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use ferry_core::command::{DigestAt, Fire};
-use ferry_core::row::{CountersRow, TimeOffset};
-use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal};
+use ferry_core::command::{Dequeue, DigestAt, Fire, TableLimits};
+use ferry_core::rejection::{Deferred, TableFull};
+use ferry_core::reply::Refused;
+use ferry_core::row::{CountersRow, OldKeyRules, QueueRow, ReleasedLockRow, TaskRow, TimeOffset};
+use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal, Rejection};
 use prost::Message;
 use samples::{
     api_keys, commands, order, rejections, replies, rows, schedule, tick, workers, workflows,
@@ -103,6 +105,7 @@ fn encodings_have_not_changed() {
     check_rows(&mut golden);
     check_feature_rows(&mut golden);
     check_time_offset(&mut golden);
+    check_bounds(&mut golden);
     golden.finish();
 }
 
@@ -163,6 +166,35 @@ fn check_time_offset(golden: &mut Golden) {
     golden.check(("entry-time-offset", Entry { time_offset_ms: 9, proposals, ..tick().1 }));
     let time_offset = Some(TimeOffset { ms: 9, from_ms: 8, earlier_ms: 7 });
     golden.check(("row-counters-time-offset", CountersRow { time_offset, ..Default::default() }));
+}
+
+fn check_bounds(golden: &mut Golden) {
+    let command = Some(Command::Dequeue(Dequeue { api_key: "a".into(), ..Dequeue::default() }));
+    let proposals = vec![Proposal { command, ..Proposal::default() }];
+    let entry = Entry { proposals, ..tick().1 };
+    golden.check(("command-dequeue-api-key", entry.clone()));
+    let limits = TableLimits { table_bytes_max: 501, ..entry.limits };
+    golden.check(("entry-table-bytes", Entry { limits, ..entry.clone() }));
+    golden.check(("entry-resumes-deadlines", Entry { resumes_deadlines: true, ..entry }));
+
+    let refused = |rejection| Refused { rejection: Some(rejection) };
+    golden.check(("rejection-deferred", refused(Rejection::Deferred(Deferred {}))));
+    let full = TableFull { table: "workers".into(), limit: 502 };
+    golden.check(("rejection-table-full", refused(Rejection::TableFull(full))));
+
+    let counters = CountersRow {
+        deadlines_held: true,
+        recent_events_bytes: 503,
+        recent_events_from: 504,
+        fitting_events_from: 505,
+        ..CountersRow::default()
+    };
+    golden.check(("row-counters-bounds", counters));
+    let old = OldKeyRules { updated: Some("k".into()), fair: true, key_concurrency: Some(506) };
+    let queue = QueueRow { old_key_rules: Some(Box::new(old)), ..rows().queue };
+    golden.check(("row-queue-old-key-rules", queue));
+    golden.check(("row-released-lock", ReleasedLockRow { lock: "l".into() }));
+    golden.check(("row-task-namesake", TaskRow { has_namesake: true, ..rows().task }));
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use checked_machine::CheckedMachine;
 use ferry_core::command::TaskFilter;
 use ferry_core::rejection::DependencyCycle;
-use ferry_core::reply::{Done, Enqueued};
+use ferry_core::reply::Enqueued;
 use ferry_core::row::ApiKeyRow;
 use ferry_core::row::FailureRow;
 use ferry_core::{
@@ -115,15 +115,6 @@ fn without_random_backoffs(outcomes: &[Outcome]) -> Vec<Outcome> {
         match &mut outcome.result {
             Ok(Reply::TaskChanged(changed)) => changed.row.run_at_ms = None,
             Ok(Reply::Enqueued(enqueued)) => remove_backoffs(enqueued),
-            Ok(Reply::Transacted(transacted)) => {
-                for result in &mut transacted.results {
-                    match &mut result.done {
-                        Some(Done::Cancelled(changed)) => changed.row.run_at_ms = None,
-                        Some(Done::Enqueued(enqueued)) => remove_backoffs(enqueued),
-                        _ => {}
-                    }
-                }
-            }
             _ => {}
         }
     }

@@ -23,6 +23,10 @@ const COUNTERS: CountersRow = CountersRow {
     level: 1,
     last_audit: 0,
     time_offset: None,
+    deadlines_held: false,
+    recent_events_bytes: 0,
+    recent_events_from: 0,
+    fitting_events_from: 0,
 };
 
 fn queue(id: u32, name: &str) -> QueueRow {

@@ -30,7 +30,12 @@ fn put(number: usize) -> Command {
 
 fn apply(machine: &mut Machine, commands: Vec<Command>) -> Vec<Result<Reply, Rejection>> {
     let proposal = |command| Proposal { command: Some(command), idempotency: None, audit: None };
-    let limits = TableLimits { idempotency_keys_max: 1, finished_tasks_max: 1, events_max: 1 };
+    let limits = TableLimits {
+        idempotency_keys_max: 1,
+        finished_tasks_max: 1,
+        events_max: 1,
+        table_bytes_max: 0,
+    };
     let proposals = commands.into_iter().map(proposal).collect();
     let applied = machine.apply(
         LogIndex::new(1),
@@ -52,7 +57,12 @@ fn evicted_replies_are_counted() {
         }),
         audit: None,
     };
-    let limits = TableLimits { idempotency_keys_max: 2, finished_tasks_max: 1, events_max: 1 };
+    let limits = TableLimits {
+        idempotency_keys_max: 2,
+        finished_tasks_max: 1,
+        events_max: 1,
+        table_bytes_max: 0,
+    };
     let proposals = ["a", "b", "c", "b"].map(put).to_vec();
     machine.apply(
         LogIndex::new(1),

@@ -81,6 +81,7 @@ impl Backlog {
                 idempotency_keys_max: IDEMPOTENCY_KEYS_MAX,
                 finished_tasks_max: FINISHED_TASKS_MAX,
                 events_max: EVENTS_MAX,
+                ..TableLimits::default()
             },
             proposals: commands.into_iter().map(proposal).collect(),
             node: 1,
@@ -184,7 +185,13 @@ fn with_kind(mut task: NewTask, kind: TaskKind, name: usize) -> NewTask {
 
 fn dequeue(max: u32, settle: Vec<Settlement>) -> Command {
     let worker = Some("worker-1".into());
-    Command::Dequeue(Dequeue { queues: vec![QUEUE.into()], max, lease_ms: None, worker, settle })
+    Command::Dequeue(Dequeue {
+        queues: vec![QUEUE.into()],
+        max,
+        worker,
+        settle,
+        ..Dequeue::default()
+    })
 }
 
 fn put_worker(worker: String) -> Command {

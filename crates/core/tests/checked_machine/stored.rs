@@ -3,8 +3,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ferry_core::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyTurnRow,
-    LeadersRow, LimitRow, QueueRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow,
-    WorkflowRow,
+    LeadersRow, LimitRow, QueueRow, ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow,
+    WorkerRow, WorkflowRow,
 };
 use ferry_core::{Change, Machine, RestoreBuilder, StateName};
 use ferry_types::TaskId;
@@ -25,6 +25,7 @@ pub(super) struct Stored {
     leaders: Option<LeadersRow>,
     limits: BTreeMap<String, LimitRow>,
     key_turns: BTreeMap<(u32, String), KeyTurnRow>,
+    released_locks: BTreeMap<String, ReleasedLockRow>,
     workers: BTreeMap<String, WorkerRow>,
     workflows: BTreeMap<TaskId, WorkflowRow>,
     waits: BTreeMap<(TaskId, TaskId), WaitRow>,
@@ -139,6 +140,14 @@ impl Stored {
                 self.key_turns.remove(&(*queue, key.to_string()));
                 format!("key {key} of {queue}")
             }
+            Change::PutReleasedLock(row) => {
+                self.released_locks.insert(row.lock.clone(), reencoded(row));
+                format!("released lock {}", row.lock)
+            }
+            Change::DeleteReleasedLock(name) => {
+                assert!(self.released_locks.remove(&**name).is_some(), "{name} has no row");
+                format!("released lock {name}")
+            }
             Change::PutWorkflow(row) => {
                 self.workflows.insert(TaskId::new(row.first_task), reencoded(row));
                 format!("workflow of t{}", row.first_task)
@@ -199,6 +208,7 @@ impl Stored {
         self.waits.values().rev().for_each(|row| restoring.wait(*row));
         self.workflows.values().rev().for_each(|row| restoring.workflow(*row));
         self.key_turns.values().rev().for_each(|row| restoring.key_turn(row.clone()));
+        self.released_locks.values().rev().for_each(|row| restoring.released_lock(row.clone()));
         self.schedules.values().rev().for_each(|row| restoring.schedule(row.clone()));
         self.api_keys.values().rev().for_each(|row| restoring.api_key(row.clone()));
         self.audit.values().rev().for_each(|row| restoring.audit(row.clone()));

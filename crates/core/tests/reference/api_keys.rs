@@ -39,6 +39,15 @@ impl Reference {
         self.audit.push(AuditRow { number, index: self.index, at_ms: self.now, audit });
     }
 
+    pub(crate) fn may_consume(&self, api_key: &str, queue: &str) -> bool {
+        let matches = |pattern: &String| match pattern.strip_suffix('*') {
+            Some(prefix) => queue.starts_with(prefix),
+            None => pattern == queue,
+        };
+        let row = self.api_keys.iter().find(|row| row.api_key == api_key);
+        row.is_some_and(|row| row.settings.admin || row.settings.consume.iter().any(matches))
+    }
+
     /// Returns the API keys, sorted by name.
     pub(crate) fn api_keys(&self) -> &[ApiKeyRow] {
         &self.api_keys

@@ -1,22 +1,25 @@
 use ferry_core::command::Dequeue;
 use ferry_core::reply::{Dequeued, Lease};
+use ferry_core::row::TaskRow;
 use ferry_core::{EventName, Rejection, Reply, StateName};
 
 use super::{Reference, not_found};
 
 impl Reference {
     pub(crate) fn dequeue(&mut self, dequeue: Dequeue) -> Result<Reply, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle } = dequeue;
+        let Dequeue { queues, max, lease_ms, worker, settle, api_key } = dequeue;
         for queue in &queues {
             if !self.queues.contains_key(queue) {
                 return Err(not_found(queue));
             }
         }
+        let registration = worker.as_deref().filter(|name| self.acts_for(name, &api_key, &queues));
+        let has_namesake = worker.is_some() && registration.is_none();
         let (now, settled) = (self.now, self.settle_all(settle));
         let (mut leases, mut bytes, mut not_before_ms) = (Vec::new(), 0, None);
         'queues: for queue in &queues {
             while leases.len() < max as usize {
-                let requester = self.requester(worker.as_deref());
+                let requester = self.requester(registration);
                 if !self.has_capacity_for(requester) {
                     break 'queues;
                 }
@@ -32,11 +35,12 @@ impl Reference {
                     self.update_turns();
                     continue;
                 }
-                bytes += self.task_mut(next).row.payload_bytes;
+                bytes += reply_bytes(&self.task_mut(next).row);
                 if bytes > 4 * 1_024 * 1_024 && !leases.is_empty() {
                     break 'queues;
                 }
                 leases.push(self.lease(next, lease_ms, worker.clone()));
+                self.task_mut(next).row.has_namesake = has_namesake;
                 self.consume_dispatch_budget(next);
                 self.update_turns();
             }
@@ -62,6 +66,7 @@ impl Reference {
         row.started_at_ms = Some(now);
         row.leased_for_ms = Some(length);
         row.worker = worker.clone();
+        row.has_namesake = false;
         row.index = index;
         let attempt = row.attempt;
         let limit = self.time_limit_end(id).unwrap_or(u64::MAX);
@@ -70,4 +75,14 @@ impl Reference {
         self.record_event(id, EventName::Leased, worker);
         Lease { task: id, token, attempt, started_at_ms: now, expires_at_ms }
     }
+}
+
+/// Returns the size of the payload and the lists. A string counts 48 bytes more than its text.
+fn reply_bytes(row: &TaskRow) -> u64 {
+    let (options, needed) = (&row.options, row.requirements.iter());
+    let pairs = options.labels.iter().chain(needed.clone().flat_map(|needed| &needed.selector));
+    let names = options.locks.iter().chain(needed.flat_map(|needed| needed.resources.keys()));
+    let strings = pairs.flat_map(|(name, value)| [name, value]).chain(names);
+    let lists = strings.map(|text| 48 + text.len()).sum::<usize>() + 8 * options.depends_on.len();
+    row.payload_bytes + lists as u64
 }

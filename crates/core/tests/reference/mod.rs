@@ -5,6 +5,7 @@ mod api_keys;
 mod dequeue;
 mod enqueue;
 mod events;
+mod eviction;
 mod operate;
 mod order;
 mod queues;
@@ -149,6 +150,7 @@ impl Reference {
             outcomes.push(self.propose(command, request, audit));
         }
         self.unblock(|_| true);
+        self.evict();
         outcomes
     }
 
@@ -282,22 +284,9 @@ impl Reference {
         if let Ok(reply) = &result
             && has_effect(reply)
         {
-            let forwarded = request.forwarded;
             self.cached_replies.retain(|cached| !is_same(cached));
             let expires_at = self.now + request.retention_ms;
             self.cached_replies.push(CachedReply { request, expires_at, reply: reply.clone() });
-            for _ in 0..2 {
-                let is_same_namespace =
-                    |cached: &CachedReply| cached.request.forwarded == forwarded;
-                let count =
-                    self.cached_replies.iter().filter(|cached| is_same_namespace(cached)).count()
-                        as u64;
-                if count > self.limits.idempotency_keys_max
-                    && let Some(oldest) = self.cached_replies.iter().position(is_same_namespace)
-                {
-                    self.cached_replies.remove(oldest);
-                }
-            }
         }
         Outcome { result, replayed: false }
     }

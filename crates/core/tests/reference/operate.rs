@@ -43,7 +43,6 @@ impl Reference {
         row.held = false;
         row.index = index;
         self.record_event(id, EventName::Released, None);
-        self.evict_finished();
     }
 
     pub(crate) fn retry(&mut self, id: u64) -> Result<Reply, Rejection> {

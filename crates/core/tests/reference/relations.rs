@@ -177,9 +177,10 @@ impl Reference {
         match step {
             Step::Enqueue(enqueue) => {
                 let reply = self.enqueue(enqueue)?;
-                let Reply::Enqueued(enqueued) = reply else {
+                let Reply::Enqueued(mut enqueued) = reply else {
                     panic!("unexpected reply: {reply:?}")
                 };
+                enqueued.existing.iter_mut().for_each(|existing| existing.row = None);
                 Ok(Done::Enqueued(enqueued))
             }
             Step::Ack(LeaseAck { task, token, ack }) => {
@@ -203,7 +204,8 @@ impl Reference {
                 let Reply::TaskChanged(changed) = reply else {
                     panic!("unexpected reply: {reply:?}")
                 };
-                Ok(Done::Cancelled(changed))
+                let TaskRow { id: task, state, attempt, .. } = changed.row;
+                Ok(Done::Settled(Accepted { task, state, attempt, expires_at_ms: None }))
             }
             Step::Require(Require { task, state }) => {
                 let row = &self.find_task(task)?.row;

@@ -114,23 +114,6 @@ impl Reference {
             return self.remove(|task| task.row.id == id);
         }
         self.record_finished(id, state != StateName::Succeeded);
-        self.evict_finished();
-    }
-
-    /// Removes the oldest finished tasks if there are too many.
-    pub(crate) fn evict_finished(&mut self) {
-        for _ in 0..2 {
-            let done = self.tasks.iter().filter(|task| {
-                let states = [StateName::Succeeded, StateName::Cancelled, StateName::Expired];
-                states.contains(&task.row.state()) && !task.row.held
-            });
-            let oldest = done.clone().map(|task| (task.row.finished_at_ms, task.row.id)).min();
-            if done.count() as u64 > self.limits.finished_tasks_max
-                && let Some((_, oldest)) = oldest
-            {
-                self.remove(|task| task.row.id == oldest);
-            }
-        }
     }
 
     /// Returns the time at which the current or last attempt had to end.

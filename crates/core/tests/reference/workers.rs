@@ -55,6 +55,14 @@ impl Reference {
         registered.map_or(Requester::Unregistered, Requester::Registered)
     }
 
+    /// Returns false if a dequeue only shares its name with a registered worker.
+    pub(crate) fn acts_for(&self, name: &str, api_key: &str, queues: &[String]) -> bool {
+        let registered = self.workers.get(name).filter(|worker| worker.settings.session_ms > 0);
+        let Some(Worker { owner, .. }) = registered else { return true };
+        let may_consume = |queue: &String| self.may_consume(owner, queue);
+        owner == api_key || (api_key.is_empty() && queues.iter().all(may_consume))
+    }
+
     pub(crate) fn has_capacity_for(&self, requester: Requester<'_>) -> bool {
         let Requester::Registered(name) = requester else { return true };
         let Worker { settings, draining, .. } = &self.workers[name];
@@ -91,7 +99,10 @@ impl Reference {
         let session = self.workers[worker].session;
         let is_of = move |task: &&Task| {
             let is_held_by_worker = task.row.worker.as_deref() == Some(worker);
-            has_lease(task) && is_held_by_worker && task.row.token > Some(session)
+            has_lease(task)
+                && is_held_by_worker
+                && !task.row.has_namesake
+                && task.row.token > Some(session)
         };
         self.tasks.iter().filter(is_of)
     }
@@ -120,12 +131,12 @@ impl Reference {
 
     pub(crate) fn put_worker(&mut self, put: PutWorker) -> Result<Reply, Rejection> {
         let PutWorker { worker, settings, owner: caller } = put;
-        self.forget_if_not_registered(&worker);
         let owner = self.workers.get(&worker).map(|worker| worker.owner.clone());
         if owner.as_ref().is_some_and(|owner| !caller.is_empty() && *owner != caller) {
             return Err(Rejection::WorkerTaken(WorkerTaken { worker }));
         }
-        let owner = owner.unwrap_or(caller);
+        self.forget_if_not_registered(&worker);
+        let owner = self.workers.get(&worker).map_or(caller, |worker| worker.owner.clone());
         let old = self.workers.get(&worker).map(|worker| worker.session);
         self.last_token += u64::from(old.is_none());
         let session = old.unwrap_or(self.last_token);

@@ -105,20 +105,28 @@ fn entry(command: Command) -> Entry {
     };
     Entry {
         at_ms: 2,
-        limits: TableLimits { idempotency_keys_max: 3, finished_tasks_max: 4, events_max: 0 },
+        limits: TableLimits {
+            idempotency_keys_max: 3,
+            finished_tasks_max: 4,
+            ..TableLimits::default()
+        },
         proposals: vec![Proposal {
             command: Some(command),
             idempotency: Some(idempotency),
             audit: None,
         }],
-        node: 0,
         ..Entry::default()
     }
 }
 
 /// Returns an entry without commands.
 pub(crate) fn tick() -> (&'static str, Entry) {
-    let limits = TableLimits { idempotency_keys_max: 3, finished_tasks_max: 4, events_max: 5 };
+    let limits = TableLimits {
+        idempotency_keys_max: 3,
+        finished_tasks_max: 4,
+        events_max: 5,
+        table_bytes_max: 0,
+    };
     ("entry-tick", Entry { at_ms: 2, limits, proposals: Vec::new(), node: 6, ..Entry::default() })
 }
 
@@ -195,6 +203,7 @@ fn dequeue() -> Dequeue {
         lease_ms: Some(22),
         worker: Some("w".into()),
         settle: settlements(),
+        api_key: String::new(),
     }
 }
 

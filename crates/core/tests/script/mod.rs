@@ -37,6 +37,7 @@ impl Session {
             idempotency_keys_max: 1_000,
             finished_tasks_max: 1_000,
             events_max: 1_000,
+            table_bytes_max: 0,
         };
         Self { checked: CheckedMachine::default(), limits, leader: 1 }
     }
@@ -145,7 +146,7 @@ fn step(session: &mut Session, name: &str, line: &str) -> Option<String> {
             None
         }
         "limits" => {
-            let TableLimits { idempotency_keys_max, finished_tasks_max, events_max } =
+            let TableLimits { idempotency_keys_max, finished_tasks_max, events_max, .. } =
                 session.limits;
             session.limits.idempotency_keys_max =
                 words.parsed("keys").unwrap_or(idempotency_keys_max);

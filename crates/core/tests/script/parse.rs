@@ -147,6 +147,7 @@ fn dequeue(words: &mut Words) -> Dequeue {
         max: words.parsed("max").unwrap_or(1),
         lease_ms: words.duration("lease"),
         worker: words.option("worker"),
+        api_key: String::new(),
         settle: settlements(words),
     }
 }

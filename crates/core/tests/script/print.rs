@@ -1,5 +1,4 @@
-use ferry_core::command::Report;
-use ferry_core::command::Sweep;
+use ferry_core::command::{Report, Sweep};
 use ferry_core::rejection::StateCounts;
 use ferry_core::reply::{
     Accepted, Done, Enqueued, Lease, OperationResult, SettleOutcome, SettledItem, Swept,
@@ -12,9 +11,7 @@ use ferry_core::{
 };
 use ferry_types::TaskId;
 
-use super::schedule;
-use super::workers;
-use super::workflows;
+use super::{schedule, workers, workflows};
 use crate::checked_machine::CheckedMachine;
 
 /// Formats the results of an entry.
@@ -174,6 +171,8 @@ fn rejected(rejection: &Rejection) -> String {
         | Rejection::TooManyWorkers(_)
         | Rejection::SettingsChanged(_)
         | Rejection::TooManyKeys(_)
+        | Rejection::Deferred(_)
+        | Rejection::TableFull(_)
         | Rejection::TooManyLimits(_)
         | Rejection::ScheduleNotFound(_)
         | Rejection::TooManySchedules(_)
@@ -219,6 +218,8 @@ fn rows(changes: &[Change]) -> Vec<String> {
             Change::DeleteAudit(number) => add("-audit ", *number, String::new()),
             Change::PutKeyTurn(row) => named.push(format!("{} turn {}", row.key, row.turn)),
             Change::DeleteKeyTurn(_, key) => named.push(format!("-{key}")),
+            Change::PutReleasedLock(row) => named.push(format!("released {}", row.lock)),
+            Change::DeleteReleasedLock(name) => named.push(format!("-released {name}")),
             Change::PutWorkflow(row) => named.push(format!("workflow w{}", row.first_task)),
             Change::DeleteWorkflow(first) => named.push(format!("-workflow w{}", first.get())),
             Change::PutWait(_) => waits[0] += 1,

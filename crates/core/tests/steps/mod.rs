@@ -189,6 +189,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         idempotency_keys_max: keys,
         finished_tasks_max: finished,
         events_max: events,
+        table_bytes_max: 0,
     });
     let node = prop_oneof![8 => Just(1), 1 => Just(2), 1 => Just(3)];
     let commands = vec((random_command(), option::weighted(0.2, key())), 0..4);
@@ -201,7 +202,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
 fn random_command() -> impl Strategy<Value = RandomCommand> {
     prop_oneof![
         8 => enqueue().prop_map(|(enqueue, sizes)| RandomCommand::Enqueue(enqueue, sizes)),
-        10 => (dequeue(), vec(settlement(), 0..3)).prop_map(|(d, settlements)| RandomCommand::Dequeue(d, settlements)),
+        10 => (workers::dequeue(), vec(settlement(), 0..3)).prop_map(|(d, settlements)| RandomCommand::Dequeue(d, settlements)),
         10 => vec(settlement(), 1..4).prop_map(RandomCommand::Settle),
         2 => (queue(), settings(), option::weighted(0.3, Just(QueueSettings::standard())))
             .prop_map(|(queue, settings, expected)| {
@@ -335,14 +336,6 @@ fn enqueue() -> impl Strategy<Value = (Enqueue, Vec<usize>)> {
     )
 }
 
-fn dequeue() -> impl Strategy<Value = Dequeue> {
-    let worker = option::of(workers::name());
-    let lease_ms = option::of(half_seconds(1..12));
-    (vec(queue(), 1..3), 1..5_u32, lease_ms, worker).prop_map(|(queues, max, lease_ms, worker)| {
-        Dequeue { queues, max, lease_ms, worker, settle: Vec::new() }
-    })
-}
-
 fn settlement() -> impl Strategy<Value = RandomSettlement> {
     let action = prop_oneof![
         4 => (0..3_usize).prop_map(|bytes| {
@@ -389,7 +382,9 @@ fn settings() -> impl Strategy<Value = QueueSettings> {
 
 fn key() -> impl Strategy<Value = Key> {
     let fingerprint = prop_oneof![4 => Just(0_u8), 1 => Just(1)];
-    (select(vec!["k1", "k2", "k3"]), fingerprint, half_seconds(0..30), any::<bool>()).prop_map(
+    // The last three belong to API keys.
+    let keys = select(vec!["k1", "k2", " a1 k1", " a1 k2", " a2 k1"]);
+    (keys, fingerprint, half_seconds(0..30), any::<bool>()).prop_map(
         |(key, fingerprint, retention_ms, forwarded)| Key {
             key: key.into(),
             fingerprint,

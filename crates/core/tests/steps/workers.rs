@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use ferry_core::Command;
 use ferry_core::command::{
-    Assign, AssignPolicy, Assignment, BestFit, DeleteWorker, DrainWorker, EndSessions, LeastLoaded,
-    PutQueue, PutWorker, QueueSettings, Session, WorkerSettings,
+    Assign, AssignPolicy, Assignment, BestFit, DeleteWorker, Dequeue, DrainWorker, EndSessions,
+    LeastLoaded, PutQueue, PutWorker, QueueSettings, Session, WorkerSettings,
 };
 use proptest::collection::{btree_map, vec};
+use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
@@ -55,6 +56,20 @@ impl WorkerCommand {
 /// Generates worker names. Random dequeues use the same names.
 pub(crate) fn name() -> impl Strategy<Value = String> {
     select(vec!["w1", "w2"]).prop_map(Into::into)
+}
+
+pub(crate) fn dequeue() -> impl Strategy<Value = Dequeue> {
+    let caller = (option::of(name()), api_keys::owner());
+    let lease_ms = option::of(super::half_seconds(1..12));
+    let parts = (vec(super::queue(), 1..3), 1..5_u32, lease_ms, caller);
+    parts.prop_map(|(queues, max, lease_ms, (worker, api_key))| Dequeue {
+        queues,
+        max,
+        lease_ms,
+        worker,
+        api_key,
+        settle: Vec::new(),
+    })
 }
 
 pub(crate) fn resources() -> impl Strategy<Value = BTreeMap<String, u64>> {

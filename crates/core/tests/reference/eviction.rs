@@ -1,0 +1,43 @@
+//! Keeps the tables of replies and finished tasks within their limits.
+
+use std::cmp::Reverse;
+
+use ferry_core::StateName::{Cancelled, Expired, Succeeded};
+
+use super::Reference;
+
+impl Reference {
+    /// Removes rows one at a time, at the end of an entry.
+    pub(crate) fn evict(&mut self) {
+        for forwarded in [false, true] {
+            while let Some(position) = self.surplus_reply(forwarded) {
+                self.cached_replies.remove(position);
+            }
+        }
+        while let Some(id) = self.surplus_task() {
+            self.remove(|task| task.row.id == id);
+        }
+    }
+
+    fn surplus_reply(&self, forwarded: bool) -> Option<usize> {
+        let requests = self.cached_replies.iter().map(|cached| &cached.request).enumerate();
+        let rows = requests.filter(|(_, request)| request.forwarded == forwarded);
+        let rows = rows.map(|(position, request)| (request.key.split(' ').nth(1), position));
+        surplus(&rows.collect::<Vec<_>>(), self.limits.idempotency_keys_max)
+    }
+
+    fn surplus_task(&self) -> Option<u64> {
+        let rows = self.tasks.iter().map(|task| &task.row);
+        let rows =
+            rows.filter(|row| [Succeeded, Cancelled, Expired].contains(&row.state()) && !row.held);
+        let rows: Vec<_> = rows.map(|row| (row.queue, (row.finished_at_ms, row.id))).collect();
+        surplus(&rows, self.limits.finished_tasks_max).map(|(_, id)| id)
+    }
+}
+
+/// Returns the oldest row of the owners that have the most, if there are more than `max` rows.
+fn surplus<Owner: PartialEq, Row: Copy + Ord>(rows: &[(Owner, Row)], max: u64) -> Option<Row> {
+    let share = |owner: &Owner| rows.iter().filter(|(other, _)| other == owner).count();
+    let first = rows.iter().min_by_key(|(owner, row)| (Reverse(share(owner)), *row));
+    first.filter(|_| rows.len() as u64 > max).map(|(_, row)| *row)
+}
