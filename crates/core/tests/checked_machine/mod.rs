@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ferry_core::row::{AuditRow, ReportRow};
-use ferry_core::{Applied, Availability, Effect, Entry, Machine, WorkerView};
+use ferry_core::{Applied, Availability, Change, Effect, Entry, Machine, WorkerView};
 use ferry_types::{LogIndex, TaskId};
 use stored::Stored;
 
@@ -49,6 +49,16 @@ impl CheckedMachine {
         let last_audit = self.audit().last().map_or(0, |row| row.number);
         assert_eq!(self.machine.last_audit(), last_audit);
         applied
+    }
+
+    /// Passes over the next entry, and checks the rows.
+    #[allow(dead_code, reason = "only some of the tests that include this module use it")]
+    pub(crate) fn reject(&mut self, entry: &Entry) -> Vec<Change> {
+        self.index += 1;
+        let changes = self.machine.reject(entry);
+        self.stored.store(&changes);
+        assert!(self.stored.restored() == self.machine, "the rows do not restore the state");
+        changes
     }
 
     /// Replaces the state machine with one that is restored from its rows.
