@@ -25,7 +25,8 @@
 //!   rejected because the task was cancelled, the lease ends. A deferred command may have
 //!   done work that earlier entries left.
 //! - **I11** An entry does a bounded amount of work, and later entries do the rest. Only an atomic
-//!   command can exceed the bound, by the size of the tasks that it contains or names.
+//!   command can exceed the bound, by the size of the tasks that it contains or names, and by
+//!   the number of named limits that apply to them.
 //! - **I12** A registered worker gets a task only if it has a free slot, and the resources and
 //!   labels that the task requires. Unregistered workers get no tasks with requirements. The leases
 //!   of a registered worker end with its session.

@@ -19,7 +19,8 @@ impl ApplyContext<'_> {
         let queues = &self.machine.queues;
         let task = self.machine.tasks.get(id).expect("the caller has just changed the task");
         self.changes.add_wakeups(queues, task, transition);
-        if !queues.limits.is_empty() {
+        let states = [transition.before, transition.after];
+        if !queues.limits.is_empty() && states.contains(&DispatchState::Leased) {
             let limits = queues.limits.examined(queues.any(task.queue).name.as_str(), task);
             self.work.add(3 * ITEM_STEPS * limits);
         }

@@ -121,6 +121,9 @@ impl Tasks {
 
     /// Changes the priority of an existing task, and its position among the ready ones.
     pub(crate) fn set_priority(&mut self, id: TaskId, priority: Priority, queues: &mut Queues) {
+        if self.table.get(id).is_some_and(|task| task.priority == priority) {
+            return;
+        }
         queues.remove_ready(id, &self.table);
         let mut task = self.table.get_mut(id).expect("the caller has checked that the task exists");
         queues.any_mut(task.queue).unindex_task(id, &task);
