@@ -13,6 +13,7 @@ mod limit;
 mod queue;
 mod schedule;
 mod settle;
+mod summary;
 mod sweep;
 mod task;
 mod transact;

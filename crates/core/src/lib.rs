@@ -46,13 +46,11 @@ mod event;
 mod feature;
 mod footprint;
 mod format_level;
-mod hash;
 mod machine;
 pub mod rejection;
 pub mod reply;
 pub mod row;
 mod state;
-mod summary;
 mod traffic;
 mod view;
 

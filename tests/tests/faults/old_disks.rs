@@ -92,6 +92,27 @@ async fn a_node_with_an_old_disk_elects_no_leader_that_lacks_a_confirmed_write()
     assert_digests_equal(&cluster).await;
 }
 
+/// The other two never meet `witness` before they elect a leader, so its write is lost.
+#[tokio::test]
+async fn a_node_stops_if_the_leader_lacks_its_confirmed_writes() {
+    let mut cluster = Cluster::start(3).await;
+    let witness = cluster.leader().await;
+    let [restored, absent] = cluster.others(witness)[..] else { panic!("there are three nodes") };
+    back_up(&mut cluster, restored).await;
+    stop(&mut cluster, absent).await;
+    cluster.client(witness).enqueue("mail", json!({"payload": "old"})).await;
+    restore(&mut cluster, restored).await;
+    stop(&mut cluster, witness).await;
+
+    cluster.node(restored).start();
+    cluster.restart(absent).await;
+    cluster.client(absent).enqueue("mail", json!({"payload": "new"})).await;
+    let length = cluster.node(witness).log().len();
+    cluster.node(witness).start();
+    let output = cluster.node(witness).wait_error_exit(length, TIMEOUT).await;
+    assert!(output.contains("the leader lacks writes that this node has confirmed"), "{output}");
+}
+
 #[tokio::test]
 async fn a_follower_that_waits_for_a_snapshot_is_not_ready() {
     let mut cluster = Cluster::builder(3).setting("log_entries_kept", 0).start().await;

@@ -19,6 +19,8 @@ pub(crate) struct Activity(Arc<Mutex<Option<(Step, Instant)>>>);
 
 pub(super) enum Step {
     Disk,
+    /// Waits until readers have released the state.
+    Readers,
     /// Applies the encoded entry in memory.
     Compute(LogIndex, Bytes),
 }
@@ -33,7 +35,15 @@ impl Activity {
     pub(crate) fn disk_wait(&self) -> Duration {
         match &*self.lock() {
             Some((Step::Disk, since)) => since.elapsed(),
-            Some((Step::Compute(..), _)) | None => Duration::ZERO,
+            Some((Step::Readers | Step::Compute(..), _)) | None => Duration::ZERO,
+        }
+    }
+
+    /// Returns the time for which the state writer has waited for readers.
+    pub(crate) fn reader_wait(&self) -> Duration {
+        match &*self.lock() {
+            Some((Step::Readers, since)) => since.elapsed(),
+            Some((Step::Disk | Step::Compute(..), _)) | None => Duration::ZERO,
         }
     }
 

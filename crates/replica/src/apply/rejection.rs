@@ -18,7 +18,8 @@ use crate::raft::Raft;
 
 /// Time between two questions to the members.
 const INTERVAL: Duration = Duration::from_millis(200);
-/// Number of questions between two warnings.
+/// Number of questions before the first warning, and between two warnings.
+const WARN_FIRST: u64 = 10;
 const WARN_EVERY: u64 = 25;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -64,8 +65,11 @@ impl Rejection {
         for round in 1.. {
             ticks.tick().await;
             let Some(obstacle) = self.obstacle().await else { return };
-            if round % WARN_EVERY == 0 {
-                tracing::warn!("entry {index} is not rejected, because {obstacle}");
+            if round % WARN_EVERY == WARN_FIRST {
+                tracing::warn!(
+                    "entry {index} is not rejected, because {obstacle}; this node applies no writes \
+                     from that entry on, until this changes or you remove reject_entry"
+                );
             }
         }
     }
@@ -101,7 +105,7 @@ fn obstacle(entry: RejectedEntry, answers: &[(NodeId, Option<(u64, bool)>)]) -> 
         return Some(format!("node {node} does not answer; it may have applied the entry"));
     }
     let has_failed = answers.iter().any(|(_, answer)| answer.is_some_and(|(_, failed)| failed));
-    (!has_failed).then(|| "no node has failed to apply it; check the index".into())
+    (!has_failed).then(|| "no node has failed to apply it".into())
 }
 
 #[cfg(test)]

@@ -30,6 +30,9 @@ use crate::propose::clock::SharedClock;
 
 pub(super) const UNPOISONED: &str = "the process ends if applying an entry panics";
 
+/// Only a very large atomic command takes more steps.
+const HUGE_STEPS: u64 = 50 * WORK_STEPS_MAX;
+
 pub(super) struct StateWriter {
     pub(super) store: State,
     pub(super) state: Arc<RwLock<AppliedState>>,
@@ -57,6 +60,8 @@ pub(super) struct AppliedBatch {
     membership: Option<(Option<LogId>, Membership)>,
     bytes: u64,
     steps: u64,
+    /// True if the last entry has ended an earlier run.
+    has_failed_before: bool,
     format_level: u32,
     deadlines_held: bool,
     majority_digest: Option<DigestAt>,
@@ -167,6 +172,12 @@ impl StateWriter {
             let end = self.digests.next(last).unwrap_or(last);
             let batch = self.apply_and_store(&mut entries, &mut decoded, Some(end))?;
             let (index, is_check_due) = (batch.last.index, batch.is_check_due);
+            // Writing the rows of a huge entry can use up the memory too. Until that has succeeded,
+            // nobody gets an answer, so the entry can still be rejected.
+            if batch.has_failed_before || batch.steps > HUGE_STEPS {
+                self.activity.set(None);
+                self.store.flush().map_err(io::Error::other)?;
+            }
             self.marker.finish(index);
             self.read_and_publish(batch)?;
             self.digests.reached(index);
@@ -230,6 +241,7 @@ impl StateWriter {
         end: Option<LogIndex>,
     ) -> io::Result<AppliedBatch> {
         let mut batch = AppliedBatch::default();
+        self.activity.set(Some(Step::Readers));
         let mut state = self.state.write().expect(UNPOISONED);
         for CommittedEntry { entry, on_applied } in entries {
             let id = entry.id;
@@ -244,6 +256,7 @@ impl StateWriter {
                     batch.bytes += encoded.len() as u64;
                     let is_rejected = self.rejected == Some(id.index);
                     if end.is_some() && self.marker.begin(id.index) && !is_rejected {
+                        batch.has_failed_before = true;
                         let (index, commands) = (id.index, summary(encoded.clone()));
                         tracing::warn!(
                             "the last run ended while applying entry {index} of the log ({commands}); if this happens again, {ADVICE}"
@@ -273,9 +286,8 @@ impl StateWriter {
             if let Some(callback) = on_applied {
                 batch.answers.push((callback, id.index, outcomes));
             }
-            if end.is_some_and(|end| id.index >= end || batch.steps > WORK_STEPS_MAX)
-                || batch.is_check_due
-            {
+            let is_full = batch.steps > WORK_STEPS_MAX || batch.has_failed_before;
+            if end.is_some_and(|end| id.index >= end || is_full) || batch.is_check_due {
                 break;
             }
         }

@@ -76,6 +76,8 @@ pub(crate) fn start(replica: &Replica) -> io::Result<()> {
             let Some(inner) = inner.upgrade() else { return };
             inner.applier.activity().report_slow_entry(&mut slow_entry);
             let age = inner.log.oldest_write_age().max(inner.applier.activity().disk_wait());
+            // Another leader would not wait for this node's readers, but they are no reason to stop.
+            let age = age.max(inner.applier.activity().reader_wait().min(STOP_AFTER - INTERVAL));
             let age = age.min(uptime.check(Instant::now()));
             match reaction(age, inner.options.election.1) {
                 Reaction::None => {}

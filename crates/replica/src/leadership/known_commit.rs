@@ -15,6 +15,11 @@ use tokio::sync::watch;
 use crate::background::{FailStop, run_blocking};
 use crate::wire::LogIdMessage;
 
+/// Reason to stop. Raft rules it out, unless other nodes have forgotten what they confirmed.
+pub(crate) const LOST_WRITES: &str = "the leader lacks writes that this node has confirmed, probably \
+    because another node was restored from an older copy of its disk; see \"Old copies of a disk\" \
+    in docs/operations.md";
+
 /// The last entries that this node and the other members know to be committed.
 #[derive(Clone, Default)]
 pub(crate) struct KnownCommit {
@@ -54,6 +59,21 @@ impl KnownCommit {
             tracing::info!(%node, %committed, "a node lacks committed entries and cannot be elected");
         }
         missing.is_none()
+    }
+
+    /// Returns true if a leader has committed another entry in the place of this node's last
+    /// committed one. `entries` are some of the leader's entries, which it has committed up to
+    /// `committed`.
+    pub(crate) fn contradicts(
+        &self,
+        committed: LogId,
+        mut entries: impl Iterator<Item = LogId>,
+    ) -> bool {
+        let Some(own) = *self.own() else { return false };
+        match committed.index <= own.index {
+            true => committed > own,
+            false => entries.any(|id| id.index == own.index && id != own),
+        }
     }
 
     /// Returns true if a later leader has committed an entry.

@@ -10,6 +10,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 
 use super::connection::invalid;
 use super::{Connection, PeerService, decode_frame, encode_frame};
+use crate::leadership::known_commit::LOST_WRITES;
 use crate::raft::{Config, convert};
 use crate::wire::{AppendReply, AppendRequest, Body, Frame};
 
@@ -80,12 +81,21 @@ pub(crate) async fn run(service: &PeerService, connection: Connection) -> io::Re
 }
 
 /// Rejects a deposed leader that consensus would accept, because this node has forgotten its later
-/// votes or has missed an election.
+/// votes or has missed an election. Stops the node if the leader has replaced committed entries,
+/// which consensus does not compare.
 fn check_leader(service: &PeerService, append: Append) -> io::Result<Append> {
     let is_deposed = |vote| service.handshake.commit.is_deposed(convert::stored_vote(&vote));
     if is_deposed(append.1.vote) && is_deposed(service.raft.server_metrics().borrow_watched().vote)
     {
         return Err(io::Error::other("a later leader has committed entries"));
+    }
+    let AppendEntriesRequest { prev_log_id, entries, leader_commit, .. } = &append.1;
+    let ids = prev_log_id.iter().chain(entries.iter().map(|entry| &entry.log_id));
+    if let Some(committed) = leader_commit.as_ref().map(convert::stored_log_id)
+        && service.handshake.commit.contradicts(committed, ids.map(convert::stored_log_id))
+    {
+        service.handshake.fail_stop.stop(LOST_WRITES);
+        return Err(io::Error::other(LOST_WRITES));
     }
     Ok(append)
 }

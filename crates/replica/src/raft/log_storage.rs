@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::convert;
 use super::types::Config;
 use crate::background::run_blocking;
-use crate::leadership::known_commit::KnownCommit;
+use crate::leadership::known_commit::{KnownCommit, LOST_WRITES};
 
 /// Maximum size of the entries in one append to a follower, in bytes. openraft itself limits only
 /// their number.
@@ -147,6 +147,9 @@ impl RaftLogStorage<Config> for LogStorage {
     async fn truncate_after(&mut self, last: Option<LogIdOf<Config>>) -> io::Result<()> {
         let (done, flushed) = flushed();
         let last = last.as_ref().map(convert::stored_log_id);
+        if self.log.state().committed.map(|id| id.index) > last.map(|id| id.index) {
+            return Err(io::Error::other(LOST_WRITES));
+        }
         self.log.truncate_after(last, done).map_err(io::Error::other)?;
         flushed.await
     }

@@ -4,7 +4,6 @@
 
 mod api_key;
 mod assign;
-mod cached_reply;
 mod change_tasks;
 mod dependency_cycle;
 mod dequeue;

@@ -12,7 +12,7 @@ use ferry_types::limits::LOCK_CLASSES_MAX;
 use super::lock::{Lock, LockState};
 use super::ready_index::{ClassKey, Rank};
 use crate::Change;
-use crate::hash::FixedHash;
+use crate::machine::collections::FixedHash;
 use crate::row::ReleasedLockRow;
 
 /// Steps of work for updating a lock, for offering it to a task, and for changing a candidate.

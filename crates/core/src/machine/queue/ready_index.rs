@@ -4,7 +4,7 @@ use ferry_types::{Priority, TaskId};
 
 use super::key_group::KeyGroup;
 use crate::command::Requirements;
-use crate::hash::FixedHash;
+use crate::machine::collections::FixedHash;
 use crate::machine::collections::IdSet;
 
 /// Index of the ready tasks that are not plain.

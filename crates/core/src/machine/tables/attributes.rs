@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use ferry_types::TaskId;
 
-use crate::hash::FixedHash;
+use crate::machine::collections::FixedHash;
 use crate::machine::collections::IdSet;
 use crate::machine::task::Task;
 

@@ -66,7 +66,7 @@ async fn workers_and_idempotency_keys_belong_to_the_key_that_made_them() {
     assert_eq!(send(routes::PUT_WORKER, "first", settings.clone()).await, 201);
     assert_eq!(send(routes::PUT_WORKER, "second", settings.clone()).await, 403);
     let dequeue = json!({ "queues": ["own"], "worker": "shared" });
-    assert_eq!(send(routes::DEQUEUE, "second", dequeue.clone()).await, 403);
+    assert_eq!(send(routes::DEQUEUE, "second", dequeue.clone()).await, 200, "as a namesake");
     assert_eq!(send(routes::DEQUEUE, "first", dequeue).await, 200);
     for route in [routes::HEARTBEAT, routes::ASSIGNMENTS, routes::DRAIN_WORKER, routes::GET_WORKER]
     {

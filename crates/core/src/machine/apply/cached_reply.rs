@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use ferry_types::TaskId;
 
+use super::context::ApplyContext;
+use super::work::TASK_STEPS;
 use crate::command::Idempotency;
 use crate::footprint::counted;
-use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::machine::tables::CachedReply;
 use crate::rejection::IdempotencyMismatch;
 use crate::{Feature, Rejection, Reply};
 
 impl ApplyContext<'_> {
     /// Returns the cached reply, or a rejection if the key belongs to a different request.
-    pub(super) fn cached_reply(
+    pub(crate) fn cached_reply(
         &mut self,
         request: &Idempotency,
     ) -> Option<Result<Reply, Rejection>> {
@@ -49,7 +50,7 @@ impl ApplyContext<'_> {
     }
 
     /// Caches a reply, which replaces any expired reply with the same key.
-    pub(super) fn cache_reply(&mut self, request: Idempotency, reply: &Reply) {
+    pub(crate) fn cache_reply(&mut self, request: Idempotency, reply: &Reply) {
         if !is_worth_caching(reply) {
             return;
         }
