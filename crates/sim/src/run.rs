@@ -102,7 +102,7 @@ async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Erro
 /// Sends expensive requests at random times, in some runs.
 async fn expensive_requests(cluster: &Cluster) -> Result<(), Error> {
     for round in 0..random::pick(&[0, 0, 2]) {
-        sleep(random::millis(0..30_000)).await;
+        sleep(random::millis(2_000..32_000)).await;
         send_expensive_requests(&random::pick(&cluster.servers), round).await?;
     }
     Ok(())
