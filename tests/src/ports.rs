@@ -7,9 +7,11 @@ use crate::wait;
 const BLOCK: u16 = 16;
 
 /// All blocks are below the port range that the kernel uses for outgoing connections. Otherwise, a
-/// connection could take the port of a node while the node restarts.
+/// connection could take the port of a node while the node restarts. They also leave out the ports
+/// from 20,000 on that `ferry bench` chooses by itself.
 const FIRST: u16 = 12_000;
-const BLOCKS: u16 = 1_000;
+const BLOCKS: u16 = 500;
+const FIRST_OF_DEV: u16 = 28_200;
 
 /// A block of loopback ports that no other test uses until this value is dropped.
 pub struct Ports {
@@ -60,7 +62,7 @@ impl DevPorts {
         // The HTTP ports follow the first port. The ports for connections between nodes are 100
         // higher.
         let ports = |base| (base + 1..base + 8).chain(base + 101..base + 108).collect();
-        let (base, guard) = reserve_block(FIRST + BLOCK * BLOCKS, 128, 32, ports);
+        let (base, guard) = reserve_block(FIRST_OF_DEV, 128, 32, ports);
         Self { http: base + 1, _guard: guard }
     }
 }
