@@ -71,7 +71,8 @@ impl WorkerSettings {
 }
 
 impl ScheduleSettings {
-    pub(crate) fn footprint(&self) -> u64 {
+    /// Returns the memory of the settings, in bytes.
+    pub fn footprint(&self) -> u64 {
         let task = &self.task;
         task.payload.len() as u64 + lists_bytes(&task.options, task.requirements.as_ref())
     }

@@ -35,6 +35,12 @@ async fn a_full_disk_rejects_enqueues_on_every_node() {
         assert_disk_full(keyed(&client, "k1").await, leader);
         let unknown = client.post("/v1/queues/other/tasks", json!({"payload": 1})).await;
         assert_disk_full(unknown, leader);
+        let task = json!({"payload": "x".repeat(5_000)});
+        let large = json!({"queue": "mail", "every_ms": 1_000, "task": task});
+        assert_disk_full(client.put("/v1/schedules/large", large).await, leader);
+        let labels: Value = (0..20).map(|n| (n.to_string(), "x".repeat(256))).collect();
+        let large = json!({"queues": ["mail"], "labels": labels});
+        assert_disk_full(client.put("/v1/workers/large", large).await, leader);
         // The request is validated first, so an invalid one gets the usual error.
         let wrong = client.post(TASKS, json!({"payload": 1, "delay_ms": -1})).await;
         wrong.expect_problem(400, "invalid_argument");

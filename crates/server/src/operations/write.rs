@@ -194,13 +194,13 @@ fn queue_with_new_task(command: &Command) -> Option<QueueName> {
 }
 
 /// Returns true if the command must be rejected during a shortage of disk space or memory, because
-/// it adds tasks, payloads, schedules or a large registration. Ordinary workers are needed to end
+/// it adds tasks, payloads, or a large schedule or registration. Ordinary workers are needed to end
 /// the shortage. Firings also add tasks, but `schedules` proposes none during a shortage.
 fn needs_space(command: &Command) -> bool {
     match command {
         Command::Enqueue(_) | Command::SubmitWorkflow(_) => true,
         Command::ChangeTask(change) => change.payload.is_some(),
-        Command::PutSchedule(_) => true,
+        Command::PutSchedule(put) => put.settings.footprint() >= 4 * LARGE_ROW_BYTES,
         Command::PutWorker(put) => put.settings.footprint() >= 4 * LARGE_ROW_BYTES,
         Command::Dequeue(_)
         | Command::Settle(_)
