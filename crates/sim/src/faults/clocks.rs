@@ -17,6 +17,8 @@ const HOUR_MS: i64 = 3_600_000;
 const COMMON_ERROR_MAX_MS: i64 = 45_000;
 /// Covers the differences that the nodes tolerate, and the time that a write takes.
 const TOLERANCE_MS: i64 = 4_000;
+/// More connections than the clients of a run keep open to a node.
+const IDLE_CONNECTIONS_MAX: usize = 100;
 
 /// The errors of the clocks in a run.
 #[derive(Default)]
@@ -83,6 +85,14 @@ pub(crate) async fn set_time(cluster: &Cluster) -> Result<(), Error> {
     for host in hosts {
         cluster.crash(host, Crash::PowerLoss);
         cluster.start_node(host);
+    }
+    // Each request discards only one of the idle connections that the power loss has broken.
+    for host in cluster.hosts() {
+        for _ in 0..IDLE_CONNECTIONS_MAX {
+            if cluster.server(host).get("/livez").await.is_ok() {
+                break;
+            }
+        }
     }
     expect_recovery(cluster).await;
     expect_right_time(cluster).await;
