@@ -1,4 +1,4 @@
-//! Tells waiting for the disk from computing. Only the first can be a fault of this node: an entry
+//! Distinguishes disk waits from computing. Only a disk wait can be a fault of this node: an entry
 //! takes the same work on all nodes, so stopping them for it would stop the cluster.
 
 use std::sync::{Arc, Mutex, MutexGuard};

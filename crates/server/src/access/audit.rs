@@ -35,7 +35,7 @@ pub(crate) fn audit(
 /// administrator.
 fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> Option<String> {
     // The routes of these commands reject unknown fields, and have none with payloads or secrets.
-    // Those with DELETE ignore their bodies.
+    // DELETE requests ignore their bodies.
     let whole = || match request.method {
         Method::DELETE => String::new(),
         _ => rewritten(request, |body: Value| body),

@@ -11,7 +11,7 @@ use crate::reply::{
 impl ApplyContext<'_> {
     /// Leases tasks to the workers that the leader chose, in order and independently of each other.
     /// The leader may have had an outdated view, so each assignment is checked against the state
-    /// (I12). If the steps are used up, the leader is told to try the others again at once (I11).
+    /// (I12). Once the steps are used up, the rest are refused with a retry time of now (I11).
     pub(crate) fn assign(&mut self, command: Assign) -> Assigned {
         self.offer_released_locks();
         self.begin_part();
