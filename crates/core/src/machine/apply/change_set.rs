@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ferry_types::TaskId;
 
 use crate::machine::Machine;
+use crate::machine::queue::ScopePart;
 use crate::machine::tables::Failure;
 use crate::machine::task::TaskState;
 use crate::row::{AuditRow, CountersRow, EndedRow, ReportRow, WaitRow};
@@ -44,8 +45,8 @@ pub(crate) struct ChangeSet {
     /// Number of waiting dequeues to wake for tasks that did not change themselves, for example
     /// because a lock became free. By queue number.
     pub(crate) wakeups_by_queue: BTreeMap<u32, u64>,
-    /// Number of ended leases, by name of the limit.
-    pub(crate) freed_limits: BTreeMap<Box<str>, u64>,
+    /// Number of ended leases, by the place of a group of limits.
+    pub(crate) freed_limits: BTreeMap<(ScopePart, Box<str>), u64>,
     /// Tasks that were added to `Machine::ended` or removed from it.
     pub(crate) ended: BTreeSet<TaskId>,
     /// Changed workflows, identified by their first task.

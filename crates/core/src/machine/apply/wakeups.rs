@@ -63,10 +63,11 @@ impl ApplyContext<'_> {
             return;
         }
         let mut by_scope = BTreeMap::<Option<&str>, u64>::new();
-        for (name, count) in std::mem::take(&mut self.changes.freed_limits) {
-            let Some(limit) = queues.limits.get(&name) else { continue };
-            if limit.settings.max_concurrency.is_some_and(|max| limit.leased + count >= max) {
-                *by_scope.entry(limit.settings.scope.queue.as_deref()).or_default() += count;
+        for ((part, value), count) in std::mem::take(&mut self.changes.freed_limits) {
+            for (_, limit) in queues.limits.group(part, &value).into_iter().flatten() {
+                if limit.settings.max_concurrency.is_some_and(|max| limit.leased + count >= max) {
+                    *by_scope.entry(limit.settings.scope.queue.as_deref()).or_default() += count;
+                }
             }
         }
         for (queue, count) in by_scope {
@@ -117,11 +118,8 @@ impl ChangeSet {
         }
         if lease_ended && !queues.limits.is_empty() {
             let queue = queues.any(task.queue).name.as_str();
-            for name in queues.limits.applicable(queue, task) {
-                match self.freed_limits.get_mut(name) {
-                    Some(count) => *count += 1,
-                    None => drop(self.freed_limits.insert(name.into(), 1)),
-                }
+            for ((part, value), _) in queues.limits.groups_of(queue, task) {
+                *self.freed_limits.entry((part, value.into())).or_default() += 1;
             }
         }
     }

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use ferry_types::Timestamp;
@@ -43,19 +43,24 @@ impl Admission {
     }
 }
 
-/// Names of limits by key, type or queue.
-type Index = BTreeMap<Box<str>, BTreeSet<Box<str>>>;
+/// The part of a scope by which a limit is found: its key, or else its type, or else its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ScopePart {
+    Key,
+    Type,
+    Queue,
+}
 
-/// All named limits, with indexes to find the limits for a task.
+/// Limits by name.
+type Group = BTreeMap<Box<str>, Limit>;
+
+/// All named limits, grouped so that those of a task need no lookup each.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Limits {
-    all: BTreeMap<Box<str>, Limit>,
-    /// Limits whose scope has a key.
-    of_key: Index,
-    /// Limits whose scope has a type but no key.
-    of_type: Index,
-    /// Limits whose scope has only a queue.
-    of_queue: Index,
+    /// The group of each limit.
+    places: BTreeMap<Box<str>, (ScopePart, Box<str>)>,
+    /// For each [`ScopePart`], the groups by its value.
+    groups: [BTreeMap<Box<str>, Group>; 3],
 }
 
 #[derive(Debug, PartialEq)]
@@ -68,56 +73,56 @@ pub(crate) struct Limit {
 
 impl Limits {
     pub(crate) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.places.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.all.len()
+        self.places.len()
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Limit> {
-        self.all.get(name)
+        let (part, value) = self.places.get(name)?;
+        self.group(*part, value)?.get(name)
     }
 
     /// Returns the limits, sorted by name, starting after `after`.
     pub(crate) fn after(&self, after: Option<&str>) -> impl Iterator<Item = (&str, &Limit)> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.all.range::<str, _>((start, Bound::Unbounded)).map(|(name, limit)| (&**name, limit))
+        let places = self.places.range::<str, _>((start, Bound::Unbounded));
+        places.filter_map(|(name, _)| Some((&**name, self.get(name)?)))
     }
 
     /// Adds a limit or replaces the one with this name.
     pub(crate) fn insert(&mut self, name: &str, limit: Limit) {
         self.remove(name);
-        if let Some((index, target)) = self.index(&limit.settings.scope) {
-            index.entry(target).or_default().insert(name.into());
-        }
-        self.all.insert(name.into(), limit);
+        let (part, value) = limit.settings.scope.place();
+        self.places.insert(name.into(), (part, value.into()));
+        let group = self.groups[part as usize].entry(value.into()).or_default();
+        group.insert(name.into(), limit);
     }
 
     /// Returns a copy with no leased tasks; for tests.
     pub(crate) fn without_tasks(&self) -> Self {
         let mut copy = Self::default();
-        for (name, Limit { settings, bucket, .. }) in &self.all {
+        for (name, Limit { settings, bucket, .. }) in self.after(None) {
             copy.insert(name, Limit { settings: settings.clone(), bucket: *bucket, leased: 0 });
         }
         copy
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Limit> {
-        let limit = self.all.remove(name)?;
-        if let Some((index, target)) = self.index(&limit.settings.scope)
-            && let Some(names) = index.get_mut(&target)
-        {
-            names.remove(name);
-            if names.is_empty() {
-                index.remove(&target);
-            }
+        let (part, value) = self.places.remove(name)?;
+        let groups = &mut self.groups[part as usize];
+        let group = groups.get_mut(&value)?;
+        let limit = group.remove(name);
+        if group.is_empty() {
+            groups.remove(&value);
         }
-        Some(limit)
+        limit
     }
 
     pub(crate) fn row(&self, name: &str) -> Option<LimitRow> {
-        let limit = self.all.get(name)?;
+        let limit = self.get(name)?;
         Some(LimitRow {
             limit: name.into(),
             settings: limit.settings.clone(),
@@ -127,7 +132,7 @@ impl Limits {
 
     /// Returns the class of a task: its type, its key if a limit names it, and its requirements.
     pub(crate) fn class(&self, task: &Task) -> TaskClass {
-        let limited_key = task.key().filter(|key| self.of_key.contains_key(*key));
+        let limited_key = task.key().filter(|key| self.group(ScopePart::Key, key).is_some());
         TaskClass {
             task_type: task.task_type().map(Into::into),
             limited_key: limited_key.map(Into::into),
@@ -135,53 +140,48 @@ impl Limits {
         }
     }
 
+    pub(crate) fn group(&self, part: ScopePart, value: &str) -> Option<&Group> {
+        self.groups[part as usize].get(value)
+    }
+
+    /// Returns the groups that may contain limits of a task, each with its place.
+    pub(crate) fn groups_of<'a>(
+        &self,
+        queue: &'a str,
+        task: &'a Task,
+    ) -> impl Iterator<Item = ((ScopePart, &'a str), &Group)> {
+        places(queue, task).filter_map(|place| Some((place, self.group(place.0, place.1)?)))
+    }
+
     /// Returns the number of limits that are examined when a task is leased or its lease ends.
     pub(crate) fn examined(&self, queue: &str, task: &Task) -> u64 {
-        let of_key = task.key().and_then(|key| self.of_key.get(key));
-        let of_type = task.task_type().and_then(|task_type| self.of_type.get(task_type));
-        let names = of_key.into_iter().chain(of_type).chain(self.of_queue.get(queue));
-        names.map(|names| names.len() as u64).sum()
+        self.groups_of(queue, task).map(|(_, group)| group.len() as u64).sum()
     }
 
     /// Checks the limits that apply to all tasks of a queue.
     pub(crate) fn queue_admission(&self, queue: &str, now: Timestamp) -> Admission {
-        let names = self.of_queue.get(queue).into_iter().flatten();
-        let limits = names.filter_map(|name| self.all.get(name));
-        limits.map(|limit| limit.admission(now)).fold(Admission::Allowed, Admission::and)
+        let admissions = self.of_queue(queue).map(|limit| limit.admission(now));
+        admissions.fold(Admission::Allowed, Admission::and)
     }
 
     /// Checks the limits that apply to a task because of its key or type.
     pub(crate) fn class_admission(&self, queue: &str, task: &Task, now: Timestamp) -> Admission {
-        let of_key = task.key().and_then(|key| self.of_key.get(key));
-        let of_type = task.task_type().and_then(|task_type| self.of_type.get(task_type));
-        let names = of_key.into_iter().chain(of_type).flatten();
-        let limits = names.filter_map(|name| self.all.get(name));
+        let groups = self.groups_of(queue, task).filter(|((part, _), _)| *part != ScopePart::Queue);
+        let limits = groups.flat_map(|(_, group)| group.values());
         let applicable = limits.filter(|limit| limit.settings.scope.matches(queue, task));
         applicable.map(|limit| limit.admission(now)).fold(Admission::Allowed, Admission::and)
     }
 
     /// Returns the number of further leases that the queue-wide limits allow.
     pub(crate) fn queue_capacity(&self, queue: &str, now: Timestamp) -> u64 {
-        let names = self.of_queue.get(queue).into_iter().flatten();
-        let limits = names.filter_map(|name| self.all.get(name));
-        limits.map(|limit| limit.capacity(now)).min().unwrap_or(u64::MAX)
+        self.of_queue(queue).map(|limit| limit.capacity(now)).min().unwrap_or(u64::MAX)
     }
 
     /// Returns the number of further leases that the limits allow for tasks of the same class as
     /// `task`.
     pub(crate) fn capacity(&self, queue: &str, task: &Task, now: Timestamp) -> u64 {
-        let limits = self.applicable(queue, task).filter_map(|name| self.all.get(name));
-        limits.map(|limit| limit.capacity(now)).min().unwrap_or(u64::MAX)
-    }
-
-    /// Returns the names of all limits that apply to a task.
-    pub(crate) fn applicable(&self, queue: &str, task: &Task) -> impl Iterator<Item = &str> {
-        let of_key = task.key().and_then(|key| self.of_key.get(key));
-        let of_type = task.task_type().and_then(|task_type| self.of_type.get(task_type));
-        let names = of_key.into_iter().chain(of_type).chain(self.of_queue.get(queue)).flatten();
-        let limits = names.filter_map(|name| Some((&**name, self.all.get(name)?)));
-        let applicable = limits.filter(move |(_, limit)| limit.settings.scope.matches(queue, task));
-        applicable.map(|(name, _)| name)
+        let capacities = self.applicable(queue, task).map(|(_, limit)| limit.capacity(now));
+        capacities.min().unwrap_or(u64::MAX)
     }
 
     /// Returns the first limit that does not allow a lease of the task now.
@@ -191,9 +191,9 @@ impl Limits {
         task: &Task,
         now: Timestamp,
     ) -> Option<(&str, Admission)> {
-        let limits = self.applicable(queue, task);
-        let limits = limits.filter_map(|name| Some((name, self.all.get(name)?.admission(now))));
-        limits.into_iter().find(|(_, admission)| *admission != Admission::Allowed)
+        let mut limits =
+            self.applicable(queue, task).map(|(name, limit)| (name, limit.admission(now)));
+        limits.find(|(_, admission)| *admission != Admission::Allowed)
     }
 
     /// Counts a new lease towards all limits that apply to the task.
@@ -212,30 +212,41 @@ impl Limits {
         task: &Task,
         mut action: impl FnMut(&str, &mut Limit),
     ) {
-        let Self { all, of_key, of_type, of_queue } = self;
-        let of_key = task.key().and_then(|key| of_key.get(key));
-        let of_type = task.task_type().and_then(|task_type| of_type.get(task_type));
-        let names = of_key.into_iter().chain(of_type).chain(of_queue.get(queue)).flatten();
-        for name in names {
-            if let Some(limit) = all.get_mut(name)
-                && limit.settings.scope.matches(queue, task)
-            {
-                action(name, limit);
+        if self.is_empty() {
+            return;
+        }
+        for (part, value) in places(queue, task) {
+            for (name, limit) in self.groups[part as usize].get_mut(value).into_iter().flatten() {
+                if part == ScopePart::Queue || limit.settings.scope.matches(queue, task) {
+                    action(name, limit);
+                }
             }
         }
     }
 
-    /// Returns the index that a scope belongs to, and the value by which it is indexed. Empty
-    /// scopes match no task and are not indexed.
-    fn index(&mut self, scope: &LimitScope) -> Option<(&mut Index, Box<str>)> {
-        let (index, target) = match (&scope.key, &scope.task_type, &scope.queue) {
-            (Some(key), _, _) => (&mut self.of_key, key),
-            (None, Some(task_type), _) => (&mut self.of_type, task_type),
-            (None, None, Some(queue)) => (&mut self.of_queue, queue),
-            (None, None, None) => return None,
-        };
-        Some((index, target.as_str().into()))
+    fn of_queue(&self, queue: &str) -> impl Iterator<Item = &Limit> {
+        self.group(ScopePart::Queue, queue).into_iter().flat_map(Group::values)
     }
+
+    fn applicable<'a: 'b, 'b>(
+        &'a self,
+        queue: &'b str,
+        task: &'b Task,
+    ) -> impl Iterator<Item = (&'a str, &'a Limit)> + 'b {
+        let limits = self.groups_of(queue, task).flat_map(|(_, group)| group);
+        let applicable = limits.filter(move |(_, limit)| limit.settings.scope.matches(queue, task));
+        applicable.map(|(name, limit)| (&**name, limit))
+    }
+}
+
+/// Returns the places of the groups that may contain limits of a task.
+fn places<'a>(queue: &'a str, task: &'a Task) -> impl Iterator<Item = (ScopePart, &'a str)> {
+    let values = [
+        (ScopePart::Key, task.key()),
+        (ScopePart::Type, task.task_type()),
+        (ScopePart::Queue, Some(queue)),
+    ];
+    values.into_iter().filter_map(|(part, value)| Some((part, value?)))
 }
 
 impl Limit {
@@ -255,6 +266,15 @@ impl Limit {
 }
 
 impl LimitScope {
+    /// Returns the place of the scope's group. An empty scope gets a name that no queue has.
+    fn place(&self) -> (ScopePart, &str) {
+        match (&self.key, &self.task_type) {
+            (Some(key), _) => (ScopePart::Key, key),
+            (None, Some(task_type)) => (ScopePart::Type, task_type),
+            (None, None) => (ScopePart::Queue, self.queue.as_deref().unwrap_or_default()),
+        }
+    }
+
     /// Returns true if the scope includes a task of this queue. The scope must not be empty.
     pub(crate) fn matches(&self, queue: &str, task: &Task) -> bool {
         self.queue.as_deref().is_none_or(|name| name == queue)

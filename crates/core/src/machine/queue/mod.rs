@@ -37,7 +37,7 @@ use key_group::KeyRule;
 use ready_index::ReadyIndex;
 
 pub(crate) use key_group::GroupUpdate;
-pub(crate) use limits::{Admission, Limit};
+pub(crate) use limits::{Admission, Limit, ScopePart};
 pub(crate) use queues::Queues;
 pub(crate) use ready_index::{ClassKey, Rank, RankBy};
 pub(crate) use reindex::DispatchTransition;
