@@ -16,6 +16,7 @@ mod applier_tests;
 pub(crate) mod digest;
 pub(crate) mod divergence;
 pub(crate) mod marker;
+mod publish;
 pub(crate) mod rejection;
 mod small_batch;
 mod state_writer;

@@ -7,24 +7,20 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 use std::vec;
 
-use bytes::Bytes;
-use ferry_core::command::{Audit, DigestAt};
-use ferry_core::row::AuditRow;
-use ferry_core::{Change, Effect, Entry, Machine, Outcome};
-use ferry_store::{LogId, Membership, Payload, Snapshot, State};
+use ferry_core::{Effect, Entry, Machine, Outcome};
+use ferry_store::{Payload, Snapshot, State};
 use ferry_types::limits::WORK_STEPS_MAX;
-use ferry_types::{LogIndex, TaskId, Timestamp};
+use ferry_types::{LogIndex, Timestamp};
 use tokio::sync::{mpsc, watch};
 
 use super::activity::{ADVICE, Activity, Step, summary};
-use super::answer::{answer, leased_ids};
-use super::applier::{AnswerCallback, AppliedState, CommittedEntry, Progress};
+use super::applier::{AppliedState, CommittedEntry, Progress};
 use super::digest::{DigestRequest, DigestRequests};
 use super::divergence::StateChecks;
 use super::marker::Marker;
+use super::publish::AppliedBatch;
 use super::small_batch;
 use super::task_waiters::TaskWaiters;
-use crate::LeasedTask;
 use crate::background::FailStop;
 use crate::propose::clock::SharedClock;
 
@@ -48,30 +44,6 @@ pub(super) struct StateWriter {
     pub(super) checks: StateChecks,
     pub(super) task_waiters: TaskWaiters,
     pub(super) digests: DigestRequests,
-}
-
-/// Results of applying a batch to the state machine, which are not sent yet.
-#[derive(Default)]
-pub(super) struct AppliedBatch {
-    last: LogId,
-    answers: Vec<(AnswerCallback, LogIndex, Vec<Outcome>)>,
-    effects: Vec<Effect>,
-    changes: Vec<Change>,
-    membership: Option<(Option<LogId>, Membership)>,
-    bytes: u64,
-    steps: u64,
-    /// True if the last entry has ended an earlier run.
-    has_failed_before: bool,
-    format_level: u32,
-    deadlines_held: bool,
-    majority_digest: Option<DigestAt>,
-    is_check_due: bool,
-}
-
-impl AppliedBatch {
-    fn leased_ids(&self) -> Vec<TaskId> {
-        self.answers.iter().flat_map(|(_, _, outcomes)| outcomes).flat_map(leased_ids).collect()
-    }
 }
 
 /// Work that may take long or wait for the disk.
@@ -203,35 +175,6 @@ impl StateWriter {
         stored.map(|()| batch).map_err(io::Error::other)
     }
 
-    fn read_and_publish(&self, batch: AppliedBatch) -> io::Result<()> {
-        self.activity.set(Some(Step::Disk));
-        let ids = batch.leased_ids();
-        let payloads = self.store.payloads(&ids).map_err(io::Error::other)?;
-        self.publish(batch, &ids, payloads);
-        Ok(())
-    }
-
-    /// Sends the answers and the effects of a batch. `payloads` belong to the `leased` tasks.
-    fn publish(&self, batch: AppliedBatch, leased: &[TaskId], payloads: Vec<Option<Bytes>>) {
-        let AppliedBatch { last, answers, effects, changes, .. } = batch;
-        answer(answers, self.leased_tasks(leased, payloads));
-        self.progress.send_modify(|progress| {
-            progress.index = last.index;
-            progress.bytes += batch.bytes;
-            progress.format_level = batch.format_level;
-            progress.deadlines_held = batch.deadlines_held;
-        });
-        if batch.majority_digest.is_some() {
-            self.checks.majority.send_replace(batch.majority_digest);
-        }
-        self.task_waiters.wake(&changes);
-        log_audits(&changes);
-        if !effects.is_empty() {
-            // The receiver is gone if the server has stopped before this thread.
-            let _ = self.effects.send(effects);
-        }
-    }
-
     /// Applies entries to the state machine in memory. Readers see the result a moment before it is
     /// stored.
     fn apply_entries(
@@ -307,18 +250,6 @@ impl StateWriter {
         });
     }
 
-    fn leased_tasks(
-        &self,
-        ids: &[TaskId],
-        payloads: Vec<Option<Bytes>>,
-    ) -> Vec<Option<LeasedTask>> {
-        let state = self.state.read().expect(UNPOISONED);
-        let leased = |(id, payload): (&TaskId, Option<Bytes>)| {
-            Some(LeasedTask { task: state.machine.task(*id)?, payload: payload? })
-        };
-        ids.iter().zip(payloads).map(leased).collect()
-    }
-
     fn install(&mut self, snapshot: &Snapshot) -> io::Result<()> {
         let installed = self.store.install(snapshot).map_err(io::Error::other)?;
         let index = installed.applied.map_or(LogIndex::default(), |id| id.index);
@@ -347,20 +278,6 @@ pub(super) fn next_tick(machine: &Machine, is_rejecting: bool) -> Option<Timesta
     match machine.are_deadlines_held() {
         true => (!is_rejecting).then(|| machine.now()),
         false => machine.next_deadline(),
-    }
-}
-
-/// Writes changes by administrators to the log of the process, which no API key can change. After a
-/// crash, some are written again. Skips changes without an API key, which anyone could have made.
-fn log_audits(changes: &[Change]) {
-    for change in changes {
-        let Change::PutAudit(AuditRow { number, audit, .. }) = change else { continue };
-        let Audit { api_key, node, request, body, address } = audit;
-        if !api_key.is_empty() {
-            tracing::info!(
-                target: "ferry_audit", number, api_key, address, node, request, body, "change"
-            );
-        }
     }
 }
 

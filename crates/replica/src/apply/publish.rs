@@ -1,0 +1,102 @@
+//! Sends the answers and the effects of a batch that is applied and stored.
+
+use std::io;
+
+use bytes::Bytes;
+use ferry_core::command::{Audit, DigestAt};
+use ferry_core::row::AuditRow;
+use ferry_core::{Change, Effect, Outcome};
+use ferry_store::{LogId, Membership};
+use ferry_types::{LogIndex, TaskId};
+
+use super::activity::Step;
+use super::answer::{answer, leased_ids};
+use super::applier::AnswerCallback;
+use super::state_writer::{StateWriter, UNPOISONED};
+use crate::LeasedTask;
+
+/// Results of applying a batch to the state machine, which are not sent yet.
+#[derive(Default)]
+pub(super) struct AppliedBatch {
+    pub(super) last: LogId,
+    pub(super) answers: Vec<(AnswerCallback, LogIndex, Vec<Outcome>)>,
+    pub(super) effects: Vec<Effect>,
+    pub(super) changes: Vec<Change>,
+    pub(super) membership: Option<(Option<LogId>, Membership)>,
+    pub(super) bytes: u64,
+    pub(super) steps: u64,
+    /// True if the last entry has ended an earlier run.
+    pub(super) has_failed_before: bool,
+    pub(super) format_level: u32,
+    pub(super) deadlines_held: bool,
+    pub(super) majority_digest: Option<DigestAt>,
+    pub(super) is_check_due: bool,
+}
+
+impl AppliedBatch {
+    pub(super) fn leased_ids(&self) -> Vec<TaskId> {
+        self.answers.iter().flat_map(|(_, _, outcomes)| outcomes).flat_map(leased_ids).collect()
+    }
+}
+
+impl StateWriter {
+    pub(super) fn read_and_publish(&self, batch: AppliedBatch) -> io::Result<()> {
+        self.activity.set(Some(Step::Disk));
+        let ids = batch.leased_ids();
+        let payloads = self.store.payloads(&ids).map_err(io::Error::other)?;
+        self.publish(batch, &ids, payloads);
+        Ok(())
+    }
+
+    /// Sends the answers and the effects of a batch. `payloads` belong to the `leased` tasks.
+    pub(super) fn publish(
+        &self,
+        batch: AppliedBatch,
+        leased: &[TaskId],
+        payloads: Vec<Option<Bytes>>,
+    ) {
+        let AppliedBatch { last, answers, effects, changes, .. } = batch;
+        answer(answers, self.leased_tasks(leased, payloads));
+        self.progress.send_modify(|progress| {
+            progress.index = last.index;
+            progress.bytes += batch.bytes;
+            progress.format_level = batch.format_level;
+            progress.deadlines_held = batch.deadlines_held;
+        });
+        if batch.majority_digest.is_some() {
+            self.checks.majority.send_replace(batch.majority_digest);
+        }
+        self.task_waiters.wake(&changes);
+        log_audits(&changes);
+        if !effects.is_empty() {
+            // The receiver is gone if the server has stopped before this thread.
+            let _ = self.effects.send(effects);
+        }
+    }
+
+    fn leased_tasks(
+        &self,
+        ids: &[TaskId],
+        payloads: Vec<Option<Bytes>>,
+    ) -> Vec<Option<LeasedTask>> {
+        let state = self.state.read().expect(UNPOISONED);
+        let leased = |(id, payload): (&TaskId, Option<Bytes>)| {
+            Some(LeasedTask { task: state.machine.task(*id)?, payload: payload? })
+        };
+        ids.iter().zip(payloads).map(leased).collect()
+    }
+}
+
+/// Writes changes by administrators to the log of the process, which no API key can change. After a
+/// crash, some are written again. Skips changes without an API key, which anyone could have made.
+fn log_audits(changes: &[Change]) {
+    for change in changes {
+        let Change::PutAudit(AuditRow { number, audit, .. }) = change else { continue };
+        let Audit { api_key, node, request, body, address } = audit;
+        if !api_key.is_empty() {
+            tracing::info!(
+                target: "ferry_audit", number, api_key, address, node, request, body, "change"
+            );
+        }
+    }
+}
