@@ -16,8 +16,6 @@ use toml::{Table, Value};
 const CRATES: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("forecast", &[]),
-    ("test-certificates", &[]),
-    ("fuzz", &[]),
     ("core", &["types", "fuzz"]),
     ("api", &["types"]),
     ("tls", &["types", "test-certificates"]),
@@ -43,9 +41,7 @@ const CRATES: &[(&str, &[&str])] = &[
         ],
     ),
     ("bench", &["types", "api", "tls", "client"]),
-    ("bench-peers", &["bench"]),
     ("prove", &["types", "tls", "bench"]),
-    ("sim", &["server", "prove"]),
     ("cli", &["types", "api", "client", "server", "bench", "prove"]),
 ];
 
@@ -54,10 +50,10 @@ const HEAVY_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("rocksdb", &["store"]),
     ("openraft", &["replica"]),
     ("rustls", &["tls"]),
-    ("rcgen", &["cli", "test-certificates"]),
+    ("rcgen", &["cli"]),
     ("axum", &["server"]),
     ("reqwest", &["client", "prove"]),
-    ("clap", &["cli", "bench-peers", "sim"]),
+    ("clap", &["cli"]),
     ("hdrhistogram", &["bench"]),
 ];
 
@@ -182,7 +178,7 @@ fn tests_wait_for_conditions_and_none_is_ignored() {
             None => continue,
         };
         // Other tests wait by calling the functions of this file.
-        let is_exempt = path.ends_with("tests/src/wait.rs");
+        let is_exempt = path.ends_with("tests/cluster/src/wait.rs");
         assert!(is_exempt || !tests.contains(&call), "{} sleeps in a test", path.display());
     }
 }
@@ -199,9 +195,11 @@ fn planted_bugs_still_fit_the_source() {
 
 #[test]
 fn every_package_inherits_the_lints() {
-    let crates = crate_names();
-    let packages = crates.iter().map(|name| repository().join("crates").join(name));
-    for package in packages.chain([repository().join("tests")]) {
+    let root = manifest(repository());
+    let members = root["workspace"]["members"].as_array().expect("the workspace has members");
+    let tools = members.iter().filter_map(Value::as_str).filter(|path| path.starts_with("tests/"));
+    let crates = crate_names().into_iter().map(|name| format!("crates/{name}"));
+    for package in crates.chain(tools.map(str::to_owned)).map(|path| repository().join(path)) {
         let manifest = manifest(&package);
         let inherits = manifest.get("lints").and_then(|lints| lints.get("workspace"));
         assert_eq!(inherits, Some(&Value::Boolean(true)), "lints of {}", package.display());
@@ -265,6 +263,7 @@ fn sources_in(extension: &str) -> Vec<(PathBuf, String)> {
     files.map(read).collect()
 }
 
+/// The simulator and the comparison with peers are programs, although they lie below `tests`.
 fn is_test(path: &Path) -> bool {
-    path.iter().any(|part| part == "tests")
+    path.starts_with("tests/cluster") || path.iter().skip(1).any(|part| part == "tests")
 }

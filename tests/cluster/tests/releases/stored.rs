@@ -70,7 +70,7 @@ impl Stored {
             library
         };
         let clock = compile("crates/prove/src/local/clock.c", "clock.so");
-        let kill = compile("tests/tests/releases/kill.c", "kill.so");
+        let kill = compile("tests/cluster/tests/releases/kill.c", "kill.so");
         let mut stored = Self { cluster, contents: Value::Null, clock, kill };
         stored.reset(archive);
         let contents = fs::read(folder.join(CONTENTS)).expect("the archive has contents");

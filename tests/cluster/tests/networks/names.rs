@@ -9,7 +9,7 @@ use serde_json::json;
 /// Prepares three nodes that know each other by name.
 fn prepare() -> Cluster {
     let mut cluster = Cluster::builder(3).prepare();
-    let source = repository().join("tests/tests/networks/resolver.c");
+    let source = repository().join("tests/cluster/tests/networks/resolver.c");
     let mut compile = Command::new("cc");
     compile.args(["-shared", "-fPIC", "-o"]).arg(cluster.folder().join("resolver.so")).arg(source);
     assert!(compile.status().expect("a C compiler is installed").success());

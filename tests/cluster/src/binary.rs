@@ -45,7 +45,8 @@ impl CommandOutput {
 }
 
 pub fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("this package is in the repository")
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    package.ancestors().nth(2).expect("this package is in the repository")
 }
 
 /// Returns the `ferry` executable to test: the path in `FERRY_BIN`, or the executable in the build
