@@ -1,5 +1,5 @@
 //! Generates `docs/api.md` from the OpenAPI document, and the list of permissions at the end of
-//! `docs/security.md` from the table of routes. The tests fail if a page is outdated; with
+//! `docs/operate/security.md` from the table of routes. The tests fail if a page is outdated; with
 //! `FERRY_BLESS=1` they write it:
 //!
 //! ```text
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 const PAGE: &str = "../../docs/api.md";
 
-const SECURITY_PAGE: &str = "../../docs/security.md";
+const SECURITY_PAGE: &str = "../../docs/operate/security.md";
 /// The generated section, which is the last one of the page.
 const ROUTES_HEADING: &str = "## Permission of each route\n";
 
@@ -26,7 +26,7 @@ fn permissions_are_up_to_date() {
         std::fs::write(SECURITY_PAGE, &expected).expect("the page can be written");
     }
     let actual = std::fs::read_to_string(SECURITY_PAGE).unwrap_or_default();
-    assert!(actual == expected, "docs/security.md is outdated; see {}", file!());
+    assert!(actual == expected, "docs/operate/security.md is outdated; see {}", file!());
 }
 
 fn permissions() -> String {

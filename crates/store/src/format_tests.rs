@@ -1,4 +1,4 @@
-//! Checks that `docs/format.md` matches the code.
+//! Checks that `docs/internals/storage.md` matches the code, and generates `messages.md` beside it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -16,7 +16,8 @@ fn root() -> PathBuf {
 }
 
 fn page() -> String {
-    fs::read_to_string(root().join("docs/format.md")).expect("docs/format.md exists")
+    fs::read_to_string(root().join("docs/internals/storage.md"))
+        .expect("docs/internals/storage.md exists")
 }
 
 /// Returns the rows of the table below a heading.
@@ -66,13 +67,14 @@ fn the_format_page_describes_every_message() {
     assert!(names.len() > 40, "found too few messages in the sources:\n{generated}");
     assert_eq!(names.len(), names.iter().collect::<BTreeSet<_>>().len(), "a name is used twice");
 
-    let page = page();
+    let path = root().join("docs/internals/messages.md");
+    let page = fs::read_to_string(&path).expect("the page exists");
     let start = page.find(&format!("## {}\n", SECTIONS[0].1)).expect("the page has the heading");
     let expected = format!("{}{}\n", &page[..start], generated.trim_end());
     if std::env::var_os("FERRY_BLESS").is_some() {
-        fs::write(root().join("docs/format.md"), &expected).expect("the page can be written");
+        fs::write(path, &expected).expect("the page can be written");
     } else {
-        assert!(page == expected, "docs/format.md is outdated; run this test with FERRY_BLESS=1");
+        assert!(page == expected, "messages.md is outdated; run this test with FERRY_BLESS=1");
     }
 }
 

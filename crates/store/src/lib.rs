@@ -9,7 +9,7 @@
 //! These indexes are always in ascending order: the last purged log entry, the last entry in the
 //! snapshot, the last entry whose changes are on disk, and the last applied entry. After a crash,
 //! the log therefore contains every entry whose changes the state has lost. `ferry-replica` decides
-//! when to take a snapshot and how far to purge the log. `docs/format.md` describes every file, key
+//! when to take a snapshot and how far to purge the log. `docs/internals/storage.md` describes every file, key
 //! and row.
 
 mod activity;

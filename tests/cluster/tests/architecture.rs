@@ -1,4 +1,4 @@
-//! Checks the rules of `docs/architecture.md`: dependencies between crates, use of heavy
+//! Checks the rules of `docs/internals/architecture.md`: dependencies between crates, use of heavy
 //! dependencies, layout of files, and language of names and comments.
 
 mod language;

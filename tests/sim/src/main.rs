@@ -1,5 +1,5 @@
 //! Runs whole Ferry clusters under random faults in simulated time. A seed determines a run
-//! completely, so every failure can be repeated. `docs/evidence.md` shows how to use it.
+//! completely, so every failure can be repeated. `docs/testing.md` shows how to use it.
 //!
 //! - [`libc`] and [`kernel`] simulate the operating system. They know nothing about Ferry.
 //! - [`cluster`] runs unchanged nodes on it, and [`faults`] harms them.

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Length of a frame's header, which begins with the length of the body (`docs/format.md`).
+/// Length of a frame's header, which begins with the length of the body (`docs/internals/storage.md`).
 const HEADER_BYTES: usize = 12;
 
 /// The part of a connection's first frame that names the caller.

@@ -1,5 +1,5 @@
 //! The messages of format 0 that differ from those of level 1. The numbers are protobuf tags:
-//! `docs/format.md` has the new ones, and the same page in the release has the old ones.
+//! `docs/internals/storage.md` has the new ones, and the same page in the release has the old ones.
 //!
 //! The release of level 1 opens some directories of format 0 and applies their entries. It then
 //! stores new messages in a state that still has level 0, so those are left as they are.

@@ -10,7 +10,7 @@
 //!
 //! [`buffer`] keeps recent entries and an index in memory, [`writer`] writes and fsyncs changes,
 //! [`recovery`] reads the log when it is opened, and [`segments`] defines the files.
-//! `docs/decisions/0010-own-log.md` explains why Ferry has its own log.
+//! `docs/internals/decisions/0010-own-log.md` explains why Ferry has its own log.
 
 mod buffer;
 mod entry_cache;

@@ -44,7 +44,7 @@ async fn every_documented_route_exists() {
 
 #[test]
 fn the_glossary_defines_the_main_terms() {
-    let page = read("docs/glossary.md");
+    let page = read("docs/reference/glossary.md");
     for noun in [
         "task",
         "queue",
@@ -67,7 +67,7 @@ fn the_glossary_defines_the_main_terms() {
         "effect",
         "change",
     ] {
-        assert!(page.contains(&format!("**{noun}**")), "docs/glossary.md lacks {noun}");
+        assert!(page.contains(&format!("**{noun}**")), "docs/reference/glossary.md lacks {noun}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Replaces all keys and certificates of a cluster under load, as described in docs/security.md.
+//! Replaces all keys and certificates of a cluster under load, as described in docs/operate/security.md.
 //! `FERRY_ROUNDS` sets how often; by default it is once.
 
 use std::fs;

@@ -51,7 +51,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("queues delete mail --force", ""),
 ];
 
-/// The first release rejects the settings of queues from every later one (see `docs/upgrades.md`).
+/// The first release rejects the settings of queues from every later one (see `docs/operate/upgrades.md`).
 const COMMANDS_OF_LEVEL_1: &[(&str, &str)] = &[
     ("queues put bills --max-attempts 2", "max_attempts"),
     ("queues pause bills", ""),

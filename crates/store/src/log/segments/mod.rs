@@ -1,6 +1,6 @@
 //! Format of the log on disk. Records (`record`) are packed into sectors with a checksum each
 //! (`sector`), sectors into segments (`segment`), and the files of old segments are reused
-//! (`segment_files`). `docs/format.md` describes the bytes.
+//! (`segment_files`). `docs/internals/storage.md` describes the bytes.
 
 pub(crate) mod record;
 pub(crate) mod sector;

@@ -2,7 +2,7 @@
 //!
 //! Commits change the active [`memtable`] and do not call RocksDB. When the memtable is full, a
 //! thread writes it to a file and adds the file to the database ([`tables`]). Reads [`merge`] the
-//! memtables and the files. `docs/decisions/0004-state-on-rocksdb.md` explains the reasons.
+//! memtables and the files. `docs/internals/decisions/0004-state-on-rocksdb.md` explains the reasons.
 
 mod key;
 mod memtable;
