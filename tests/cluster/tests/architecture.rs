@@ -1,5 +1,5 @@
 //! Checks the rules of `docs/internals/architecture.md`: dependencies between crates, use of heavy
-//! dependencies, layout of files, and language of names and comments.
+//! dependencies, layout of files, and language of comments.
 
 mod language;
 mod layers;
@@ -7,6 +7,7 @@ mod layers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use ferry_tests::{files_under, repository};
 use toml::{Table, Value};
@@ -85,6 +86,41 @@ fn crates_depend_only_on_those_below_them() {
     }
 }
 
+/// Tools for tests belong below `tests`.
+#[test]
+fn every_crate_is_part_of_the_binary() {
+    let mut shipped = BTreeSet::new();
+    let mut left = vec!["cli".to_owned()];
+    while let Some(name) = left.pop() {
+        let manifest = manifest(&repository().join("crates").join(&name));
+        if shipped.insert(name) {
+            let names = dependencies(&manifest, "dependencies").into_iter();
+            left.extend(names.filter_map(|name| Some(name.strip_prefix("ferry-")?.to_owned())));
+        }
+    }
+    assert_eq!(shipped, crate_names());
+}
+
+#[test]
+fn every_dependency_is_used() {
+    let sources = rust_sources();
+    let mut unused = Vec::new();
+    for package in packages() {
+        let manifest = manifest(&repository().join(&package));
+        let own = || sources.iter().filter(|(path, _)| path.starts_with(&package));
+        for name in
+            ["dependencies", "dev-dependencies"].iter().flat_map(|it| dependencies(&manifest, it))
+        {
+            let path = format!("{}::", name.replace('-', "_"));
+            let import = format!("use {}", name.replace('-', "_"));
+            if !own().any(|(_, text)| text.contains(&path) || text.contains(&import)) {
+                unused.push(format!("{}: {name}", package.display()));
+            }
+        }
+    }
+    assert!(unused.is_empty(), "{unused:#?}");
+}
+
 #[test]
 fn heavy_dependencies_are_used_in_one_place() {
     for name in crate_names() {
@@ -99,7 +135,7 @@ fn heavy_dependencies_are_used_in_one_place() {
     }
 }
 
-/// A minor release of openraft may change its formats on disk and between nodes.
+/// Prereleases of openraft change its behaviour, so each one must be tested before it is used.
 #[test]
 fn openraft_versions_are_pinned() {
     let root = manifest(repository());
@@ -119,12 +155,10 @@ fn openraft_versions_are_pinned() {
 
 #[test]
 fn the_top_level_has_only_the_known_entries() {
-    let entries = fs::read_dir(repository()).expect("the repository is readable");
-    let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let is_generated =
-        |name: &String| name.starts_with('.') || name == "target" || name == "ferry-data";
-    let names: BTreeSet<_> = names.filter(|name| !is_generated(name)).collect();
-    let expected: BTreeSet<_> = TOP_LEVEL.iter().map(|&name| name.to_owned()).collect();
+    let files = project_files();
+    let entries = files.iter().filter_map(|path| path.iter().next()?.to_str());
+    let names: BTreeSet<_> = entries.filter(|name| !name.starts_with('.')).collect();
+    let expected: BTreeSet<_> = TOP_LEVEL.iter().copied().collect();
     assert_eq!(names, expected);
 }
 
@@ -187,7 +221,7 @@ fn tests_wait_for_conditions_and_none_is_ignored() {
 #[test]
 fn planted_bugs_still_fit_the_source() {
     let patches = files_under(&repository().join("tests/planted"));
-    let mut git = std::process::Command::new("git");
+    let mut git = Command::new("git");
     git.args(["apply", "--check"]).args(patches.iter().map(|(path, _)| path));
     let status = git.current_dir(repository()).status().expect("git is installed");
     assert!(status.success(), "update the patches in tests/planted");
@@ -195,11 +229,7 @@ fn planted_bugs_still_fit_the_source() {
 
 #[test]
 fn every_package_inherits_the_lints() {
-    let root = manifest(repository());
-    let members = root["workspace"]["members"].as_array().expect("the workspace has members");
-    let tools = members.iter().filter_map(Value::as_str).filter(|path| path.starts_with("tests/"));
-    let crates = crate_names().into_iter().map(|name| format!("crates/{name}"));
-    for package in crates.chain(tools.map(str::to_owned)).map(|path| repository().join(path)) {
+    for package in packages().into_iter().map(|path| repository().join(path)) {
         let manifest = manifest(&package);
         let inherits = manifest.get("lints").and_then(|lints| lints.get("workspace"));
         assert_eq!(inherits, Some(&Value::Boolean(true)), "lints of {}", package.display());
@@ -211,6 +241,13 @@ fn every_package_inherits_the_lints() {
 fn every_profile_checks_integer_overflow() {
     let add = || std::hint::black_box(u64::MAX) + std::hint::black_box(1);
     assert!(std::panic::catch_unwind(add).is_err(), "a number wrapped without a panic");
+}
+
+/// Returns the folders of all Rust packages, relative to the repository.
+fn packages() -> Vec<PathBuf> {
+    let manifests = project_files().into_iter().filter(|path| path.ends_with("Cargo.toml"));
+    let folders = manifests.filter_map(|path| path.parent().map(Path::to_owned));
+    folders.filter(|folder| folder.iter().next().is_some()).collect()
 }
 
 fn crate_names() -> BTreeSet<String> {
@@ -252,15 +289,27 @@ fn rust_sources() -> Vec<(PathBuf, String)> {
 }
 
 fn sources_in(extension: &str) -> Vec<(PathBuf, String)> {
-    let roots = ["crates", "tests"].map(|root| repository().join(root));
-    let files = roots.iter().flat_map(|root| files_under(root)).map(|(path, _)| path);
+    let files = project_files().into_iter();
     let files = files.filter(|path| path.extension().is_some_and(|found| found == extension));
-    let read = |path: PathBuf| {
-        let text = fs::read_to_string(&path).expect("a source file is readable");
-        let path = path.strip_prefix(repository()).expect("the file is in the repository");
-        (path.to_owned(), text)
-    };
-    files.map(read).collect()
+    // Git still lists a file whose deletion is not staged.
+    let read =
+        |path: PathBuf| Some((path.clone(), fs::read_to_string(repository().join(path)).ok()?));
+    files.filter_map(read).collect()
+}
+
+/// Returns the files that git tracks, so that reports, keys and virtual environments in a clone do
+/// not count. An unpacked archive has no such list, and all files of the known entries count.
+fn project_files() -> Vec<PathBuf> {
+    let listed = Command::new("git").args(["ls-files", "-z"]).current_dir(repository()).output();
+    let listed = String::from_utf8(listed.expect("git is installed").stdout);
+    let listed = listed.expect("the paths are text");
+    if !listed.is_empty() {
+        return listed.split_terminator('\0').map(PathBuf::from).collect();
+    }
+    let below = TOP_LEVEL.iter().flat_map(|entry| files_under(&repository().join(entry)));
+    let below = below.filter_map(|(path, _)| Some(path.strip_prefix(repository()).ok()?.into()));
+    let files = TOP_LEVEL.iter().map(PathBuf::from).filter(|it| repository().join(it).is_file());
+    files.chain(below).collect()
 }
 
 /// The simulator and the comparison with peers are programs, although they lie below `tests`.
