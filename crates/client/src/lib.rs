@@ -39,6 +39,11 @@ mod request;
 mod servers;
 mod streams;
 
+/// Compiles the examples of the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/guides/clients.md")]
+struct Manual;
+
 pub use api_key::read_api_key;
 pub use client::{Client, ClientBuilder};
 pub use deprecated::*;

@@ -1,0 +1,176 @@
+"""Checks that everything a page names exists: links, paths, commands, routes, metrics and tests."""
+
+import os
+import re
+import subprocess
+from functools import cache
+
+import pytest
+from cluster import Cluster, binary
+from pages import REPOSITORY, Page, all_pages
+
+PAGES = all_pages()
+LINES_MAX = 300
+MEASUREMENTS = ["docs/benchmarks.md", "docs/testing.md"]
+
+every_page = pytest.mark.parametrize("page", PAGES, ids=str)
+written_pages = [page for page in PAGES if not page.is_generated]
+
+
+@every_page
+def test_links_have_a_target(page):
+    broken = [
+        f"{path}#{anchor}"
+        for path, anchor in page.links
+        if not path.exists() or (anchor and anchor not in Page(path).anchors)
+    ]
+    assert broken == []
+
+
+def test_every_page_is_reached_from_the_readme():
+    reached, left = set(), [REPOSITORY / "README.md"]
+    while left:
+        path = left.pop()
+        if path.suffix == ".md" and path.exists() and path not in reached:
+            reached.add(path)
+            left += [target for target, _ in Page(path).links]
+    assert [str(page) for page in PAGES if page.path not in reached] == []
+
+
+@pytest.mark.parametrize("page", written_pages, ids=str)
+def test_written_pages_are_short_and_keep_no_diary(page):
+    assert len(page.text.splitlines()) <= LINES_MAX
+    assert re.findall(r"earlier version|\*\*missed|^\| 20\d\d-", page.prose, re.MULTILINE) == []
+
+
+def figures(page):
+    """Returns the numbers that are too exact to be a limit or an example."""
+    numbers = re.findall(r"(?<![\w.,:/-])\d{1,3}(?:,\d{3})+(?![\w,])", page.prose)
+    return {number for number in numbers if not number.endswith("00")}
+
+
+def test_a_measured_figure_stands_on_one_page():
+    measured = set().union(*(figures(Page(REPOSITORY / path)) for path in MEASUREMENTS))
+    readme = figures(Page(REPOSITORY / "README.md"))
+    assert readme
+    assert readme <= measured
+    others = [page for page in written_pages if str(page) not in ["README.md", *MEASUREMENTS]]
+    assert [(str(page), it) for page in others for it in figures(page) & measured] == []
+
+
+PATH = re.compile(r"(?<![\w./~-])(?:crates|deploy|docs|scripts|tests|\.ci|\.config)/[\w./*-]*")
+
+
+def missing_paths(text):
+    paths = [path.rstrip("./") for path in PATH.findall(text)]
+    # Upper case marks a placeholder.
+    paths = [re.sub(r"/[A-Z]{2,}(?=/|$)", "/*", path) for path in paths]
+    return [path for path in paths if not any(REPOSITORY.glob(path))]
+
+
+@every_page
+def test_paths_exist(page):
+    code = "\n".join(page.spans + page.shell_lines)
+    assert missing_paths(code) == []
+    # Other paths of source files may leave out their first folders.
+    files = [span for span in page.spans if re.fullmatch(r"[\w/-]+\.rs", span)]
+    assert [it for it in files if not any(str(path).endswith(f"/{it}") for path in sources())] == []
+
+
+def test_pages_that_the_source_names_exist():
+    files = [*sources(), *REPOSITORY.glob("scripts/*"), *REPOSITORY.glob("deploy/*")]
+    files = [path for path in files if path.is_file()]
+    named = {name for path in files for name in re.findall(r"docs/[\w/-]+\.md", path.read_text())}
+    assert len(named) > 10
+    assert missing_paths("\n".join(named)) == []
+
+
+@cache
+def sources():
+    """Returns the Rust and Python files, without those of virtual environments."""
+    found = []
+    for root in ("crates", "tests"):
+        for folder, folders, files in os.walk(REPOSITORY / root):
+            if "pyvenv.cfg" in files:
+                folders.clear()
+            found += [REPOSITORY / folder / name for name in files if name.endswith((".rs", ".py"))]
+    return found
+
+
+@cache
+def source_words():
+    return {word for path in sources() for word in re.findall(r"\w+", path.read_text())}
+
+
+@every_page
+def test_names_of_tests_metrics_settings_and_variables_exist(page):
+    names = [span for span in page.spans if re.fullmatch(r"[a-z0-9]+(_[a-z0-9]+)+", span)]
+    reference = REPOSITORY / "docs/reference"
+    generated = "".join(Page(reference / it).text for it in ("metrics.md", "configuration.md"))
+    known = source_words() | set(re.findall(r"\w+", generated))
+    # The names in the page's own examples are known, too.
+    known |= set(re.findall(r"\w+", "".join(page.text.split("```")[1::2])))
+    assert [name for name in names if name not in known] == []
+
+
+@cache
+def help_text(*command):
+    run = subprocess.run([binary(), *command, "--help"], capture_output=True, text=True, check=True)
+    return run.stdout
+
+
+def unknown_words(arguments):
+    """Returns the commands and flags that `ferry` does not have."""
+    command, unknown, is_value = [], [], False
+    words = re.sub(r"'[^']*'|\"[^\"]*\"", "TEXT", arguments)
+    for word in re.split(r" -- |[|;&#)<>]", words)[0].split():
+        text = help_text(*command)
+        section = re.search(r"^Commands:\n(.*?)\n\n", text, re.MULTILINE | re.DOTALL)
+        commands = re.findall(r"^  (\S+)", section[1], re.MULTILINE) if section else []
+        if re.match(r"--[a-z]", word):
+            flag = re.search(rf"^ +(?:-\w, )?{word.split('=')[0]}(?![\w-])( <)?", text, re.M)
+            unknown += [] if flag else [word]
+            is_value = bool(flag and flag[1]) and "=" not in word
+        elif is_value:
+            is_value = False
+        elif word in commands and word != "help":
+            command.append(word)
+        elif commands and "Arguments:" not in text and re.fullmatch(r"[a-z-]+", word):
+            unknown.append(word)
+    return unknown
+
+
+def test_unknown_commands_and_flags_are_found():
+    assert unknown_words("--server x queues set mail --rate 20 | grep --nothing") == []
+    assert unknown_words("queues tune --speed 20") == ["tune", "--speed"]
+
+
+@every_page
+def test_commands_exist(page):
+    call = re.compile(r"(?:^|[|;&(] *|\b[A-Z_]+=\S* +|\bsudo +)ferry (?=(.*))")
+    calls = [found for line in page.spans + page.shell_lines for found in call.findall(line)]
+    assert [(call, words) for call in calls if (words := unknown_words(call))] == []
+
+
+@pytest.fixture(scope="module")
+def routes():
+    with Cluster() as cluster:
+        paths = cluster.get("/openapi.json")["paths"]
+    return {
+        re.sub(r"\{\w+\}", "[^/]+", path): {method.upper() for method in operations}
+        for path, operations in paths.items()
+    }
+
+
+@every_page
+def test_routes_exist(page, routes):
+    code = "\n".join(page.spans + page.shell_lines)
+    named = re.findall(r"(?:\b(GET|PUT|POST|PATCH|DELETE) \S*?)?(/v1/[\w/{}$.-]*[\w}])", code)
+    assert [
+        (method, path)
+        for method, path in named
+        if not any(
+            re.fullmatch(route, path) and (not method or method in methods)
+            for route, methods in routes.items()
+        )
+    ] == []
