@@ -1,4 +1,4 @@
-//! A cluster behind nginx with TLS, configured as in `docs/operate/security.md`.
+//! A cluster behind nginx with TLS, configured as in `docs/operate/deploy.md`.
 
 use std::fs;
 use std::process::Command;
@@ -25,7 +25,7 @@ impl Proxied {
         let cluster = cluster.start().await;
         let setup = SecureCluster::prepare(1);
         let folder = setup.folder();
-        let page = fs::read_to_string(repository().join("docs/operate/security.md"));
+        let page = fs::read_to_string(repository().join("docs/operate/deploy.md"));
         let page = page.expect("the page exists");
         let site = page.split("```").find_map(|block| block.strip_prefix("nginx"));
         let mut site = site.expect("the page configures nginx").to_owned();
