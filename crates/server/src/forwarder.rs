@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use axum::body::{self, Body};
 use axum::response::{IntoResponse, Response};
-use ferry_api::{Code, Problem, headers as names};
-use ferry_client::Keys;
+use ferry_api::{Code, Keys, Problem, headers as names};
 use ferry_replica::Replica;
 use ferry_types::{IdempotencyKey, NodeId};
 use futures::StreamExt;

@@ -34,7 +34,6 @@ const CRATES: &[(&str, &[&str])] = &[
             "tls",
             "replica",
             "api",
-            "client",
             "dashboard",
             "scheduler",
             "forecast",

@@ -18,9 +18,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::Keys;
 use crate::api_key::ApiKey;
 use crate::call::{Call, Retry};
-use crate::keys::Keys;
 use crate::servers::Servers;
 use crate::{Error, Request};
 

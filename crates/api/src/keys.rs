@@ -1,6 +1,6 @@
-use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+//! Idempotency keys for clients, and for nodes that forward a write.
+
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
 
 use ferry_types::IdempotencyKey;
 
@@ -13,8 +13,10 @@ pub struct Keys {
 
 impl Default for Keys {
     fn default() -> Self {
-        let (high, low) = (random(), random());
-        Self { prefix: format!("c{high:016x}{low:016x}"), next: AtomicU64::new(1) }
+        let mut random = [0; 16];
+        getrandom::fill(&mut random).expect("the operating system has random numbers");
+        let prefix = format!("c{:032x}", u128::from_be_bytes(random));
+        Self { prefix, next: AtomicU64::new(1) }
     }
 }
 
@@ -25,15 +27,6 @@ impl Keys {
         let key = format!("{}.{number}", self.prefix);
         key.parse().expect("hexadecimal digits and a number are visible ASCII")
     }
-}
-
-/// Returns 64 random bits. The standard library seeds its hashers with randomness from the
-/// operating system. Time and process id are added in case there is little randomness during boot.
-fn random() -> u64 {
-    let mut hasher = RandomState::new().build_hasher();
-    SystemTime::now().hash(&mut hasher);
-    std::process::id().hash(&mut hasher);
-    hasher.finish()
 }
 
 #[cfg(test)]
