@@ -283,6 +283,7 @@ async fn fatal_error(mut fatal: watch::Receiver<Option<String>>) -> String {
 #[cfg(test)]
 mod tests {
     use nix::sys::signal::{self, raise};
+    use tokio::time::timeout;
 
     use super::*;
 
@@ -299,8 +300,10 @@ mod tests {
     async fn sigterm_stops_a_node_and_sighup_does_not() {
         let stopped = stop_signal().expect("signal handlers can be installed");
         raise(signal::Signal::SIGHUP).expect("a process can signal itself");
-        assert!(!stopped.is_cancelled());
+        let after_hangup = timeout(Duration::from_millis(200), stopped.cancelled()).await;
+        assert!(after_hangup.is_err(), "SIGHUP stopped the node");
         raise(signal::Signal::SIGTERM).expect("a process can signal itself");
-        stopped.cancelled().await;
+        let after_terminate = timeout(Duration::from_secs(10), stopped.cancelled()).await;
+        assert!(after_terminate.is_ok(), "SIGTERM did not stop the node");
     }
 }
