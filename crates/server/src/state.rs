@@ -7,19 +7,15 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::extract::{FromRequest, FromRequestParts, Request};
 use ferry_api::Code;
-use ferry_api::routes::Access;
 use ferry_replica::{Membership, Replica};
 use ferry_types::NodeId;
 use hyper::header::HeaderValue;
-use hyper::http::Extensions;
-use hyper::http::request::Parts;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::access::{self, CatchUp};
+use crate::access::CatchUp;
 use crate::config::Config;
 use crate::credentials::{Credentials, OperatorKeys};
 use crate::forwarder::Forwarder;
@@ -27,7 +23,7 @@ use crate::http::Hosts;
 use crate::observability::History;
 use crate::observability::metrics::HttpMetrics;
 use crate::observability::resources::ResourceMonitor;
-use crate::request::{self, ApiRequest, BodyMemory, Caller, ForwardedByNode, LocalRequest};
+use crate::request::{ApiRequest, BodyMemory};
 use crate::response::ApiError;
 use crate::schedules::FiringMetrics;
 use crate::shares::{Share, Shares};
@@ -175,47 +171,4 @@ impl Deref for Services {
     fn deref(&self) -> &NodeServices {
         &self.0
     }
-}
-
-impl FromRequestParts<Arc<ProcessState>> for Services {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(
-        parts: &mut Parts,
-        process: &Arc<ProcessState>,
-    ) -> Result<Self, ApiError> {
-        process.services(request::timeout(&parts.headers)?).await.cloned()
-    }
-}
-
-impl FromRequest<Arc<ProcessState>> for ApiRequest {
-    type Rejection = ApiError;
-
-    async fn from_request(request: Request, process: &Arc<ProcessState>) -> Result<Self, ApiError> {
-        let access = access_of(request.extensions());
-        // The node that forwarded the request has checked the key. This node, which executes the
-        // request, checks the permissions.
-        let caller = match request.extensions().get::<ForwardedByNode>() {
-            Some(_) => Caller::from_node(request.headers())?,
-            None => access::admit(process, request.headers(), access).await?,
-        };
-        Self::read(request, caller, access, &process.body_memory).await
-    }
-}
-
-impl FromRequestParts<Arc<ProcessState>> for LocalRequest {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(
-        parts: &mut Parts,
-        process: &Arc<ProcessState>,
-    ) -> Result<Self, ApiError> {
-        access::admit(process, &parts.headers, access_of(&parts.extensions)).await?;
-        Ok(Self { uri: parts.uri.clone(), headers: parts.headers.clone() })
-    }
-}
-
-/// Returns the permission that the route of a request needs.
-fn access_of(extensions: &Extensions) -> Access {
-    extensions.get().copied().expect("each handler is registered with its route")
 }

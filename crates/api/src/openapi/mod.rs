@@ -17,6 +17,7 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
+use crate::routes::Route;
 use operations::Operation;
 use schemas::Schemas;
 
@@ -24,6 +25,13 @@ use schemas::Schemas;
 pub fn document() -> &'static Value {
     static DOCUMENT: LazyLock<Value> = LazyLock::new(build);
     &DOCUMENT
+}
+
+/// Returns the names of the query parameters that a route accepts, the shared ones first.
+pub fn query_parameters(route: Route) -> &'static [&'static str] {
+    static OPERATIONS: LazyLock<Vec<Operation>> = LazyLock::new(operations::all);
+    let operation = OPERATIONS.iter().find(|operation| operation.route == route);
+    operation.map_or(&[], |operation| &operation.query_names)
 }
 
 const DESCRIPTION: &str = "Every node accepts every request and forwards it to the leader if \

@@ -1,10 +1,12 @@
 //! Parameters and headers. Each struct describes parameters that belong together; the server reads
 //! them one by one, so the structs are never constructed.
-#![expect(dead_code, reason = "only the schemas of these types are used")]
+#![expect(dead_code, reason = "only the schemas and field names of these types are used")]
 
 use ferry_types::LogIndex;
 use ferry_types::limits::{REQUEST_TIMEOUT, REQUEST_TIMEOUT_MAX};
 use schemars::JsonSchema;
+use serde::de::{self, DeserializeOwned, Visitor};
+use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::{Map, Value, json};
 
 use super::schemas::Schemas;
@@ -55,7 +57,7 @@ pub(super) fn shared(schemas: &mut Schemas) -> Map<String, Value> {
     query.into_iter().chain(headers).map(|parameter| (name(&parameter), parameter)).collect()
 }
 
-#[derive(JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct DeleteQuery {
     /// Deletes the queue with all its tasks.
     #[schemars(extend("default" = false))]
@@ -76,7 +78,7 @@ pub(super) struct ResultHeaders {
     prefer: Option<String>,
 }
 
-#[derive(JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct EventsQuery {
     /// Only events after this log index. By default, only new events.
     after_index: Option<LogIndex>,
@@ -91,7 +93,7 @@ pub(super) struct EventsHeaders {
     last_event_id: Option<LogIndex>,
 }
 
-#[derive(JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct DigestQuery {
     /// The log index, which may be in the future. By default, the current one.
     index: Option<LogIndex>,
@@ -122,4 +124,39 @@ pub(super) fn response_headers() -> Value {
             "schema": { "type": "string" },
         },
     })
+}
+
+/// Returns the names of the fields of a struct in the order of their declaration, which its schema
+/// does not keep.
+pub(super) fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
+    let mut names = None;
+    // Always fails, because there is no input.
+    let _ = T::deserialize(FieldNames(&mut names));
+    names.expect("query parameters are the fields of a struct")
+}
+
+/// Records the field names that a struct passes to its deserializer.
+struct FieldNames<'a>(&'a mut Option<&'static [&'static str]>);
+
+impl<'de> Deserializer<'de> for FieldNames<'_> {
+    type Error = de::value::Error;
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Self::Error> {
+        *self.0 = Some(fields);
+        self.deserialize_any(visitor)
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
+        Err(de::Error::custom("there is no input"))
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit
+        unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
 }

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{document, operations};
+use super::{document, operations, query_parameters};
 use crate::routes;
 
 fn schema(name: &str) -> &'static Value {
@@ -37,6 +37,29 @@ fn every_route_is_described() {
     for route in routes::ALL {
         assert!(operations.iter().any(|operation| operation.route == *route), "{route}");
     }
+}
+
+#[test]
+fn every_route_accepts_the_query_parameters_that_are_described() {
+    let resolve = |parameter: &'static Value| match parameter["$ref"].as_str() {
+        Some(reference) => document().pointer(&reference[1..]).expect("the reference resolves"),
+        None => parameter,
+    };
+    for operation in operations::all() {
+        let route = operation.route;
+        let parameters = &document()["paths"][route.path][operation.method()]["parameters"];
+        let parameters = parameters.as_array().expect("`parameters` is a list").iter().map(resolve);
+        let in_query = parameters.filter(|parameter| parameter["in"] == "query");
+        let described: BTreeSet<&str> = in_query.filter_map(|of| of["name"].as_str()).collect();
+        assert_eq!(described, query_parameters(route).iter().copied().collect(), "{route}");
+    }
+}
+
+/// Error messages list the names in this order.
+#[test]
+fn query_parameters_have_the_order_of_their_declaration() {
+    let names = ["consistency", "min_index", "forward", "queue", "type", "limit"];
+    assert_eq!(query_parameters(routes::LIST_FAILURES), names);
 }
 
 #[test]

@@ -71,7 +71,6 @@ pub(crate) async fn respond_with_page<V, T: Serialize>(
     name: impl Fn(&V) -> &str,
     render: impl FnOnce(Vec<V>, Option<String>) -> T,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&Page::PARAMETERS)?;
     let page = Page::parse(request)?;
     let select = |machine: &Machine, grants: &Grants<'_>| {
         Ok(select(machine, grants, page.after.as_deref(), page.limit + 1))

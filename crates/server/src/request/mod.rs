@@ -218,16 +218,14 @@ impl ApiRequest {
 #[serde(deny_unknown_fields)]
 struct NoFields {}
 
-/// A request to a route that works before the replica has started. Such routes have no parameters.
+/// A request to a route that works before the replica has started.
 pub(crate) struct LocalRequest {
-    pub(crate) uri: Uri,
     pub(crate) headers: HeaderMap,
 }
 
 impl LocalRequest {
-    /// Rejects query parameters, and clients that do not accept `media_type`.
+    /// Rejects clients that do not accept `media_type`.
     pub(crate) fn check(&self, media_type: &str) -> Result<(), ApiError> {
-        Query::parse(self.uri.query().unwrap_or(""))?.allow(&[])?;
         negotiation::check_accept(&self.headers, &[media_type])
     }
 }

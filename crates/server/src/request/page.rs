@@ -21,9 +21,6 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// The query parameters of every list.
-    pub(crate) const PARAMETERS: [&str; 2] = ["limit", "page_token"];
-
     pub(crate) fn parse(request: &ApiRequest) -> Result<Self, ApiError> {
         let max = limits::PAGE_MAX;
         let limit = request.query.parsed("limit", &format!("a number from 1 to {max}"))?;

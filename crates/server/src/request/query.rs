@@ -9,10 +9,6 @@ use crate::response::ApiError;
 
 /// Grammar of queue names in error messages about query parameters.
 pub(crate) const NAME_GRAMMAR: &str = "a name of 1 to 80 characters: A-Z a-z 0-9 . _ -";
-/// Parameters of all reads.
-const READ: [&str; 3] = ["consistency", "min_index", "forward"];
-/// Parameters of all writes.
-const WRITE: [&str; 1] = ["forward"];
 
 /// The query parameters of a request, decoded.
 #[derive(Debug, Default)]
@@ -31,16 +27,6 @@ impl Query {
             };
         }
         Ok(Self(parameters))
-    }
-
-    /// Rejects all parameters except `names` and the parameters that every read accepts.
-    pub(crate) fn allow_read(&self, names: &[&str]) -> Result<(), ApiError> {
-        self.allow(&[&READ, names].concat())
-    }
-
-    /// Rejects all parameters except `names` and the parameters that every write accepts.
-    pub(crate) fn allow_write(&self, names: &[&str]) -> Result<(), ApiError> {
-        self.allow(&[&WRITE, names].concat())
     }
 
     /// Rejects parameters other than `names`.
@@ -98,8 +84,8 @@ mod tests {
         let query = Query::parse("state=ready&type=a%20b+c&empty").expect("the query is valid");
         assert_eq!(query.get("type"), Some("a b c"));
         assert_eq!(query.get("empty"), Some(""));
-        assert!(query.allow_read(&["state", "type", "empty"]).is_ok());
-        assert!(query.allow_read(&["state", "type"]).is_err());
+        assert!(query.allow(&["state", "type", "empty"]).is_ok());
+        assert!(query.allow(&["state", "type"]).is_err());
         assert!(query.allow(&[]).is_err() && Query::default().allow(&[]).is_ok());
         assert_eq!(query.canonical_without(&["type"]), "empty=\nstate=ready\n");
     }

@@ -24,7 +24,6 @@ pub(super) async fn put(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     if api_key.as_str() == Caller::OPERATOR {
         let detail = "must not be operator, the name of the key in the configuration";
         return Err(ApiError::invalid("api_key", detail));
@@ -57,7 +56,6 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&[])?;
     let select = |machine: &Machine, _: &Grants<'_>| {
         Ok(machine.api_key(api_key.as_str()).and_then(translate::api_key_document))
     };
@@ -74,7 +72,6 @@ pub(super) async fn delete(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let delete = DeleteApiKey { api_key: api_key.as_str().into() };
         Ok((Command::DeleteApiKey(delete), ()))
@@ -102,7 +99,6 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
 
 /// `GET /v1/audit`: lists changes by administrators, newest first.
 pub(super) async fn audit(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_read(&Page::PARAMETERS)?;
     let page = Page::parse(&request)?;
     let before = page.after.as_deref().map(str::parse::<u64>).transpose();
     let before = before.map_err(|_| ApiError::invalid("page_token", "must contain a number"))?;

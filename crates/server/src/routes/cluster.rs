@@ -18,15 +18,13 @@ use crate::state::Services;
 const WITHOUT_KEY: &str = "check /v1/cluster before you repeat the request";
 
 /// `GET /v1/cluster`: the status as this node sees it. Never forwarded.
-pub(super) async fn status(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow(&[])?;
+pub(super) async fn status(services: Services, _request: ApiRequest) -> Result<Response, ApiError> {
     services.check_membership()?;
     Ok(status_response(&services, StatusCode::OK).await)
 }
 
 /// `GET /v1/history`: time series of all queues as this node has measured them. Never forwarded.
 pub(super) async fn history(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow(&["step"])?;
     let step = request.query.parsed("step", "10s or 1m")?.unwrap_or_default();
     let document = services.history.document(services.config.node, None, step);
     Ok(response::json(StatusCode::OK, services.replica.applied_index(), &document))
@@ -35,9 +33,8 @@ pub(super) async fn history(services: Services, request: ApiRequest) -> Result<R
 /// `GET /v1/activities`: recent work of this node. Never forwarded.
 pub(super) async fn activities(
     services: Services,
-    request: ApiRequest,
+    _request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow(&[])?;
     let activities = services.history.activities(services.replica.now());
     let document = ActivityList { node: services.config.node, activities };
     Ok(response::json(StatusCode::OK, services.replica.applied_index(), &document))
@@ -46,7 +43,6 @@ pub(super) async fn activities(
 /// `POST /v1/cluster/nodes`: adds a voter after it has caught up. Returns 200 if the node is a
 /// voter already.
 pub(super) async fn add(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     request.reject_key(WITHOUT_KEY)?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
     loop {
@@ -85,7 +81,6 @@ pub(super) async fn remove(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     request.reject_key(WITHOUT_KEY)?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
     loop {
@@ -108,7 +103,6 @@ pub(super) async fn transfer(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     request.reject_key(WITHOUT_KEY)?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
     loop {
@@ -132,7 +126,6 @@ pub(super) async fn set_time(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     request.reject_key(WITHOUT_KEY)?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
     loop {
@@ -161,7 +154,6 @@ pub(super) async fn snapshot(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow(&[])?;
     request.reject_key(WITHOUT_KEY)?;
     request.expect_no_fields()?;
     if let Some(shortage) = services.resources.disk.shortage() {
@@ -173,7 +165,6 @@ pub(super) async fn snapshot(
 
 /// `GET /v1/cluster/digest`: the hash of this node's state. Never forwarded.
 pub(super) async fn digest(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow(&["index"])?;
     let index = request.query.parsed::<u64>("index", "a log index")?.map(LogIndex::new);
     let digest = services.replica.digest(index, request.remaining()).await?;
     let StateDigest { index, sha256 } = digest;

@@ -15,7 +15,6 @@ use crate::state::{NodeServices, Services};
 ///
 /// Each node serves the stream itself. All have the same events, but some may be behind.
 pub(super) async fn get(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow(&["after_index", "queue"])?;
     let share = NodeServices::reserve(&services.event_streams, &request)?;
     let queue: Option<QueueName> = request.query.parsed("queue", NAME_GRAMMAR)?;
     let after = match last_seen(&request)? {

@@ -39,7 +39,6 @@ async fn run_dequeue(
     request: &ApiRequest,
     queue: Option<QueueName>,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let dequeue: DequeueRequest = request.json_or_default()?;
     DequeueOperation::new(services, request, dequeue.check(queue)?).run().await
 }
@@ -94,7 +93,6 @@ pub(super) async fn release(
 /// `POST /v1/leases/settle`: settles several leases. Returns an outcome for each, in the same
 /// order.
 pub(super) async fn settle(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let items = request.json::<SettleRequest>()?.check()?;
         let leases: Vec<LeaseId> = items.iter().map(|item| item.lease).collect();
@@ -123,7 +121,6 @@ async fn settle_one(
     parse: impl Fn() -> Result<Action, ApiError>,
     render: impl Fn(LogIndex, &Accepted) -> Response,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let settlement = Settlement { lease, action: parse()? };
         let holders = LeaseHolders::find(services, [lease].into_iter());

@@ -22,7 +22,6 @@ pub(super) async fn put(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let settings: LimitSettings = request.json()?;
         let settings = translate::limit_settings(settings)?;
@@ -47,7 +46,6 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&[])?;
     let select = |machine: &Machine, _: &Grants<'_>| Ok(machine.limit(limit.as_str()));
     let not_found = || LimitNotFound { limit: limit.as_str().into() };
     respond(&services, &request, select, |view| {
@@ -63,7 +61,6 @@ pub(super) async fn delete(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let delete = DeleteLimit { limit: limit.as_str().into() };
         Ok((Command::DeleteLimit(delete), ()))

@@ -59,7 +59,6 @@ async fn put_settings(
     queue: &QueueName,
     read: impl Fn() -> Result<(QueueSettings, Option<command::QueueSettings>), ApiError>,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let (settings, expected) = read()?;
         let settings = translate::queue_settings(&settings)?;
@@ -84,7 +83,6 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&[])?;
     let now = services.replica.now();
     let select = |machine: &Machine, grants: &Grants<'_>| {
         if !grants.knows(queue.as_str()) {
@@ -122,7 +120,6 @@ async fn set_paused(
     queue: &QueueName,
     paused: bool,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     request.expect_no_fields()?;
     let build = || {
         let pause = PauseQueue { queue: queue.as_str().into(), paused };
@@ -144,7 +141,6 @@ pub(super) async fn delete(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&["force"])?;
     let force = request.query.flag("force", false)?;
     let build = || {
         let delete = DeleteQueue { queue: queue.as_str().into(), force };
@@ -191,7 +187,6 @@ pub(super) async fn purge(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let PurgeRequest { state } = request.json()?;
     let state = match state {
         PurgedState::Ready => Some(StateName::Ready.into()),
@@ -213,7 +208,6 @@ pub(super) async fn redrive(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let redrive: RedriveRequest = request.json_or_default()?;
     let RedriveRequest { filter, max, dry_run } = redrive.check()?;
     let filter = translate::task_filter(filter, services.replica.now());
@@ -238,7 +232,6 @@ pub(super) async fn forecast(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&["slo_ms", "workers"])?;
     let query = ForecastQuery {
         slo_ms: request.query.parsed("slo_ms", "a positive number of milliseconds")?,
         workers: request.query.parsed("workers", "a positive number")?,
@@ -262,7 +255,6 @@ pub(super) async fn history(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow(&["step"])?;
     let step = request.query.parsed("step", "10s or 1m")?.unwrap_or_default();
     let (index, number) = access::view(&services, &request, |index, machine, grants| {
         grants.check(Permission::Read, queue.as_str())?;

@@ -1,12 +1,23 @@
+//! Connects handlers to their routes, and builds their arguments.
+//!
+//! Building an `ApiRequest` or a `LocalRequest` checks the API key and the names of the query
+//! parameters. Each handler must therefore take one, even if it reads nothing from it.
+
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::handler::Handler;
 use axum::routing::{MethodFilter, on};
-use ferry_api::routes::{Method, Route};
+use ferry_api::openapi::query_parameters;
+use ferry_api::routes::{Access, Method, Route};
+use hyper::http::Extensions;
+use hyper::http::request::Parts;
 
-use crate::state::ProcessState;
+use crate::access;
+use crate::request::{self, ApiRequest, Caller, ForwardedByNode, LocalRequest, Query};
+use crate::response::ApiError;
+use crate::state::{ProcessState, Services};
 
 type State = Arc<ProcessState>;
 
@@ -25,14 +36,29 @@ impl Register for Router<State> {
             Method::Patch => MethodFilter::PATCH,
             Method::Delete => MethodFilter::DELETE,
         };
-        self.route(route.path, on(method, RouteHandler { route, handler }))
+        let rules = RouteRules { access: route.access, parameters: query_parameters(route) };
+        self.route(route.path, on(method, RouteHandler { rules, handler }))
     }
 }
 
-/// Adds the access rule of the route to each request.
+/// The conditions for the requests to a route.
+#[derive(Clone, Copy)]
+struct RouteRules {
+    access: Access,
+    /// Names of the query parameters that the route accepts.
+    parameters: &'static [&'static str],
+}
+
+impl RouteRules {
+    fn of(extensions: &Extensions) -> Self {
+        extensions.get().copied().expect("each handler is registered with its route")
+    }
+}
+
+/// Adds the rules of the route to each request.
 #[derive(Clone)]
 struct RouteHandler<H> {
-    route: Route,
+    rules: RouteRules,
     handler: H,
 }
 
@@ -40,7 +66,43 @@ impl<T, H: Handler<T, State>> Handler<T, State> for RouteHandler<H> {
     type Future = H::Future;
 
     fn call(self, mut request: Request, state: State) -> H::Future {
-        request.extensions_mut().insert(self.route.access);
+        request.extensions_mut().insert(self.rules);
         self.handler.call(request, state)
+    }
+}
+
+impl FromRequestParts<State> for Services {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, process: &State) -> Result<Self, ApiError> {
+        process.services(request::timeout(&parts.headers)?).await.cloned()
+    }
+}
+
+impl FromRequest<State> for ApiRequest {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, process: &State) -> Result<Self, ApiError> {
+        let rules = RouteRules::of(request.extensions());
+        // The node that forwarded the request has checked the key. This node, which executes the
+        // request, checks the permissions.
+        let caller = match request.extensions().get::<ForwardedByNode>() {
+            Some(_) => Caller::from_node(request.headers())?,
+            None => access::admit(process, request.headers(), rules.access).await?,
+        };
+        let request = Self::read(request, caller, rules.access, &process.body_memory).await?;
+        request.query.allow(rules.parameters)?;
+        Ok(request)
+    }
+}
+
+impl FromRequestParts<State> for LocalRequest {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, process: &State) -> Result<Self, ApiError> {
+        let rules = RouteRules::of(&parts.extensions);
+        access::admit(process, &parts.headers, rules.access).await?;
+        Query::parse(parts.uri.query().unwrap_or(""))?.allow(rules.parameters)?;
+        Ok(Self { headers: parts.headers.clone() })
     }
 }

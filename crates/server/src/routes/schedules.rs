@@ -23,7 +23,6 @@ pub(super) async fn put(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let put = put_schedule(&services, &request, &schedule)?;
         Ok((Command::PutSchedule(Box::new(put.clone())), put))
@@ -46,7 +45,6 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&[])?;
     let select = |machine: &Machine, grants: &Grants<'_>| {
         let Some(view) = machine.schedule(schedule.as_str()) else { return Ok(None) };
         Ok(grants.sees(Permission::Read, &view.settings.queue)?.then_some(view))
@@ -66,7 +64,6 @@ pub(super) async fn delete(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let delete = DeleteSchedule { schedule: schedule.as_str().into() };
         Ok((Command::DeleteSchedule(delete), ()))

@@ -37,7 +37,6 @@ pub(super) async fn enqueue(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let traceparent = traceparent(&request);
         let (now, offset) = (services.replica.real_now(), services.replica.time_offset());
@@ -92,7 +91,6 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&[])?;
     let freshness = match prepare_read(&services, &request).await? {
         ReadTarget::Forwarded(response) => return Ok(response),
         ReadTarget::Local(freshness) => freshness,
@@ -121,7 +119,6 @@ async fn find_task(
 /// `GET /v1/tasks`: lists tasks without leasing them. A page has fewer tasks than `limit` if their
 /// payloads exceed the maximum size of a body.
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_read(&[&TaskSearch::PARAMETERS[..], &Page::PARAMETERS].concat())?;
     let page = Page::parse(&request)?;
     let search = TaskSearch::parse(&request.query, services.replica.now())?;
     let after = page.after.as_deref().map(str::parse::<TaskId>).transpose();
@@ -139,7 +136,6 @@ pub(super) async fn change_many(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let change: ChangeTasksRequest = request.json()?;
     let ChangeTasksRequest { action, filter, max, dry_run } = change.check()?;
     let filter = translate::task_filter(filter, services.replica.now());
@@ -175,7 +171,6 @@ pub(super) async fn history(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&[])?;
     let freshness = match prepare_read(&services, &request).await? {
         ReadTarget::Forwarded(response) => return Ok(response),
         ReadTarget::Local(freshness) => freshness,
@@ -193,7 +188,6 @@ pub(super) async fn failures(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&["queue", "type", "limit"])?;
     let only: Option<QueueName> = request.query.parsed("queue", NAME_GRAMMAR)?;
     let (task_type, limit) = (request.query.get("type"), Page::parse(&request)?.limit);
     let select = |machine: &Machine, grants: &Grants<'_>| {
@@ -231,7 +225,6 @@ pub(super) async fn result(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&[])?;
     let wait = negotiation::preferred_wait(&request.headers)?;
     let _share =
         wait.map(|_| NodeServices::reserve(&services.long_requests, &request)).transpose()?;
@@ -335,7 +328,6 @@ async fn propose_change(
     request: &ApiRequest,
     build: impl Fn() -> Result<(Command, Option<Bytes>), ApiError>,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let Applied { index, reply, is_replayed, context: payload } =
         match propose_once(services, request, build).await? {
             WriteOutcome::Forwarded(response) => return Ok(response),

@@ -20,7 +20,6 @@ use crate::translate;
 
 /// `POST /v1/transactions`: executes all operations in one log entry, or none.
 pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let checked = request.json::<TransactionRequest>()?.check(services.replica.real_now())?;
         let traceparent = traceparent(&request);

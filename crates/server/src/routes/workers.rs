@@ -29,7 +29,6 @@ pub(super) async fn put(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let settings: WorkerSettings = request.json_or_default()?;
         let settings = translate::worker_settings(settings)?;
@@ -54,7 +53,6 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&[])?;
     let freshness = match prepare_read(&services, &request).await? {
         ReadTarget::Forwarded(response) => return Ok(response),
         ReadTarget::Local(freshness) => freshness,
@@ -128,7 +126,6 @@ pub(super) async fn delete(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let delete = DeleteWorker { worker: worker.as_str().into() };
         Ok((Command::DeleteWorker(delete), ()))
@@ -164,7 +161,6 @@ async fn set_draining(
     worker: &WorkerName,
     draining: bool,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     request.expect_no_fields()?;
     let build = || {
         let drain = DrainWorker { worker: worker.as_str().into(), resume: !draining };
@@ -182,7 +178,6 @@ async fn set_draining(
 
 /// `GET /v1/workers`: lists registered workers, and others that have leases or are draining.
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_read(&Page::PARAMETERS)?;
     let page = Page::parse(&request)?;
     let freshness = match prepare_read(&services, &request).await? {
         ReadTarget::Forwarded(response) => return Ok(response),
@@ -240,7 +235,6 @@ pub(super) async fn heartbeat(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     request.expect_no_fields()?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Write);
     loop {
@@ -288,7 +282,6 @@ pub(super) async fn assignments(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let format = match negotiation::prefers(&request.headers, EVENT_STREAM, JSON_LINES) {
         true => StreamFormat::ServerSentEvents,
         false => StreamFormat::JsonLines,

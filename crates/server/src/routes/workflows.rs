@@ -22,7 +22,6 @@ use crate::translate;
 
 /// `POST /v1/workflows`: enqueues all tasks in one log entry, or none.
 pub(super) async fn submit(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let build = || {
         let checked = request.json::<WorkflowRequest>()?.check(services.replica.real_now())?;
         let refs: Vec<TaskRef> = checked.iter().map(|task| task.task_ref.clone()).collect();
@@ -59,7 +58,6 @@ fn workflow_task(
 
 /// `GET /v1/workflows`.
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_read(&Page::PARAMETERS)?;
     let page = Page::parse(&request)?;
     let before = page.after.as_deref().map(str::parse::<WorkflowId>).transpose();
     let before = before.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
@@ -83,7 +81,6 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_read(&Page::PARAMETERS)?;
     let page = Page::parse(&request)?;
     let after = page.after.as_deref().map(str::parse::<TaskId>).transpose();
     let after = after.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
@@ -117,7 +114,6 @@ pub(super) async fn cancel(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     let workflow = id.first_task().get();
     let build = |from| Command::CancelWorkflow(CancelWorkflow { workflow, from });
     let read = |reply| {

@@ -25,7 +25,6 @@ const WRITE_BYTES_MIN: usize = 50;
 /// `POST /v1/writes`: executes independent writes, and responds when all of them have a final
 /// result. If the leader changes, all writes are repeated with their keys (G5, G9).
 pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    request.query.allow_write(&[])?;
     request.reject_key("set `idempotency_key` in each write")?;
     let _share = reserve(&services, &request).await?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Write);

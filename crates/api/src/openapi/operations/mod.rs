@@ -14,6 +14,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
+use super::parameters::field_names;
 use super::schemas::Schemas;
 use crate::routes::{Access, Method, Route};
 use crate::{Code, Problem};
@@ -27,6 +28,8 @@ pub(super) struct Operation {
     text: &'static str,
     kind: Kind,
     parameters: Vec<fn(&mut Schemas) -> Vec<Value>>,
+    /// Names of the query parameters that the server accepts.
+    pub(super) query_names: Vec<&'static str>,
     body: Option<Body>,
     responses: Vec<Response>,
     codes: Vec<Code>,
@@ -99,12 +102,19 @@ impl Kind {
         }
     }
 
-    /// The shared parameters that operations of this kind accept.
-    fn parameters(self) -> &'static [&'static str] {
+    /// The shared query parameters that operations of this kind accept.
+    fn query(self) -> &'static [&'static str] {
         match self {
-            Self::Read => &["consistency", "min_index", "forward", "Ferry-Timeout-Ms"],
-            Self::Write => &["forward", "Ferry-Timeout-Ms", "Idempotency-Key"],
-            Self::Repeatable | Self::Stream => &["forward", "Ferry-Timeout-Ms"],
+            Self::Read => &["consistency", "min_index", "forward"],
+            Self::Write | Self::Repeatable | Self::Stream => &["forward"],
+            Self::Local => &[],
+        }
+    }
+
+    fn request_headers(self) -> &'static [&'static str] {
+        match self {
+            Self::Write => &["Ferry-Timeout-Ms", "Idempotency-Key"],
+            Self::Read | Self::Repeatable | Self::Stream => &["Ferry-Timeout-Ms"],
             Self::Local => &[],
         }
     }
@@ -156,10 +166,23 @@ fn local(route: Route, id: &'static str, text: &'static str) -> Operation {
 impl Operation {
     fn new(kind: Kind, route: Route, id: &'static str, text: &'static str) -> Self {
         let (parameters, responses, codes) = (Vec::new(), Vec::new(), Vec::new());
-        Self { route, id, tag: "", text, kind, parameters, body: None, responses, codes }
+        let query_names = kind.query().to_vec();
+        Self {
+            route,
+            id,
+            tag: "",
+            text,
+            kind,
+            parameters,
+            query_names,
+            body: None,
+            responses,
+            codes,
+        }
     }
 
-    fn query<T: JsonSchema>(mut self) -> Self {
+    fn query<T: JsonSchema + DeserializeOwned>(mut self) -> Self {
+        self.query_names.extend(field_names::<T>());
         self.parameters.push(|schemas| schemas.parameters::<T>("query"));
         self
     }
@@ -243,7 +266,7 @@ impl Operation {
         let mut parameters: Vec<Value> =
             path_parameters(self.route.path).map(|name| path_parameter(name, schemas)).collect();
         parameters.extend(self.parameters.iter().flat_map(|describe| describe(schemas)));
-        let shared = self.kind.parameters().iter();
+        let shared = self.kind.query().iter().chain(self.kind.request_headers());
         parameters.extend(shared.map(|name| reference("parameters", name)));
         let mut value = json!({
             "operationId": self.id,
