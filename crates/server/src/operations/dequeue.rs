@@ -6,29 +6,35 @@
 //!    proposal leases the tasks.
 //! 4. After settlements were applied, no error says that nothing was written (G12).
 
+mod wait;
+
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use axum::response::{IntoResponse, Response};
 use ferry_api::{CheckedDequeue, Code, DequeueResponse, SettledItem, TaskDocument};
+use ferry_core::command::Dequeue;
 use ferry_core::rejection::{QueueNotFound, Rejection};
 use ferry_core::{Proposal, Reply};
 use ferry_replica::{Answer, LeasedTask, ProposeError};
 use ferry_types::{LeaseId, LogIndex, QueueName, WorkerName};
 use hyper::StatusCode;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
+use self::Outcome::{FindLeader, Respond};
+use self::wait::WaitEvent;
 use super::idempotency::{self, ProposalStep};
-use super::leader_router::{LeaderRouter, RequestKind, Routed};
+use super::leader_router::{LeaderRouter, RequestKind};
 use super::lease_holders::LeaseHolders;
 use super::queue_check::{
     QueueCheck, are_paused, check_queues, registered_worker, wake_next_waiters,
 };
+use super::typed_command::TypedCommand;
 use crate::access;
 use crate::request::ApiRequest;
-use crate::response::{self, ApiError};
+use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
-use crate::waiters::{TooManyWaiters, WaiterHandle, Wakeup};
+use crate::waiters::{TooManyWaiters, WaiterHandle};
 
 pub(crate) struct DequeueOperation<'a> {
     services: &'a Services,
@@ -58,21 +64,15 @@ enum Phase {
     Lease,
 }
 
-/// The result of a phase: the next phase, or the response. The response is `None` if the leader has
-/// to be determined again.
-type Step = ControlFlow<Option<Response>, Phase>;
-
-/// The reason why a dequeue stops waiting.
-enum WaitEvent {
-    /// A task may be ready, or the waiting time is over.
-    CheckQueues,
-    /// A task is being enqueued. A dequeue that is proposed now comes after it in the log.
-    TaskAnnounced,
-    LeadershipLost,
-    ShuttingDown,
-    /// The secret was removed, or the API key was deleted or has expired.
-    Revoked,
+/// The end of an attempt to run the dequeue on this node.
+enum Outcome {
+    Respond(Response),
+    /// Another node may lead, so the leader has to be determined again.
+    FindLeader,
 }
+
+/// The result of a phase: the next phase, or the end of the attempt.
+type Step = ControlFlow<Outcome, Phase>;
 
 impl<'a> DequeueOperation<'a> {
     pub(crate) fn new(
@@ -99,30 +99,29 @@ impl<'a> DequeueOperation<'a> {
 
     /// Runs the dequeue. If it cannot lease tasks after its settlements were applied, responds with
     /// their outcomes.
-    pub(crate) async fn run(mut self) -> Result<Response, ApiError> {
+    pub(crate) async fn run(mut self) -> Result<Response, Exit> {
         match self.run_on_leader().await {
-            Ok(response) => Ok(response),
-            Err(_) if self.settled.is_some() && !self.router.may_have_written() => {
-                self.respond_with_settlements()
+            Ok(response) | Err(Exit::Forwarded(response)) => Ok(response),
+            Err(Exit::Failed(_)) if self.settled.is_some() && !self.router.may_have_written() => {
+                Ok(self.respond_with_settlements()?)
             }
-            Err(error) => Err(self.router.final_error(error)),
+            Err(Exit::Failed(error)) => Err(self.router.final_error(error).into()),
         }
     }
 
     /// Forwards the request to the leader, or runs it on this node if it leads. Errors mean that
     /// the operation cannot continue; rejections by the state machine are responses.
-    async fn run_on_leader(&mut self) -> Result<Response, ApiError> {
+    async fn run_on_leader(&mut self) -> Result<Response, Exit> {
         loop {
-            if self.settled.is_some() && !self.request.key.is_set() {
-                // Another leader would settle the leases again.
-                if !self.router.is_leader() {
-                    return self.respond_with_settlements();
-                }
-            } else if let Routed::Forwarded(response) = self.router.route().await? {
-                return Ok(response);
+            if self.settled.is_none() || self.request.key.is_set() {
+                self.router.route().await?;
+            } else if !self.router.is_leader() {
+                // Without a key, another leader would settle the leases again.
+                return Ok(self.respond_with_settlements()?);
             }
-            if let Some(response) = self.run_locally().await? {
-                return Ok(response);
+            match self.run_locally().await? {
+                Respond(response) => return Ok(response),
+                FindLeader => {}
             }
         }
     }
@@ -139,8 +138,8 @@ impl<'a> DequeueOperation<'a> {
         Ok(self.empty_response(index))
     }
 
-    /// Runs the dequeue as the leader. Returns `None` if the leader has to be determined again.
-    async fn run_locally(&mut self) -> Result<Option<Response>, ApiError> {
+    /// Runs the dequeue as the leader.
+    async fn run_locally(&mut self) -> Result<Outcome, ApiError> {
         // A previous leader may have applied the request since the last check.
         self.is_confirmed &= !self.request.key.may_have_reply();
         let patience = self.router.remaining();
@@ -149,13 +148,13 @@ impl<'a> DequeueOperation<'a> {
         let sessions = &self.services.workers.sessions;
         let _connection = worker.as_ref().map(|worker| sessions.connect(worker.as_str()));
         if self.settled.is_none() && !self.dequeue.settle.is_empty() {
-            let Some(answer) = self.propose().await? else { return Ok(None) };
+            let Some(answer) = self.propose().await? else { return Ok(FindLeader) };
             let index = answer.index;
             if let Some(response) = self.response_with_tasks(answer)? {
-                return Ok(Some(response));
+                return Ok(Respond(response));
             }
             if self.is_wait_over() && !self.has_stored_reply() {
-                return Ok(Some(self.empty_response(index)));
+                return Ok(Respond(self.empty_response(index)));
             }
         }
         let (queues, client) = (self.dequeue.queues.clone(), self.request.client.as_ref());
@@ -167,12 +166,12 @@ impl<'a> DequeueOperation<'a> {
         loop {
             match self.advance(phase, &waiter).await? {
                 Continue(next) => phase = next,
-                Break(response) => return Ok(response),
+                Break(outcome) => return Ok(outcome),
             }
         }
     }
 
-    /// Runs a phase. Returns the next one, or the response.
+    /// Runs a phase. Returns the next one, or the outcome.
     async fn advance(&mut self, phase: Phase, waiter: &WaiterHandle) -> Result<Step, ApiError> {
         let (replica, queues) = (&self.services.replica, &self.dequeue.queues);
         Ok(match phase {
@@ -201,30 +200,30 @@ impl<'a> DequeueOperation<'a> {
                     Continue(Phase::Check { was_woken: false })
                 }
                 WaitEvent::TaskAnnounced => Continue(Phase::Lease),
-                WaitEvent::LeadershipLost => Break(None),
+                WaitEvent::LeadershipLost => Break(FindLeader),
                 WaitEvent::ShuttingDown => return Err(ApiError::shutting_down()),
                 WaitEvent::Revoked => return Err(ApiError::unauthorized()),
             },
             Phase::ConfirmLeadership => {
                 if !self.confirm_leadership().await? {
-                    return Ok(Break(None));
+                    return Ok(Break(FindLeader));
                 }
                 match self.check_queues(None) {
                     QueueCheck::Ready => Continue(Phase::Lease),
                     QueueCheck::Empty { .. } if !self.is_wait_over() => {
                         Continue(Phase::Check { was_woken: false })
                     }
-                    QueueCheck::Empty { index, .. } => Break(Some(self.empty_response(index))),
+                    QueueCheck::Empty { index, .. } => Break(Respond(self.empty_response(index))),
                     QueueCheck::UnknownQueue { index, queue } => {
-                        Break(Some(self.unknown_queue_response(index, queue)))
+                        Break(Respond(self.unknown_queue_response(index, queue)))
                     }
                 }
             }
             Phase::Lease => {
                 waiter.unpark();
-                let Some(answer) = self.propose().await? else { return Ok(Break(None)) };
+                let Some(answer) = self.propose().await? else { return Ok(Break(FindLeader)) };
                 match self.response_with_tasks(answer)? {
-                    Some(response) => Break(Some(response)),
+                    Some(response) => Break(Respond(response)),
                     // Another dequeue was faster.
                     None => Continue(Phase::Check { was_woken: false }),
                 }
@@ -234,17 +233,14 @@ impl<'a> DequeueOperation<'a> {
 
     /// Returns the stored reply to an earlier attempt. If there is none, rejects the dequeue,
     /// because too many are waiting.
-    async fn replay_or_reject(
-        &mut self,
-        error: &TooManyWaiters,
-    ) -> Result<Option<Response>, ApiError> {
+    async fn replay_or_reject(&mut self, error: &TooManyWaiters) -> Result<Outcome, ApiError> {
         if !self.is_confirmed && !self.confirm_leadership().await? {
-            return Ok(None);
+            return Ok(FindLeader);
         }
         if self.has_stored_reply() {
-            let Some(answer) = self.propose().await? else { return Ok(None) };
+            let Some(answer) = self.propose().await? else { return Ok(FindLeader) };
             if let Some(response) = self.response_with_tasks(answer)? {
-                return Ok(Some(response));
+                return Ok(Respond(response));
             }
         }
         let TooManyWaiters { limit } = error;
@@ -271,27 +267,6 @@ impl<'a> DequeueOperation<'a> {
 
     fn step(&self) -> ProposalStep {
         if self.settled.is_some() { ProposalStep::Lease } else { ProposalStep::First }
-    }
-
-    /// Waits for one of the [`WaitEvent`]s. Sets a timer for each rate limit, unless another waiter
-    /// has set one.
-    async fn wait(
-        &self,
-        waiter: &WaiterHandle,
-        rate_limited: &[(QueueName, Instant)],
-    ) -> WaitEvent {
-        let timers = rate_limited.iter().filter(|(queue, at)| waiter.claim_timer(queue, *at));
-        let check_at = timers.map(|(_, at)| *at).fold(self.wait_until, Instant::min);
-        tokio::select! {
-            wakeup = waiter.woken() => match wakeup {
-                Wakeup::TasksReady => WaitEvent::CheckQueues,
-                Wakeup::TaskAnnounced => WaitEvent::TaskAnnounced,
-            },
-            () = sleep_until(check_at) => WaitEvent::CheckQueues,
-            () = self.router.leadership_lost() => WaitEvent::LeadershipLost,
-            () = self.services.stopping.cancelled() => WaitEvent::ShuttingDown,
-            () = access::until_revoked(self.services, self.request) => WaitEvent::Revoked,
-        }
     }
 
     /// Confirms that this node leads and has applied all acknowledged writes. Returns false if the
@@ -344,8 +319,7 @@ impl<'a> DequeueOperation<'a> {
         let Answer { index, outcome, leased } = answer;
         self.is_replayed |= outcome.replayed;
         let dequeued = match outcome.result {
-            Ok(Reply::Dequeued(dequeued)) => dequeued,
-            Ok(_) => return Err(ApiError::outcome_unknown()),
+            Ok(reply) => Dequeue::unpack(reply)?,
             Err(Rejection::QueueNotFound(_)) if self.settled.is_some() => {
                 return Ok(Some(self.empty_response(index)));
             }

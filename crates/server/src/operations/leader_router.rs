@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::access;
 use crate::forwarder::{ForwardError, ForwardRequest, ForwardedResponse};
 use crate::request::ApiRequest;
-use crate::response::ApiError;
+use crate::response::{ApiError, Exit};
 use crate::state::Services;
 
 /// First pause between two attempts. Other nodes learn of a new leader before a majority has
@@ -54,14 +54,6 @@ pub(crate) struct LeaderRouter<'a> {
     retry_pause: Duration,
 }
 
-/// The node that serves a request.
-pub(crate) enum Routed {
-    /// This node, because it leads or because the read may be served locally.
-    Local,
-    /// The leader, which has responded.
-    Forwarded(Response),
-}
-
 impl<'a> LeaderRouter<'a> {
     pub(crate) fn new(services: &'a Services, request: &'a ApiRequest, kind: RequestKind) -> Self {
         Self {
@@ -102,42 +94,44 @@ impl<'a> LeaderRouter<'a> {
         let _ = leader.wait_for(is_other).await;
     }
 
-    /// Waits for a leader, and forwards the request if another node leads.
+    /// Waits for a leader. Succeeds if this node serves the request, because it leads or because
+    /// the read may be served locally.
     ///
     /// # Errors
-    /// The request timed out or its outcome is unknown, this node is shutting down or probably cut
-    /// off from the leader, or it received the request from another node but does not lead.
-    pub(crate) async fn route(&mut self) -> Result<Routed, ApiError> {
+    /// - `Forwarded`: another node leads.
+    /// - `Failed`: the request timed out or its outcome is unknown, this node is shutting down or
+    ///   probably cut off from the leader, or it got the request from another node but does not lead.
+    pub(crate) async fn route(&mut self) -> Result<(), Exit> {
         loop {
             if self.services.stopping.is_cancelled() && !self.is_leader() {
-                return Err(self.final_error(ApiError::shutting_down()));
+                return Err(self.final_error(ApiError::shutting_down()).into());
             }
             if self.remaining().is_zero() {
-                return Err(self.final_error(ApiError::no_leader()));
+                return Err(self.final_error(ApiError::no_leader()).into());
             }
             let own_id = self.own_id();
             let leader = match &*self.leader.borrow_and_update() {
-                Some((id, _)) if *id == own_id => return Ok(Routed::Local),
+                Some((id, _)) if *id == own_id => return Ok(()),
                 other => other.clone(),
             };
             match leader {
                 // The node that forwarded the request looks for the leader again. So does the request
                 // that contains this one.
                 _ if self.request.forwarded.is_some() || self.request.part_of.is_some() => {
-                    return Err(self.final_error(ApiError::no_leader().retry_after_ms(1)));
+                    return Err(self.final_error(ApiError::no_leader().retry_after_ms(1)).into());
                 }
                 _ if !self.request.may_forward && self.kind == RequestKind::Read => {
-                    return Ok(Routed::Local);
+                    return Ok(());
                 }
                 // The client would repeat the request without the key that this node generated, so
                 // the request could run twice.
-                Some(_) if self.would_lose_key() => return Err(ApiError::outcome_unknown()),
+                Some(_) if self.would_lose_key() => return Err(ApiError::outcome_unknown().into()),
                 Some((_, address)) if !self.request.may_forward => {
-                    return Ok(Routed::Forwarded(self.redirect(&address)));
+                    return Err(Exit::Forwarded(self.redirect(&address)));
                 }
                 Some((id, _)) => {
                     if let Some(response) = self.forward(id).await? {
-                        return Ok(Routed::Forwarded(response));
+                        return Err(Exit::Forwarded(response));
                     }
                     // The leader may have died together with the majority, or removed this node.
                     self.services.election_time_left().map_err(|error| self.final_error(error))?;

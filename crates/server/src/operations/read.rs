@@ -8,19 +8,11 @@ use hyper::header::HeaderValue;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::leader_router::{LeaderRouter, RequestKind, Routed};
+use super::leader_router::{LeaderRouter, RequestKind};
 use crate::access::{self, Grants};
 use crate::request::{ApiRequest, Page};
-use crate::response::{self, ApiError};
+use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
-
-/// The node that serves a read.
-pub(crate) enum ReadTarget {
-    /// This node, whose state is as recent as the client requires (G7).
-    Local(Freshness),
-    /// The leader, which has responded.
-    Forwarded(Response),
-}
 
 /// The age of the state that a read returns.
 pub(crate) struct Freshness {
@@ -29,6 +21,11 @@ pub(crate) struct Freshness {
 }
 
 impl Freshness {
+    /// Returns a response with status 200 that reflects the state at `index`.
+    pub(crate) fn json<T: Serialize>(&self, index: LogIndex, body: &T) -> Response {
+        self.add_header(response::json(StatusCode::OK, index, body))
+    }
+
     /// Adds `Ferry-Stale-Ms` to the response of a stale read.
     pub(crate) fn add_header(&self, mut response: Response) -> Response {
         if let Some(age) = self.age_max {
@@ -48,16 +45,13 @@ pub(crate) async fn respond<V, T: Serialize>(
     request: &ApiRequest,
     select: impl FnOnce(&Machine, &Grants<'_>) -> Result<V, ApiError>,
     render: impl FnOnce(V) -> Result<T, Rejection>,
-) -> Result<Response, ApiError> {
-    let freshness = match prepare_read(services, request).await? {
-        ReadTarget::Forwarded(response) => return Ok(response),
-        ReadTarget::Local(freshness) => freshness,
-    };
+) -> Result<Response, Exit> {
+    let freshness = prepare_read(services, request).await?;
     let (index, view) = access::view(services, request, |index, machine, grants| {
         Ok((index, select(machine, grants)?))
     })?;
     let document = render(view).map_err(|rejection| ApiError::rejected(&rejection, index))?;
-    Ok(freshness.add_header(response::json(StatusCode::OK, index, &document)))
+    Ok(freshness.json(index, &document))
 }
 
 /// Responds with a page of named items.
@@ -70,7 +64,7 @@ pub(crate) async fn respond_with_page<V, T: Serialize>(
     select: impl FnOnce(&Machine, &Grants<'_>, Option<&str>, usize) -> Vec<V>,
     name: impl Fn(&V) -> &str,
     render: impl FnOnce(Vec<V>, Option<String>) -> T,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let page = Page::parse(request)?;
     let select = |machine: &Machine, grants: &Grants<'_>| {
         Ok(select(machine, grants, page.after.as_deref(), page.limit + 1))
@@ -82,25 +76,23 @@ pub(crate) async fn respond_with_page<V, T: Serialize>(
     respond(services, request, select, render).await
 }
 
-/// Waits until the state is as recent as the client requires, or forwards the request to the
+/// Waits until the state is as recent as the client requires (G7), or forwards the request to the
 /// leader.
 pub(crate) async fn prepare_read(
     services: &Services,
     request: &ApiRequest,
-) -> Result<ReadTarget, ApiError> {
+) -> Result<Freshness, Exit> {
     let replica = &services.replica;
     let Consistency { is_stale, min_index } = consistency(request)?;
     if is_stale {
         if let Some(index) = min_index {
             replica.applied(index, request.timeout).await?;
         }
-        return Ok(ReadTarget::Local(Freshness { age_max: Some(staleness(services)) }));
+        return Ok(Freshness { age_max: Some(staleness(services)) });
     }
     let mut router = LeaderRouter::new(services, request, RequestKind::Read);
     loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            return Ok(ReadTarget::Forwarded(response));
-        }
+        router.route().await?;
         match replica.linearize(router.remaining()).await {
             Ok(_) => break,
             Err(error) => router.retry_read(error).await?,
@@ -109,7 +101,7 @@ pub(crate) async fn prepare_read(
     if let Some(index) = min_index {
         replica.applied(index, router.remaining()).await?;
     }
-    Ok(ReadTarget::Local(Freshness { age_max: None }))
+    Ok(Freshness { age_max: None })
 }
 
 /// Waits until the state of this node is as recent as the client requires. Never forwards.

@@ -1,76 +1,81 @@
 use axum::response::Response;
-use ferry_core::command::{NewTask, Operation, RecordChange, Step};
-use ferry_core::{Command, FORMAT_LEVELS, Proposal, Rejection, Reply};
+use ferry_core::command::{NewTask, Operation, Step};
+use ferry_core::{Command, FORMAT_LEVELS, Proposal, Rejection};
 use ferry_replica::{Answer, Replica};
 use ferry_types::limits::LARGE_ROW_BYTES;
 use ferry_types::{LogIndex, QueueName};
 use hyper::StatusCode;
+use serde::Serialize;
 
 use super::idempotency::{self, ProposalStep};
-use super::leader_router::{LeaderRouter, RequestKind, Routed};
+use super::leader_router::{LeaderRouter, RequestKind};
+use super::typed_command::TypedCommand;
 use crate::access;
 use crate::request::ApiRequest;
-use crate::response::{self, ApiError};
+use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
 
-/// Proposes a command, or forwards the request to the leader.
-///
-/// `build` returns the command and a context that `render` needs for the response. `build` runs
-/// again if the command has to be proposed again.
-pub(crate) async fn propose_and_respond<C>(
-    services: &Services,
-    request: &ApiRequest,
-    build: impl Fn() -> Result<(Command, C), ApiError>,
-    render: impl Fn(LogIndex, Reply, C) -> Result<Response, ApiError>,
-) -> Result<Response, ApiError> {
-    match propose_once(services, request, build).await? {
-        WriteOutcome::Forwarded(response) => Ok(response),
-        WriteOutcome::Applied(Applied { index, reply, is_replayed, context }) => {
-            let response = render(index, reply, context)?;
-            Ok(response::mark_replayed(response, is_replayed))
-        }
+/// The log entry in which a command was applied.
+pub(crate) struct Applied {
+    pub(crate) index: LogIndex,
+    /// True if the reply was stored by an earlier attempt.
+    pub(super) is_replayed: bool,
+}
+
+impl Applied {
+    pub(crate) fn json<T: Serialize>(&self, status: StatusCode, body: &T) -> Response {
+        response::mark_replayed(response::json(status, self.index, body), self.is_replayed)
+    }
+
+    /// Responds with 201 if the command has created something, otherwise with 200.
+    pub(crate) fn created_or_ok<T: Serialize>(&self, is_created: bool, body: &T) -> Response {
+        self.json(if is_created { StatusCode::CREATED } else { StatusCode::OK }, body)
+    }
+
+    pub(crate) fn no_content(&self) -> Response {
+        response::mark_replayed(response::no_content(self.index), self.is_replayed)
     }
 }
 
-pub(crate) enum WriteOutcome<C> {
-    /// The leader has processed the whole request.
-    Forwarded(Response),
-    /// This node has proposed and applied the command.
-    Applied(Applied<C>),
-}
-
-/// A command that was applied. Rejections are returned as errors.
-pub(crate) struct Applied<C> {
-    pub(crate) index: LogIndex,
-    pub(crate) reply: Reply,
-    /// True if the reply was stored by an earlier attempt.
-    pub(crate) is_replayed: bool,
-    pub(crate) context: C,
-}
-
-/// Proposes the only command of a request, or forwards the request to the leader.
-pub(crate) async fn propose_once<C>(
+/// Proposes the only command of a request and returns its reply, or forwards the request to the
+/// leader. Rejections are returned as errors.
+///
+/// `build` runs again if the command has to be proposed again.
+pub(crate) async fn propose<C: TypedCommand>(
     services: &Services,
     request: &ApiRequest,
-    build: impl Fn() -> Result<(Command, C), ApiError>,
-) -> Result<WriteOutcome<C>, ApiError> {
+    build: impl Fn() -> Result<C, ApiError>,
+) -> Result<(Applied, C::Reply), Exit> {
+    let (applied, reply, ()) = propose_with(services, request, || Ok((build()?, ()))).await?;
+    Ok((applied, reply))
+}
+
+/// Like [`propose`], but `build` also returns a value that the response needs.
+pub(crate) async fn propose_with<C: TypedCommand, T>(
+    services: &Services,
+    request: &ApiRequest,
+    build: impl Fn() -> Result<(C, T), ApiError>,
+) -> Result<(Applied, C::Reply, T), Exit> {
     let mut router = LeaderRouter::new(services, request, RequestKind::Write);
-    propose(services, request, &mut router, ProposalStep::First, build).await
+    propose_step(services, request, &mut router, ProposalStep::First, build).await
 }
 
 /// Proposes one command of a request, or forwards the whole request to the leader.
-pub(super) async fn propose<C>(
+pub(super) async fn propose_step<C: TypedCommand, T>(
     services: &Services,
     request: &ApiRequest,
     router: &mut LeaderRouter<'_>,
     step: ProposalStep,
-    build: impl Fn() -> Result<(Command, C), ApiError>,
-) -> Result<WriteOutcome<C>, ApiError> {
+    build: impl Fn() -> Result<(C, T), ApiError>,
+) -> Result<(Applied, C::Reply, T), Exit> {
+    let build = || build().map(|(command, context)| (command.into_command(), context));
     loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            let command = || build().ok().map(|(command, _)| command);
-            explain_rejection(&services.replica, response.status(), command).await?;
-            return Ok(WriteOutcome::Forwarded(response));
+        if let Err(exit) = router.route().await {
+            if let Some(status) = exit.forwarded_status() {
+                let command = || build().ok().map(|(command, _)| command);
+                explain_rejection(&services.replica, status, command).await?;
+            }
+            return Err(exit);
         }
         let (mut command, context) = build()?;
         let authorized = access::authorize(services, request, &mut command, router.remaining());
@@ -81,7 +86,7 @@ pub(super) async fn propose<C>(
             match find_stored_reply(services, request, router, step).await? {
                 StoredReply::Found => {}
                 StoredReply::Missing => {
-                    return Err(router.final_error(ApiError::out_of_space(node, &shortage)));
+                    return Err(router.final_error(ApiError::out_of_space(node, &shortage)).into());
                 }
                 StoredReply::Unconfirmed => continue,
             }
@@ -104,15 +109,12 @@ pub(super) async fn propose<C>(
         };
         match futures::join!(proposed, announced).0 {
             Ok(Answer { index, outcome, .. }) => {
-                let is_replayed = outcome.replayed;
+                let applied = Applied { index, is_replayed: outcome.replayed };
                 match outcome.result {
-                    Ok(reply) => {
-                        let applied = Applied { index, reply, is_replayed, context };
-                        return Ok(WriteOutcome::Applied(applied));
-                    }
+                    Ok(reply) => return Ok((applied, C::unpack(reply)?, context)),
                     // `build` reads the new settings.
                     Err(Rejection::SettingsChanged(_)) => {}
-                    Err(rejection) => return Err(ApiError::rejected(&rejection, index)),
+                    Err(rejection) => return Err(ApiError::rejected(&rejection, index).into()),
                 }
             }
             Err(error) => router.retry_proposal(&error).await?,
@@ -132,24 +134,6 @@ pub(crate) async fn explain_rejection(
     let feature = (is_unknown && is_upgrading()).then(|| command()?.feature()).flatten();
     let Some(feature) = feature else { return Ok(()) };
     Box::pin(replica.check_feature(feature)).await.map_err(|unavailable| (&unavailable).into())
-}
-
-/// Adds a request to the audit log whose change does not use a command. Call this before the change,
-/// because this node may not be the leader afterwards. Returns false if the leader has to be
-/// determined again.
-pub(crate) async fn record_change(
-    services: &Services,
-    request: &ApiRequest,
-    router: &mut LeaderRouter<'_>,
-) -> bool {
-    let command = Command::RecordChange(RecordChange {});
-    let audit = access::audit(services, request, &command);
-    let proposal = Proposal { command: Some(command), idempotency: None, audit };
-    let is_recorded = services.replica.propose(proposal, router.remaining()).await.is_ok();
-    if !is_recorded {
-        router.pause().await;
-    }
-    is_recorded
 }
 
 /// The result of looking for the reply to an earlier attempt.

@@ -35,6 +35,38 @@ pub(crate) const REPLAYED: HeaderName = HeaderName::from_static(headers::FERRY_R
 /// Maximum age of the state in a stale response, in milliseconds.
 pub(crate) const STALE_MS: HeaderName = HeaderName::from_static(headers::FERRY_STALE_MS);
 
+/// The early end of a handler whose request may be forwarded. `?` passes both kinds on.
+pub(crate) enum Exit {
+    Failed(ApiError),
+    /// Another node leads. Contains its response, or a redirect to it.
+    Forwarded(Response),
+}
+
+impl Exit {
+    /// Returns the status of the response if another node leads.
+    pub(crate) fn forwarded_status(&self) -> Option<StatusCode> {
+        match self {
+            Self::Failed(_) => None,
+            Self::Forwarded(response) => Some(response.status()),
+        }
+    }
+}
+
+impl<E: Into<ApiError>> From<E> for Exit {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl IntoResponse for Exit {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Failed(error) => error.into_response(),
+            Self::Forwarded(response) => response,
+        }
+    }
+}
+
 /// Marks a response whose body is a stream without a known end. The request counts as in flight
 /// until the stream ends, so the connection is not closed as idle.
 #[derive(Clone)]

@@ -2,19 +2,15 @@
 
 use axum::response::Response;
 use ferry_api::{ApiKeyDocument, ApiKeyList, ApiKeySettings, AuditList};
-use ferry_core::command::{Command, DeleteApiKey, PutApiKey};
+use ferry_core::Machine;
+use ferry_core::command::{DeleteApiKey, PutApiKey};
 use ferry_core::rejection::{ApiKeyNotFound, Rejection};
-use ferry_core::reply::ApiKeyPut;
-use ferry_core::{Machine, Reply};
 use ferry_types::ApiKeyName;
-use hyper::StatusCode;
 
 use crate::access::{self, Grants};
-use crate::operations::{
-    ReadTarget, prepare_read, propose_and_respond, respond, respond_with_page,
-};
+use crate::operations::{prepare_read, propose, propose_with, respond, respond_with_page};
 use crate::request::{ApiRequest, Caller, Page, PathParam};
-use crate::response::{self, ApiError};
+use crate::response::{ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
 
@@ -23,10 +19,10 @@ pub(super) async fn put(
     PathParam(api_key): PathParam<ApiKeyName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     if api_key.as_str() == Caller::OPERATOR {
         let detail = "must not be operator, the name of the key in the configuration";
-        return Err(ApiError::invalid("api_key", detail));
+        return Err(ApiError::invalid("api_key", detail).into());
     }
     let build = || {
         let settings: ApiKeySettings = request.json()?;
@@ -34,20 +30,13 @@ pub(super) async fn put(
             machine.api_key(api_key.as_str()).map(|view| view.settings.secret_digests.clone())
         });
         let settings = translate::api_key_settings(settings, &current.unwrap_or_default())?;
-        let put = PutApiKey { api_key: api_key.as_str().into(), settings: settings.clone() };
-        Ok((Command::PutApiKey(Box::new(put)), settings))
+        Ok((PutApiKey { api_key: api_key.as_str().into(), settings: settings.clone() }, settings))
     };
-    propose_and_respond(&services, &request, build, |index, reply, settings| {
-        let Reply::ApiKeyPut(ApiKeyPut { created }) = reply else {
-            return Err(ApiError::outcome_unknown());
-        };
-        // Workers may get tasks of more queues than before.
-        services.workers.wake_scheduler();
-        let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-        let document = translate::api_key_document_after_write(api_key.clone(), &settings);
-        Ok(response::json(status, index, &document))
-    })
-    .await
+    let (applied, put, settings) = propose_with(&services, &request, build).await?;
+    // Workers may get tasks of more queues than before.
+    services.workers.wake_scheduler();
+    let document = translate::api_key_document_after_write(api_key, &settings);
+    Ok(applied.created_or_ok(put.created, &document))
 }
 
 /// `GET /v1/api-keys/{api_key}`.
@@ -55,7 +44,7 @@ pub(super) async fn get(
     PathParam(api_key): PathParam<ApiKeyName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let select = |machine: &Machine, _: &Grants<'_>| {
         Ok(machine.api_key(api_key.as_str()).and_then(translate::api_key_document))
     };
@@ -71,17 +60,14 @@ pub(super) async fn delete(
     PathParam(api_key): PathParam<ApiKeyName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let build = || {
-        let delete = DeleteApiKey { api_key: api_key.as_str().into() };
-        Ok((Command::DeleteApiKey(delete), ()))
-    };
-    propose_and_respond(&services, &request, build, |index, _, ()| Ok(response::no_content(index)))
-        .await
+) -> Result<Response, Exit> {
+    let build = || Ok(DeleteApiKey { api_key: api_key.as_str().into() });
+    let (applied, _) = propose(&services, &request, build).await?;
+    Ok(applied.no_content())
 }
 
 /// `GET /v1/api-keys`.
-pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let select = |machine: &Machine, _: &Grants<'_>, after: Option<&str>, max| {
         let views = machine.api_keys(after, max);
         views.into_iter().filter_map(translate::api_key_document).collect()
@@ -98,14 +84,11 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
 }
 
 /// `GET /v1/audit`: lists changes by administrators, newest first.
-pub(super) async fn audit(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn audit(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
     let before = page.after.as_deref().map(str::parse::<u64>).transpose();
     let before = before.map_err(|_| ApiError::invalid("page_token", "must contain a number"))?;
-    let freshness = match prepare_read(&services, &request).await? {
-        ReadTarget::Forwarded(response) => return Ok(response),
-        ReadTarget::Local(freshness) => freshness,
-    };
+    let freshness = prepare_read(&services, &request).await?;
     let index = access::view(&services, &request, |index, _, _| Ok(index))?;
     let reader = services.replica.clone();
     // The state in memory can be slightly ahead of the disk.
@@ -120,5 +103,5 @@ pub(super) async fn audit(services: Services, request: ApiRequest) -> Result<Res
     let offset = services.replica.time_offset();
     let changes = rows.into_iter().map(|row| translate::audit_document(row, offset)).collect();
     let list = AuditList { changes, next_page_token: last.map(|last| page.token(&last)) };
-    Ok(freshness.add_header(response::json(StatusCode::OK, index, &list)))
+    Ok(freshness.json(index, &list))
 }

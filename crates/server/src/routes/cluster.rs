@@ -4,14 +4,14 @@ use axum::response::{IntoResponse, Response};
 use ferry_api as api;
 use ferry_api::{ActivityList, AddNode, Digest, SetTime, TransferLeader};
 use ferry_core::Feature;
-use ferry_replica::{AdminError, ClusterStatus, NodeStatus, Role, StateDigest};
+use ferry_replica::{ClusterStatus, NodeStatus, Role, StateDigest};
 use ferry_types::{LogIndex, NodeAddress, NodeId};
 use hyper::StatusCode;
 
 use crate::config::{is_address, is_url};
-use crate::operations::{LeaderRouter, RequestKind, Routed, record_change};
+use crate::operations::{ClusterChange, change_cluster};
 use crate::request::{ApiRequest, PathParam};
-use crate::response::{self, ApiError};
+use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
 
 /// Advice for clients that send an idempotency key with a change to the cluster.
@@ -42,37 +42,29 @@ pub(super) async fn activities(
 
 /// `POST /v1/cluster/nodes`: adds a voter after it has caught up. Returns 200 if the node is a
 /// voter already.
-pub(super) async fn add(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn add(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     request.reject_key(WITHOUT_KEY)?;
-    let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
-    loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            return Ok(response);
-        }
-        let AddNode { id, http, peer } = request.json::<AddNode>()?.check()?;
-        if !is_url(&http) {
-            return Err(ApiError::invalid("http", "must be a URL such as http://127.0.0.1:7101"));
-        }
-        // Clients would send their API keys without encryption once the new node is the leader.
-        let is_encrypted = services.config.protection.certificates.is_some();
-        if is_encrypted && !http.starts_with("https://") {
-            let detail = "must begin with https://, because the nodes of this cluster use TLS";
-            return Err(ApiError::invalid("http", detail));
-        }
-        if !is_address(&peer) {
-            return Err(ApiError::invalid("peer", "must be host:port"));
-        }
-        let address = NodeAddress { http: http.trim_end_matches('/').into(), peer };
-        let is_new = !matches!(role(&services, id).await, Some(Role::Leader | Role::Follower));
-        if is_new && !record_change(&services, &request, &mut router).await {
-            continue;
-        }
-        let result = services.replica.add_node(id, address, router.remaining()).await;
-        if is_done(&mut router, result).await? {
-            let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-            return Ok(status_response(&services, status).await);
-        }
+    let is_new =
+        change_cluster(&services, &request, || async { new_node(&services, &request) }).await?;
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    Ok(status_response(&services, status).await)
+}
+
+fn new_node(services: &Services, request: &ApiRequest) -> Result<ClusterChange, ApiError> {
+    let AddNode { id, http, peer } = request.json::<AddNode>()?.check()?;
+    if !is_url(&http) {
+        return Err(ApiError::invalid("http", "must be a URL such as http://127.0.0.1:7101"));
     }
+    // Clients would send their API keys without encryption once the new node is the leader.
+    let is_encrypted = services.config.protection.certificates.is_some();
+    if is_encrypted && !http.starts_with("https://") {
+        let detail = "must begin with https://, because the nodes of this cluster use TLS";
+        return Err(ApiError::invalid("http", detail));
+    }
+    if !is_address(&peer) {
+        return Err(ApiError::invalid("peer", "must be host:port"));
+    }
+    Ok(ClusterChange::AddNode(id, NodeAddress { http: http.trim_end_matches('/').into(), peer }))
 }
 
 /// `DELETE /v1/cluster/nodes/{id}`: removes a node permanently.
@@ -80,73 +72,39 @@ pub(super) async fn remove(
     PathParam(id): PathParam<NodeId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     request.reject_key(WITHOUT_KEY)?;
-    let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
-    loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            return Ok(response);
-        }
-        let is_member = role(&services, id).await.is_some();
-        if is_member && !record_change(&services, &request, &mut router).await {
-            continue;
-        }
-        let result = services.replica.remove_node(id, router.remaining()).await;
-        if is_done(&mut router, result).await? {
-            return Ok(StatusCode::NO_CONTENT.into_response());
-        }
-    }
+    change_cluster(&services, &request, || async { Ok(ClusterChange::RemoveNode(id)) }).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// `POST /v1/cluster/transfer-leader`: transfers the leadership to another voter.
-pub(super) async fn transfer(
-    services: Services,
-    request: ApiRequest,
-) -> Result<Response, ApiError> {
+pub(super) async fn transfer(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     request.reject_key(WITHOUT_KEY)?;
-    let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
-    loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            return Ok(response);
-        }
+    let build = || async {
         let TransferLeader { to } = request.json::<TransferLeader>()?.check()?;
-        let can_lead = role(&services, to).await == Some(Role::Follower);
-        if can_lead && !record_change(&services, &request, &mut router).await {
-            continue;
-        }
-        let result = services.replica.transfer_leader(to, router.remaining()).await;
-        if is_done(&mut router, result).await? {
-            return Ok(status_response(&services, StatusCode::OK).await);
-        }
-    }
+        Ok(ClusterChange::TransferLeader(to))
+    };
+    change_cluster(&services, &request, build).await?;
+    Ok(status_response(&services, StatusCode::OK).await)
 }
 
 /// `POST /v1/cluster/set-time`: sets the time of the cluster to the clock of a voter.
-pub(super) async fn set_time(
-    services: Services,
-    request: ApiRequest,
-) -> Result<Response, ApiError> {
+pub(super) async fn set_time(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     request.reject_key(WITHOUT_KEY)?;
-    let mut router = LeaderRouter::new(&services, &request, RequestKind::Admin);
-    loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            // An old leader does not know the route.
-            if response.status() == StatusCode::NOT_FOUND {
-                let checked = services.replica.check_feature(Feature::TimeOffset).await;
-                checked.map_err(|unavailable| ApiError::from(&unavailable))?;
-            }
-            return Ok(response);
-        }
+    let build = || async {
         let SetTime { node, .. } = request.json::<SetTime>()?.check()?;
-        let clock = services.replica.read_clock(node).await?;
-        if !record_change(&services, &request, &mut router).await {
-            continue;
+        Ok(ClusterChange::SetTime(services.replica.read_clock(node).await?))
+    };
+    if let Err(exit) = change_cluster(&services, &request, build).await {
+        // An old leader does not know the route.
+        if exit.forwarded_status() == Some(StatusCode::NOT_FOUND) {
+            let checked = services.replica.check_feature(Feature::TimeOffset).await;
+            checked.map_err(|unavailable| ApiError::from(&unavailable))?;
         }
-        let result = services.replica.set_time(clock, router.remaining()).await;
-        if is_done(&mut router, result).await? {
-            return Ok(status_response(&services, StatusCode::OK).await);
-        }
+        return Err(exit);
     }
+    Ok(status_response(&services, StatusCode::OK).await)
 }
 
 /// `POST /v1/cluster/snapshot`: takes a snapshot on this node. Never forwarded.
@@ -170,27 +128,6 @@ pub(super) async fn digest(services: Services, request: ApiRequest) -> Result<Re
     let StateDigest { index, sha256 } = digest;
     let digest = sha256.iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(response::json(StatusCode::OK, index, &Digest { index, digest }))
-}
-
-/// Returns `None` if the node is not a member of the cluster.
-async fn role(services: &Services, id: NodeId) -> Option<Role> {
-    let nodes = services.replica.status().await.nodes;
-    nodes.iter().find(|node| node.id == id).map(|node| node.role)
-}
-
-/// Returns true if the change was made, or false if it should be tried on another leader.
-async fn is_done(
-    router: &mut LeaderRouter<'_>,
-    result: Result<(), AdminError>,
-) -> Result<bool, ApiError> {
-    match result {
-        Ok(()) => Ok(true),
-        Err(AdminError::NotLeader { .. }) => {
-            router.pause().await;
-            Ok(false)
-        }
-        Err(error) => Err(error.into()),
-    }
 }
 
 async fn status_response(services: &Services, status: StatusCode) -> Response {

@@ -5,15 +5,15 @@ use ferry_api::{
     AckRequest, Action, DequeueRequest, ExtendRequest, NackRequest, ReleaseRequest, SettleRequest,
     SettleResponse, Settlement,
 };
-use ferry_core::Reply;
-use ferry_core::command::{Command, Settle};
+use ferry_core::command::Settle;
 use ferry_core::reply::Accepted;
-use ferry_types::{LeaseId, LogIndex, QueueName};
+use ferry_types::{LeaseId, QueueName};
 use hyper::StatusCode;
+use serde::Serialize;
 
-use crate::operations::{DequeueOperation, LeaseHolders, propose_and_respond};
+use crate::operations::{DequeueOperation, LeaseHolders, propose_with};
 use crate::request::{ApiRequest, PathParam};
-use crate::response::{self, ApiError};
+use crate::response::{ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
 
@@ -22,7 +22,7 @@ pub(super) async fn dequeue(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     run_dequeue(&services, &request, Some(queue)).await
 }
 
@@ -30,7 +30,7 @@ pub(super) async fn dequeue(
 pub(super) async fn dequeue_from_several(
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     run_dequeue(&services, &request, None).await
 }
 
@@ -38,7 +38,7 @@ async fn run_dequeue(
     services: &Services,
     request: &ApiRequest,
     queue: Option<QueueName>,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let dequeue: DequeueRequest = request.json_or_default()?;
     DequeueOperation::new(services, request, dequeue.check(queue)?).run().await
 }
@@ -48,9 +48,9 @@ pub(super) async fn ack(
     PathParam(lease): PathParam<LeaseId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let parse = || Ok(Action::Ack(request.json_or_default::<AckRequest>()?.check()?));
-    settle_one(&services, &request, lease, parse, settled).await
+    settle_one(&services, &request, lease, parse, translate::settled).await
 }
 
 /// `POST /v1/leases/{lease}/nack`.
@@ -58,9 +58,9 @@ pub(super) async fn nack(
     PathParam(lease): PathParam<LeaseId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let parse = || Ok(Action::Nack(request.json_or_default::<NackRequest>()?.check()?));
-    settle_one(&services, &request, lease, parse, settled).await
+    settle_one(&services, &request, lease, parse, translate::settled).await
 }
 
 /// `POST /v1/leases/{lease}/extend`.
@@ -68,15 +68,10 @@ pub(super) async fn extend(
     PathParam(lease): PathParam<LeaseId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let parse = || Ok(Action::Extend(request.json_or_default::<ExtendRequest>()?.check()?));
-    let render = |index, accepted: &Accepted| {
-        response::json(
-            StatusCode::OK,
-            index,
-            &translate::extended(accepted, services.replica.time_offset()),
-        )
-    };
+    let render =
+        |accepted: &Accepted| translate::extended(accepted, services.replica.time_offset());
     settle_one(&services, &request, lease, parse, render).await
 }
 
@@ -85,56 +80,45 @@ pub(super) async fn release(
     PathParam(lease): PathParam<LeaseId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let parse = || Ok(Action::Release(request.json_or_default::<ReleaseRequest>()?.check()?));
-    settle_one(&services, &request, lease, parse, settled).await
+    settle_one(&services, &request, lease, parse, translate::settled).await
 }
 
 /// `POST /v1/leases/settle`: settles several leases. Returns an outcome for each, in the same
 /// order.
-pub(super) async fn settle(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn settle(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let build = || {
         let items = request.json::<SettleRequest>()?.check()?;
         let leases: Vec<LeaseId> = items.iter().map(|item| item.lease).collect();
         let holders = LeaseHolders::find(&services, leases.iter().copied());
         let items = items.into_iter().map(translate::settlement).collect();
-        Ok((Command::Settle(Settle { items }), (leases, holders)))
+        Ok((Settle { items }, (leases, holders)))
     };
-    propose_and_respond(&services, &request, build, |index, reply, (leases, holders)| {
-        let Reply::Settled(settled) = reply else { return Err(ApiError::outcome_unknown()) };
-        holders.record_accepted(&services, &settled.items);
-        let offset = services.replica.time_offset();
-        let settled = translate::settled_items(leases.into_iter(), settled.items, offset);
-        Ok(response::json(StatusCode::OK, index, &SettleResponse { settled }))
-    })
-    .await
+    let (applied, settled, (leases, holders)) = propose_with(&services, &request, build).await?;
+    holders.record_accepted(&services, &settled.items);
+    let offset = services.replica.time_offset();
+    let settled = translate::settled_items(leases.into_iter(), settled.items, offset);
+    Ok(applied.json(StatusCode::OK, &SettleResponse { settled }))
 }
 
-fn settled(index: LogIndex, accepted: &Accepted) -> Response {
-    response::json(StatusCode::OK, index, &translate::settled(accepted))
-}
-
-async fn settle_one(
+async fn settle_one<T: Serialize>(
     services: &Services,
     request: &ApiRequest,
     lease: LeaseId,
     parse: impl Fn() -> Result<Action, ApiError>,
-    render: impl Fn(LogIndex, &Accepted) -> Response,
-) -> Result<Response, ApiError> {
+    render: impl Fn(&Accepted) -> T,
+) -> Result<Response, Exit> {
     let build = || {
         let settlement = Settlement { lease, action: parse()? };
         let holders = LeaseHolders::find(services, [lease].into_iter());
-        let items = vec![translate::settlement(settlement)];
-        Ok((Command::Settle(Settle { items }), holders))
+        Ok((Settle { items: vec![translate::settlement(settlement)] }, holders))
     };
-    propose_and_respond(services, request, build, |index, reply, holders| {
-        let Reply::Settled(mut settled) = reply else { return Err(ApiError::outcome_unknown()) };
-        holders.record_accepted(services, &settled.items);
-        let item = settled.items.pop().expect("each settlement has an outcome");
-        match translate::outcome(lease, item) {
-            Ok(accepted) => Ok(render(index, &accepted)),
-            Err(rejection) => Err(ApiError::rejected(&rejection, index)),
-        }
-    })
-    .await
+    let (applied, mut settled, holders) = propose_with(services, request, build).await?;
+    holders.record_accepted(services, &settled.items);
+    let item = settled.items.pop().expect("each settlement has an outcome");
+    match translate::outcome(lease, item) {
+        Ok(accepted) => Ok(applied.json(StatusCode::OK, &render(&accepted))),
+        Err(rejection) => Err(ApiError::rejected(&rejection, applied.index).into()),
+    }
 }

@@ -2,17 +2,15 @@
 
 use axum::response::Response;
 use ferry_api::{LimitList, LimitSettings};
-use ferry_core::command::{Command, DeleteLimit, PutLimit};
+use ferry_core::command::{DeleteLimit, PutLimit};
 use ferry_core::rejection::{LimitNotFound, Rejection};
-use ferry_core::reply::LimitPut;
-use ferry_core::{LimitView, Machine, Reply};
+use ferry_core::{LimitView, Machine};
 use ferry_types::LimitName;
-use hyper::StatusCode;
 
 use crate::access::Grants;
-use crate::operations::{propose_and_respond, respond, respond_with_page};
+use crate::operations::{propose, propose_with, respond, respond_with_page};
 use crate::request::{ApiRequest, PathParam};
-use crate::response::{self, ApiError};
+use crate::response::Exit;
 use crate::state::Services;
 use crate::translate;
 
@@ -21,23 +19,15 @@ pub(super) async fn put(
     PathParam(limit): PathParam<LimitName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let build = || {
         let settings: LimitSettings = request.json()?;
         let settings = translate::limit_settings(settings)?;
-        let put = PutLimit { limit: limit.as_str().into(), settings: settings.clone() };
-        Ok((Command::PutLimit(Box::new(put)), settings))
+        Ok((PutLimit { limit: limit.as_str().into(), settings: settings.clone() }, settings))
     };
-    propose_and_respond(&services, &request, build, |index, reply, settings| {
-        let Reply::LimitPut(LimitPut { created, leased }) = reply else {
-            return Err(ApiError::outcome_unknown());
-        };
-        let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-        let name = limit.as_str().to_owned();
-        let document = translate::limit_document(LimitView { name, settings, leased });
-        Ok(response::json(status, index, &document))
-    })
-    .await
+    let (applied, put, settings) = propose_with(&services, &request, build).await?;
+    let view = LimitView { name: limit.as_str().to_owned(), settings, leased: put.leased };
+    Ok(applied.created_or_ok(put.created, &translate::limit_document(view)))
 }
 
 /// `GET /v1/limits/{limit}`.
@@ -45,7 +35,7 @@ pub(super) async fn get(
     PathParam(limit): PathParam<LimitName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let select = |machine: &Machine, _: &Grants<'_>| Ok(machine.limit(limit.as_str()));
     let not_found = || LimitNotFound { limit: limit.as_str().into() };
     respond(&services, &request, select, |view| {
@@ -60,17 +50,14 @@ pub(super) async fn delete(
     PathParam(limit): PathParam<LimitName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let build = || {
-        let delete = DeleteLimit { limit: limit.as_str().into() };
-        Ok((Command::DeleteLimit(delete), ()))
-    };
-    propose_and_respond(&services, &request, build, |index, _, ()| Ok(response::no_content(index)))
-        .await
+) -> Result<Response, Exit> {
+    let build = || Ok(DeleteLimit { limit: limit.as_str().into() });
+    let (applied, _) = propose(&services, &request, build).await?;
+    Ok(applied.no_content())
 }
 
 /// `GET /v1/limits`.
-pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let render = |views: Vec<LimitView>, next_page_token| {
         let limits = views.into_iter().filter_map(translate::limit_document).collect();
         LimitList { limits, next_page_token }

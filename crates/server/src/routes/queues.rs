@@ -6,20 +6,17 @@ use ferry_api::{
     QueueSettings, RedriveRequest, Redriven, WaitsFor,
 };
 use ferry_core::command::{
-    self, ChangeTasks, Command, DeleteQueue, PauseQueue, PutQueue, TaskAction, TaskFilter,
+    self, ChangeTasks, DeleteQueue, PauseQueue, PutQueue, TaskAction, TaskFilter,
 };
 use ferry_core::rejection::{QueueNotFound, Rejection};
-use ferry_core::reply::{QueuePaused, QueuePut};
-use ferry_core::{Machine, QueueView, Reply, StateName};
+use ferry_core::{Machine, QueueView, StateName};
 use ferry_types::{Permission, QueueName, Timestamp};
 use hyper::StatusCode;
 
 use crate::access::{self, Grants};
-use crate::operations::{
-    change_tasks, count_tasks, propose_and_respond, respond, respond_with_page,
-};
+use crate::operations::{change_tasks, count_tasks, propose, respond, respond_with_page};
 use crate::request::{ApiRequest, PathParam};
-use crate::response::{self, ApiError};
+use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
 
@@ -28,7 +25,7 @@ pub(super) async fn put(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     put_settings(&services, &request, &queue, || Ok((request.json()?, None))).await
 }
 
@@ -37,7 +34,7 @@ pub(super) async fn change(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let merge = || {
         let current = access::view(&services, &request, |_, machine, grants| {
             grants.check(Permission::Manage, queue.as_str())?;
@@ -58,23 +55,16 @@ async fn put_settings(
     request: &ApiRequest,
     queue: &QueueName,
     read: impl Fn() -> Result<(QueueSettings, Option<command::QueueSettings>), ApiError>,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let build = || {
         let (settings, expected) = read()?;
         let settings = translate::queue_settings(&settings)?;
-        let put = PutQueue { queue: queue.as_str().into(), settings, expected };
-        Ok((Command::PutQueue(Box::new(put)), ()))
+        Ok(PutQueue { queue: queue.as_str().into(), settings, expected })
     };
-    propose_and_respond(services, request, build, |index, reply, ()| {
-        let Reply::QueuePut(QueuePut { created, status: Some(queue_status) }) = reply else {
-            return Err(ApiError::outcome_unknown());
-        };
-        let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-        let name = queue.clone();
-        let document = translate::queue_document_after_write(name, &queue_status, created);
-        Ok(response::json(status, index, &document))
-    })
-    .await
+    let (applied, put) = propose(services, request, build).await?;
+    let status = put.status.ok_or_else(ApiError::outcome_unknown)?;
+    let document = translate::queue_document_after_write(queue.clone(), &status, put.created);
+    Ok(applied.created_or_ok(put.created, &document))
 }
 
 /// `GET /v1/queues/{queue}`.
@@ -82,7 +72,7 @@ pub(super) async fn get(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let now = services.replica.now();
     let select = |machine: &Machine, grants: &Grants<'_>| {
         if !grants.knows(queue.as_str()) {
@@ -101,7 +91,7 @@ pub(super) async fn pause(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     set_paused(&services, &request, &queue, true).await
 }
 
@@ -110,7 +100,7 @@ pub(super) async fn resume(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     set_paused(&services, &request, &queue, false).await
 }
 
@@ -119,20 +109,13 @@ async fn set_paused(
     request: &ApiRequest,
     queue: &QueueName,
     paused: bool,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     request.expect_no_fields()?;
-    let build = || {
-        let pause = PauseQueue { queue: queue.as_str().into(), paused };
-        Ok((Command::PauseQueue(pause), ()))
-    };
-    propose_and_respond(services, request, build, |index, reply, ()| {
-        let Reply::QueuePaused(QueuePaused { status: Some(status) }) = reply else {
-            return Err(ApiError::outcome_unknown());
-        };
-        let document = translate::queue_document_after_write(queue.clone(), &status, false);
-        Ok(response::json(StatusCode::OK, index, &document))
-    })
-    .await
+    let build = || Ok(PauseQueue { queue: queue.as_str().into(), paused });
+    let (applied, reply) = propose(services, request, build).await?;
+    let status = reply.status.ok_or_else(ApiError::outcome_unknown)?;
+    let document = translate::queue_document_after_write(queue.clone(), &status, false);
+    Ok(applied.json(StatusCode::OK, &document))
 }
 
 /// `DELETE /v1/queues/{queue}`.
@@ -140,18 +123,15 @@ pub(super) async fn delete(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let force = request.query.flag("force", false)?;
-    let build = || {
-        let delete = DeleteQueue { queue: queue.as_str().into(), force };
-        Ok((Command::DeleteQueue(delete), ()))
-    };
-    propose_and_respond(&services, &request, build, |index, _, ()| Ok(response::no_content(index)))
-        .await
+    let build = || Ok(DeleteQueue { queue: queue.as_str().into(), force });
+    let (applied, _) = propose(&services, &request, build).await?;
+    Ok(applied.no_content())
 }
 
 /// `GET /v1/queues`.
-pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let now = services.replica.now();
     let select = |machine: &Machine, grants: &Grants<'_>, after: Option<&str>, max| {
         let names = machine.queue_names(after).map(QueueName::as_str);
@@ -186,7 +166,7 @@ pub(super) async fn purge(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let PurgeRequest { state } = request.json()?;
     let state = match state {
         PurgedState::Ready => Some(StateName::Ready.into()),
@@ -196,10 +176,8 @@ pub(super) async fn purge(
     let queue = Some(queue.as_str().into());
     let filter = TaskFilter { queue, state, ..TaskFilter::default() };
     let purge = ChangeTasks { filter, action: TaskAction::Delete.into(), max: None, from: None };
-    change_tasks(&services, &request, &purge, |index, swept| {
-        response::json(StatusCode::OK, index, &Purged { purged: swept.tasks })
-    })
-    .await
+    let (applied, swept) = change_tasks(&services, &request, &purge).await?;
+    Ok(applied.json(StatusCode::OK, &Purged { purged: swept.tasks }))
 }
 
 /// `POST /v1/queues/{queue}/redrive`: retries dead tasks.
@@ -207,23 +185,19 @@ pub(super) async fn redrive(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let redrive: RedriveRequest = request.json_or_default()?;
     let RedriveRequest { filter, max, dry_run } = redrive.check()?;
     let filter = translate::task_filter(filter, services.replica.now());
     let filter = TaskFilter { queue: Some(queue.as_str().into()), ..filter };
     let redrive = ChangeTasks { filter, action: TaskAction::Retry.into(), max, from: None };
-    let render = |index, redriven, stopped| {
-        response::json(StatusCode::OK, index, &Redriven { redriven, stopped })
-    };
     if dry_run {
-        let render = |index, tasks, _| render(index, tasks, None);
+        let render = |redriven, _| Redriven { redriven, stopped: None };
         return count_tasks(&services, &request, redrive, render).await;
     }
-    change_tasks(&services, &request, &redrive, |index, swept| {
-        render(index, swept.tasks, swept.full.then_some(Code::QueueFull))
-    })
-    .await
+    let (applied, swept) = change_tasks(&services, &request, &redrive).await?;
+    let stopped = swept.full.then_some(Code::QueueFull);
+    Ok(applied.json(StatusCode::OK, &Redriven { redriven: swept.tasks, stopped }))
 }
 
 /// `GET /v1/queues/{queue}/forecast`: expected waiting times, and the number of workers needed.
@@ -231,7 +205,7 @@ pub(super) async fn forecast(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let query = ForecastQuery {
         slo_ms: request.query.parsed("slo_ms", "a positive number of milliseconds")?,
         workers: request.query.parsed("workers", "a positive number")?,

@@ -2,17 +2,16 @@
 
 use axum::response::Response;
 use ferry_api::{ScheduleList, ScheduleSettings};
-use ferry_core::command::{Command, DeleteSchedule, PutSchedule};
+use ferry_core::command::{DeleteSchedule, PutSchedule};
 use ferry_core::rejection::{Rejection, ScheduleNotFound};
 use ferry_core::reply::SchedulePut;
-use ferry_core::{Machine, Reply, ScheduleView};
+use ferry_core::{Machine, ScheduleView};
 use ferry_types::{Permission, ScheduleName, TaskId, Timestamp};
-use hyper::StatusCode;
 
 use crate::access::Grants;
-use crate::operations::{propose_and_respond, respond, respond_with_page};
+use crate::operations::{propose, propose_with, respond, respond_with_page};
 use crate::request::{ApiRequest, PathParam};
-use crate::response::{self, ApiError};
+use crate::response::{ApiError, Exit};
 use crate::schedules::Occurrences;
 use crate::state::Services;
 use crate::translate;
@@ -22,21 +21,12 @@ pub(super) async fn put(
     PathParam(schedule): PathParam<ScheduleName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let build = || {
-        let put = put_schedule(&services, &request, &schedule)?;
-        Ok((Command::PutSchedule(Box::new(put.clone())), put))
-    };
-    propose_and_respond(&services, &request, build, |index, reply, put| {
-        let Reply::SchedulePut(reply) = reply else { return Err(ApiError::outcome_unknown()) };
-        let status = if reply.created { StatusCode::CREATED } else { StatusCode::OK };
-        let document = translate::schedule_document(
-            view_after_put(put, &reply),
-            services.replica.time_offset(),
-        );
-        Ok(response::json(status, index, &document))
-    })
-    .await
+) -> Result<Response, Exit> {
+    let build = || put_schedule(&services, &request, &schedule).map(|put| (put.clone(), put));
+    let (applied, reply, put) = propose_with(&services, &request, build).await?;
+    let view = view_after_put(put, &reply);
+    let document = translate::schedule_document(view, services.replica.time_offset());
+    Ok(applied.created_or_ok(reply.created, &document))
 }
 
 /// `GET /v1/schedules/{schedule}`.
@@ -44,7 +34,7 @@ pub(super) async fn get(
     PathParam(schedule): PathParam<ScheduleName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let select = |machine: &Machine, grants: &Grants<'_>| {
         let Some(view) = machine.schedule(schedule.as_str()) else { return Ok(None) };
         Ok(grants.sees(Permission::Read, &view.settings.queue)?.then_some(view))
@@ -63,17 +53,14 @@ pub(super) async fn delete(
     PathParam(schedule): PathParam<ScheduleName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let build = || {
-        let delete = DeleteSchedule { schedule: schedule.as_str().into() };
-        Ok((Command::DeleteSchedule(delete), ()))
-    };
-    propose_and_respond(&services, &request, build, |index, _, ()| Ok(response::no_content(index)))
-        .await
+) -> Result<Response, Exit> {
+    let build = || Ok(DeleteSchedule { schedule: schedule.as_str().into() });
+    let (applied, _) = propose(&services, &request, build).await?;
+    Ok(applied.no_content())
 }
 
 /// `GET /v1/schedules`.
-pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let render = |views: Vec<ScheduleView>, next_page_token| {
         let document = |view| translate::schedule_document(view, services.replica.time_offset());
         let schedules = views.into_iter().filter_map(document).collect();

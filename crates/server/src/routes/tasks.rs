@@ -7,12 +7,10 @@ use ferry_api::{
     ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, Code, EnqueueRequest, EnqueuedTask,
     EnqueuedTasks, FailureList, TaskDocument,
 };
-use ferry_core::command::{
-    Cancel, ChangeTasks, Command, Enqueue, NewTask, OnConflict, Retry, RunNow, Unique,
-};
+use ferry_core::command::{Cancel, ChangeTasks, Enqueue, OnConflict, Retry, RunNow, Unique};
 use ferry_core::rejection::QueueNotFound;
 use ferry_core::reply::TaskChanged;
-use ferry_core::{Machine, Rejection, Reply, TaskView};
+use ferry_core::{Machine, Rejection, TaskView};
 use ferry_types::limits::BODY_BYTES_MAX;
 use ferry_types::{LogIndex, Permission, QueueName, TaskId};
 use hyper::StatusCode;
@@ -21,11 +19,11 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::access::{self, Grants};
 use crate::operations::{
-    Applied, ReadTarget, WriteOutcome, change_tasks, count_tasks, find_tasks, prepare_local_read,
-    prepare_read, propose_once, respond, task_document,
+    TypedCommand, change_tasks, count_tasks, find_tasks, prepare_local_read, prepare_read,
+    propose_with, respond, task_document,
 };
 use crate::request::{ApiRequest, NAME_GRAMMAR, Page, PathParam, negotiation};
-use crate::response::{self, ApiError};
+use crate::response::{self, ApiError, Exit};
 use crate::state::{NodeServices, Services};
 use crate::translate::{self, TaskSearch};
 
@@ -36,7 +34,7 @@ pub(super) async fn enqueue(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let build = || {
         let traceparent = traceparent(&request);
         let (now, offset) = (services.replica.real_now(), services.replica.time_offset());
@@ -51,38 +49,30 @@ pub(super) async fn enqueue(
             }
         };
         let create_queue = services.config.auto_create_queues;
-        let enqueue = Enqueue { queue: queue.as_str().into(), tasks, create_queue };
-        Ok((Command::Enqueue(enqueue), single))
+        Ok((Enqueue { queue: queue.as_str().into(), tasks, create_queue }, single))
     };
-    let Applied { index, reply, is_replayed, context: single } =
-        match propose_once(&services, &request, build).await? {
-            WriteOutcome::Forwarded(response) => return Ok(response),
-            WriteOutcome::Applied(applied) => applied,
-        };
-    let Reply::Enqueued(mut enqueued) = reply else { return Err(ApiError::outcome_unknown()) };
-    let status = if enqueued.tasks > 0 { StatusCode::CREATED } else { StatusCode::OK };
-    let existing = enqueued.existing.first_mut().and_then(|existing| existing.row.take());
-    let response = match (single, existing) {
-        (Some(NewTask { payload, options, .. }), Some(row)) => {
+    let (applied, mut enqueued, single) = propose_with(&services, &request, build).await?;
+    let is_created = enqueued.tasks > 0;
+    let Some(task) = single else {
+        let tasks = enqueued.ids().map(|(id, existed)| EnqueuedTask { id, existed }).collect();
+        return Ok(applied.created_or_ok(is_created, &EnqueuedTasks { tasks }));
+    };
+    let document = match enqueued.existing.first_mut().and_then(|existing| existing.row.take()) {
+        Some(row) => {
             let replaces = |unique: &Unique| unique.on_conflict() == OnConflict::Replace;
-            let payload = options.unique.as_deref().is_some_and(replaces).then_some(payload);
+            let payload =
+                task.options.unique.as_deref().is_some_and(replaces).then_some(task.payload);
             let view = TaskView { queue, row: *row };
-            let document = changed_task(&services, &request, index, view, payload).await?;
-            response::json(status, index, &TaskDocument { existed: true, ..document })
+            let document = changed_task(&services, &request, applied.index, view, payload).await?;
+            TaskDocument { existed: true, ..document }
         }
-        (Some(task), None) => {
+        None => {
             let payload = Some(task.payload.clone());
             let view = enqueued.task(queue, task);
-            let document =
-                translate::task_document(view, payload, None, services.replica.time_offset());
-            response::json(status, index, &document)
-        }
-        (None, _) => {
-            let tasks = enqueued.ids().map(|(id, existed)| EnqueuedTask { id, existed }).collect();
-            response::json(status, index, &EnqueuedTasks { tasks })
+            translate::task_document(view, payload, None, services.replica.time_offset())
         }
     };
-    Ok(response::mark_replayed(response, is_replayed))
+    Ok(applied.created_or_ok(is_created, &document))
 }
 
 /// `GET /v1/tasks/{task}`.
@@ -90,18 +80,15 @@ pub(super) async fn get(
     PathParam(id): PathParam<TaskId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let freshness = match prepare_read(&services, &request).await? {
-        ReadTarget::Forwarded(response) => return Ok(response),
-        ReadTarget::Local(freshness) => freshness,
-    };
+) -> Result<Response, Exit> {
+    let freshness = prepare_read(&services, &request).await?;
     let (index, document) = find_task(&services, &request, id).await?;
     let now = services.replica.now();
     let waits_for = access::view(&services, &request, |_, machine, grants| {
         Ok(translate::task_waits_for(machine, grants, id, now))
     })?;
     let document = TaskDocument { waits_for, ..document };
-    Ok(freshness.add_header(response::json(StatusCode::OK, index, &document)))
+    Ok(freshness.json(index, &document))
 }
 
 async fn find_task(
@@ -118,42 +105,31 @@ async fn find_task(
 
 /// `GET /v1/tasks`: lists tasks without leasing them. A page has fewer tasks than `limit` if their
 /// payloads exceed the maximum size of a body.
-pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
     let search = TaskSearch::parse(&request.query, services.replica.now())?;
     let after = page.after.as_deref().map(str::parse::<TaskId>).transpose();
     let after = after.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
-    let freshness = match prepare_read(&services, &request).await? {
-        ReadTarget::Forwarded(response) => return Ok(response),
-        ReadTarget::Local(freshness) => freshness,
-    };
+    let freshness = prepare_read(&services, &request).await?;
     let (index, list) = find_tasks(&services, &request, &search, &page, after).await?;
-    Ok(freshness.add_header(response::json(StatusCode::OK, index, &list)))
+    Ok(freshness.json(index, &list))
 }
 
 /// `POST /v1/tasks/change`: changes all tasks that match a filter.
-pub(super) async fn change_many(
-    services: Services,
-    request: ApiRequest,
-) -> Result<Response, ApiError> {
+pub(super) async fn change_many(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let change: ChangeTasksRequest = request.json()?;
     let ChangeTasksRequest { action, filter, max, dry_run } = change.check()?;
     let filter = translate::task_filter(filter, services.replica.now());
     let action = translate::task_action(action).into();
     let change = ChangeTasks { filter, action, max, from: None };
     if dry_run {
-        return count_tasks(&services, &request, change, |index, changed, examples| {
-            let document = ChangedTasks { changed, examples, stopped: None };
-            response::json(StatusCode::OK, index, &document)
-        })
-        .await;
+        let render = |changed, examples| ChangedTasks { changed, examples, stopped: None };
+        return count_tasks(&services, &request, change, render).await;
     }
-    change_tasks(&services, &request, &change, |index, swept| {
-        let stopped = swept.full.then_some(Code::QueueFull);
-        let document = ChangedTasks { changed: swept.tasks, examples: vec![], stopped };
-        response::json(StatusCode::OK, index, &document)
-    })
-    .await
+    let (applied, swept) = change_tasks(&services, &request, &change).await?;
+    let stopped = swept.full.then_some(Code::QueueFull);
+    let document = ChangedTasks { changed: swept.tasks, examples: vec![], stopped };
+    Ok(applied.json(StatusCode::OK, &document))
 }
 
 /// Returns the trace context of a request. A malformed header is ignored, as W3C Trace Context
@@ -170,24 +146,18 @@ pub(super) async fn history(
     PathParam(id): PathParam<TaskId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let freshness = match prepare_read(&services, &request).await? {
-        ReadTarget::Forwarded(response) => return Ok(response),
-        ReadTarget::Local(freshness) => freshness,
-    };
+) -> Result<Response, Exit> {
+    let freshness = prepare_read(&services, &request).await?;
     let (index, events) = access::view(&services, &request, |index, machine, grants| {
         Ok((index, grants.visible_task(machine, id)?.and_then(|id| machine.history(id))))
     })?;
     let events = events.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
     let document = translate::history_document(events, services.replica.time_offset());
-    Ok(freshness.add_header(response::json(StatusCode::OK, index, &document)))
+    Ok(freshness.json(index, &document))
 }
 
 /// `GET /v1/failures`.
-pub(super) async fn failures(
-    services: Services,
-    request: ApiRequest,
-) -> Result<Response, ApiError> {
+pub(super) async fn failures(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let only: Option<QueueName> = request.query.parsed("queue", NAME_GRAMMAR)?;
     let (task_type, limit) = (request.query.get("type"), Page::parse(&request)?.limit);
     let select = |machine: &Machine, grants: &Grants<'_>| {
@@ -274,8 +244,8 @@ pub(super) async fn cancel(
     PathParam(id): PathParam<TaskId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    act(&services, &request, &Command::Cancel(Cancel { task: id.get() })).await
+) -> Result<Response, Exit> {
+    act(&services, &request, Cancel { task: id.get() }).await
 }
 
 /// `POST /v1/tasks/{task}/retry`: makes a dead task ready again and resets its attempts.
@@ -283,8 +253,8 @@ pub(super) async fn retry(
     PathParam(id): PathParam<TaskId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    act(&services, &request, &Command::Retry(Retry { task: id.get() })).await
+) -> Result<Response, Exit> {
+    act(&services, &request, Retry { task: id.get() }).await
 }
 
 /// `POST /v1/tasks/{task}/run-now`: ends the delay or backoff of a task.
@@ -292,16 +262,16 @@ pub(super) async fn run_now(
     PathParam(id): PathParam<TaskId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    act(&services, &request, &Command::RunNow(RunNow { task: id.get() })).await
+) -> Result<Response, Exit> {
+    act(&services, &request, RunNow { task: id.get() }).await
 }
 
 /// Proposes a command for one task, which needs no fields.
 async fn act(
     services: &Services,
     request: &ApiRequest,
-    command: &Command,
-) -> Result<Response, ApiError> {
+    command: impl TypedCommand<Reply = Box<TaskChanged>> + Clone,
+) -> Result<Response, Exit> {
     let build = || request.expect_no_fields().map(|()| (command.clone(), None));
     propose_change(services, request, build).await
 }
@@ -311,35 +281,29 @@ pub(super) async fn change(
     PathParam(id): PathParam<TaskId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let build = || {
         let change = request.json::<ChangeTaskRequest>()?.check(services.replica.real_now())?;
         let change = translate::task_change(id, change, services.replica.time_offset());
         let payload = change.payload.clone();
-        Ok((Command::ChangeTask(Box::new(change)), payload))
+        Ok((change, payload))
     };
     propose_change(&services, &request, build).await
 }
 
 /// Proposes a command for one task, and responds with the changed task. `build` returns the command
 /// and the new payload, if there is one.
-async fn propose_change(
+async fn propose_change<C: TypedCommand<Reply = Box<TaskChanged>>>(
     services: &Services,
     request: &ApiRequest,
-    build: impl Fn() -> Result<(Command, Option<Bytes>), ApiError>,
-) -> Result<Response, ApiError> {
-    let Applied { index, reply, is_replayed, context: payload } =
-        match propose_once(services, request, build).await? {
-            WriteOutcome::Forwarded(response) => return Ok(response),
-            WriteOutcome::Applied(applied) => applied,
-        };
-    let Reply::TaskChanged(changed) = reply else { return Err(ApiError::outcome_unknown()) };
+    build: impl Fn() -> Result<(C, Option<Bytes>), ApiError>,
+) -> Result<Response, Exit> {
+    let (applied, changed, payload) = propose_with(services, request, build).await?;
     let TaskChanged { queue, row } = *changed;
     let queue = queue.parse().map_err(|_| ApiError::outcome_unknown())?;
     let view = TaskView { queue, row };
-    let document = changed_task(services, request, index, view, payload).await?;
-    let response = response::json(StatusCode::OK, index, &document);
-    Ok(response::mark_replayed(response, is_replayed))
+    let document = changed_task(services, request, applied.index, view, payload).await?;
+    Ok(applied.json(StatusCode::OK, &document))
 }
 
 /// Returns the task after a change. Reads its payload from disk if the request has not replaced it.

@@ -2,9 +2,8 @@ use axum::response::Response;
 use ferry_api::{
     CheckedOperation, EnqueuedTask, OperationResult, TransactionRequest, TransactionResponse,
 };
-use ferry_core::Reply;
 use ferry_core::command::{
-    Cancel, Command, Enqueue, LeaseAck, LeaseNack, Operation, Require, Step, Transact,
+    Cancel, Enqueue, LeaseAck, LeaseNack, Operation, Require, Step, Transact,
 };
 use ferry_core::reply::{self, Done};
 use ferry_core::row::TimeOffset;
@@ -12,14 +11,14 @@ use ferry_types::LeaseId;
 use hyper::StatusCode;
 
 use super::tasks::traceparent;
-use crate::operations::{LeaseHolders, propose_and_respond};
+use crate::operations::{LeaseHolders, propose_with};
 use crate::request::ApiRequest;
-use crate::response::{self, ApiError};
+use crate::response::Exit;
 use crate::state::Services;
 use crate::translate;
 
 /// `POST /v1/transactions`: executes all operations in one log entry, or none.
-pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let build = || {
         let checked = request.json::<TransactionRequest>()?.check(services.replica.real_now())?;
         let traceparent = traceparent(&request);
@@ -29,15 +28,12 @@ pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Resp
         let step = |operation| step(operation, traceparent.as_deref(), create_queue, offset);
         let operations = checked.into_iter().map(step);
         let operations = operations.map(|step| Operation { step: Some(step) }).collect();
-        Ok((Command::Transact(Transact { operations }), holders))
+        Ok((Transact { operations }, holders))
     };
-    propose_and_respond(&services, &request, build, |index, reply, holders| {
-        let Reply::Transacted(transacted) = reply else { return Err(ApiError::outcome_unknown()) };
-        holders.record_heartbeats(&services);
-        let results = transacted.results.iter().filter_map(result).collect();
-        Ok(response::json(StatusCode::OK, index, &TransactionResponse { results }))
-    })
-    .await
+    let (applied, transacted, holders) = propose_with(&services, &request, build).await?;
+    holders.record_heartbeats(&services);
+    let results = transacted.results.iter().filter_map(result).collect();
+    Ok(applied.json(StatusCode::OK, &TransactionResponse { results }))
 }
 
 /// Returns the lease that an operation settles.

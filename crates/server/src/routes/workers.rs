@@ -4,21 +4,18 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use ferry_api::{Heartbeat, WorkerDocument, WorkerList, WorkerSettings};
-use ferry_core::command::{Command, DeleteWorker, DrainWorker, PutWorker, TaskFilter};
+use ferry_core::command::{DeleteWorker, DrainWorker, PutWorker, TaskFilter};
 use ferry_core::rejection::{Rejection, WorkerNotFound};
-use ferry_core::reply::{WorkerDrained, WorkerPut};
-use ferry_core::{Direction, Machine, Reply, StateName, TaskView, WorkerLeases, WorkerView};
+use ferry_core::{Direction, Machine, StateName, TaskView, WorkerLeases, WorkerView};
 use ferry_types::limits::PAGE_MAX;
 use ferry_types::{LogIndex, Permission, QueueName, WorkerName};
 use futures::StreamExt;
 use hyper::StatusCode;
 
 use crate::access::{self, Grants};
-use crate::operations::{
-    LeaderRouter, ReadTarget, RequestKind, Routed, prepare_read, propose_and_respond,
-};
+use crate::operations::{LeaderRouter, RequestKind, prepare_read, propose};
 use crate::request::{ApiRequest, Page, PathParam, negotiation};
-use crate::response::{self, ApiError, EVENT_STREAM, JSON_LINES};
+use crate::response::{self, ApiError, EVENT_STREAM, Exit, JSON_LINES};
 use crate::state::{NodeServices, Services};
 use crate::translate;
 use crate::workers::{AssignmentStream, StreamFormat};
@@ -28,23 +25,17 @@ pub(super) async fn put(
     PathParam(worker): PathParam<WorkerName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let build = || {
         let settings: WorkerSettings = request.json_or_default()?;
         let settings = translate::worker_settings(settings)?;
-        let put = PutWorker { worker: worker.as_str().into(), settings, owner: String::new() };
-        Ok((Command::PutWorker(Box::new(put)), ()))
+        Ok(PutWorker { worker: worker.as_str().into(), settings, owner: String::new() })
     };
-    propose_and_respond(&services, &request, build, |index, reply, ()| {
-        let Reply::WorkerPut(WorkerPut { created, status: Some(worker_status), .. }) = reply else {
-            return Err(ApiError::outcome_unknown());
-        };
-        services.workers.sessions.record_heartbeat(worker.as_str());
-        let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-        let document = translate::worker_document_after_write(worker.clone(), *worker_status);
-        Ok(response::json(status, index, &document))
-    })
-    .await
+    let (applied, put) = propose(&services, &request, build).await?;
+    let status = put.status.ok_or_else(ApiError::outcome_unknown)?;
+    services.workers.sessions.record_heartbeat(worker.as_str());
+    let document = translate::worker_document_after_write(worker, *status);
+    Ok(applied.created_or_ok(put.created, &document))
 }
 
 /// `GET /v1/workers/{worker}`: returns the worker with its leases.
@@ -52,11 +43,8 @@ pub(super) async fn get(
     PathParam(worker): PathParam<WorkerName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let freshness = match prepare_read(&services, &request).await? {
-        ReadTarget::Forwarded(response) => return Ok(response),
-        ReadTarget::Local(freshness) => freshness,
-    };
+) -> Result<Response, Exit> {
+    let freshness = prepare_read(&services, &request).await?;
     let registered = access::view(&services, &request, |index, machine, grants| {
         let view = machine.worker(worker.as_str()).filter(WorkerView::is_registered);
         let Some(view) = view else { return Ok(None) };
@@ -69,7 +57,7 @@ pub(super) async fn get(
         Some(found) => found,
         None => unregistered(&services, &request, &worker).await?,
     };
-    Ok(freshness.add_header(response::json(StatusCode::OK, index, &document)))
+    Ok(freshness.json(index, &document))
 }
 
 /// Returns a worker that is not registered, with up to [`PAGE_MAX`] of its leases.
@@ -125,16 +113,11 @@ pub(super) async fn delete(
     PathParam(worker): PathParam<WorkerName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let build = || {
-        let delete = DeleteWorker { worker: worker.as_str().into() };
-        Ok((Command::DeleteWorker(delete), ()))
-    };
-    propose_and_respond(&services, &request, build, |index, _, ()| {
-        services.workers.streams.close(worker.as_str());
-        Ok(response::no_content(index))
-    })
-    .await
+) -> Result<Response, Exit> {
+    let build = || Ok(DeleteWorker { worker: worker.as_str().into() });
+    let (applied, _) = propose(&services, &request, build).await?;
+    services.workers.streams.close(worker.as_str());
+    Ok(applied.no_content())
 }
 
 /// `POST /v1/workers/{worker}/drain`: stops giving new tasks to a worker.
@@ -142,7 +125,7 @@ pub(super) async fn drain(
     PathParam(worker): PathParam<WorkerName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     set_draining(&services, &request, &worker, true).await
 }
 
@@ -151,7 +134,7 @@ pub(super) async fn resume(
     PathParam(worker): PathParam<WorkerName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     set_draining(&services, &request, &worker, false).await
 }
 
@@ -160,29 +143,19 @@ async fn set_draining(
     request: &ApiRequest,
     worker: &WorkerName,
     draining: bool,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     request.expect_no_fields()?;
-    let build = || {
-        let drain = DrainWorker { worker: worker.as_str().into(), resume: !draining };
-        Ok((Command::DrainWorker(drain), ()))
-    };
-    propose_and_respond(services, request, build, |index, reply, ()| {
-        let Reply::WorkerDrained(WorkerDrained { status: Some(status), .. }) = reply else {
-            return Err(ApiError::outcome_unknown());
-        };
-        let document = translate::worker_document_after_write(worker.clone(), *status);
-        Ok(response::json(StatusCode::OK, index, &document))
-    })
-    .await
+    let build = || Ok(DrainWorker { worker: worker.as_str().into(), resume: !draining });
+    let (applied, drained) = propose(services, request, build).await?;
+    let status = drained.status.ok_or_else(ApiError::outcome_unknown)?;
+    let document = translate::worker_document_after_write(worker.clone(), *status);
+    Ok(applied.json(StatusCode::OK, &document))
 }
 
 /// `GET /v1/workers`: lists registered workers, and others that have leases or are draining.
-pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
-    let freshness = match prepare_read(&services, &request).await? {
-        ReadTarget::Forwarded(response) => return Ok(response),
-        ReadTarget::Local(freshness) => freshness,
-    };
+    let freshness = prepare_read(&services, &request).await?;
     let (mut leases, mut examined) = (BTreeMap::new(), None);
     loop {
         examined = access::view(&services, &request, |_, machine, grants| {
@@ -220,7 +193,7 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
     let mut workers = workers.into_values().collect();
     let next_page_token = page.truncate(&mut workers, |document| document.worker.as_str());
     let list = WorkerList { workers, next_page_token };
-    Ok(freshness.add_header(response::json(StatusCode::OK, index, &list)))
+    Ok(freshness.json(index, &list))
 }
 
 fn document_with_start(machine: &Machine, view: WorkerView<'_>) -> Option<WorkerDocument> {
@@ -234,13 +207,11 @@ pub(super) async fn heartbeat(
     PathParam(worker): PathParam<WorkerName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     request.expect_no_fields()?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Write);
     loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            return Ok(response);
-        }
+        router.route().await?;
         if let Some((index, document)) = heartbeat_document(&services, &request, &worker)? {
             services.workers.sessions.record_heartbeat(worker.as_str());
             return Ok(response::json(StatusCode::OK, index, &document));
@@ -248,7 +219,7 @@ pub(super) async fn heartbeat(
         // A new leader may not have applied the registration yet.
         match services.replica.linearize(router.remaining()).await {
             Ok(index) if heartbeat_document(&services, &request, &worker)?.is_none() => {
-                return Err(ApiError::rejected(&worker_not_found(&worker), index));
+                return Err(ApiError::rejected(&worker_not_found(&worker), index).into());
             }
             Ok(_) => {}
             Err(error) => router.retry_read(error).await?,
@@ -281,7 +252,7 @@ pub(super) async fn assignments(
     PathParam(worker): PathParam<WorkerName>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let format = match negotiation::prefers(&request.headers, EVENT_STREAM, JSON_LINES) {
         true => StreamFormat::ServerSentEvents,
         false => StreamFormat::JsonLines,
@@ -289,9 +260,7 @@ pub(super) async fn assignments(
     let replica = &services.replica;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Stream);
     let index = loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            return Ok(response);
-        }
+        router.route().await?;
         // The stream begins with the current leases, which must include all acknowledged leases.
         match replica.linearize(router.remaining()).await {
             Ok(index) => break index,
@@ -302,7 +271,7 @@ pub(super) async fn assignments(
         Ok(machine.worker(worker.as_str()).is_some_and(|view| grants.owns(&view)))
     })?;
     if !is_registered {
-        return Err(ApiError::rejected(&worker_not_found(&worker), index));
+        return Err(ApiError::rejected(&worker_not_found(&worker), index).into());
     }
     let share = NodeServices::reserve(&services.long_requests, &request)?;
     let (workers, stopping) = (&services.workers, services.stopping.clone());

@@ -5,23 +5,23 @@ use ferry_api::{
     CheckedWorkflowTask, SubmittedTask, SubmittedWorkflow, WorkflowDocument, WorkflowGraph,
     WorkflowList, WorkflowRequest, WorkflowStatus,
 };
-use ferry_core::command::{CancelWorkflow, Command, SubmitWorkflow, WorkflowTask};
+use ferry_core::Machine;
+use ferry_core::command::{CancelWorkflow, SubmitWorkflow, WorkflowTask};
 use ferry_core::rejection::{Rejection, WorkflowNotFound};
 use ferry_core::row::TimeOffset;
-use ferry_core::{Machine, Reply};
 use ferry_types::{Permission, TaskId, TaskRef, WorkflowId};
 use hyper::StatusCode;
 
 use super::tasks::traceparent;
 use crate::access::Grants;
-use crate::operations::{propose_and_respond, respond, run_in_steps};
+use crate::operations::{propose_with, respond, run_in_steps};
 use crate::request::{ApiRequest, Page, PathParam};
-use crate::response::{self, ApiError};
+use crate::response::{ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
 
 /// `POST /v1/workflows`: enqueues all tasks in one log entry, or none.
-pub(super) async fn submit(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn submit(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let build = || {
         let checked = request.json::<WorkflowRequest>()?.check(services.replica.real_now())?;
         let refs: Vec<TaskRef> = checked.iter().map(|task| task.task_ref.clone()).collect();
@@ -29,18 +29,13 @@ pub(super) async fn submit(services: Services, request: ApiRequest) -> Result<Re
         let task = |task| workflow_task(task, traceparent.clone(), services.replica.time_offset());
         let tasks = checked.into_iter().map(task).collect();
         let create_queues = services.config.auto_create_queues;
-        Ok((Command::SubmitWorkflow(SubmitWorkflow { tasks, create_queues }), refs))
+        Ok((SubmitWorkflow { tasks, create_queues }, refs))
     };
-    propose_and_respond(&services, &request, build, |index, reply, refs| {
-        let Reply::WorkflowSubmitted(submitted) = reply else {
-            return Err(ApiError::outcome_unknown());
-        };
-        let task = |(number, task_ref)| SubmittedTask { task_ref, id: TaskId::new(number) };
-        let id = WorkflowId::new(TaskId::new(submitted.first_task));
-        let tasks = (submitted.first_task..).zip(refs).map(task).collect();
-        Ok(response::json(StatusCode::CREATED, index, &SubmittedWorkflow { id, tasks }))
-    })
-    .await
+    let (applied, submitted, refs) = propose_with(&services, &request, build).await?;
+    let task = |(number, task_ref)| SubmittedTask { task_ref, id: TaskId::new(number) };
+    let id = WorkflowId::new(TaskId::new(submitted.first_task));
+    let tasks = (submitted.first_task..).zip(refs).map(task).collect();
+    Ok(applied.json(StatusCode::CREATED, &SubmittedWorkflow { id, tasks }))
 }
 
 fn workflow_task(
@@ -57,7 +52,7 @@ fn workflow_task(
 }
 
 /// `GET /v1/workflows`.
-pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
     let before = page.after.as_deref().map(str::parse::<WorkflowId>).transpose();
     let before = before.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
@@ -80,7 +75,7 @@ pub(super) async fn get(
     PathParam(id): PathParam<WorkflowId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
     let after = page.after.as_deref().map(str::parse::<TaskId>).transpose();
     let after = after.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
@@ -113,19 +108,10 @@ pub(super) async fn cancel(
     PathParam(id): PathParam<WorkflowId>,
     services: Services,
     request: ApiRequest,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Exit> {
     let workflow = id.first_task().get();
-    let build = |from| Command::CancelWorkflow(CancelWorkflow { workflow, from });
-    let read = |reply| {
-        let Reply::WorkflowCancelled(cancelled) = reply else { return None };
-        Some((cancelled.workflow, cancelled.next))
-    };
-    run_in_steps(&services, &request, build, read, |index, view| {
-        response::json(
-            StatusCode::OK,
-            index,
-            &translate::workflow_status(view, services.replica.time_offset()),
-        )
-    })
-    .await
+    let build = |from| CancelWorkflow { workflow, from };
+    let (applied, last) = run_in_steps(&services, &request, build, |step| step.next).await?;
+    let document = translate::workflow_status(&last.workflow, services.replica.time_offset());
+    Ok(applied.json(StatusCode::OK, &document))
 }

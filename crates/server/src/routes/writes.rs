@@ -13,9 +13,9 @@ use hyper::StatusCode;
 use tokio::time::timeout;
 
 use super::{leases, tasks};
-use crate::operations::{LeaderRouter, RequestKind, Routed};
+use crate::operations::{LeaderRouter, RequestKind};
 use crate::request::{ApiRequest, PathParam};
-use crate::response::{self, ApiError};
+use crate::response::{self, ApiError, Exit};
 use crate::shares::Share;
 use crate::state::Services;
 
@@ -24,14 +24,12 @@ const WRITE_BYTES_MIN: usize = 50;
 
 /// `POST /v1/writes`: executes independent writes, and responds when all of them have a final
 /// result. If the leader changes, all writes are repeated with their keys (G5, G9).
-pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     request.reject_key("set `idempotency_key` in each write")?;
     let _share = reserve(&services, &request).await?;
     let mut router = LeaderRouter::new(&services, &request, RequestKind::Write);
     loop {
-        if let Routed::Forwarded(response) = router.route().await? {
-            return Ok(response);
-        }
+        router.route().await?;
         let writes = request.json_with_bodies::<WritesRequest>()?.check()?;
         let responses = execute(&services, &request, writes).await;
         // A write is rejected for lack of space or of a permission even if an earlier attempt is in
@@ -42,7 +40,7 @@ pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Resp
             status == StatusCode::INSUFFICIENT_STORAGE || request.caller.may_be_denied(status)
         };
         if (is_retry || router.may_have_written()) && responses.iter().any(is_inconclusive) {
-            return Err(ApiError::outcome_unknown());
+            return Err(ApiError::outcome_unknown().into());
         }
         if responses.iter().all(is_final) {
             let index = responses.iter().filter_map(response::index).max();
@@ -81,7 +79,7 @@ async fn execute(
         {
             bytes += write.body.as_ref().map_or(0, |body| body.get().len());
             let started = start(services.clone(), request, write, count);
-            group.push(started.unwrap_or_else(|error| err(error).boxed()));
+            group.push(started.unwrap_or_else(|error| err(error.into()).boxed()));
         }
         responses.extend(join_all(group).await.into_iter().map(IntoResponse::into_response));
     }
@@ -94,7 +92,7 @@ fn start(
     combined: &ApiRequest,
     write: CombinedWrite,
     writes: usize,
-) -> Result<BoxFuture<'static, Result<Response, ApiError>>, ApiError> {
+) -> Result<BoxFuture<'static, Result<Response, Exit>>, ApiError> {
     let find = |route: &Route| Some((*route, route.parameter_in(&write.path)?.to_owned()));
     let Some((route, parameter)) = routes::COMBINABLE.iter().find_map(find) else {
         let paths = routes::COMBINABLE.map(|route| route.path).join(", ");
