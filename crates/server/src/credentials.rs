@@ -11,7 +11,6 @@ use tokio::signal::unix::Signal;
 use tokio::time::{Instant, sleep};
 
 use crate::config::{Digest, Protection, operator_keys_in};
-use crate::state::ProcessState;
 
 /// Interval at which the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -104,11 +103,11 @@ impl Credentials {
 
 /// Reloads the credentials at intervals and at each SIGHUP. Warns if other nodes reject the
 /// certificate for the address `peer`, or will do so soon.
-pub(crate) async fn reload(process: Arc<ProcessState>, peer: String, mut hangup: Signal) {
+pub(crate) async fn reload(credentials: Arc<Credentials>, peer: String, mut hangup: Signal) {
     let mut last_errors = Vec::new();
     let (mut last_reason, mut next_warning) = (None, Instant::now());
     loop {
-        let certificates = process.credentials.certificates.as_ref();
+        let certificates = credentials.certificates.as_ref();
         let reason = certificates.and_then(|current| reason_to_replace(current, &peer, now()));
         if reason != last_reason || Instant::now() >= next_warning {
             if let Some(reason) = &reason {
@@ -120,8 +119,8 @@ pub(crate) async fn reload(process: Arc<ProcessState>, peer: String, mut hangup:
             () = sleep(RELOAD_INTERVAL) => {}
             _ = hangup.recv() => {}
         }
-        let reloaded = Arc::clone(&process);
-        let reload = tokio::task::spawn_blocking(move || reloaded.credentials.reload());
+        let reloaded = Arc::clone(&credentials);
+        let reload = tokio::task::spawn_blocking(move || reloaded.reload());
         let Ok(errors) = reload.await else { continue };
         if errors != last_errors {
             for error in &errors {
@@ -157,12 +156,10 @@ mod tests {
 
     use ferry_test_certificates::Authority;
     use ferry_tls::CertificateFiles;
-    use ferry_types::NodeId;
     use nix::sys::signal::{self, raise};
     use tokio::signal::unix::{SignalKind, signal};
 
     use super::*;
-    use crate::http::Hosts;
 
     #[tokio::test]
     async fn sighup_applies_changes_immediately() {
@@ -171,14 +168,14 @@ mod tests {
         fs::write(&file, "").expect("the directory is writable");
         let credentials =
             Credentials { operator_key_file: Some(file.clone()), ..Credentials::default() };
-        let process = ProcessState::new(NodeId::new(1), Hosts::new([]), credentials);
+        let credentials = Arc::new(credentials);
         let hangup = signal(SignalKind::hangup()).expect("the handler can be installed");
-        let reload = tokio::spawn(reload(Arc::clone(&process), String::new(), hangup));
+        let reload = tokio::spawn(reload(Arc::clone(&credentials), String::new(), hangup));
         let started = Instant::now();
         let text = format!("operator_key_sha256 = '{}'", "ab".repeat(32));
         fs::write(&file, text).expect("the directory is writable");
         raise(signal::Signal::SIGHUP).expect("signals can be raised");
-        while !process.credentials.operator_keys.is_set() {
+        while !credentials.operator_keys.is_set() {
             assert!(started.elapsed() < RELOAD_INTERVAL, "the signal was ignored");
             tokio::task::yield_now().await;
         }

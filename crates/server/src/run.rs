@@ -11,12 +11,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::access::CatchUp;
 use crate::config::{Config, Protection};
 use crate::credentials::{self, Credentials};
 use crate::dashboard::with_dashboard;
 use crate::forwarder::Forwarder;
-use crate::http::{Hosts, HttpServer, listener, nodes};
+use crate::hosts::Hosts;
+use crate::http::{HttpServer, listener, nodes};
+use crate::key_catch_up::CatchUp;
 use crate::observability::resources::ResourceMonitor;
 use crate::observability::{History, history, logging};
 use crate::routes::router;
@@ -125,7 +126,8 @@ pub async fn run_with(
     let recent = Arc::new(History::new(replica.now(), replica.time_offsets()));
     let history_loop = tokio::spawn(history::run(replica.clone(), Arc::clone(&recent)));
     let peer = config.address.peer.clone();
-    let credentials_loop = tokio::spawn(credentials::reload(Arc::clone(&process), peer, hangup()?));
+    let reload = credentials::reload(Arc::clone(&process.credentials), peer, hangup()?);
+    let credentials_loop = tokio::spawn(reload);
     tracing::info!(node = %config.node, http = config.address.http, "node started");
     let services = NodeServices {
         config,

@@ -15,11 +15,11 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::access::CatchUp;
 use crate::config::Config;
 use crate::credentials::{Credentials, OperatorKeys};
 use crate::forwarder::Forwarder;
-use crate::http::Hosts;
+use crate::hosts::Hosts;
+use crate::key_catch_up::CatchUp;
 use crate::observability::History;
 use crate::observability::metrics::HttpMetrics;
 use crate::observability::resources::ResourceMonitor;
@@ -36,7 +36,7 @@ pub(crate) struct ProcessState {
     /// The node's id as a value of `Ferry-Node`.
     pub(crate) node_header: HeaderValue,
     pub(crate) hosts: Hosts,
-    pub(crate) credentials: Credentials,
+    pub(crate) credentials: Arc<Credentials>,
     pub(crate) started_at: Instant,
     /// Cancelled when the node begins to shut down.
     pub(crate) stopping: CancellationToken,
@@ -51,7 +51,7 @@ impl ProcessState {
             node,
             node_header: HeaderValue::from(node.get()),
             hosts,
-            credentials,
+            credentials: Arc::new(credentials),
             started_at: Instant::now(),
             stopping: CancellationToken::new(),
             metrics: HttpMetrics::default(),

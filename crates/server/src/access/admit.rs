@@ -1,23 +1,14 @@
-use std::time::Duration;
-
 use ferry_api::routes::Access;
 use ferry_replica::Replica;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use sha2::{Digest as _, Sha256};
-use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep_until};
 
 use super::Grants;
 use crate::config::Digest;
 use crate::request::{self, Caller};
 use crate::response::ApiError;
 use crate::state::ProcessState;
-
-/// Minimum interval at which a node catches up with the leader because of unknown API keys.
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
-/// Time limit for catching up.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the caller of a request from its headers.
 ///
@@ -65,29 +56,4 @@ fn find(replica: &Replica, digest: &Digest, access: Access) -> Result<Caller, Ap
         let name = api_key.and_then(|api_key| api_key.name.parse().ok());
         name.map(Caller::ApiKey).ok_or_else(ApiError::unauthorized)
     })
-}
-
-/// Catches up with the leader for unknown API keys. Requests with invalid keys share the attempts,
-/// so they cannot overload the leader.
-#[derive(Default)]
-pub(crate) struct CatchUp {
-    /// Start of the last successful attempt.
-    last: Mutex<Option<Instant>>,
-}
-
-impl CatchUp {
-    async fn run(&self, replica: &Replica) -> Result<(), ApiError> {
-        let received_at = Instant::now();
-        let mut last = self.last.lock().await;
-        if last.is_some_and(|started_at| started_at >= received_at) {
-            return Ok(());
-        }
-        if let Some(started_at) = *last {
-            sleep_until(started_at + CATCH_UP_INTERVAL).await;
-        }
-        let started_at = Instant::now();
-        replica.linearize(CATCH_UP_TIMEOUT).await?;
-        *last = Some(started_at);
-        Ok(())
-    }
 }

@@ -23,11 +23,12 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 use tower::Service;
 
-use super::{CatchUp, REVOCATION_INTERVAL};
+use super::REVOCATION_INTERVAL;
 use crate::config::{Config, ConfigSource};
 use crate::credentials::{Credentials, OperatorKeys};
 use crate::forwarder::Forwarder;
-use crate::http::Hosts;
+use crate::hosts::Hosts;
+use crate::key_catch_up::CatchUp;
 use crate::observability::History;
 use crate::observability::resources::ResourceMonitor;
 use crate::routes::router;

@@ -2,7 +2,6 @@
 //! certificates. Upgrades are not supported.
 
 mod connection;
-mod hosts;
 pub(crate) mod listener;
 pub(crate) mod nodes;
 mod offload;
@@ -30,7 +29,6 @@ use crate::response::ApiError;
 use crate::shares::{Client, Share, Shares};
 use crate::state::ProcessState;
 use connection::{ConnectionActivity, Http1Connection, IDLE_TIMEOUT, head_timed_out};
-pub(crate) use hosts::Hosts;
 use offload::Offload;
 use protocol::{Protocol, detect_protocol};
 use service::{HttpService, Reserved, Sender};

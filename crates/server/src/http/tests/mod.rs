@@ -13,9 +13,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::HttpServer;
 use super::connection::{HEAD_TIMEOUT, IDLE_TIMEOUT};
-use super::{Hosts, HttpServer};
 use crate::credentials::Credentials;
+use crate::hosts::Hosts;
 use crate::request::{BodyMemory, read_body};
 use crate::response::ApiError;
 use crate::routes::router;
