@@ -5,7 +5,7 @@ use ferry_types::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use super::authority::KeyedCertificate;
-use super::files::{Access, create, read, replace};
+use super::files::{Access, create, hide_from_git, read, replace};
 use super::host::Host;
 use crate::failure::Failure;
 use crate::secret;
@@ -97,6 +97,7 @@ impl Cluster {
         let operator_keys = vec![secret::digest(&secret)];
         let plan =
             Plan { cluster, operator_keys, authorities: vec![1], signed_by: 1, last_id, nodes };
+        hide_from_git(&folder)?;
         let cluster = Self { folder, plan };
         create(&cluster.operator_key(), Access::Private, &format!("{secret}\n"))?;
         cluster.create_authority(1)?;
@@ -110,6 +111,7 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Opens the folder for a change. Makes git ignore its keys, like [`create`](Self::create).
     pub(super) fn open(folder: &Path) -> Result<Self, Failure> {
         let path = folder.join("cluster.toml");
         if !path.exists() {
@@ -121,6 +123,7 @@ impl Cluster {
             plan.map_err(|error| Failure::new(format!("{} is damaged: {error}", path.display())))?;
         let folder = std::path::absolute(folder)
             .map_err(|error| Failure::new(format!("cannot use {}: {error}", folder.display())))?;
+        hide_from_git(&folder)?;
         Ok(Self { folder, plan })
     }
 

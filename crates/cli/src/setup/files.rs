@@ -5,6 +5,9 @@ use std::path::Path;
 
 use crate::failure::Failure;
 
+/// Patterns of a `.gitignore` for all private keys and secrets.
+const SECRETS: [&str; 3] = ["/authority-[0-9]*/", "/node-[0-9]*/", "/client/operator.*"];
+
 /// Permissions of a new file.
 #[derive(Clone, Copy)]
 pub(super) enum Access {
@@ -39,6 +42,28 @@ pub(super) fn replace(path: &Path, access: Access, text: &str) -> Result<(), Fai
     }
     create(&new, access, text)?;
     fs::rename(&new, path).map_err(|error| cannot("replace", path, &error))
+}
+
+/// Makes git ignore a new or empty folder. Any other folder may contain files of the user, so only
+/// the secrets are added to its `.gitignore`.
+pub(super) fn hide_from_git(folder: &Path) -> Result<(), Failure> {
+    let path = folder.join(".gitignore");
+    let write = || {
+        fs::create_dir_all(folder)?;
+        if fs::read_dir(folder)?.next().is_none() {
+            return fs::write(&path, "*\n");
+        }
+        let old = if path.exists() { fs::read(&path)? } else { Vec::new() };
+        let old = String::from_utf8_lossy(&old);
+        let is_missing = |pattern: &&str| !old.lines().any(|line| line == "*" || line == *pattern);
+        let missing: Vec<_> = SECRETS.into_iter().filter(is_missing).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
+        writeln!(file, "\n# Keys of `ferry setup`\n{}", missing.join("\n"))
+    };
+    write().map_err(|error: io::Error| cannot("write", &path, &error))
 }
 
 pub(super) fn read(path: &Path) -> Result<String, Failure> {

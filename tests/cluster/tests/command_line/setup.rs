@@ -3,8 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::Command;
 
-use ferry_tests::{SecureCluster, ferry};
+use ferry_tests::{SecureCluster, ferry, ferry_command};
 use ferry_tls::rustls::pki_types::CertificateDer;
 use ferry_tls::rustls::pki_types::pem::PemObject;
 use ferry_tls::{CertificateFiles, Certificates, is_valid_for};
@@ -23,6 +24,70 @@ fn certificate(folder: &Path) -> CertificateDer<'static> {
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).expect("the file was written")
+}
+
+/// Runs `ferry setup` in a folder.
+fn setup_in(folder: &Path, arguments: &str) {
+    let mut command = ferry_command(&["setup"]);
+    let output = command.args(arguments.split(' ')).current_dir(folder).output();
+    let output = output.expect("the executable can be started");
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Makes a folder a repository. Returns the files that `git add --all` would add.
+fn untracked_files(folder: &Path) -> Vec<String> {
+    let git = |arguments: &str| {
+        let mut git = Command::new("git");
+        // The variables of a git hook and the settings of the user would change the result.
+        git.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        let output = git.args(arguments.split(' ')).current_dir(folder).output();
+        let output = output.expect("git is installed");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    git("init");
+    let status = git("status --porcelain --untracked-files=all");
+    status.lines().map(|line| line.trim_start_matches("?? ").to_owned()).collect()
+}
+
+#[test]
+fn git_ignores_the_whole_folder() {
+    let project = tempfile::tempdir().expect("the temporary folder is writable");
+    fs::write(project.path().join("main.py"), "").expect("the folder is writable");
+    setup_in(project.path(), "--cluster x 10.0.0.1");
+    setup_in(project.path(), "add 10.0.0.2");
+    assert_eq!(untracked_files(project.path()), ["main.py"]);
+    assert_eq!(read(&project.path().join("ferry-setup/.gitignore")), "*\n");
+}
+
+#[test]
+fn git_ignores_the_keys_but_not_the_other_files_of_a_shared_folder() {
+    let project = tempfile::tempdir().expect("the temporary folder is writable");
+    for (file, text) in [(".gitignore", "*.log"), ("app.log", ""), ("main.py", "")] {
+        fs::write(project.path().join(file), text).expect("the folder is writable");
+    }
+    setup_in(project.path(), "--cluster x 10.0.0.1 --to .");
+    let ignored = read(&project.path().join(".gitignore"));
+    setup_in(project.path(), "renew --new-authority --to .");
+    let public = ["client/authority.pem", "client/ferry.env", "cluster.toml"];
+    assert_eq!(
+        untracked_files(project.path()),
+        [&[".gitignore"], &public[..], &["main.py"]].concat()
+    );
+    assert_eq!(read(&project.path().join(".gitignore")), ignored);
+}
+
+#[test]
+fn git_ignores_new_keys_in_a_folder_without_a_gitignore() {
+    for arguments in ["add 10.0.0.2", "renew", "renew --new-authority", "renew --new-operator-key"]
+    {
+        let project = tempfile::tempdir().expect("the temporary folder is writable");
+        setup_in(project.path(), "--cluster x 10.0.0.1");
+        fs::remove_file(project.path().join("ferry-setup/.gitignore")).expect("the file exists");
+        setup_in(project.path(), arguments);
+        let files = untracked_files(project.path());
+        assert!(!files.iter().any(|file| file.contains("key")), "{arguments}: {files:?}");
+    }
 }
 
 #[test]
