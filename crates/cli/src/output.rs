@@ -34,6 +34,13 @@ pub(crate) fn age(duration: Duration) -> String {
     }
 }
 
+/// Sends a request whose response is empty, and prints `done` to stderr if it succeeds.
+pub(crate) async fn confirm(request: Request<()>, done: String) -> Result<(), Failure> {
+    request.await?;
+    eprintln!("{done}");
+    Ok(())
+}
+
 /// Prints data to stdout, as text or as one JSON document per line.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Output {
@@ -53,6 +60,14 @@ impl Output {
     /// Prints a document as JSON: on one line with `--json`, indented otherwise.
     pub(crate) fn show_indented<T>(self, document: &Document<T>) -> Result<(), Failure> {
         self.show(document, |document| indent(document.json()))
+    }
+
+    /// Sends a request and prints its response as [`show_indented`](Self::show_indented) does.
+    pub(crate) async fn show_response<T: Response>(
+        self,
+        request: Request<T>,
+    ) -> Result<(), Failure> {
+        self.show_indented(&fetch(request).await?)
     }
 
     /// Prints a list: with `--json` as JSON, otherwise as formatted by `text`. Without `--json`, an

@@ -3,9 +3,9 @@ use ferry_api::{LimitDocument, LimitMatch, LimitSettings, PageQuery, Rate};
 use ferry_types::{LimitName, QueueName};
 
 use crate::arguments::Global;
-use crate::document::{Document, fetch};
+use crate::document::Document;
 use crate::failure::Failure;
-use crate::output::{Table, cell};
+use crate::output::{Table, cell, confirm};
 
 /// List, set and delete concurrency and rate limits
 #[derive(Debug, Args)]
@@ -72,14 +72,12 @@ impl Limits {
                 let page = |page: &PageQuery| client.limits(page);
                 output.show_pages(page, "limits", "no limits", table).await
             }
-            Action::Show { limit } => output.show_indented(&fetch(client.limit(&limit)).await?),
+            Action::Show { limit } => output.show_response(client.limit(&limit)).await,
             Action::Put(put) => {
-                output.show_indented(&fetch(client.put_limit(&put.limit, &put.settings())).await?)
+                output.show_response(client.put_limit(&put.limit, &put.settings())).await
             }
             Action::Delete { limit } => {
-                client.delete_limit(&limit).await?;
-                eprintln!("deleted limit {limit}");
-                Ok(())
+                confirm(client.delete_limit(&limit), format!("deleted limit {limit}")).await
             }
         }
     }

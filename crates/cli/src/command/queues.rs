@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::arguments::{self, Global};
 use crate::document::{Document, fetch, indent};
 use crate::failure::Failure;
-use crate::output::{self, Table, cell};
+use crate::output::{self, Table, cell, confirm};
 
 /// List, configure, pause, purge and delete queues
 #[derive(Debug, Args)]
@@ -76,7 +76,7 @@ impl Queues {
                 let page = |page: &PageQuery| client.queues(page);
                 output.show_pages(page, "queues", "no queues", table).await
             }
-            Action::Show { queue } => output.show_indented(&fetch(client.queue(&queue)).await?),
+            Action::Show { queue } => output.show_response(client.queue(&queue)).await,
             Action::Put(put) => put.run(global).await,
             Action::Set(set) => set.run(global).await,
             Action::Pause { queue } => {
@@ -88,9 +88,7 @@ impl Queues {
             Action::Purge(purge) => purge.run(global).await,
             Action::Redrive(redrive) => redrive.run(global).await,
             Action::Delete { queue, force } => {
-                client.delete_queue(&queue, force).await?;
-                eprintln!("deleted queue {queue}");
-                Ok(())
+                confirm(client.delete_queue(&queue, force), format!("deleted queue {queue}")).await
             }
         }
     }

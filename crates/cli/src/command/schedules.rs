@@ -6,7 +6,7 @@ use ferry_types::{QueueName, ScheduleName};
 use crate::arguments::{self, Global};
 use crate::document::{Document, fetch, write_back};
 use crate::failure::Failure;
-use crate::output::{Table, cell};
+use crate::output::{Table, cell, confirm};
 use crate::payload;
 
 /// List, set, pause and delete schedules
@@ -108,11 +108,10 @@ impl Schedules {
                 let page = |page: &PageQuery| client.schedules(page);
                 output.show_pages(page, "schedules", "no schedules", table).await
             }
-            Action::Show { schedule } => {
-                output.show_indented(&fetch(client.schedule(&schedule)).await?)
+            Action::Show { schedule } => output.show_response(client.schedule(&schedule)).await,
+            Action::Put(put) => {
+                output.show_response(client.put_schedule(&put.schedule, &put.settings())).await
             }
-            Action::Put(put) => output
-                .show_indented(&fetch(client.put_schedule(&put.schedule, &put.settings())).await?),
             Action::Pause { schedule } => {
                 output.show_indented(&set_paused(&client, &schedule, true).await?)
             }
@@ -120,9 +119,8 @@ impl Schedules {
                 output.show_indented(&set_paused(&client, &schedule, false).await?)
             }
             Action::Delete { schedule } => {
-                client.delete_schedule(&schedule).await?;
-                eprintln!("deleted schedule {schedule}");
-                Ok(())
+                confirm(client.delete_schedule(&schedule), format!("deleted schedule {schedule}"))
+                    .await
             }
         }
     }

@@ -5,7 +5,7 @@ use ferry_types::WorkerName;
 use crate::arguments::Global;
 use crate::document::{Document, fetch};
 use crate::failure::Failure;
-use crate::output::{self, Table, cell};
+use crate::output::{self, Table, cell, confirm};
 
 /// List, drain and remove workers
 #[derive(Debug, Args)]
@@ -56,7 +56,7 @@ impl Workers {
                     .show_pages(page, "workers", "no workers are registered or have tasks", table)
                     .await
             }
-            Action::Show { worker } => output.show_indented(&fetch(client.worker(&worker)).await?),
+            Action::Show { worker } => output.show_response(client.worker(&worker)).await,
             Action::Drain { worker } => {
                 client.drain_worker(&worker).await?;
                 let drained = fetch(client.worker(&worker)).await?;
@@ -70,9 +70,7 @@ impl Workers {
                 output.show(&resumed, |resumed| table(std::slice::from_ref(resumed)))
             }
             Action::Delete { worker } => {
-                client.delete_worker(&worker).await?;
-                eprintln!("removed worker {worker}");
-                Ok(())
+                confirm(client.delete_worker(&worker), format!("removed worker {worker}")).await
             }
         }
     }
