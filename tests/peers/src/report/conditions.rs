@@ -13,7 +13,6 @@ const SYNC_BYTES: usize = 4_096;
 /// Describes the machine, versions and settings as a Markdown list.
 pub(crate) fn conditions(arguments: &Arguments) -> String {
     let known = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
-    let date = known(first_line(Command::new("date").args(["-u", "+%F"])));
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let cpu = known(kernel_value("/proc/cpuinfo", "model name"));
     let memory = known(memory());
@@ -24,7 +23,6 @@ pub(crate) fn conditions(arguments: &Arguments) -> String {
     let sync_time = sync_time(&arguments.folder).ok();
     let sync_time = known(sync_time.map(|time| format!("{} us", time.as_micros())));
     let mut lines = vec![
-        format!("Date: {date}."),
         format!(
             "Machine: {cores} cores ({cpu}), {memory} of memory, Linux {linux}. Three nodes and the \
              client share it and communicate over loopback."

@@ -44,16 +44,13 @@ pub(crate) fn table(results: &Results, systems: &[System], cases: &[Case]) -> St
     let mut headings = vec![String::new()];
     headings.extend(systems.iter().map(|system| system.title().to_owned()));
     headings.extend(peers.iter().map(|peer| format!("Ferry / {}", peer.title())));
-    headings.push("goal".to_owned());
     let mut text = markdown_row(&headings);
-    text += &format!("|---|{}---|\n", "---:|".repeat(systems.len() + peers.len()));
+    text += &format!("|---|{}\n", "---:|".repeat(systems.len() + peers.len()));
     for row in ROWS.iter().filter(|row| row.is_measured(results)) {
         let mut cells = vec![row.title.to_owned()];
         cells.extend(systems.iter().map(|&system| cell(row.value(results, system), number)));
         let ratio = |&peer: &System| cell(row.ratio(results, peer), |ratio| format!("{ratio:.2}"));
         cells.extend(peers.iter().map(ratio));
-        let goals: Vec<_> = row.goals.iter().map(|goal| goal.judge(row, results)).collect();
-        cells.push(if goals.is_empty() { "–".to_owned() } else { goals.join("; ") });
         text += &markdown_row(&cells);
     }
     let notes = notes(results, systems, cases);
@@ -122,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_medians_ratios_goals_and_notes() {
+    fn the_table_has_medians_ratios_and_notes() {
         let systems = [System::Ferry, System::Rabbitmq, System::Nats];
         let batch =
             CASES.into_iter().find(|case| case.name == "batch").expect("there is a case `batch`");
@@ -136,10 +133,10 @@ mod tests {
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(
             lines[2],
-            "| batch or pipeline, C = 16, tasks/s | 100,000 | 12,500 | – | 8.00 | – | ≥ 5 × RabbitMQ: met |"
+            "| batch or pipeline, C = 16, tasks/s | 100,000 | 12,500 | – | 8.00 | – |"
         );
         let columns = |line: &str| line.matches('|').count();
-        assert!(lines[..3].iter().all(|line| columns(line) == 8), "{text}");
+        assert!(lines[..3].iter().all(|line| columns(line) == 7), "{text}");
         assert_eq!(
             lines[4..],
             [
