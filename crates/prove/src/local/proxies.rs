@@ -9,7 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Length of a frame's header, which begins with the length of the body (`docs/internals/storage.md`).
+/// Length of a frame's header, which begins with the length of the body.
+/// `crates/replica/src/wire/frame.rs` defines the frames.
 const HEADER_BYTES: usize = 12;
 
 /// The part of a connection's first frame that names the caller.
