@@ -1,12 +1,9 @@
 use std::ffi::OsStr;
 use std::io::Write;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use nix::sys::prctl;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use ferry_local_cluster::{Signal, die_with_parent, send_signal};
 use serde_json::Value;
 
 use crate::wait::TIMEOUT;
@@ -64,31 +61,9 @@ fn executable() -> PathBuf {
 
 /// Creates a `ferry` command that does not inherit the `FERRY_` variables of this process.
 pub fn ferry_command<S: AsRef<OsStr>>(arguments: &[S]) -> Command {
-    let mut command = Command::new(executable());
-    for (key, _) in std::env::vars_os() {
-        if key.to_string_lossy().starts_with("FERRY_") {
-            command.env_remove(key);
-        }
-    }
-    command.args(arguments).stdin(Stdio::null());
+    let mut command = ferry_local_cluster::ferry_command(&executable());
+    command.args(arguments);
     command
-}
-
-/// Starts a process that is killed when the thread that started it ends.
-#[expect(unsafe_code, reason = "only the child itself can set its parent-death signal")]
-pub(crate) fn spawn_bound(mut command: Command) -> Child {
-    // SAFETY: prctl is async-signal-safe, and the closure uses no memory of the parent.
-    unsafe { command.pre_exec(|| Ok(prctl::set_pdeathsig(Signal::SIGKILL)?)) };
-    command.spawn().expect("the executable can be started")
-}
-
-/// Sends a signal to a child process that has not been waited for.
-pub(crate) fn send_signal(child: &Child, signal: Signal) {
-    kill(process_id(child), signal).expect("the process exists");
-}
-
-pub(crate) fn process_id(child: &Child) -> Pid {
-    Pid::from_raw(i32::try_from(child.id()).expect("process ids fit in an i32"))
 }
 
 /// Runs `ferry` with `server` as the value of `FERRY_SERVER` and `input` as standard input.
@@ -122,13 +97,14 @@ impl RunningCommand {
     }
 
     /// Starts a command with the standard streams that it defines.
-    pub fn with_streams(command: Command) -> Self {
-        Self(spawn_bound(command))
+    pub fn with_streams(mut command: Command) -> Self {
+        die_with_parent(&mut command);
+        Self(command.spawn().expect("the executable can be started"))
     }
 
     pub(crate) fn spawn(mut command: Command) -> Self {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        Self(spawn_bound(command))
+        Self::with_streams(command)
     }
 
     /// Sends SIGKILL and waits until the command has ended.
@@ -139,17 +115,17 @@ impl RunningCommand {
 
     /// Sends SIGINT, as Ctrl-C does.
     pub fn interrupt(&self) {
-        send_signal(&self.0, Signal::SIGINT);
+        send_signal(self.0.id(), Signal::SIGINT).expect("the process exists");
     }
 
     /// Waits until the command has ended. Kills it and panics after [`TIMEOUT`].
     pub async fn wait(self) -> CommandOutput {
-        let id = process_id(&self.0);
+        let id = self.0.id();
         let wait = move || self.0.wait_with_output().expect("a child can be waited for");
         let ended = tokio::task::spawn_blocking(wait);
         let Ok(output) = tokio::time::timeout(TIMEOUT, ended).await else {
             // Otherwise, the runtime could not shut down, because its thread waits for the command.
-            kill(id, Signal::SIGKILL).expect("the process exists");
+            send_signal(id, Signal::SIGKILL).expect("the process exists");
             panic!("the command did not end within {TIMEOUT:?}");
         };
         CommandOutput::new(&output.expect("waiting does not panic"))

@@ -2,8 +2,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ferry_local_cluster::NodeConfig;
 use tempfile::TempDir;
 
+use crate::ports::node_number;
 use crate::replicas::compare_digests;
 use crate::wait::{self, TIMEOUT};
 use crate::{Client, Node, Ports};
@@ -48,7 +50,7 @@ impl ClusterBuilder {
             name: self.name,
             settings: self.settings,
             ports,
-            initial_members: (1..=self.nodes).collect(),
+            founders: node_number(self.nodes),
             nodes: BTreeMap::new(),
             clients: BTreeMap::new(),
         };
@@ -68,7 +70,7 @@ pub struct Cluster {
     dir: Option<TempDir>,
     name: String,
     settings: toml::Table,
-    initial_members: Vec<u64>,
+    founders: u16,
     nodes: BTreeMap<u64, Node>,
     clients: BTreeMap<u64, Client>,
     /// Dropped after the nodes, which use them.
@@ -107,7 +109,7 @@ impl Cluster {
 
     /// The address at which a node listens for the other nodes.
     pub fn peer_address(&self, id: u64) -> String {
-        self.ports.peer(id)
+        self.ports.addresses().peer(node_number(id)).to_string()
     }
 
     /// The temporary folder with the configuration, the data and the log of each node.
@@ -132,14 +134,7 @@ impl Cluster {
 
     /// Waits until a node is ready. Panics if its process has ended.
     pub async fn wait_ready(&mut self, id: u64) {
-        let client = self.client(id);
-        let node = self.node(id);
-        wait::for_value(&format!("node {id} to be ready"), TIMEOUT, async || {
-            assert!(node.is_running(), "node {id} has ended; its log:\n{}", node.log());
-            let answer = client.request("GET", "/readyz").timeout(Duration::from_secs(2));
-            answer.attempt().await.ok().filter(|answer| answer.status == 200).map(drop)
-        })
-        .await;
+        self.node(id).wait_ready().await;
     }
 
     /// Waits until all running nodes are ready.
@@ -192,30 +187,17 @@ impl Cluster {
 
     fn write_node(&mut self, id: u64, joins: bool) {
         let folder = self.folder().join(format!("node-{id}"));
-        let http = self.ports.http(id);
+        let founders = if joins { 0 } else { self.founders };
+        let addresses = self.ports.addresses();
+        let own = NodeConfig::new(&self.name, node_number(id), founders, &folder, addresses);
         let mut config = self.settings.clone();
-        let mut set = |key: &str, value: toml::Value| config.insert(key.to_owned(), value);
-        set("cluster", self.name.clone().into());
-        set("node", number(id));
-        set("data_dir", folder.join("data").display().to_string().into());
-        set("http_listen", http.clone().into());
-        set("peer_listen", self.ports.peer(id).into());
+        config.extend(toml::Table::try_from(&own).expect("the temporary path is valid UTF-8"));
         if joins {
-            set("join", true.into());
-        } else {
-            let members: Vec<_> = self.initial_members.iter().map(|&id| self.member(id)).collect();
-            set("members", members.into());
+            config.insert("join".to_owned(), true.into());
         }
-        self.clients.insert(id, Client::new(&format!("http://{http}")));
-        self.nodes.insert(id, Node::new(id, folder, http, &config.to_string()));
-    }
-
-    fn member(&self, id: u64) -> toml::Value {
-        let mut member = toml::Table::new();
-        member.insert("id".to_owned(), number(id));
-        member.insert("http".to_owned(), format!("http://{}", self.ports.http(id)).into());
-        member.insert("peer".to_owned(), self.ports.peer(id).into());
-        member.into()
+        let node = Node::new(id, folder, own.http_listen.to_string(), &config.to_string());
+        self.clients.insert(id, Client::new(&node.url()));
+        self.nodes.insert(id, node);
     }
 }
 
@@ -256,8 +238,4 @@ fn last_lines(log: &str) -> String {
     let cut = |line: &&str| line.chars().take(160).collect::<String>();
     let last: Vec<_> = lines[lines.len().saturating_sub(5)..].iter().map(cut).collect();
     last.join("\n")
-}
-
-fn number(id: u64) -> toml::Value {
-    i64::try_from(id).expect("tests use small node ids").into()
 }

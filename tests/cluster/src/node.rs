@@ -1,13 +1,14 @@
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
+use ferry_local_cluster::{Process, Signal, log_to, send_signal, wait_until_ready};
 use nix::sys::wait::{WaitPidFlag, waitpid};
+use nix::unistd::Pid;
 
-use crate::binary::{ferry_command, process_id, send_signal, spawn_bound};
+use crate::binary::ferry_command;
 use crate::wait;
 
 /// A `ferry serve` process with its folder. Dropping it kills the process.
@@ -15,7 +16,7 @@ pub struct Node {
     id: u64,
     folder: PathBuf,
     http: String,
-    child: Option<Child>,
+    process: Process,
 }
 
 impl Node {
@@ -29,7 +30,7 @@ impl Node {
 
     /// Returns a node whose folder already contains its configuration.
     pub(crate) fn configured(id: u64, folder: PathBuf, http: String) -> Self {
-        Self { id, folder, http, child: None }
+        Self { id, folder, http, process: Process::default() }
     }
 
     pub fn id(&self) -> u64 {
@@ -70,59 +71,51 @@ impl Node {
     /// Starts the node with `command`, which may set additional flags or run `ferry` in a shell.
     pub fn start_as(&mut self, mut command: Command) {
         assert!(!self.is_running(), "node {} is already running", self.id);
-        let log = File::options().create(true).append(true).open(self.log_path());
-        let log = log.expect("the test's folder is writable");
         command.env("NO_COLOR", "1");
-        command.stdout(log.try_clone().expect("a file handle can be duplicated")).stderr(log);
-        self.child = Some(spawn_bound(command));
+        log_to(&mut command, &self.log_path()).expect("the test's folder is writable");
+        self.process.start(&mut command).expect("the executable can be started");
     }
 
     /// Returns true if the process was started and has not ended.
     pub fn is_running(&mut self) -> bool {
-        self.exit_status().is_none() && self.child.is_some()
+        self.process.is_running()
     }
 
     pub fn pid(&self) -> u32 {
-        self.process().id()
+        self.process.id().expect("the node is running")
     }
 
     /// Sends SIGKILL and waits until the process has ended.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // Errors are ignored, because this also runs while a failed test unwinds, and a second
-            // panic would abort the process.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.process.kill();
     }
 
     /// Sends SIGTERM.
     pub fn terminate(&self) {
-        send_signal(self.process(), Signal::SIGTERM);
+        self.signal(Signal::SIGTERM);
     }
 
     /// Sends SIGHUP, as a terminal does when it is closed.
     pub fn hang_up(&self) {
-        send_signal(self.process(), Signal::SIGHUP);
+        self.signal(Signal::SIGHUP);
     }
 
     /// Sends SIGSTOP, and waits until all threads have stopped.
     pub fn pause(&self) {
-        send_signal(self.process(), Signal::SIGSTOP);
-        waitpid(process_id(self.process()), Some(WaitPidFlag::WUNTRACED)).expect("it is a child");
+        self.signal(Signal::SIGSTOP);
+        let pid = Pid::from_raw(self.pid().cast_signed());
+        waitpid(pid, Some(WaitPidFlag::WUNTRACED)).expect("it is a child");
     }
 
     /// Sends SIGCONT.
     pub fn resume(&self) {
-        send_signal(self.process(), Signal::SIGCONT);
+        self.signal(Signal::SIGCONT);
     }
 
     /// Waits until the process has ended, without sending it a signal.
     pub async fn wait_exit(&mut self, timeout: Duration) -> ExitStatus {
         let what = format!("node {} to exit", self.id);
-        let status = wait::for_value(&what, timeout, async || self.exit_status()).await;
-        self.child = None;
-        status
+        wait::for_value(&what, timeout, async || self.process.exit_status()).await
     }
 
     /// Waits until the process has ended, and checks that it printed an error message without a
@@ -144,6 +137,13 @@ impl Node {
         fs::remove_dir_all(self.data_dir()).expect("the test's folder is writable");
     }
 
+    pub(crate) async fn wait_ready(&mut self) {
+        let url = self.url();
+        if let Err(error) = wait_until_ready(&mut self.process, &url, wait::TIMEOUT).await {
+            panic!("node {}: {error}; its log:\n{}", self.id, self.log());
+        }
+    }
+
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
@@ -152,19 +152,8 @@ impl Node {
         self.folder.join("node.log")
     }
 
-    fn process(&self) -> &Child {
-        self.child.as_ref().expect("the node was started")
-    }
-
-    fn exit_status(&mut self) -> Option<ExitStatus> {
-        let child = self.child.as_mut()?;
-        child.try_wait().expect("a child can be waited for")
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
+    fn signal(&self, signal: Signal) {
+        send_signal(self.pid(), signal).expect("the process exists");
     }
 }
 

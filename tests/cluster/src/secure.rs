@@ -5,15 +5,15 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::binary::{CommandOutput, RunningCommand, ferry_command};
-use crate::ports::DevPorts;
-use crate::{Client, Node, wait};
+use crate::{Client, Node, Ports, wait};
 
 /// A cluster with TLS and API keys, configured by `ferry setup`. Node 1 listens on 127.0.0.1, node 2
 /// on 127.0.0.2 and so on. Dropping it kills the nodes.
 pub struct SecureCluster {
     dir: TempDir,
-    ports: DevPorts,
     nodes: Vec<Node>,
+    /// Dropped after the nodes, which use them.
+    ports: Ports,
 }
 
 impl SecureCluster {
@@ -21,7 +21,7 @@ impl SecureCluster {
     pub fn prepare(nodes: u64) -> Self {
         let dir = tempfile::Builder::new().prefix("ferry-secure-").tempdir();
         let dir = dir.expect("the temporary folder is writable");
-        let mut cluster = Self { dir, ports: DevPorts::reserve(), nodes: Vec::new() };
+        let mut cluster = Self { dir, ports: Ports::reserve(), nodes: Vec::new() };
         let hosts: Vec<_> = (1..=nodes).map(|id| cluster.host(id)).collect();
         let hosts = hosts.iter().map(String::as_str);
         let arguments: Vec<_> = ["--cluster", "secure"].into_iter().chain(hosts).collect();
@@ -55,12 +55,12 @@ impl SecureCluster {
 
     /// The host and the HTTP port of a node.
     pub fn host(&self, id: u64) -> String {
-        format!("127.0.0.{id}:{}", self.ports.http)
+        format!("127.0.0.{id}:{}", self.ports.addresses().first_http_port)
     }
 
     /// The address at which a node listens for the other nodes.
     pub fn peer_address(&self, id: u64) -> String {
-        format!("127.0.0.{id}:{}", self.ports.http + 100)
+        format!("127.0.0.{id}:{}", self.ports.addresses().first_peer_port)
     }
 
     /// Returns a client with a secret that trusts the current authority.

@@ -40,9 +40,10 @@ const CRATES: &[(&str, &[&str])] = &[
             "test-certificates",
         ],
     ),
-    ("bench", &["types", "api", "tls", "client"]),
-    ("prove", &["types", "tls", "bench"]),
-    ("cli", &["types", "api", "client", "server", "bench", "prove"]),
+    ("local-cluster", &[]),
+    ("bench", &["types", "api", "tls", "client", "local-cluster"]),
+    ("prove", &["types", "tls", "local-cluster"]),
+    ("cli", &["types", "api", "client", "server", "bench", "prove", "local-cluster"]),
 ];
 
 /// The crates that may use each heavy dependency. A dependency with few users is easy to upgrade.

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ferry_api::routes::Route;
 use ferry_api::{AssignPolicy, ClusterStatus, NodeStatus, QueueSettings, routes};
+use ferry_local_cluster::is_ready;
 use hyper::Method;
 use serde::Deserialize;
 
 use super::connection::{Connection, Response};
-use super::dev_cluster::{DevCluster, is_ready};
+use super::dev_cluster::DevCluster;
 use super::server::Server;
 use super::transport::Transport;
 use super::workload::Workload;
@@ -229,7 +230,8 @@ impl Target for Ferry {
         }
         let deadline = Instant::now() + TIMEOUT;
         for server in &self.servers {
-            while !is_ready(server).await || !has_caught_up(server, &self.transport).await {
+            let url = server.to_string();
+            while !is_ready(&url).await || !has_caught_up(server, &self.transport).await {
                 if Instant::now() > deadline {
                     return Err(RequestError::new(format!("{server} did not restart in time")));
                 }

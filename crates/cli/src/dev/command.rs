@@ -2,8 +2,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use ferry_local_cluster::{Signal, send_signal};
 use serde_json::json;
 
 use super::control::request_start;
@@ -90,8 +89,7 @@ async fn kill_node(directory: &Path, node: u16) -> Result<u32, Failure> {
     if !is_node(pid, &layout.config(node)) {
         return Err(not_running());
     }
-    let raw_pid = i32::try_from(pid).map_err(|_| not_running())?;
-    kill(Pid::from_raw(raw_pid), Signal::SIGKILL)
+    send_signal(pid, Signal::SIGKILL)
         .map_err(|error| Failure::new(format!("cannot kill node {node}: {error}")))?;
     let deadline = Instant::now() + KILL_TIMEOUT;
     while Instant::now() < deadline {

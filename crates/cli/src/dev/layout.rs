@@ -1,5 +1,6 @@
 use std::path::{Path, PathBuf};
 
+use ferry_local_cluster::{Addresses, NodeConfig};
 use serde::{Deserialize, Serialize};
 
 use super::state;
@@ -19,24 +20,6 @@ pub(super) struct Layout {
 pub(super) struct Options {
     pub(super) nodes: u16,
     pub(super) http_port: u16,
-}
-
-/// Content of a node's configuration file.
-#[derive(Serialize)]
-struct NodeConfig<'a> {
-    cluster: &'a str,
-    node: u16,
-    data_dir: PathBuf,
-    http_listen: String,
-    peer_listen: String,
-    members: Vec<Member>,
-}
-
-#[derive(Serialize)]
-struct Member {
-    id: u16,
-    http: String,
-    peer: String,
 }
 
 impl Layout {
@@ -80,18 +63,12 @@ impl Layout {
         1..=self.options.nodes
     }
 
+    pub(super) fn addresses(&self) -> Addresses {
+        Addresses::new(self.options.http_port)
+    }
+
     pub(super) fn url(&self, node: u16) -> String {
-        format!("http://{}", self.http(node))
-    }
-
-    /// Returns the address of a node's HTTP API.
-    pub(super) fn http(&self, node: u16) -> String {
-        format!("127.0.0.1:{}", self.options.http_port + node - 1)
-    }
-
-    /// Returns a node's address for traffic between nodes.
-    pub(super) fn peer(&self, node: u16) -> String {
-        format!("127.0.0.1:{}", self.options.http_port + 99 + node)
+        self.addresses().url(node)
     }
 
     pub(super) fn config(&self, node: u16) -> PathBuf {
@@ -106,24 +83,15 @@ impl Layout {
         for node in self.nodes() {
             let path = self.config(node);
             let fail = |error| Failure::new(format!("cannot write {}: {error}", path.display()));
-            std::fs::create_dir_all(self.node_directory(node)).map_err(fail)?;
+            let folder = self.node_directory(node);
+            std::fs::create_dir_all(&folder).map_err(fail)?;
+            let config =
+                NodeConfig::new("dev", node, self.options.nodes, &folder, self.addresses());
+            let text = config.to_toml().map_err(fail)?;
             let head = "# Overwritten by `ferry dev` at each start.\n\n";
-            std::fs::write(&path, format!("{head}{}", self.config_text(node))).map_err(fail)?;
+            std::fs::write(&path, format!("{head}{text}")).map_err(fail)?;
         }
         Ok(())
-    }
-
-    fn config_text(&self, node: u16) -> String {
-        let member = |id| Member { id, http: self.url(id), peer: self.peer(id) };
-        let config = NodeConfig {
-            cluster: "dev",
-            node,
-            data_dir: self.node_directory(node).join("data"),
-            http_listen: self.http(node),
-            peer_listen: self.peer(node),
-            members: self.nodes().map(member).collect(),
-        };
-        toml::to_string(&config).expect("every configuration can be written as TOML")
     }
 
     fn node_directory(&self, node: u16) -> PathBuf {
@@ -141,10 +109,8 @@ mod tests {
         let layout =
             Layout::open(directory.path(), None, Some(8001)).expect("the directory is empty");
         assert_eq!(layout.url(1), "http://127.0.0.1:8001");
-        assert_eq!(
-            (layout.http(3), layout.peer(3)),
-            ("127.0.0.1:8003".into(), "127.0.0.1:8103".into())
-        );
+        assert_eq!(layout.addresses().http(3).to_string(), "127.0.0.1:8003");
+        assert_eq!(layout.addresses().peer(3).to_string(), "127.0.0.1:8103");
         assert_eq!(layout.nodes().collect::<Vec<_>>(), [1, 2, 3]);
     }
 

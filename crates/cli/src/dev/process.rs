@@ -1,7 +1,7 @@
-use std::fs::File;
 use std::io;
 use std::process::Stdio;
 
+use ferry_local_cluster::{die_with_parent, log_to};
 use tokio::process::{Child, Command};
 
 use super::Layout;
@@ -28,7 +28,6 @@ const NODE_SETTINGS: [&str; 12] = [
 /// the child when that thread ends.
 pub(super) fn spawn(layout: &Layout, node: u16) -> Result<Child, Failure> {
     let fail = |error: io::Error| Failure::new(format!("cannot start node {node}: {error}"));
-    let log = File::options().create(true).append(true).open(layout.log(node)).map_err(fail)?;
     let mut command = Command::new(std::env::current_exe().map_err(fail)?);
     for name in NODE_SETTINGS {
         command.env_remove(format!("FERRY_{}", name.to_ascii_uppercase()));
@@ -38,12 +37,11 @@ pub(super) fn spawn(layout: &Layout, node: u16) -> Result<Child, Failure> {
         .arg("--config")
         .arg(layout.config(node))
         .stdin(Stdio::null())
-        .stdout(log.try_clone().map_err(fail)?)
-        .stderr(log)
         // A separate process group, so that Ctrl-C only reaches `ferry dev`, which then stops the
         // nodes gracefully.
         .process_group(0);
-    ferry_bench::die_with_parent(command.as_std_mut());
+    log_to(command.as_std_mut(), &layout.log(node)).map_err(fail)?;
+    die_with_parent(command.as_std_mut());
     command.spawn().map_err(fail)
 }
 

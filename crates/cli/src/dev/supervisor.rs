@@ -5,9 +5,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
+use ferry_local_cluster::{Signal, send_signal};
 use nix::fcntl::{Flock, FlockArg};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
@@ -179,10 +178,9 @@ impl Supervisor {
     }
 
     fn signal_all(&self, signal: Signal) {
-        let running = self.state.nodes.iter().filter_map(|node| node.pid);
-        for pid in running.filter_map(|pid| i32::try_from(pid).ok()) {
+        for pid in self.state.nodes.iter().filter_map(|node| node.pid) {
             // Fails if the process has exited in the meantime.
-            let _ = kill(Pid::from_raw(pid), signal);
+            let _ = send_signal(pid, signal);
         }
     }
 
@@ -223,10 +221,10 @@ impl Supervisor {
 
     async fn wait_for_ports(&self) -> Result<(), Failure> {
         let deadline = Instant::now() + PORT_TIMEOUT;
-        for address in
-            self.layout.nodes().flat_map(|node| [self.layout.http(node), self.layout.peer(node)])
-        {
-            while let Err(error) = TcpListener::bind(&address) {
+        let addresses = self.layout.addresses();
+        let of_node = |node| [addresses.http(node), addresses.peer(node)];
+        for address in self.layout.nodes().flat_map(of_node) {
+            while let Err(error) = TcpListener::bind(address) {
                 if Instant::now() >= deadline {
                     let advice = "choose another --http-port and --data-dir";
                     return Err(Failure::new(format!("cannot use {address}: {error}; {advice}")));

@@ -1,11 +1,11 @@
 use std::fs;
 use std::time::Duration;
 
-use nix::sys::signal::Signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM};
+use ferry_local_cluster::Signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{Disk, LocalCluster, Network, Node};
+use super::{Disk, LocalCluster, Network};
 use crate::experiment::{READY_TIMEOUT, wait_for_leader};
 use crate::{Error, FaultKind, RunningWorkload, wait_for};
 
@@ -37,17 +37,17 @@ impl LocalCluster {
     async fn cause(&mut self, kind: FaultKind, id: u64, round: usize) -> std::io::Result<()> {
         let at = id as usize - 1;
         match kind {
-            FaultKind::Killed => self.nodes[at].signal(SIGKILL)?,
-            FaultKind::Terminated => self.nodes[at].signal(SIGTERM)?,
-            FaultKind::Frozen => self.nodes[at].signal(SIGSTOP)?,
+            FaultKind::Killed => self.nodes[at].process.signal(SIGKILL),
+            FaultKind::Terminated => self.nodes[at].process.signal(SIGTERM),
+            FaultKind::Frozen => self.nodes[at].process.signal(SIGSTOP),
             FaultKind::CutOff | FaultKind::Firewalled => match &self.network {
                 Network::Proxies(proxies) => proxies.cut_off(Some(id)),
                 Network::Namespaces(all) if kind == FaultKind::CutOff => all.filter(id, "drop")?,
                 Network::Namespaces(all) => all.filter(id, "reject with tcp reset")?,
             },
             FaultKind::PowerLost => {
-                self.nodes.iter().try_for_each(|node| node.signal(SIGKILL))?;
-                self.nodes.iter_mut().try_for_each(Node::wait)?;
+                self.nodes.iter().for_each(|node| node.process.signal(SIGKILL));
+                self.nodes.iter_mut().for_each(|node| node.process.wait());
                 self.disks.iter().try_for_each(Disk::lose_power)?;
                 self.nodes.iter_mut().try_for_each(|node| node.start(&self.network))?;
             }
@@ -84,7 +84,7 @@ impl LocalCluster {
         let at = id as usize - 1;
         match kind {
             FaultKind::Killed | FaultKind::Terminated => self.nodes[at].start(&self.network)?,
-            FaultKind::Frozen => self.nodes[at].signal(SIGCONT)?,
+            FaultKind::Frozen => self.nodes[at].process.signal(SIGCONT),
             FaultKind::CutOff | FaultKind::Firewalled => match &self.network {
                 Network::Proxies(proxies) => proxies.cut_off(None),
                 Network::Namespaces(all) => all.remove_filters()?,
@@ -94,7 +94,7 @@ impl LocalCluster {
                     self.disks[at].thaw()?;
                 }
                 // The node may have stopped, or be about to.
-                self.nodes[at].signal(SIGKILL)?;
+                self.nodes[at].process.signal(SIGKILL);
                 self.nodes[at].start(&self.network)?;
             }
             FaultKind::ClockJumped => fs::write(&self.nodes[at].clock, "0")?,

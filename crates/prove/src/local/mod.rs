@@ -5,15 +5,13 @@ mod faults;
 mod namespaces;
 mod proxies;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use ferry_local_cluster::{Member, NodeConfig, Ports, Process, ferry_command, log_to};
 use tempfile::TempDir;
 
 use self::disk::Disk;
@@ -22,8 +20,7 @@ use self::proxies::Proxies;
 use crate::{Error, FaultKind, Server};
 
 /// With frequent snapshots and a short log, faults also interrupt snapshots and their transfer.
-const SETTINGS: [&str; 4] =
-    ["serve", "--cluster=prove", "--snapshot-entries=1000", "--log-entries-kept=100"];
+const SETTINGS: [&str; 2] = ["--snapshot-entries=1000", "--log-entries-kept=100"];
 
 /// A cluster whose nodes are child processes. Dropping it kills them and deletes their files.
 pub struct LocalCluster {
@@ -31,6 +28,7 @@ pub struct LocalCluster {
     nodes: Vec<Node>,
     disks: Vec<Disk>,
     network: Network,
+    ports: Ports,
     directory: TempDir,
     /// The faults that a run repeats, in order.
     pub(crate) faults: Vec<FaultKind>,
@@ -44,7 +42,7 @@ enum Network {
 struct Node {
     server: Server,
     command: Command,
-    process: Option<Child>,
+    process: Process,
     /// The file with the error of the clock, in seconds.
     clock: PathBuf,
 }
@@ -64,6 +62,8 @@ impl LocalCluster {
         let failed = Error::cannot::<io::Error>("start a cluster");
         let directory =
             tempfile::Builder::new().prefix("ferry-prove-").tempdir().map_err(&failed)?;
+        // Before the thread enters a network namespace, which has no loopback addresses.
+        let ports = Ports::reserve().map_err(&failed)?;
         let network = if faults.contains(&FaultKind::Firewalled) {
             let failed =
                 Error::cannot("create a firewall, which needs nftables and root privileges");
@@ -73,7 +73,9 @@ impl LocalCluster {
         };
         let has_disks =
             faults.iter().any(|it| matches!(it, PowerLost | DiskHung | DiskSlow | DiskFull));
-        let mut cluster = Self { nodes: Vec::new(), disks: Vec::new(), network, directory, faults };
+        let mut cluster =
+            Self { nodes: Vec::new(), disks: Vec::new(), network, ports, directory, faults };
+        let mut configs = Vec::new();
         let mut members = Vec::new();
         for id in 1..=nodes {
             let folder = cluster.directory.path().join(format!("node-{id}"));
@@ -81,37 +83,51 @@ impl LocalCluster {
                 let cannot_mount = Error::cannot("mount a disk, which needs root privileges");
                 cluster.disks.push(Disk::create(folder.clone()).map_err(cannot_mount)?);
             }
-            members.push(cluster.add_node(id, executable, &folder).await.map_err(&failed)?);
+            let mut config =
+                NodeConfig::new("prove", id.into(), 0, &folder, cluster.ports.addresses);
+            let member = cluster.add_node(id, executable, &folder, &mut config).await;
+            members.push(member.map_err(&failed)?);
+            configs.push((folder.with_extension("toml"), config));
         }
-        for node in &mut cluster.nodes {
-            node.command.args(["--members", &members.join(";")]);
+        for (node, (path, config)) in cluster.nodes.iter_mut().zip(configs) {
+            let text = NodeConfig { members: members.clone(), ..config }.to_toml();
+            text.and_then(|text| fs::write(&path, text)).map_err(&failed)?;
+            node.command.arg("--config").arg(path);
             node.start(&cluster.network).map_err(&failed)?;
         }
         Ok(cluster)
     }
 
-    /// Prepares a node. Returns its part of the setting `members`.
-    async fn add_node(&mut self, id: u8, executable: &Path, folder: &Path) -> io::Result<String> {
-        let (mut command, clock) = (serve(executable, folder)?, folder.with_extension("clock"));
-        let (mut http, mut peer) = (address(7_300, id), address(7_400, id));
-        let advertised = match &mut self.network {
-            Network::Proxies(proxies) => proxies.add(id.into(), peer).await?,
+    /// Prepares a node, and adapts its addresses to the network.
+    async fn add_node(
+        &mut self,
+        id: u8,
+        executable: &Path,
+        folder: &Path,
+        config: &mut NodeConfig,
+    ) -> io::Result<Member> {
+        let mut command = ferry_command(executable);
+        // A separate process group, so that Ctrl-C only reaches this process.
+        command.arg("serve").args(SETTINGS).process_group(0);
+        log_to(&mut command, &folder.with_extension("log"))?;
+        let peer = match &mut self.network {
+            Network::Proxies(proxies) => proxies.add(id.into(), config.peer_listen).await?,
             Network::Namespaces(namespaces) => {
-                http.set_ip(namespaces.add(id)?.into());
-                peer.set_ip(http.ip());
+                config.http_listen.set_ip(namespaces.add(id)?.into());
+                config.peer_listen.set_ip(config.http_listen.ip());
                 command.args(["--allow-plaintext", "--allow-anonymous"]);
-                peer
+                config.peer_listen
             }
         };
-        command.args([format!("--node={id}"), format!("--http-listen={http}")]);
-        command.args([format!("--peer-listen={peer}"), format!("--peer-advertise={advertised}")]);
+        command.arg(format!("--peer-advertise={peer}"));
+        let clock = folder.with_extension("clock");
         if self.faults.contains(&FaultKind::ClockJumped) {
             use_fake_clock(&mut command, &clock)?;
         }
-        let server = Server::new(id.into(), &format!("http://{http}"), None, None);
-        let server = server.map_err(io::Error::other)?;
-        self.nodes.push(Node { server, command, process: None, clock });
-        Ok(format!("{id}@http://{http}@{advertised}"))
+        let http = format!("http://{}", config.http_listen);
+        let server = Server::new(id.into(), &http, None, None).map_err(io::Error::other)?;
+        self.nodes.push(Node { server, command, process: Process::default(), clock });
+        Ok(Member { id: id.into(), http, peer })
     }
 
     /// Stops the nodes without deleting their logs and data. Returns the directory with these files.
@@ -136,53 +152,12 @@ impl Drop for LocalCluster {
 
 impl Node {
     fn start(&mut self, network: &Network) -> io::Result<()> {
-        self.wait()?;
-        self.process = Some(match network {
-            Network::Proxies(_) => self.command.spawn()?,
-            Network::Namespaces(all) => all.inside(self.server.id, || self.command.spawn())?,
-        });
-        Ok(())
-    }
-
-    fn signal(&self, signal: Signal) -> io::Result<()> {
-        let Some(process) = &self.process else { return Ok(()) };
-        Ok(kill(Pid::from_raw(process.id().cast_signed()), signal)?)
-    }
-
-    /// Waits until the process has ended.
-    fn wait(&mut self) -> io::Result<()> {
-        self.process.take().map_or(Ok(()), |mut process| process.wait().map(drop))
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Neither fails for a child that has not been waited for.
-        let _ = self.signal(Signal::SIGKILL).and_then(|()| self.wait());
-    }
-}
-
-/// Returns a loopback address that depends on the process id, so that several runs can use the same
-/// ports.
-fn address(ports: u16, node: u8) -> SocketAddr {
-    let [_, high, middle, low] = std::process::id().to_be_bytes();
-    (Ipv4Addr::new(127, high + 1, middle, low), ports + u16::from(node)).into()
-}
-
-fn serve(executable: &Path, folder: &Path) -> io::Result<Command> {
-    let log = File::create(folder.with_extension("log"))?;
-    let mut command = Command::new(executable);
-    // The environment may contain the settings of a real node.
-    for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"FERRY_") {
-            command.env_remove(name);
+        let mut start = || self.process.start(&mut self.command);
+        match network {
+            Network::Proxies(_) => start(),
+            Network::Namespaces(all) => all.inside(self.server.id, start),
         }
     }
-    command.args(SETTINGS).arg("--data-dir").arg(folder.join("data"));
-    // A separate process group, so that Ctrl-C only reaches this process.
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).process_group(0);
-    ferry_bench::die_with_parent(&mut command);
-    Ok(command)
 }
 
 fn use_fake_clock(command: &mut Command, clock: &Path) -> io::Result<()> {
