@@ -145,6 +145,10 @@ impl Cluster {
 
     pub(crate) fn crash(&self, host: HostId, crash: Crash) {
         self.has_stopped(host);
+        match crash {
+            Crash::Kill => tracing::info!("the node on host {host} is killed"),
+            Crash::PowerLoss => tracing::info!("host {host} loses power"),
+        }
         let mut node = self.node(host);
         let from = node.data_dir();
         node.copies += 1;

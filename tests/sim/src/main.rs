@@ -16,6 +16,7 @@ mod run;
 mod timeline;
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -39,6 +40,9 @@ struct Arguments {
     /// Use only these faults, separated by commas [default: each seed chooses some]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     faults: Vec<faults::Fault>,
+    /// Interrupt operations at a sync of the path with this ending [default: at a random sync]
+    #[arg(long, value_name = "PATH", requires = "seed")]
+    interrupt_at: Option<PathBuf>,
     /// Messages of the nodes to show in the timeline, as in the setting `log`
     #[arg(long, value_name = "FILTER", default_value = LOG)]
     log: tracing_subscriber::filter::Targets,

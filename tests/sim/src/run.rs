@@ -31,7 +31,8 @@ const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 /// Ends a run in which a thread loops without waiting.
 const CPU_SECONDS_MAX: u64 = 120;
 
-pub(crate) fn run(seed: u64, Arguments { faults, log, json, .. }: Arguments) -> ExitCode {
+pub(crate) fn run(seed: u64, arguments: Arguments) -> ExitCode {
+    let Arguments { faults, interrupt_at, log, json, .. } = arguments;
     let directory = match tempfile::Builder::new().prefix("ferry-sim-").tempdir_in("/dev/shm") {
         Ok(directory) => directory.keep(),
         Err(error) => {
@@ -46,6 +47,9 @@ pub(crate) fn run(seed: u64, Arguments { faults, log, json, .. }: Arguments) -> 
     // This thread already has random keys for hash tables, so the simulation needs a new one.
     let simulation = std::thread::spawn(move || {
         kernel::boot(seed);
+        kernel::with(|kernel| {
+            kernel.hosts.iter_mut().for_each(|host| host.disk.hangs_at = interrupt_at.clone());
+        });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("the simulation provides all resources");
         match runtime.block_on(async { timeout(RUN_TIME_MAX, simulate(directory, faults)).await }) {

@@ -4,6 +4,10 @@ use std::process::Command;
 
 use serde_json::Value;
 
+const SEEDS_MIN: u64 = 4;
+const SEEDS_MAX: u64 = 20;
+const HOSTS_MAX: usize = 5;
+
 fn simulate(arguments: &str) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_ferry-sim")).args(arguments.split(' ')).output();
     let output = output.expect("the simulator starts");
@@ -14,6 +18,32 @@ fn simulate(arguments: &str) -> String {
 
 fn result(arguments: &str) -> Value {
     serde_json::from_str(&simulate(&format!("{arguments} --json"))).expect("the output is JSON")
+}
+
+/// Runs seeds until the events of a host have contained a situation. Fixed seeds could miss it,
+/// because most changes of the code alter all runs.
+fn simulate_until(arguments: &str, contains_situation: fn(&[&str]) -> bool) {
+    let mut has_occurred = false;
+    for seed in 0..SEEDS_MAX {
+        let timeline = simulate(&format!("--seed {seed} {arguments}"));
+        has_occurred |= (1..=HOSTS_MAX).any(|host| contains_situation(&events(&timeline, host)));
+        if has_occurred && seed + 1 >= SEEDS_MIN {
+            return;
+        }
+    }
+    panic!("the situation is in none of {SEEDS_MAX} timelines with {arguments}");
+}
+
+/// Returns the lines about the starts, stops and hanging syncs of a host.
+fn events(timeline: &str, host: usize) -> Vec<&str> {
+    let kinds =
+        [": node started", ": node stopped", ": a sync hangs", " is killed", " loses power"];
+    let kinds = kinds.map(|kind| format!("host {host}{kind}"));
+    timeline.lines().filter(|line| kinds.iter().any(|kind| line.contains(kind))).collect()
+}
+
+fn is_hanging_sync(event: &str, directory: &str) -> bool {
+    event.contains("a sync hangs") && event.ends_with(directory)
 }
 
 #[test]
@@ -37,17 +67,32 @@ fn every_property_holds_under_every_fault() {
 
 #[test]
 fn a_node_catches_up_after_a_power_loss_during_a_snapshot() {
-    simulate("--seeds 0..4 --faults crash-midway");
+    simulate_until("--faults crash-midway --interrupt-at group-1/state", |events| {
+        // After its first start, a node syncs this directory only to install a snapshot.
+        let installs = |event| is_hanging_sync(event, "/group-1/state");
+        events.windows(2).any(|pair| installs(pair[0]) && pair[1].contains("loses power"))
+    });
 }
 
 #[test]
 fn an_interrupted_first_start_survives_a_later_power_loss() {
-    simulate("--seeds 10..14 --faults replace-node,power-loss-all");
+    simulate_until("--faults replace-node,power-loss-all --interrupt-at segments", |events| {
+        events.windows(4).any(|four| {
+            let is_interrupted =
+                is_hanging_sync(four[0], "/segments") && four[1].contains("is killed");
+            is_interrupted && four[2].contains("node started") && four[3].contains("loses power")
+        })
+    });
 }
 
 #[test]
 fn a_node_restarts_after_a_disk_error_during_a_snapshot() {
-    simulate("--seeds 5..10 --faults error-midway");
+    simulate_until("--faults error-midway --interrupt-at group-1", |events| {
+        // A running node syncs this directory after it has named a new snapshot in `current`.
+        let fails = |event: &str| event.contains("cannot sync") && event.contains("/group-1: ");
+        let events: Vec<_> = events.iter().filter(|it| !it.contains("a sync hangs")).collect();
+        events.windows(2).any(|pair| pair[0].contains("node started") && fails(pair[1]))
+    });
 }
 
 #[test]

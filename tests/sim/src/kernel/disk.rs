@@ -1,11 +1,12 @@
 //! The speed and the faults of a disk. [`files`](super::files) keeps track of its content.
 
 use std::os::fd::RawFd;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::errno::Errno;
 
-use super::{Event, Kernel, wait, with};
+use super::{Event, Kernel, outside, wait, with};
 
 const SYNC_TIME_MIN: Duration = Duration::from_micros(100);
 /// Interval at which a thread checks if its disk still hangs.
@@ -21,6 +22,9 @@ pub(crate) struct Disk {
     /// Number of full syncs after which the disk hangs. They are the steps of a snapshot, a flush
     /// or a new segment.
     pub(crate) hangs_after: Option<u8>,
+    /// The end of a path. If it is set, `hangs_after` waits for a sync of this path, whatever its
+    /// number.
+    pub(crate) hangs_at: Option<PathBuf>,
     pub(crate) fails_next_sync: bool,
 }
 
@@ -41,9 +45,14 @@ pub(crate) enum SyncKind {
 
 /// Makes a file or a directory durable. Other threads run in the meantime.
 pub(crate) fn sync(file: RawFd, kind: SyncKind) -> nix::Result<()> {
-    let (host, duration) = with(|kernel| (kernel.host(), kernel.begin_sync(kind)));
+    let hangs_at = with(|kernel| kernel.disk().hangs_at.clone());
+    let is_step = kind == SyncKind::Full && hangs_at.is_none_or(|end| path_of(file).ends_with(end));
+    let (host, duration) = with(|kernel| (kernel.host(), kernel.begin_sync(is_step)));
     let pending = with(|kernel| kernel.files.begin_sync(file)).expect("the file can be read");
     wait(Event::Disk(host), Some(duration));
+    if with(|kernel| kernel.disk().is_hanging) {
+        tracing::info!("a sync hangs: {}", path_of(file).display());
+    }
     while with(|kernel| kernel.disk().is_hanging && !kernel.is_dead()) {
         wait(Event::Disk(host), Some(HANG_INTERVAL));
     }
@@ -60,6 +69,10 @@ pub(crate) fn sync(file: RawFd, kind: SyncKind) -> nix::Result<()> {
     })
 }
 
+fn path_of(file: RawFd) -> PathBuf {
+    outside(|| std::fs::read_link(format!("/proc/self/fd/{file}"))).unwrap_or_default()
+}
+
 impl Kernel {
     /// Returns the disk of the running thread.
     pub(crate) fn disk(&mut self) -> &mut Disk {
@@ -67,9 +80,10 @@ impl Kernel {
     }
 
     /// Returns the time that the sync takes.
-    fn begin_sync(&mut self, kind: SyncKind) -> Duration {
+    fn begin_sync(&mut self, is_step: bool) -> Duration {
         let disk = self.disk();
-        if let (SyncKind::Full, Some(left)) = (kind, disk.hangs_after) {
+        if is_step && let Some(left) = disk.hangs_after {
+            let left = if disk.hangs_at.is_some() { 0 } else { left };
             disk.hangs_after = left.checked_sub(1);
             disk.is_hanging |= left == 0;
         }
