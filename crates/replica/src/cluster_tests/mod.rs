@@ -225,12 +225,12 @@ fn leases(answer: &Answer) -> Vec<ferry_core::reply::Lease> {
 
 /// Waits until a metric has reached `least`. Fails after [`TIMEOUT`].
 async fn wait_for_metric(replica: &Replica, name: &str, least: u64) {
-    let value = |text: &str| -> u64 {
-        let line = text.lines().find(|line| line.starts_with(name));
-        line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).expect("a number")
+    let value = || {
+        let metric = replica.metrics().into_iter().find(|(known, ..)| *known == name);
+        metric.map(|(.., value)| value).expect("the metric exists")
     };
     let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while value(&replica.metrics()) < least {
+    while value() < least as f64 {
         assert!(tokio::time::Instant::now() < deadline, "{name} stays below {least}");
         tokio::task::yield_now().await;
     }

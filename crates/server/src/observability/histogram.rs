@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::metrics::write_value;
+use super::exposition::Metric;
 
 /// Inclusive upper bounds of the buckets. One more bucket counts longer durations.
 const BOUNDS_MS: [u64; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 1_000, 5_000, 15_000, 60_000];
@@ -21,30 +21,26 @@ impl Histogram {
     }
 
     /// Writes the histogram in seconds. Writes nothing if it is empty.
-    pub(super) fn write(&self, out: &mut String, name: &str, labels: &str) {
-        let counts: Vec<u64> =
-            self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).collect();
-        let total: u64 = counts.iter().sum();
-        if total == 0 {
+    pub(super) fn write(&self, metric: &mut Metric<'_>, labels: &[(&str, &str)]) {
+        let counts = self.buckets.each_ref().map(|bucket| bucket.load(Ordering::Relaxed));
+        if counts.iter().all(|count| *count == 0) {
             return;
         }
-        let separator = if labels.is_empty() { "" } else { "," };
-        let (bucket, mut below) = (format!("{name}_bucket"), 0);
-        for (bound, count) in BOUNDS_MS.iter().zip(&counts) {
-            below += count;
-            let bound = *bound as f64 / 1_000.0;
-            write_value(out, &bucket, &format!("{labels}{separator}le=\"{bound}\""), below);
+        let bounds = BOUNDS_MS.iter().map(|bound| (*bound as f64 / 1_000.0).to_string());
+        let mut total = 0;
+        for (bound, count) in bounds.chain(["+Inf".to_owned()]).zip(counts) {
+            total += count;
+            metric.sample("_bucket", &[labels, &[("le", bound.as_str())]].concat(), total);
         }
-        write_value(out, &bucket, &format!("{labels}{separator}le=\"+Inf\""), total);
-        let seconds = self.micros.load(Ordering::Relaxed) as f64 / 1_000_000.0;
-        write_value(out, &format!("{name}_sum"), labels, seconds);
-        write_value(out, &format!("{name}_count"), labels, total);
+        metric.sample("_sum", labels, self.micros.load(Ordering::Relaxed) as f64 / 1_000_000.0);
+        metric.sample("_count", labels, total);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::observability::exposition::Exposition;
 
     #[test]
     fn a_bucket_counts_durations_up_to_its_bound() {
@@ -52,9 +48,10 @@ mod tests {
         for nanos in [1_000_000, 1_000_001, 1_970_000] {
             histogram.record(Duration::from_nanos(nanos));
         }
-        let mut text = String::new();
-        histogram.write(&mut text, "h", "");
-        let expected = "h_bucket{le=\"0.001\"} 1\nh_bucket{le=\"0.002\"} 3\n";
-        assert!(text.starts_with(expected), "{text}");
+        let mut out = Exposition::default();
+        histogram.write(&mut out.histogram("h", "Help."), &[]);
+        let text = out.into_text();
+        let expected = "histogram\nh_bucket{le=\"0.001\"} 1\nh_bucket{le=\"0.002\"} 3\n";
+        assert!(text.contains(expected), "{text}");
     }
 }

@@ -1,5 +1,6 @@
 //! Logs, metrics, time series, and the monitoring of disk space and memory.
 
+mod exposition;
 mod histogram;
 pub(crate) mod history;
 pub(crate) mod logging;
