@@ -272,13 +272,14 @@ pub const KEYS: &[ConfigKey] = &[
         "election_min_ms",
         (50, 300_000),
         500,
-        "Minimum time without a leader before an election starts.",
+        "Minimum of the random part of the election timeout. Must be at least twice heartbeat_ms.",
     ),
     integer(
         "election_max_ms",
         (50, 300_000),
         900,
-        "Maximum time without a leader before an election starts.",
+        "A follower starts an election if the leader is silent for this time, plus a random time \
+         between election_min_ms and this time.",
     ),
     integer("snapshot_entries", (10, u32::MAX as u64), 50_000, "Log entries between snapshots."),
     integer("snapshot_bytes", (1 << 20, 1 << 40), 256 << 20, "Log bytes between snapshots."),
