@@ -15,10 +15,10 @@ use toml::{Table, Value};
 /// The crates that each crate may depend on. A new dependency between crates is a design decision,
 /// so a change to a manifest alone is not enough.
 const CRATES: &[(&str, &[&str])] = &[
-    ("types", &[]),
+    ("types", &["pages"]),
     ("forecast", &[]),
     ("core", &["types", "fuzz"]),
-    ("api", &["types"]),
+    ("api", &["types", "pages"]),
     ("tls", &["types", "test-certificates"]),
     ("store", &["types", "core", "fuzz"]),
     ("client", &["types", "api", "tls", "test-certificates"]),
@@ -38,12 +38,13 @@ const CRATES: &[(&str, &[&str])] = &[
             "scheduler",
             "forecast",
             "test-certificates",
+            "pages",
         ],
     ),
     ("local-cluster", &[]),
     ("bench", &["types", "api", "tls", "client", "local-cluster"]),
     ("prove", &["types", "tls", "local-cluster"]),
-    ("cli", &["types", "api", "client", "server", "bench", "prove", "local-cluster"]),
+    ("cli", &["types", "api", "client", "server", "bench", "prove", "local-cluster", "pages"]),
 ];
 
 /// The crates that may use each heavy dependency. A dependency with few users is easy to upgrade.
