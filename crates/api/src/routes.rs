@@ -1,7 +1,7 @@
 //! All routes, with the permission that each one needs.
 //!
-//! The server, the clients, the OpenAPI document and `docs/operate/security.md` use this table, so that they
-//! cannot disagree. The server accepts handlers only for these routes.
+//! The server, the clients, the OpenAPI document and `docs/reference/api` use this table, so that
+//! they cannot disagree. The server accepts handlers only for these routes.
 
 mod access;
 

@@ -306,4 +306,6 @@ pub(crate) fn resource(text: &str) -> Result<(String, u64), String> {
 }
 
 #[cfg(test)]
+mod reference;
+#[cfg(test)]
 mod tests;

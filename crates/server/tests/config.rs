@@ -1,9 +1,9 @@
-//! Tests the sources and errors of the configuration, its documentation and the example file.
+//! Tests the sources and errors of the configuration, and the example file.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ferry_server::{Config, ConfigKey, ConfigProblem, ConfigSource, KEYS, LogFormat};
+use ferry_server::{Config, ConfigProblem, ConfigSource, KEYS, LogFormat};
 
 const FOUNDERS: &str =
     "1@http://127.0.0.1:7101@127.0.0.1:7201;2@http://127.0.0.1:7102@127.0.0.1:7202";
@@ -223,22 +223,6 @@ fn files_are_relative_to_the_configuration_file() {
     let certificates = config.protection.certificates.expect("the certificates are set");
     assert_eq!(certificates.certificate, directory.path().join("node.pem"));
     assert_eq!(certificates.key, PathBuf::from("/keys/node.key"));
-}
-
-#[test]
-fn all_settings_are_documented() {
-    let page = repository().join("docs/operations.md");
-    let page = std::fs::read_to_string(page).expect("the page exists");
-    let section = page.lines().skip_while(|line| *line != "## Configuration").skip(1);
-    let section = section.take_while(|line| !line.starts_with("## "));
-    let rows: Vec<&str> = section.filter(|line| line.starts_with("| `")).collect();
-    let expected: Vec<String> = KEYS.iter().map(row).collect();
-    assert_eq!(rows, expected, "the table should be\n{}", expected.join("\n"));
-}
-
-fn row(key: &ConfigKey) -> String {
-    let (allowed, default) = (key.kind.allowed(), key.default.describe());
-    format!("| `{}` | {allowed} | {default} | {} |", key.name, key.meaning)
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Limits on requests, on stored data and on the work of a single log entry.
 //!
-//! If a configuration key has the same name as a limit, the limit is its default.
+//! If a configuration key has the same name as a limit, the limit is its default. The limits that
+//! users can reach are listed in `docs/reference/limits.md`.
 
 use std::time::Duration;
 

@@ -120,6 +120,8 @@ mod command_line {
 
 mod documentation {
     mod deployment;
+    mod examples;
+    mod metrics;
     mod openapi;
     mod pages;
 }

@@ -24,7 +24,8 @@ type Fields<'a> = BTreeMap<String, &'a RawValue>;
 ///
 /// Unknown fields are ignored. An unknown value of an enum is read as a fallback that claims
 /// neither success nor an end: for example, a task is [`Blocked`](crate::TaskState::Blocked) and a
-/// workflow is [`Running`](crate::WorkflowState::Running). `docs/api.md` lists all fallbacks.
+/// workflow is [`Running`](crate::WorkflowState::Running). `docs/reference/api/README.md` lists all
+/// fallbacks.
 ///
 /// # Errors
 /// If the body is not JSON, a required field is missing, or a known field has another type.
