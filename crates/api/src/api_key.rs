@@ -4,6 +4,7 @@ use ferry_types::limits::{API_KEY_QUEUES_MAX, API_KEY_SECRETS_MAX};
 use ferry_types::{ApiKeyName, LogIndex, NodeId, QueuePattern, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::InvalidField;
 use crate::json::{self, OptionalRfc3339, Rfc3339};
@@ -12,6 +13,7 @@ use crate::json::{self, OptionalRfc3339, Rfc3339};
 ///
 /// A permission is a list of queues. `billing.*` selects all queues whose names begin with
 /// `billing.`, and `*` selects every queue.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiKeySettings {
@@ -25,7 +27,7 @@ pub struct ApiKeySettings {
     #[schemars(range(max = API_KEY_SECRETS_MAX))]
     pub keep_secrets: u32,
     /// The time from which the API key is rejected. By default, it never expires.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub expires_at: Option<Timestamp>,
     /// The queues to which it can add tasks.
     #[serde(deserialize_with = "json::or_default")]
@@ -87,6 +89,7 @@ fn digest(text: &str) -> Option<[u8; 32]> {
 }
 
 /// An API key without its secrets.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApiKeyDocument {
     /// The name of the API key, as in `/v1/api-keys/{api_key}`.
@@ -95,7 +98,7 @@ pub struct ApiKeyDocument {
     /// repeat the settings of the API key with `keep_secrets: 1` and without `secret_sha256`.
     pub secrets: usize,
     /// The time from which the API key is rejected. Absent if it never expires.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub expires_at: Option<Timestamp>,
     /// The queues to which it can add tasks.
     #[schemars(with = "Vec<String>")]
@@ -114,16 +117,17 @@ pub struct ApiKeyDocument {
 }
 
 /// A page of API keys, sorted by name.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApiKeyList {
     /// The API keys on this page.
     pub api_keys: Vec<ApiKeyDocument>,
     /// The token of the next page. Absent on the last page.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
 }
 
 /// A change by an administrator.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditDocument {
     /// The log index of the change.
@@ -132,10 +136,8 @@ pub struct AuditDocument {
     #[serde(with = "Rfc3339")]
     pub at: Timestamp,
     /// The API key that made the change. Absent if the request had none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub api_key: Option<String>,
     /// The IP address of the client or its proxy. For IPv6, the network of 64 bits.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// The node to which the client sent the request.
     pub node: NodeId,
@@ -143,17 +145,16 @@ pub struct AuditDocument {
     pub request: String,
     /// The JSON body of the request, without payloads and secrets. Truncated after 4 KiB. For a
     /// transaction, only the cancelled tasks.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
 }
 
 /// A page of the audit log, newest changes first.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditList {
     /// The changes on this page.
     pub changes: Vec<AuditDocument>,
     /// The token of the next page. Absent on the last page.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
 }
 

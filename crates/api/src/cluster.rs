@@ -3,33 +3,35 @@
 use ferry_types::{ClusterId, LogIndex, NodeId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 use strum::IntoStaticStr;
 
 use crate::InvalidField;
 
 /// The status of the cluster, as the node that answers sees it.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatus {
     /// The cluster's name, which all of its nodes have in their configuration.
     pub cluster_id: ClusterId,
     /// The id of the leader; null if none is known.
+    #[serialize_always]
     pub leader: Option<NodeId>,
     /// The Raft term, which increases with every election.
     pub term: u64,
     /// The format level of the cluster, which rises after an upgrade of all nodes; left out until
     /// the cluster has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format_level: Option<u32>,
     /// The milliseconds by which the time of the cluster is ahead of the clocks of a majority;
     /// negative if it is behind. Left out if they agree within two seconds, or if too few nodes
     /// report their clocks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_ahead_ms: Option<i64>,
     /// All members, sorted by id.
     pub nodes: Vec<NodeStatus>,
 }
 
 /// A member of the cluster.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
     /// The id, which is never reused.
@@ -43,21 +45,16 @@ pub struct NodeStatus {
     /// True if the member responded to the node that answers this request.
     pub reachable: bool,
     /// The last index in the node's log; left out if the node is unreachable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_log_index: Option<LogIndex>,
     /// The last index that the node has applied; left out if the node is unreachable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<LogIndex>,
     /// The id of the node's operating system process; left out if the node is unreachable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pid: Option<u32>,
     /// The highest format level that the node's binary and settings allow; left out if the node is
     /// unreachable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format_level_max: Option<u32>,
     /// The milliseconds by which the node's clock is ahead of the time of the cluster; negative if
     /// it is behind. Left out if they agree within two seconds, or if the clock is unknown.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
 }
 

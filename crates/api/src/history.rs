@@ -6,15 +6,16 @@ use std::time::Duration;
 use ferry_types::{NodeId, QueueName, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::json::Rfc3339;
 
 /// The query of `GET /v1/history` and `GET /v1/queues/{queue}/history`.
+#[skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HistoryQuery {
     /// The time between two points. `10s` returns the last hour, `1m` the last day.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("default" = "10s"))]
     pub step: Option<HistoryStep>,
 }
@@ -67,12 +68,12 @@ pub type Series = Vec<Option<u32>>;
 /// Time series that the node that answers has measured since it started. All series have the same
 /// length. A value is null if the node was down or had no leader, or if the queue was too quiet to
 /// be recorded.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryDocument {
     /// The node that measured the values.
     pub node: NodeId,
     /// The queue; left out if the values are sums over all queues.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<QueueName>,
     /// The time of the first point.
     #[serde(with = "Rfc3339")]
@@ -86,7 +87,6 @@ pub struct HistoryDocument {
     /// The waiting times.
     pub waits: WaitSeries,
     /// The durations of the node's fsyncs; left out for a queue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fsyncs: Option<FsyncSeries>,
     /// The elections in this period that the node has seen, oldest first.
     pub elections: Vec<Election>,
@@ -144,6 +144,7 @@ pub struct FsyncSeries {
 }
 
 /// The end of a time without a leader, or a change of the leader.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Election {
     /// The time from which the node knew the new leader.
@@ -153,7 +154,7 @@ pub struct Election {
     pub leader: NodeId,
     /// The time since the last sign of the previous leader, in milliseconds; left out if the node
     /// did not notice its loss.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub without_leader_ms: Option<u64>,
 }
 

@@ -8,6 +8,7 @@ use ferry_types::limits::{
 use ferry_types::{QueueName, ScheduleName, TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::json::{self, OptionalRfc3339, Rfc3339};
 use crate::problem::invalid_field::millis;
@@ -16,6 +17,7 @@ use crate::{CheckedTask, Due, InvalidField, NewTask, Payload};
 const DEFAULT_TIMEZONE: &str = "UTC";
 
 /// A schedule: the body of `PUT /v1/schedules/{schedule}`. It needs either `cron` or `every_ms`.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(extend("required" = ["queue", "task"]))]
@@ -24,23 +26,18 @@ pub struct ScheduleSettings {
     /// seconds first. If day of month and day of week are both restricted, only one of them has to
     /// match. `5/15` is stored as `5-59/15`, and `@hourly`, `@daily`, `@midnight`, `@weekly`,
     /// `@monthly`, `@yearly` and `@annually` as five fields.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = CRON_BYTES_MAX))]
     pub cron: Option<String>,
     /// The IANA time zone of `cron`, for example `Europe/Berlin`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("default" = DEFAULT_TIMEZONE))]
     pub timezone: Option<String>,
     /// The interval between firings, in milliseconds. The first firing is one interval from now.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = millis(SCHEDULE_EVERY_MIN), max = millis(DELAY_MAX)))]
     pub every_ms: Option<u64>,
     /// The queue to which tasks are added.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<QueueName>,
     /// The task to enqueue, with up to 64 KiB of payload and without `run_at`, `delay_ms` and
     /// `depends_on`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub task: Option<NewTask>,
     /// The rule for a firing while the schedule's latest task is unfinished.
     #[serde(deserialize_with = "json::or_default")]
@@ -181,18 +178,16 @@ fn check_task(task: NewTask) -> Result<CheckedTask, InvalidField> {
 }
 
 /// A schedule and its latest firings.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleDocument {
     /// The name of the schedule, as in `/v1/schedules/{schedule}`.
     pub schedule: ScheduleName,
     /// The cron expression, unless the schedule has an interval.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cron: Option<String>,
     /// The IANA time zone of `cron`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timezone: Option<String>,
     /// The interval between firings, in milliseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every_ms: Option<u64>,
     /// The queue to which tasks are added.
     pub queue: QueueName,
@@ -212,16 +207,14 @@ pub struct ScheduleDocument {
     pub paused: bool,
     /// The time of the next firing, without the random delay; left out while the schedule is
     /// paused.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub next_at: Option<Timestamp>,
     /// The time of the latest firing that enqueued a task.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub last_at: Option<Timestamp>,
     /// The task that was enqueued at `last_at`. It may no longer be kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_task: Option<TaskId>,
     /// The latest firing that was skipped.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_skip: Option<SkippedFiring>,
 }
 
@@ -264,12 +257,12 @@ pub struct FiringDocument {
 }
 
 /// A page of schedules, sorted by name.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleList {
     /// Up to `limit` schedules with their latest firings.
     pub schedules: Vec<ScheduleDocument>,
     /// The `page_token` of the next page; left out on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
 }
 

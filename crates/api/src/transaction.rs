@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
+use serde_with::skip_serializing_none;
 use strum::IntoStaticStr;
 
 use crate::json::task_fields::{self, OtherFields};
@@ -61,28 +62,30 @@ pub struct EnqueueOperation {
 }
 
 /// Completes a task, like `POST /v1/leases/{lease}/ack`.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AckOperation {
     /// The id of the lease, as returned by the dequeue.
     pub lease: LeaseId,
     /// The result of the task: any JSON value of up to 1 MiB.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "json::present")]
+    #[serde(default, deserialize_with = "json::present")]
     pub result: Option<Box<RawValue>>,
 }
 
 /// Reports a failed attempt, like `POST /v1/leases/{lease}/nack`.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NackOperation {
     /// The id of the lease, as returned by the dequeue.
     pub lease: LeaseId,
     /// The error message. Only the first 4,096 bytes are kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub error: Option<String>,
     /// The backoff before the next attempt, in milliseconds. By default, calculated from the retry
     /// policy.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub delay_ms: Option<u64>,
     /// Makes the task dead at once, without further attempts.

@@ -8,6 +8,7 @@ use ferry_types::limits::{
 use ferry_types::{LeaseId, QueueName, TaskId, Timestamp, WorkerName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::json::OptionalRfc3339;
 use crate::json::maps::{Labels, Resources};
@@ -72,6 +73,7 @@ impl Default for WorkerSettings {
 
 /// A worker with its session and load. If it is not registered, only `worker`, `draining`, `load`,
 /// `oldest_lease_at` and `leases` have a meaning.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkerDocument {
     /// The name of the worker, as in `/v1/workers/{worker}`.
@@ -98,10 +100,9 @@ pub struct WorkerDocument {
     /// The slots and resources in use.
     pub load: WorkerLoad,
     /// The start of its oldest lease; left out if it has none.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub oldest_lease_at: Option<Timestamp>,
     /// The current leases. Only `GET /v1/workers/{worker}` returns them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leases: Option<Vec<WorkerLease>>,
 }
 
@@ -116,6 +117,7 @@ pub struct WorkerLoad {
 }
 
 /// A task that a worker has leased.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkerLease {
     /// The id with which the lease is settled.
@@ -125,20 +127,20 @@ pub struct WorkerLease {
     /// The queue of the task.
     pub queue: QueueName,
     /// The type that the producer gave the task.
-    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type")]
     pub task_type: Option<String>,
     /// The start of the lease.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub started_at: Option<Timestamp>,
 }
 
 /// A page of workers, sorted by name.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkerList {
     /// Up to `limit` workers, without their leases.
     pub workers: Vec<WorkerDocument>,
     /// The `page_token` of the next page; left out on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
 }
 

@@ -5,6 +5,7 @@ use ferry_types::limits::WRITES_PER_REQUEST_MAX;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use serde_with::skip_serializing_none;
 
 use crate::InvalidField;
 
@@ -18,6 +19,7 @@ pub struct WritesRequest {
 }
 
 /// A write that shares its request with other writes.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CombinedWrite {
@@ -28,10 +30,10 @@ pub struct CombinedWrite {
     #[schemars(length(min = 1, max = IdempotencyKey::BYTES_MAX))]
     pub idempotency_key: String,
     /// The W3C trace context to store with enqueued tasks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub traceparent: Option<String>,
     /// The request body for this path.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub body: Option<Box<RawValue>>,
 }
 

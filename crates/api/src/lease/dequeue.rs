@@ -7,11 +7,13 @@ use ferry_types::limits::{
 use ferry_types::{QueueName, WorkerName};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::problem::invalid_field::millis;
 use crate::{InvalidField, SettledItem, Settlement, TaskDocument, json};
 
 /// The body of `POST /v1/dequeue` and, without `queues`, of `POST /v1/queues/{queue}/dequeue`.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "DequeueFromRequest", extend("required" = ["queues"]))]
@@ -30,12 +32,10 @@ pub struct DequeueRequest {
     pub wait_ms: u64,
     /// The duration of the leases, in milliseconds. By default, the setting of the task or its
     /// queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(LEASE_MAX)))]
     pub lease_ms: Option<u64>,
     /// The name of the worker. Only a registered worker can lease tasks with `resources` or a
     /// `selector`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub worker: Option<WorkerName>,
     /// Leases to settle before new tasks are leased.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]

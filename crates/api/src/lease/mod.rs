@@ -9,6 +9,7 @@ use ferry_types::limits::SETTLE_MAX;
 use ferry_types::{LeaseId, TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::json::{OptionalRfc3339, Rfc3339};
 use crate::{Code, InvalidField, TaskState};
@@ -45,6 +46,7 @@ pub struct SettleResponse {
 }
 
 /// The result of one settlement in a list.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettledItem {
     /// The id of the lease, from the request.
@@ -53,25 +55,19 @@ pub struct SettledItem {
     #[schemars(range(min = 200, max = 599))]
     pub status: u16,
     /// The kind of problem, if the settlement failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<Code>,
     /// A description of the problem, if the settlement failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
     /// The id of the leased task, if known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<TaskId>,
     /// The current state of the task, if known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<TaskState>,
     /// The attempt count of the task, if known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// After an extend: the time at which the lease expires.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub expires_at: Option<Timestamp>,
     /// After an extend: true if the task was cancelled. Its worker can stop.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancelled: Option<bool>,
 }
 

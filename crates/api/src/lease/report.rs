@@ -3,17 +3,18 @@ use ferry_types::limits::{LOG_BYTES_MAX, LOG_LINES_MAX, PROGRESS_BYTES_MAX};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use serde_with::skip_serializing_none;
 
 use super::settlement::truncate;
 use crate::json::Rfc3339;
 use crate::{InvalidField, json};
 
 /// The progress and the log of an attempt. Each report replaces the previous one of the task.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Report {
     /// The progress: any JSON value of up to 1 KiB.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub progress: Option<Box<RawValue>>,
     /// The last lines of the log. Only the newest 100 lines and 8 KiB are kept.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
@@ -21,6 +22,7 @@ pub struct Report {
 }
 
 /// The last report of a task's worker.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ReportDocument {
     /// The number of the attempt that sent the report. It can be an earlier one than the current.
@@ -29,7 +31,6 @@ pub struct ReportDocument {
     #[serde(with = "Rfc3339")]
     pub at: Timestamp,
     /// The progress: any JSON value.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<Box<RawValue>>,
     /// The last lines of the log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

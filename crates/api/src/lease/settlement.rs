@@ -5,6 +5,7 @@ use ferry_types::limits::{DELAY_MAX, ERROR_BYTES_MAX, LEASE_MAX, PAYLOAD_BYTES_M
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use serde_with::skip_serializing_none;
 
 use crate::problem::invalid_field::millis;
 use crate::{InvalidField, Report, json};
@@ -33,49 +34,46 @@ pub enum Action {
 }
 
 /// The body of `POST /v1/leases/{lease}/ack`. It may be left out.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AckRequest {
     /// The result of the task: any JSON value of up to 1 MiB.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "json::present")]
+    #[serde(deserialize_with = "json::present")]
     pub result: Option<Box<RawValue>>,
     /// The last progress and log of the attempt.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<Report>,
 }
 
 /// The body of `POST /v1/leases/{lease}/nack`. It may be left out.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NackRequest {
     /// The error message. Only the first 4,096 bytes are kept. The first line should describe the
     /// error, because histories contain only this line.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The backoff before the next attempt, in milliseconds. By default, calculated from the retry
     /// policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub delay_ms: Option<u64>,
     /// Makes the task dead at once, without further attempts.
     #[serde(deserialize_with = "json::or_default")]
     pub dead: bool,
     /// The last progress and log of the attempt.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<Report>,
 }
 
 /// The body of `POST /v1/leases/{lease}/extend`. It may be left out.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ExtendRequest {
     /// The new time until the lease expires, in milliseconds from now. By default, the previous
     /// duration of the lease.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(LEASE_MAX)))]
     pub lease_ms: Option<u64>,
     /// The progress and log of the attempt so far.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<Report>,
 }
 
@@ -222,22 +220,23 @@ impl JsonSchema for Settlement {
 
 /// The JSON form of a [`Settlement`]. The `action` determines which of the other fields are
 /// allowed.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Item {
     lease: LeaseId,
     action: ActionName,
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "json::present")]
+    #[serde(default, deserialize_with = "json::present")]
     result: Option<Box<RawValue>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     error: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     delay_ms: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     dead: Option<bool>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     lease_ms: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     report: Option<Report>,
 }
 

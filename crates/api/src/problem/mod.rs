@@ -6,6 +6,7 @@ pub(crate) mod invalid_field;
 use ferry_types::{LogIndex, QueueName, TaskId, TaskRef};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::{StateCounts, TaskState};
 
@@ -14,6 +15,7 @@ pub use invalid_field::InvalidField;
 
 /// The reason why a request failed (RFC 9457), sent as `application/problem+json`. Fields that do
 /// not apply are left out.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     /// A URI that identifies the code.
@@ -29,29 +31,21 @@ pub struct Problem {
     /// The kind of problem, for programs.
     pub code: Code,
     /// The field or parameter that caused the problem.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
     /// The position of the first invalid character in the field, counted from 1.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u32>,
     /// The queue that the problem concerns.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<QueueName>,
     /// The task that the problem concerns.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<TaskId>,
     /// The current state of the task.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<TaskState>,
     /// The current attempt count of the task.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// The number of tasks in each state, if the queue cannot be deleted because of them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counts: Option<StateCounts>,
     /// The index of the operation that failed in a transaction, counted from 0. The transaction
     /// changed nothing.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<u32>,
     /// The `ref`s of workflow tasks that form a cycle. Each task depends on the next, and the first
     /// is repeated at the end. If the cycle has more than 100 tasks, only the first 100 are listed.
@@ -60,13 +54,10 @@ pub struct Problem {
     pub path: Vec<String>,
     /// The limit that the request would exceed. With `disk_full` and `memory_full`, the minimum
     /// number of free bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
     /// The oldest log index for which events are still kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_index: Option<LogIndex>,
     /// The recommended time to wait before the next try, in milliseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u64>,
 }
 

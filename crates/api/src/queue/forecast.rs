@@ -2,21 +2,21 @@ use ferry_types::QueueName;
 use ferry_types::limits::{DELAY_MAX, FORECAST_SLO, FORECAST_WORKERS_MAX};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::InvalidField;
 use crate::problem::invalid_field::millis;
 
 /// The query of `GET /v1/queues/{queue}/forecast`.
+#[skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ForecastQuery {
     /// The target: 95 % of tasks should wait for a worker for at most this time, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(DELAY_MAX)), extend("default" = millis(FORECAST_SLO)))]
     pub slo_ms: Option<u64>,
     /// The number of workers to assume. A registered worker counts once for each of its slots. By
     /// default, the number observed in the last 5 minutes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = FORECAST_WORKERS_MAX))]
     pub workers: Option<u32>,
 }

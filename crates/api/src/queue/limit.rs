@@ -4,12 +4,14 @@ use ferry_types::limits::{
 use ferry_types::{LimitName, QueueName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::task::{check_optional, check_type};
 use crate::{InvalidField, json};
 
 /// A named limit: the body of `PUT /v1/limits/{limit}`. It needs a `max_concurrency`, a `rate` or
 /// both.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(extend("required" = ["match"]))]
@@ -18,32 +20,30 @@ pub struct LimitSettings {
     #[serde(rename = "match", deserialize_with = "json::or_default")]
     pub scope: LimitMatch,
     /// The maximum number of matching tasks that are leased at a time, across all queues.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = CONCURRENCY_MAX))]
     pub max_concurrency: Option<u64>,
     /// The maximum rate at which matching tasks are leased.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
 }
 
 /// The tasks that a limit applies to: those that match all given fields. At least one is required.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitMatch {
     /// Only tasks of this queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<QueueName>,
     /// Only tasks with this key. Without it, tasks of all keys count together.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = KEY_BYTES_MAX))]
     pub key: Option<String>,
     /// Only tasks of this type.
-    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type")]
     #[schemars(length(min = 1, max = LABEL_VALUE_BYTES_MAX))]
     pub task_type: Option<String>,
 }
 
 /// A rate limit: a token bucket from which each lease takes a token.
+#[skip_serializing_none]
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rate {
@@ -52,7 +52,7 @@ pub struct Rate {
     pub per_second: f64,
     /// The maximum number of leases at once after an idle period. By default, `per_second` rounded
     /// down, but at least 1.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(range(min = 1, max = BURST_MAX))]
     pub burst: Option<u64>,
 }
@@ -115,6 +115,7 @@ impl From<CheckedRate> for Rate {
 }
 
 /// A named limit and its current use.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LimitDocument {
     /// The name of the limit, as in `/v1/limits/{limit}`.
@@ -123,22 +124,20 @@ pub struct LimitDocument {
     #[serde(rename = "match")]
     pub scope: LimitMatch,
     /// The maximum number of matching tasks that are leased at a time, across all queues.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_concurrency: Option<u64>,
     /// The maximum rate at which matching tasks are leased.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
     /// The number of matching tasks that are leased now.
     pub leased: u64,
 }
 
 /// A page of limits, sorted by name.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LimitList {
     /// Up to `limit` limits with their current use.
     pub limits: Vec<LimitDocument>,
     /// The `page_token` of the next page; left out on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
 }
 

@@ -10,6 +10,7 @@ use ferry_types::QueueName;
 use ferry_types::limits::{ATTEMPTS_MAX, CONCURRENCY_MAX, DELAY_MAX, LEASE_MAX};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::problem::invalid_field::millis;
 use crate::{InvalidField, RetryPolicy, WaitsFor, json};
@@ -21,6 +22,7 @@ pub use sweep::*;
 
 /// The settings of a queue. `PUT /v1/queues/{queue}` resets settings that are left out to their
 /// defaults, `PATCH /v1/queues/{queue}` keeps them.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct QueueSettings {
@@ -41,24 +43,20 @@ pub struct QueueSettings {
     pub max_lost_leases: u32,
     /// The maximum duration of an attempt, in milliseconds. After that, the attempt has failed,
     /// even if its worker extends the lease. By default, there is no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub time_limit_ms: Option<u64>,
     /// The backoff of tasks after a failed attempt.
     #[serde(deserialize_with = "json::or_default")]
     pub retry: RetryPolicy,
     /// The maximum number of unfinished tasks. By default, there is no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_tasks: Option<u64>,
     /// The maximum total size of the unfinished tasks, in bytes: payloads, labels, locks and
     /// selectors. By default, there is no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_bytes: Option<u64>,
     /// The time to live of tasks, in milliseconds, counted from the end of their delay. After that,
     /// a task expires unless it is leased. By default, there is no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub ttl_ms: Option<u64>,
     /// The time for which succeeded, cancelled and expired tasks are kept, in milliseconds. If the
@@ -68,19 +66,15 @@ pub struct QueueSettings {
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub result_retention_ms: u64,
     /// The time for which dead tasks are kept, in milliseconds. By default, they are kept forever.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub dead_retention_ms: Option<u64>,
     /// The maximum number of tasks that are leased at a time. By default, there is no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = CONCURRENCY_MAX))]
     pub max_concurrency: Option<u64>,
     /// The maximum rate at which tasks are leased. By default, there is no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
     /// The maximum number of tasks with the same key that can be leased at a time. The default is
     /// 1, so that they run in order. For fair queues, the default is no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = CONCURRENCY_MAX))]
     pub key_concurrency: Option<u64>,
     /// Makes keys take turns, regardless of the priority and age of their tasks. Tasks without a
@@ -155,6 +149,7 @@ impl Default for QueueSettings {
 }
 
 /// A queue with its settings and statistics.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueDocument {
     /// The name of the queue, as in `/v1/queues/{queue}`.
@@ -170,15 +165,12 @@ pub struct QueueDocument {
     pub bytes: u64,
     /// The time since the oldest ready task was enqueued, in milliseconds; left out if no task is
     /// ready.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_ready_age_ms: Option<u64>,
     /// The reason why no ready task is leased. Left out if tasks can be leased or none is ready, and
     /// in responses that change the queue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<WaitsFor>,
     /// The current throughput. Left out in responses that change an existing queue, because a
     /// repeated write returns the first response.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rates: Option<QueueRates>,
 }
 
@@ -224,12 +216,12 @@ pub struct QueueRates {
 }
 
 /// A page of queues, sorted by name.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueList {
     /// Up to `limit` queues with their settings and statistics.
     pub queues: Vec<QueueDocument>,
     /// The `page_token` of the next page; left out on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
 }
 

@@ -1,5 +1,6 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::{Code, InvalidField, TaskFilter, json};
@@ -55,6 +56,7 @@ pub struct Purged {
 }
 
 /// The body of `POST /v1/queues/{queue}/redrive`. It may be left out.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedriveRequest {
@@ -62,7 +64,6 @@ pub struct RedriveRequest {
     #[serde(deserialize_with = "json::or_default")]
     pub filter: TaskFilter,
     /// The maximum number of tasks to retry, oldest first. By default, all.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max: Option<u64>,
     /// Counts the tasks that match, without retrying them.
@@ -71,12 +72,12 @@ pub struct RedriveRequest {
 }
 
 /// The response to `POST /v1/queues/{queue}/redrive`.
+#[skip_serializing_none]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Redriven {
     /// The number of retried tasks; in a dry run, the number that would be retried.
     pub redriven: u64,
     /// `queue_full` if the queue became full before all tasks were retried; otherwise left out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<Code>,
 }
 

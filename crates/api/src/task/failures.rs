@@ -2,22 +2,22 @@ use ferry_types::limits::{FAILURES_MAX, LABEL_VALUE_BYTES_MAX, PAGE_DEFAULT, PAG
 use ferry_types::{QueueName, TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::json::Rfc3339;
 
 /// The query parameters of `GET /v1/failures`.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FailuresQuery {
     /// Only failures in this queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<QueueName>,
     /// Only failures of tasks with this type.
-    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type")]
     #[schemars(length(min = 1, max = LABEL_VALUE_BYTES_MAX))]
     pub task_type: Option<String>,
     /// The maximum number of items.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = PAGE_MAX), extend("default" = PAGE_DEFAULT))]
     pub limit: Option<usize>,
 }
@@ -33,12 +33,13 @@ pub struct FailureList {
 const _: () = assert!(FAILURES_MAX == 50, "update the description of `FailureList::failures`");
 
 /// Failed attempts with similar errors.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureDocument {
     /// The queue of the tasks.
     pub queue: QueueName,
     /// The type of the tasks, if they have one.
-    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type")]
     pub task_type: Option<String>,
     /// The first line of the errors, with `#` instead of numbers and ids. Empty if the workers
     /// reported no error.

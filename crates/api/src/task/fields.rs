@@ -12,6 +12,7 @@ use ferry_types::{LogIndex, Priority, QueueName, TaskId, TaskRef, Timestamp, Wor
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use serde_with::skip_serializing_none;
 
 use crate::json::maps::{Labels, Resources};
 use crate::json::{self, OptionalRfc3339, Rfc3339};
@@ -23,58 +24,50 @@ use crate::{
 };
 
 /// A task to enqueue. Only the payload is required: either `payload` or `payload_base64`.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewTask {
     /// The payload: any JSON value of up to 1 MiB.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "json::present")]
+    #[serde(deserialize_with = "json::present")]
     pub payload: Option<Box<RawValue>>,
     /// A binary payload of up to 1 MiB, in base64 with padding.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("contentEncoding" = "base64"))]
     pub payload_base64: Option<String>,
     /// The priority, from 0 (lowest) to 9 (highest).
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9), extend("default" = Priority::default().get()))]
     pub priority: Option<u8>,
     /// The earliest time to run the task, at most ten years ahead. Cannot be combined with
     /// `delay_ms`.
-    #[serde(skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(with = "OptionalRfc3339")]
     pub run_at: Option<Timestamp>,
     /// The time to wait before the task may run, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = millis(DELAY_MAX)), extend("default" = 0))]
     pub delay_ms: Option<u64>,
     /// The maximum number of failed attempts. After the last one, the task is dead; 0 means no
     /// limit. Defaults to the queue's setting.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = ATTEMPTS_MAX))]
     pub max_attempts: Option<u32>,
     /// The maximum number of lost leases: those that expire or end with the session of their
     /// worker. After the last one, the task is dead; 0 means no limit. Defaults to the queue's
     /// setting.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = ATTEMPTS_MAX))]
     pub max_lost_leases: Option<u32>,
     /// The duration of a lease, in milliseconds. Defaults to the queue's setting.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(LEASE_MAX)))]
     pub lease_ms: Option<u64>,
     /// The maximum duration of an attempt, in milliseconds. After that, the attempt has failed,
     /// even if its worker extends the lease. Defaults to the queue's setting.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub time_limit_ms: Option<u64>,
     /// The time to live, in milliseconds, counted from the end of the delay. After that, the task
     /// expires unless it is leased. Defaults to the queue's setting.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub ttl_ms: Option<u64>,
     /// The backoff after a nack. Defaults to the queue's setting.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<RetryPolicy>,
     /// A name for this kind of task, for filters and limits.
-    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type")]
     #[schemars(length(min = 1, max = LABEL_VALUE_BYTES_MAX))]
     pub task_type: Option<String>,
     /// Names and values of your choice. A redrive can select dead tasks by them.
@@ -82,7 +75,6 @@ pub struct NewTask {
     pub labels: BTreeMap<String, String>,
     /// A name that tasks of a queue can share. By default, tasks with the same key run one at a
     /// time and in order. In a fair queue, keys take turns instead.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = KEY_BYTES_MAX))]
     pub key: Option<String>,
     /// Names of locks that the task holds while it is leased. Only one task can hold a lock at a
@@ -92,7 +84,6 @@ pub struct NewTask {
     #[schemars(length(max = LOCKS_MAX), inner(length(min = 1, max = KEY_BYTES_MAX)))]
     pub locks: Vec<String>,
     /// A key that prevents the task from being enqueued twice.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub unique: Option<Unique>,
     /// The tasks that this one waits for.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
@@ -190,26 +181,24 @@ fn parse_priority(number: u8) -> Result<Priority, InvalidField> {
 }
 
 /// The body of `PATCH /v1/tasks/{task}`. Fields that are left out do not change.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ChangeTaskRequest {
     /// The new payload: any JSON value of up to 1 MiB.
-    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "json::present")]
+    #[serde(deserialize_with = "json::present")]
     pub payload: Option<Box<RawValue>>,
     /// The new payload in base64 with padding, if it is binary.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("contentEncoding" = "base64"))]
     pub payload_base64: Option<String>,
     /// The new priority, from 0 (lowest) to 9 (highest).
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9))]
     pub priority: Option<u8>,
     /// The new earliest time to run the task, at most ten years ahead. Cannot be combined with
     /// `delay_ms`.
-    #[serde(skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(with = "OptionalRfc3339")]
     pub run_at: Option<Timestamp>,
     /// The new time to wait before the task may run, in milliseconds from now.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub delay_ms: Option<u64>,
 }
@@ -243,6 +232,7 @@ impl ChangeTaskRequest {
 }
 
 /// A task. Fields that are not set are left out.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TaskDocument {
     /// The id, as in `/v1/tasks/{task}`.
@@ -258,74 +248,62 @@ pub struct TaskDocument {
     /// leases do not count.
     pub attempt: u32,
     /// The maximum number of failed attempts, if the producer set one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_attempts: Option<u32>,
     /// The number of attempts whose lease expired or ended with the session of its worker; left out
     /// if it is 0. They do not count towards `max_attempts`.
     #[serde(default, skip_serializing_if = "json::is_zero")]
     pub lost_leases: u32,
     /// The maximum number of lost leases, if the producer set one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_lost_leases: Option<u32>,
     /// The time of the enqueue.
     #[serde(with = "Rfc3339")]
     pub enqueued_at: Timestamp,
     /// The time from which the task may run, including its backoff; left out if it is
     /// `enqueued_at`.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub run_at: Option<Timestamp>,
     /// The start of the latest attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub started_at: Option<Timestamp>,
     /// The time at which the task ended.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub finished_at: Option<Timestamp>,
     /// The error of the last failed attempt: the message of a nack, or the reason why its lease
     /// ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
     /// The result that the worker returned with its ack: any JSON value.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "json::present")]
+    #[serde(default, deserialize_with = "json::present")]
     pub result: Option<Box<RawValue>>,
     /// The last progress and log that a worker has reported.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<ReportDocument>,
     /// The payload, if it is JSON.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "json::present")]
+    #[serde(default, deserialize_with = "json::present")]
     pub payload: Option<Box<RawValue>>,
     /// The payload in base64, if it is not JSON.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("contentEncoding" = "base64"))]
     pub payload_base64: Option<String>,
     /// The type that the producer gave the task.
-    #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type")]
     pub task_type: Option<String>,
     /// The labels that the producer gave the task.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "Labels")]
     pub labels: BTreeMap<String, String>,
     /// The duration of a lease in milliseconds, if the producer set one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,
     /// The maximum duration of an attempt in milliseconds, if the producer set one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_ms: Option<u64>,
     /// The time to live, in milliseconds, counted from the end of the delay.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
     /// The backoff after a nack, if the producer set one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<RetryPolicy>,
     /// The W3C trace context of the enqueue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traceparent: Option<String>,
     /// The key that the task shares with other tasks of its queue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// The locks that the task holds while it is leased.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
     /// The key that prevents the task from being enqueued twice.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unique: Option<Unique>,
     /// The tasks that this one depends on, including finished ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -340,17 +318,14 @@ pub struct TaskDocument {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "Labels")]
     pub selector: BTreeMap<String, String>,
     /// The id of the workflow, if the task belongs to one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workflow: Option<WorkflowId>,
     /// The name of the task within its workflow.
-    #[serde(rename = "ref", default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "ref")]
     pub task_ref: Option<TaskRef>,
     /// The firing of a schedule that created the task.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub firing: Option<FiringDocument>,
     /// The current lease. A cancelled task keeps it until its worker has been notified or the lease
     /// has expired.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<LeaseDocument>,
     /// The log index of the latest change.
     pub index: LogIndex,
@@ -359,7 +334,6 @@ pub struct TaskDocument {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub existed: bool,
     /// The reason why the task is not leased. Only `GET /v1/tasks/{task}` returns it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<WaitsFor>,
 }
 

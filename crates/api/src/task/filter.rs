@@ -8,6 +8,7 @@ use ferry_types::limits::{
 use ferry_types::{QueueName, TaskId, WorkerName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::{TaskState, check_optional, check_type};
 use crate::json::maps::Labels;
@@ -15,88 +16,71 @@ use crate::problem::invalid_field::millis;
 use crate::{Code, InvalidField, json};
 
 /// A filter for tasks. A task must match all given fields.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TaskFilter {
     /// Only tasks of this queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<QueueName>,
     /// Only tasks in this state.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<TaskState>,
     /// Only tasks that this worker has leased.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub worker: Option<WorkerName>,
     /// Only tasks of this type.
-    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type")]
     #[schemars(length(min = 1, max = LABEL_VALUE_BYTES_MAX))]
     pub task_type: Option<String>,
     /// Only tasks with this key.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = KEY_BYTES_MAX))]
     pub key: Option<String>,
     /// Only tasks with all of these labels.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", with = "Labels")]
     pub labels: BTreeMap<String, String>,
     /// Only tasks whose last error contains this text.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = ERROR_BYTES_MAX))]
     pub error: Option<String>,
     /// Only tasks that have been in their state for at least this time, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = millis(DELAY_MAX)))]
     pub min_age_ms: Option<u64>,
     /// Only tasks that have been in their state for at most this time, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = millis(DELAY_MAX)))]
     pub max_age_ms: Option<u64>,
 }
 
 /// The query of `GET /v1/tasks`. A task must match all filters.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TasksQuery {
     /// Only tasks of this queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<QueueName>,
     /// Only tasks in this state.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<TaskState>,
     /// Only tasks that this worker has leased.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub worker: Option<WorkerName>,
     /// Only tasks of this type.
-    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "type")]
     pub task_type: Option<String>,
     /// Only tasks with this key.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// Only tasks with all of these labels: `name=value`, separated by commas.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub labels: Option<String>,
     /// Only tasks whose last error contains this text.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// Only tasks that have been in their state for at least this time, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub min_age_ms: Option<u64>,
     /// Only tasks that have been in their state for at most this time, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_age_ms: Option<u64>,
     /// Only tasks whose payload contains this text. A request searches up to 10,000 payloads, and
     /// the next page continues.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub payload: Option<String>,
     /// The order of the tasks, by their enqueue.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("default" = "oldest"))]
     pub order: Option<TaskOrder>,
     /// The maximum number of tasks on the page.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = PAGE_MAX), extend("default" = PAGE_DEFAULT))]
     pub limit: Option<usize>,
     /// The `next_page_token` of the previous page.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub page_token: Option<String>,
 }
 
@@ -112,6 +96,7 @@ pub enum TaskOrder {
 }
 
 /// The body of `POST /v1/tasks/change`.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeTasksRequest {
@@ -120,7 +105,7 @@ pub struct ChangeTasksRequest {
     /// The tasks to change. At least one field must be set.
     pub filter: TaskFilter,
     /// The maximum number of tasks to change, oldest first. By default, all.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(range(min = 1))]
     pub max: Option<u64>,
     /// Counts the tasks without changing them.
@@ -143,6 +128,7 @@ pub enum TaskAction {
 }
 
 /// The response to `POST /v1/tasks/change`.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangedTasks {
     /// The number of changed tasks; in a dry run, the number that would be changed.
@@ -151,7 +137,6 @@ pub struct ChangedTasks {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub examples: Vec<TaskId>,
     /// `queue_full` if a queue became full before all tasks were retried; otherwise left out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<Code>,
 }
 

@@ -1,6 +1,7 @@
 use ferry_types::{LogIndex, NodeId, QueueName, TaskId, Timestamp, WorkerName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 use strum::{Display, IntoStaticStr, VariantArray};
 
 use crate::TaskState;
@@ -87,6 +88,7 @@ pub struct TaskHistory {
 }
 
 /// A change in the history of a task.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryItem {
     /// The log index of the change.
@@ -101,13 +103,10 @@ pub struct HistoryItem {
     /// The attempt count after the change.
     pub attempt: u32,
     /// The leader at that time, if still known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// The worker that held or received the lease, if it gave a name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<WorkerName>,
     /// The first line of the error, if the change ended an attempt that failed or whose lease ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 

@@ -14,6 +14,7 @@ use ferry_types::limits::LABEL_VALUE_BYTES_MAX;
 use ferry_types::{LeaseId, LeaseToken, Timestamp, WorkerName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::InvalidField;
 use crate::json::Rfc3339;
@@ -28,6 +29,7 @@ pub use state::*;
 pub use waits_for::*;
 
 /// A worker's exclusive right to run a task until a deadline.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaseDocument {
     /// The id with which the lease is settled.
@@ -35,7 +37,6 @@ pub struct LeaseDocument {
     /// The fencing token: every later lease has a larger one.
     pub token: LeaseToken,
     /// The name of the worker, if it gave one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<WorkerName>,
     /// The number of this attempt, counted from 1.
     #[schemars(range(min = 1))]
@@ -46,16 +47,15 @@ pub struct LeaseDocument {
 }
 
 /// A page of tasks.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TaskList {
     /// The tasks with their payloads. There can be fewer than `limit` although more pages follow, if
     /// the payloads are large or the query searches payloads.
     pub tasks: Vec<TaskDocument>,
     /// The `page_token` of the next page; left out on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
     /// The number of payloads that this request has searched; left out without a search.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payloads_searched: Option<usize>,
 }
 

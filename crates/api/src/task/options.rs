@@ -7,6 +7,7 @@ use ferry_types::limits::{DELAY_MAX, PAYLOAD_BYTES_MAX, UNIQUE_KEY_BYTES_MAX};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use serde_with::skip_serializing_none;
 
 use crate::problem::invalid_field::millis;
 use crate::{InvalidField, json};
@@ -172,6 +173,7 @@ impl From<CheckedRetry> for RetryPolicy {
 
 /// A key that only one task of a queue can own at a time. By default, other tasks with the same key
 /// are rejected meanwhile.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Unique {
@@ -193,7 +195,7 @@ pub struct Unique {
     pub on_conflict: OnConflict,
     /// With `replace`: the maximum time by which the task can be postponed, in milliseconds,
     /// counted from its first enqueue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub max_delay_ms: Option<u64>,
 }

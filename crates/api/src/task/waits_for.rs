@@ -1,10 +1,12 @@
 use ferry_types::{TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::json::OptionalRfc3339;
 
 /// The first rule that keeps a task from being leased.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WaitsFor {
     /// The rule.
@@ -12,13 +14,11 @@ pub struct WaitsFor {
     /// The reason as a sentence.
     pub message: String,
     /// The task that has to end or run first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<TaskId>,
     /// The name of the lock, the limit or the key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The time at which the task can be leased.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "OptionalRfc3339")]
+    #[serde(default, with = "OptionalRfc3339")]
     pub until: Option<Timestamp>,
 }
 

@@ -8,6 +8,7 @@ use ferry_types::limits::{WORKFLOW_DEPENDENCIES_MAX, WORKFLOW_TASKS_MAX};
 use ferry_types::{QueueName, TaskId, TaskRef, Timestamp, WorkflowId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 use strum::IntoStaticStr;
 
 use crate::json::Rfc3339;
@@ -112,16 +113,17 @@ pub enum WorkflowState {
 }
 
 /// A page of workflows.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkflowList {
     /// The workflows, newest first.
     pub workflows: Vec<WorkflowStatus>,
     /// The `page_token` of the next page; left out on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
 }
 
 /// A workflow with a page of its tasks.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkflowDocument {
     /// The state and progress of the workflow.
@@ -130,7 +132,6 @@ pub struct WorkflowDocument {
     /// The workflow's tasks and their dependencies, one page at a time.
     pub graph: WorkflowGraph,
     /// The `page_token` of the next page of the graph; left out on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_page_token: Option<String>,
 }
 
