@@ -45,11 +45,6 @@ pub enum Effect {
         /// Former name of the queue. A new queue may already use it.
         queue: QueueName,
     },
-    /// The next deadline changed or has passed: propose an entry at this time or later.
-    NextDeadlineChanged {
-        /// Replicated time of the deadline.
-        at: Timestamp,
-    },
     /// The earliest firing of all schedules changed: propose it at this time.
     NextFiringChanged {
         /// Replicated time of the firing.

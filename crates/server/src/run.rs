@@ -265,8 +265,6 @@ async fn handle_effects(
                 }
                 // All waiters check the queue and find that it was deleted.
                 Effect::QueueDeleted { queue } => waiters.wake(&queue, u64::MAX),
-                // The replica has its own timer for deadlines.
-                Effect::NextDeadlineChanged { .. } => {}
                 Effect::NextFiringChanged { .. } => next_firing_changed.notify_one(),
             }
         }

@@ -25,7 +25,7 @@ impl CheckedMachine {
     /// Applies the next entry and checks the results.
     pub(crate) fn apply(&mut self, entry: Entry) -> Applied {
         self.index += 1;
-        let (before, deadline) = (self.machine.now(), self.machine.next_deadline());
+        let before = self.machine.now();
         let firing = self.machine.next_firing();
         let (at_ms, proposals) = (entry.at_ms, entry.proposals.len());
         self.events_max = entry.limits.events_max;
@@ -39,7 +39,7 @@ impl CheckedMachine {
             "the time is wrong (I1)"
         );
         self.machine.check().unwrap_or_else(|error| panic!("{error}"));
-        self.check_effects(&applied.effects, deadline, &availability);
+        self.check_effects(&applied.effects, &availability);
         self.check_queue_deleted_effects(&applied.effects, &active_queues);
         self.check_firing_effects(&applied.effects, firing);
         self.stored.store(&applied.changes);
@@ -118,15 +118,9 @@ impl CheckedMachine {
         );
     }
 
-    fn check_effects(
-        &self,
-        effects: &[Effect],
-        deadline: Option<ferry_types::Timestamp>,
-        availability: &QueueAvailability,
-    ) {
+    fn check_effects(&self, effects: &[Effect], availability: &QueueAvailability) {
         let mut woken = BTreeSet::new();
         let mut workers_notified = BTreeSet::new();
-        let mut deadlines = Vec::new();
         for effect in effects {
             match effect {
                 Effect::TasksAvailable { queue, tasks } => {
@@ -159,9 +153,7 @@ impl CheckedMachine {
                     let has_capacity = workers_notified.contains(worker.as_str());
                     assert!(has_capacity, "{worker} completed a task but got no capacity");
                 }
-                Effect::QueueDeleted { .. } => {}
-                Effect::NextDeadlineChanged { at } => deadlines.push(*at),
-                Effect::NextFiringChanged { .. } => {}
+                Effect::QueueDeleted { .. } | Effect::NextFiringChanged { .. } => {}
             }
         }
         let availability_now = self.availability();
@@ -181,13 +173,6 @@ impl CheckedMachine {
         assert!(
             woken.is_subset(&availability_now.any_worker),
             "{woken:?} are woken, but only {availability_now:?} have available tasks"
-        );
-        let next = self.machine.next_deadline();
-        let expected = next.filter(|at| Some(*at) != deadline || *at <= self.machine.now());
-        assert_eq!(
-            deadlines,
-            Vec::from_iter(expected),
-            "the effect does not match the next deadline"
         );
     }
 

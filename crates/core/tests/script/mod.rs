@@ -21,6 +21,7 @@ mod workflows;
 
 use ferry_core::command::{Entry, TableLimits};
 use ferry_core::{Direction, Proposal};
+use ferry_types::Timestamp;
 
 use crate::checked_machine::CheckedMachine;
 use words::{Words, duration};
@@ -101,7 +102,12 @@ fn step(session: &mut Session, name: &str, line: &str) -> Option<String> {
                 level: *ferry_core::FORMAT_LEVELS.end(),
                 ..Entry::default()
             };
-            Some(print::applied(&session.checked.apply(entry)))
+            let before = session.checked.machine.next_deadline();
+            let applied = session.checked.apply(entry);
+            let machine = &session.checked.machine;
+            // Scripts show the next deadline if it has changed or passed.
+            let is_shown = |at: &Timestamp| Some(*at) != before || *at <= machine.now();
+            Some(print::applied(&applied, machine.next_deadline().filter(is_shown)))
         }
         "show" => Some(print::task(&session.checked, words.id())),
         "history" => Some(print::history(&session.checked.machine, words.id())),

@@ -9,13 +9,13 @@ use ferry_core::{
     Applied, Availability, Change, Effect, FailureView, HistoryView, Machine, Outcome, Rejection,
     Reply, StateName, TaskView,
 };
-use ferry_types::TaskId;
+use ferry_types::{TaskId, Timestamp};
 
 use super::{schedule, workers, workflows};
 use crate::checked_machine::CheckedMachine;
 
 /// Formats the results of an entry.
-pub(crate) fn applied(applied: &Applied) -> String {
+pub(crate) fn applied(applied: &Applied, deadline: Option<Timestamp>) -> String {
     let mut text: Vec<String> = Vec::new();
     let outcomes: Vec<String> = applied.outcomes.iter().map(outcome).collect();
     text.push(if outcomes.is_empty() { "no commands".into() } else { outcomes.join(" & ") });
@@ -32,10 +32,10 @@ pub(crate) fn applied(applied: &Applied) -> String {
                 format!("{worker} completed {task_type} in {duration}")
             }
             Effect::QueueDeleted { queue } => format!("queue deleted {queue}"),
-            Effect::NextDeadlineChanged { at } => format!("deadline {}", time(at.as_millis())),
             Effect::NextFiringChanged { at } => format!("firing {}", time(at.as_millis())),
         });
     }
+    text.extend(deadline.map(|at| format!("deadline {}", time(at.as_millis()))));
     let rows = rows(&applied.changes);
     let rows = if rows.is_empty() { String::new() } else { format!(" | {}", rows.join(", ")) };
     text.join("; ") + &rows

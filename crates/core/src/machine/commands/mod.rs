@@ -34,7 +34,7 @@ impl Machine {
     /// proposals are rejected as [`Deferred`].
     pub fn apply(&mut self, index: LogIndex, entry: Entry) -> Applied {
         let counters = self.counters;
-        let (deadline, firing) = (self.next_deadline(), self.next_firing());
+        let firing = self.next_firing();
         // I1: a new leader's clock may be behind.
         self.counters.now_ms = Timestamp::from_millis(counters.now_ms.max(entry.at_ms)).as_millis();
         if let Some(offset) = self.time_offset().raised(entry.time_offset_ms, self.now()) {
@@ -54,11 +54,6 @@ impl Machine {
         context.follow_up();
         let steps = context.steps();
         let (mut effects, changes) = context.into_results(counters);
-        if let Some(at) =
-            self.next_deadline().filter(|at| Some(*at) != deadline || *at <= self.now())
-        {
-            effects.push(Effect::NextDeadlineChanged { at });
-        }
         if let Some(at) = self.next_firing().filter(|at| Some(*at) != firing) {
             effects.push(Effect::NextFiringChanged { at });
         }
