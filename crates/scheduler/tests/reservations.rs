@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fastrand::Rng;
 use ferry_scheduler::{Amounts, Paces, Policy, Round, Task, Worker};
 
 const POLICIES: [fn() -> Policy; 3] =
@@ -86,27 +87,19 @@ fn a_round_is_full_when_only_reserved_slots_are_free() {
 struct Simulation {
     workers: Vec<Worker>,
     running: BTreeSet<(u64, usize, u64)>,
-    random: u64,
+    random: Rng,
     now: u64,
 }
 
 impl Simulation {
-    fn new(sizes: &[u64], random: u64) -> Self {
+    fn new(sizes: &[u64], seed: u64) -> Self {
         let idle = |&size: &u64| worker("w", (16, cpu(size)), (16, cpu(size)));
         let workers = sizes.iter().map(idle).collect();
-        Self { workers, running: BTreeSet::new(), random, now: 0 }
-    }
-
-    fn random_below(&mut self, bound: u64) -> u64 {
-        // xorshift64
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        self.random % bound
+        Self { workers, running: BTreeSet::new(), random: Rng::with_seed(seed), now: 0 }
     }
 
     fn start(&mut self, index: usize, amount: u64) {
-        let ends = self.now + 1 + self.random_below(1_000);
+        let ends = self.now + self.random.u64(1..=1_000);
         // Equal tasks need different end times; otherwise the set would contain only one of them.
         let ends = (ends..).find(|ends| !self.running.contains(&(*ends, index, amount)));
         self.running.extend(ends.map(|ends| (ends, index, amount)));
@@ -129,7 +122,7 @@ impl Simulation {
             large.map(|amount| (amount, round.assign(&task(policy.clone(), cpu(amount)))));
         let mut is_too_large = [false; 4];
         while !is_too_large[1..].iter().all(|it| *it) {
-            let amount = 1 + self.random_below(3);
+            let amount = self.random.u64(1..=3);
             match round.assign(&task(policy.clone(), cpu(amount))) {
                 Some(index) => started.push((index, amount)),
                 None => is_too_large[amount as usize] = true,

@@ -1,6 +1,7 @@
 //! A faulty member sends many malformed messages. `FERRY_MALFORMED_MESSAGES` sets their number.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use fastrand::Rng;
 use ferry_types::GroupId;
 use ferry_types::limits::FRAME_BYTES_MAX;
 use prost::Message as _;
@@ -22,32 +23,20 @@ const MESSAGES: u64 = 1_000;
 /// Maximum growth of the process. Other tests run at the same time.
 const GROWTH_BYTES_MAX: u64 = 512 << 20;
 
-/// A small generator of pseudorandom numbers, so that failures can be reproduced.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        usize::try_from(self.0 % limit as u64).expect("the limit is a usize")
-    }
-
-    fn bytes(&mut self, count: usize) -> Vec<u8> {
-        (0..count).map(|_| u8::try_from(self.below(256)).expect("below 256")).collect()
-    }
+fn random_bytes(random: &mut Rng, count: usize) -> Vec<u8> {
+    (0..count).map(|_| random.u8(..)).collect()
 }
 
 /// Returns a valid message of any kind. It would change the term or the log if it were accepted.
-fn valid_message(random: &mut Random, leader: &Replica) -> Body {
+fn valid_message(random: &mut Rng, leader: &Replica) -> Body {
     let vote = leader.inner.log.state().vote.expect("the leader was elected");
     let next = ferry_store::Vote { term: vote.term + 1, ..vote };
-    match random.below(5) {
+    match random.usize(..5) {
         0 => Body::Append(AppendRequest {
             vote: vote.into(),
             previous: leader.inner.log.state().last.map(Into::into),
             committed: None,
-            entries: vec![Bytes::from(random.bytes(100))],
+            entries: vec![Bytes::from(random_bytes(random, 100))],
             at_ms: leader.now().as_millis(),
         }),
         1 => Body::Vote(VoteRequest { vote: next.into(), last: None, is_transfer: true }),
@@ -58,18 +47,18 @@ fn valid_message(random: &mut Random, leader: &Replica) -> Body {
 }
 
 /// Returns the bytes of a message that cannot be decoded.
-fn malformed_message(random: &mut Random, leader: &Replica) -> Bytes {
+fn malformed_message(random: &mut Rng, leader: &Replica) -> Bytes {
     loop {
         let mut bytes = Message { body: Some(valid_message(random, leader)) }.encode_to_vec();
-        match random.below(3) {
-            0 => bytes.truncate(random.below(bytes.len())),
+        match random.usize(..3) {
+            0 => bytes.truncate(random.usize(..bytes.len())),
             1 => {
-                let position = random.below(bytes.len());
-                bytes[position] ^= 1 << random.below(8);
+                let position = random.usize(..bytes.len());
+                bytes[position] ^= 1 << random.usize(..8);
             }
             _ => {
-                let count = 1 + random.below(300);
-                bytes = random.bytes(count);
+                let count = random.usize(1..=300);
+                bytes = random_bytes(random, count);
             }
         }
         let frame = Frame { group: GroupId::FIRST, body: bytes.clone().into() };
@@ -80,19 +69,19 @@ fn malformed_message(random: &mut Random, leader: &Replica) -> Bytes {
 }
 
 /// Returns bytes that are not a valid frame, or a frame with a malformed message.
-fn malformed_frame(random: &mut Random, leader: &Replica) -> BytesMut {
+fn malformed_frame(random: &mut Rng, leader: &Replica) -> BytesMut {
     let mut bytes = BytesMut::new();
-    let group = match random.below(4) {
+    let group = match random.usize(..4) {
         0 => GroupId::new(7),
         1 => GroupId::FIRST,
         // A frame with random length and checksum.
-        2 => return random.bytes(500).as_slice().into(),
+        2 => return random_bytes(random, 500).as_slice().into(),
         // The length in the frame differs from that of the body.
         _ => {
             let lengths = [0, 1, FRAME_BYTES_MAX, FRAME_BYTES_MAX + 1, u32::MAX as usize];
-            let length = u32::try_from(lengths[random.below(lengths.len())]);
+            let length = u32::try_from(lengths[random.usize(..lengths.len())]);
             bytes.put_u32_le(length.expect("the lengths have 32 bits"));
-            bytes.extend(random.bytes(2_000));
+            bytes.extend(random_bytes(random, 2_000));
             return bytes;
         }
     };
@@ -144,10 +133,10 @@ async fn malformed_messages_change_nothing() {
     let others: Vec<_> = others.filter(|node| node.node() != faulty.node()).collect();
     let (term, memory) = (leader.status().await.term, memory_bytes());
     let (identities, mut sent) = (identities(&cluster), 0);
-    let mut random = Random(0x9E37_79B9_7F4A_7C15);
+    let mut random = Rng::with_seed(1);
     for number in 0..count {
         let purposes = [Purpose::Calls, Purpose::Appends, Purpose::Snapshot];
-        let (node, purpose) = (others[random.below(2)], purposes[random.below(3)]);
+        let (node, purpose) = (others[random.usize(..2)], purposes[random.usize(..3)]);
         let address = &node.inner.options.address.peer;
         let connected = Connection::open(handshake, node.node(), address, purpose).await;
         let connection = connected.unwrap_or_else(|error| panic!("message {number}: {error}"));

@@ -22,7 +22,7 @@ struct Load {
     machine: Machine,
     index: u64,
     now_ms: f64,
-    random: u64,
+    random: fastrand::Rng,
     idle: Vec<u32>,
     /// Time of completion, worker, task and fencing token. The earliest completion is first.
     busy: BinaryHeap<Reverse<(u64, u32, u64, u64)>>,
@@ -35,20 +35,15 @@ impl Load {
             machine: Machine::default(),
             index: 0,
             now_ms: BEGIN_MS as f64,
-            random: seed,
+            random: fastrand::Rng::with_seed(seed),
             idle: (0..WORKERS).collect(),
             busy: BinaryHeap::new(),
         }
     }
 
-    /// Returns an exponentially distributed time, using the generator splitmix64.
+    /// Returns an exponentially distributed time.
     fn random_time(&mut self, mean: f64) -> f64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.random;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        let uniform = ((mixed ^ (mixed >> 31)) >> 11) as f64 / (1_u64 << 53) as f64;
-        -mean * (1.0 - uniform).ln()
+        -mean * (1.0 - self.random.f64()).ln()
     }
 
     fn apply(&mut self, at_ms: u64, command: Command) -> Option<Reply> {

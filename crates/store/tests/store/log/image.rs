@@ -8,6 +8,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use fastrand::Rng;
+
 use crate::disk;
 
 const SECTOR: usize = 512;
@@ -123,9 +125,9 @@ impl Image {
     }
 
     /// Returns the files after a crash at a random point between this image and `after`.
-    pub(crate) fn crash(&self, after: &Self, end: End, random: &mut Random) -> Crashed {
+    pub(crate) fn crash(&self, after: &Self, end: End, random: &mut Rng) -> Crashed {
         let steps = self.steps(after);
-        let cut = random.below(steps.len() + 1);
+        let cut = random.usize(..=steps.len());
         let mut durable = self.clone();
         for step in &steps[..cut] {
             durable.apply(step, after);
@@ -134,8 +136,8 @@ impl Image {
         if let Some(Step::Write { segment }) = steps.get(cut) {
             let (old, new) = (&durable.files[segment].bytes, &after.files[segment].bytes);
             let bytes = match end {
-                End::Kill => random.begin(old, new),
-                End::PowerFailure => random.mix(&[old, new]),
+                End::Kill => begin(random, old, new),
+                End::PowerFailure => mix(random, &[old, new]),
             };
             seen.files.entry(segment.clone()).and_modify(|file| file.bytes = bytes);
         }
@@ -170,9 +172,9 @@ impl Image {
 impl Crashed {
     /// Returns the files after another power failure while the log is opened. `opened` is the image
     /// of the opened log.
-    pub(crate) fn crash_again(&self, opened: &Image, random: &mut Random) -> Image {
+    pub(crate) fn crash_again(&self, opened: &Image, random: &mut Rng) -> Image {
         let mut left = opened.clone();
-        let (is_synced, is_noted) = (random.below(4) == 0, random.below(2) == 0);
+        let (is_synced, is_noted) = (random.usize(..4) == 0, random.bool());
         if is_synced && is_noted {
             return left;
         }
@@ -184,10 +186,10 @@ impl Crashed {
             let versions = [&self.durable, &self.seen].map(|image| image.files.get(name));
             let versions = versions.into_iter().flatten().map(|file| file.bytes.as_slice());
             let versions: Vec<&[u8]> = versions.chain([file.bytes.as_slice()]).collect();
-            file.bytes = random.mix(&versions);
+            file.bytes = mix(random, &versions);
         }
         // Opening a log first removes an empty last segment. The crash may happen before that.
-        for (name, file) in self.seen.files.iter().filter(|_| random.below(2) == 0) {
+        for (name, file) in self.seen.files.iter().filter(|_| random.bool()) {
             if !left.files.contains_key(name) {
                 left = self.seen.clone();
                 left.files.insert(name.clone(), file.clone());
@@ -201,43 +203,30 @@ fn name(path: &Path) -> String {
     path.file_name().expect("a listed path has a name").to_string_lossy().into_owned()
 }
 
-/// Pseudorandom numbers from a seed.
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % end as u64) as usize
-    }
-
-    /// Builds a file from random sectors of several versions. Missing sectors are zeros.
-    fn mix(&mut self, versions: &[&[u8]]) -> Vec<u8> {
-        let bytes = versions.iter().map(|version| version.len()).max().unwrap_or(0);
-        // A half, an eighth or a fortieth of the sectors come from a random version.
-        let odds = [2, 8, 40][self.below(3)];
-        let usual = self.below(versions.len());
-        let (mut file, mut length) = (vec![0; bytes], 0);
-        for at in (0..bytes).step_by(SECTOR) {
-            let is_usual = self.below(odds) > 0;
-            let version = if is_usual { usual } else { self.below(versions.len()) };
-            if let Some(sector) = versions[version].get(at..at + SECTOR) {
-                file[at..at + SECTOR].copy_from_slice(sector);
-                length = at + SECTOR;
-            }
+/// Builds a file from random sectors of several versions. Missing sectors are zeros.
+fn mix(random: &mut Rng, versions: &[&[u8]]) -> Vec<u8> {
+    let bytes = versions.iter().map(|version| version.len()).max().unwrap_or(0);
+    // A half, an eighth or a fortieth of the sectors come from a random version.
+    let odds = [2, 8, 40][random.usize(..3)];
+    let usual = random.usize(..versions.len());
+    let (mut file, mut length) = (vec![0; bytes], 0);
+    for at in (0..bytes).step_by(SECTOR) {
+        let is_usual = random.usize(..odds) > 0;
+        let version = if is_usual { usual } else { random.usize(..versions.len()) };
+        if let Some(sector) = versions[version].get(at..at + SECTOR) {
+            file[at..at + SECTOR].copy_from_slice(sector);
+            length = at + SECTOR;
         }
-        // A file that was growing may have any length up to the new one.
-        length += self.below((bytes - length) / SECTOR + 1) * SECTOR;
-        file.truncate(length);
-        file
     }
+    // A file that was growing may have any length up to the new one.
+    length += random.usize(..=(bytes - length) / SECTOR) * SECTOR;
+    file.truncate(length);
+    file
+}
 
-    /// Builds a file whose first pages are new and whose other pages are old.
-    fn begin(&mut self, old: &[u8], new: &[u8]) -> Vec<u8> {
-        let written = self.below(new.len() / PAGE + 1) * PAGE;
-        let rest = old.get(written..).unwrap_or_default();
-        [&new[..written], rest].concat()
-    }
+/// Builds a file whose first pages are new and whose other pages are old.
+fn begin(random: &mut Rng, old: &[u8], new: &[u8]) -> Vec<u8> {
+    let written = random.usize(..=new.len() / PAGE) * PAGE;
+    let rest = old.get(written..).unwrap_or_default();
+    [&new[..written], rest].concat()
 }

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
 
 use crate::disk;
-use crate::log::image::{End, Image, Random};
+use crate::log::image::{End, Image};
 use crate::log::reference::Reference;
 use crate::writer::{callback, id, vote, wait};
 
@@ -187,7 +187,7 @@ impl LogUnderTest {
                 self.open(*options);
             }
             Then::Crash { end, again, seed, options } => {
-                let mut random = Random(*seed);
+                let mut random = fastrand::Rng::with_seed(*seed);
                 self.crash(&before, &stages, *end, *again, &mut random, *options);
             }
         }
@@ -259,7 +259,7 @@ impl LogUnderTest {
         stages: &[Reference],
         end: End,
         again: u8,
-        random: &mut Random,
+        random: &mut fastrand::Rng,
         options: LogOptions,
     ) {
         self.close();
