@@ -1,5 +1,5 @@
 //! Commands: requests to change the state. Tags never change their meaning and are never reused,
-//! because the log may contain entries from earlier versions. The API has already validated names
+//! because the log may contain entries of any format level. The API has already validated names
 //! and numbers.
 //!
 //! A new command or field must be declared as a [`Feature`](crate::Feature).
@@ -52,7 +52,7 @@ pub struct Entry {
     /// Executed in order. Empty if the entry only advances the time.
     #[prost(message, repeated, tag = "3")]
     pub proposals: Vec<Proposal>,
-    /// Number of the node that wrote the entry, or 0 in entries of an earlier version.
+    /// Number of the node that wrote the entry. Entries below format level 1 may have 0.
     #[prost(uint64, tag = "4")]
     pub node: u64,
     /// Format level. A node that does not support it stops before it applies the entry.
