@@ -36,6 +36,11 @@ pub(crate) fn lists_bytes(options: &TaskOptions, requirements: Option<&Requireme
         + requirements.map_or(0, required)
 }
 
+pub(crate) fn clear_lists(options: &mut TaskOptions, requirements: &mut Option<Requirements>) {
+    (options.labels, options.locks, options.depends_on) = Default::default();
+    *requirements = None;
+}
+
 fn strings<'a>(strings: impl IntoIterator<Item = &'a String>) -> u64 {
     strings.into_iter().map(|text| STRING + text.len() as u64).sum()
 }
@@ -46,15 +51,13 @@ fn pairs(pairs: &BTreeMap<String, String>) -> u64 {
 
 impl TaskRow {
     /// Returns the memory of the labels, locks, dependencies and requirements, in bytes.
-    pub fn lists_bytes(&self) -> u64 {
+    pub(crate) fn lists_bytes(&self) -> u64 {
         lists_bytes(&self.options, self.requirements.as_ref())
     }
 
     /// Leaves out the labels, locks, dependencies and requirements.
-    pub fn clear_lists(&mut self) {
-        let options = &mut self.options;
-        (options.labels, options.locks, options.depends_on) = Default::default();
-        self.requirements = None;
+    pub(crate) fn clear_lists(&mut self) {
+        clear_lists(&mut self.options, &mut self.requirements);
     }
 
     fn footprint(&self) -> u64 {

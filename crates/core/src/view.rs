@@ -1,9 +1,12 @@
 //! Results of queries.
 
+mod task;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::{
-    LogIndex, NodeId, Permission, Priority, QueueName, QueuePattern, TaskId, Timestamp,
+    LimitName, LogIndex, NodeId, Permission, Priority, QueueName, QueuePattern, ScheduleName,
+    TaskId, Timestamp, WorkerName,
 };
 
 use crate::command::{
@@ -11,8 +14,10 @@ use crate::command::{
 };
 use crate::event::EventName;
 use crate::rejection::StateCounts;
-use crate::row::{FailureRow, Skip, TaskRow};
+use crate::row::Skip;
 use crate::state::StateName;
+
+pub use task::{TaskLease, TaskView};
 
 /// The order in which tasks are listed. Their ids increase with their time of enqueue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,19 +36,18 @@ impl Direction {
     }
 }
 
-/// A task without its payload and result.
-#[derive(Clone, Debug, PartialEq)]
-pub struct TaskView {
-    pub queue: QueueName,
-    /// The stored row, without the history.
-    pub row: TaskRow,
-}
-
 /// Similar failures of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailureView {
     pub queue: QueueName,
-    pub row: FailureRow,
+    pub task_type: Option<String>,
+    /// First line of the errors. Words with digits are replaced by `#`.
+    pub error: String,
+    pub count: u64,
+    pub first_at: Timestamp,
+    pub last_at: Timestamp,
+    /// The task that failed last. It may already be removed.
+    pub last_task: TaskId,
 }
 
 /// An event in the history of a task.
@@ -56,12 +60,12 @@ pub struct HistoryView {
     pub event: EventName,
     /// State of the task after the event.
     pub state: StateName,
-    /// The task's [`attempt`](TaskRow::attempt) after the event.
+    /// The task's [`attempt`](TaskView::attempt) after the event.
     pub attempt: u32,
     /// The leader that wrote the entry, if known.
     pub node: Option<NodeId>,
     /// The worker that got the lease, or had it before the event.
-    pub worker: Option<String>,
+    pub worker: Option<WorkerName>,
     /// First line of the error, if the event ended a failed attempt.
     pub error: Option<String>,
 }
@@ -189,7 +193,7 @@ pub enum Availability {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct LimitView {
-    pub name: String,
+    pub name: LimitName,
     pub settings: LimitSettings,
     /// Number of leased tasks that the limit applies to.
     pub leased: u64,
@@ -272,7 +276,7 @@ pub struct WorkflowTaskView {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ScheduleView {
-    pub name: String,
+    pub name: ScheduleName,
     pub settings: ScheduleSettings,
     /// Number that changes each time the schedule is replaced.
     pub generation: u64,

@@ -16,7 +16,6 @@ use ferry_core::command::TaskFilter;
 use ferry_core::rejection::DependencyCycle;
 use ferry_core::reply::Enqueued;
 use ferry_core::row::ApiKeyRow;
-use ferry_core::row::FailureRow;
 use ferry_core::{
     ApiKeyView, Applied, Availability, Direction, Effect, Machine, Outcome, Rejection, Reply,
     ScanStep, StateName, WorkerView,
@@ -132,7 +131,7 @@ fn remove_backoffs(enqueued: &mut Enqueued) {
 fn adopt_random_backoffs(reference: &mut Reference, machine: &Machine) {
     for task in reference.tasks.iter_mut().filter(|task| task.jitter > 0) {
         let jitter = std::mem::take(&mut task.jitter);
-        let drawn = machine.task(TaskId::new(task.row.id)).and_then(|view| view.row.run_at_ms);
+        let drawn = machine.task_row(TaskId::new(task.row.id)).and_then(|row| row.run_at_ms);
         let (Some(drawn), Some(expected)) = (drawn, task.row.run_at_ms) else { continue };
         assert!(
             drawn.abs_diff(expected) <= jitter,
@@ -152,10 +151,11 @@ fn assert_same(checked: &CheckedMachine, reference: &Reference, applied: &Applie
     assert_eq!(not_past(next), not_past(reference.next_deadline()));
     assert_tasks(checked, reference);
     let failures = machine.failures(None, usize::MAX, |_| true).into_iter().map(|view| {
-        let FailureRow { task_type, error, count, first_at_ms, last_at_ms, last_task, .. } =
-            view.row;
-        let key = (view.queue.to_string(), task_type, error);
-        (key, (count, first_at_ms, last_at_ms, last_task))
+        let key = (view.queue.to_string(), view.task_type.unwrap_or_default(), view.error);
+        (
+            key,
+            (view.count, view.first_at.as_millis(), view.last_at.as_millis(), view.last_task.get()),
+        )
     });
     assert_eq!(failures.collect::<BTreeMap<_, _>>(), reference.failures);
 
@@ -205,7 +205,7 @@ fn assert_same(checked: &CheckedMachine, reference: &Reference, applied: &Applie
         .filter_map(|first| Some((first, machine.workflow(WorkflowId::new(TaskId::new(first)))?)));
     assert_eq!(workflows.collect::<BTreeMap<_, _>>(), reference.views());
     let limits = machine.limits(None, usize::MAX).into_iter();
-    let limits: Vec<_> = limits.map(|limit| (limit.name, limit.leased)).collect();
+    let limits: Vec<_> = limits.map(|limit| (limit.name.to_string(), limit.leased)).collect();
     assert_eq!(limits, reference.limit_usage());
     assert_eq!(machine.schedules(None, usize::MAX), reference.schedule_views());
     assert_workers(machine, reference);
@@ -323,7 +323,7 @@ fn assert_tasks(checked: &CheckedMachine, reference: &Reference) {
     assert_eq!(tasks.len(), expected.len());
     for (view, task) in tasks.iter().zip(expected) {
         assert_eq!(view.queue.as_str(), task.queue);
-        assert_eq!(view.row, task.row);
+        assert_eq!(checked.machine.task_row(view.id).as_ref(), Some(&task.row));
         let history = checked.machine.history(TaskId::new(task.row.id));
         assert_eq!(history.as_ref(), Some(&task.history));
         let result = checked.result(TaskId::new(task.row.id));

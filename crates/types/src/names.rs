@@ -30,6 +30,12 @@ macro_rules! name {
             /// Maximum length in bytes.
             pub const BYTES_MAX: usize = $bytes_max;
 
+            /// Wraps a name that was parsed before it was stored. Does not check it again.
+            #[doc(hidden)]
+            pub fn from_stored(name: impl Into<Box<str>>) -> Self {
+                Self(name.into())
+            }
+
             /// Returns the name as a string.
             pub fn as_str(&self) -> &str {
                 &self.0

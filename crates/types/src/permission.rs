@@ -55,6 +55,12 @@ impl QueuePattern {
     /// Pattern that selects every queue.
     pub const EVERY_QUEUE: &str = "*";
 
+    /// Wraps a pattern that was parsed before it was stored. Does not check it again.
+    #[doc(hidden)]
+    pub fn from_stored(pattern: &str) -> Self {
+        Self(pattern.into())
+    }
+
     /// Returns the pattern as a string.
     pub fn as_str(&self) -> &str {
         &self.0

@@ -4,7 +4,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ferry_types::limits::BODY_BYTES_MAX;
-use ferry_types::{LeaseId, LogIndex, QueueName, TaskId, Timestamp, WorkflowId};
+use ferry_types::{
+    LeaseId, LimitName, LogIndex, QueueName, ScheduleName, TaskId, Timestamp, WorkerName,
+    WorkflowId,
+};
 
 use crate::Rejection;
 use crate::command::{ApiKeySettings, TaskFilter};
@@ -17,7 +20,7 @@ use crate::machine::tables::Schedule;
 use crate::machine::task::Task;
 use crate::machine::workers::Worker;
 use crate::reply::WorkflowView;
-use crate::row::FailureRow;
+use crate::row::{FailureRow, TaskRow};
 use crate::state::StateName;
 use crate::traffic::TrafficView;
 use crate::view::{
@@ -29,6 +32,11 @@ impl Machine {
     /// Returns `None` for a task of a deleted queue, even if the task has not been removed yet.
     pub fn task(&self, id: TaskId) -> Option<TaskView> {
         self.task_view(id, self.known_task(id)?)
+    }
+
+    /// Returns the stored form of a task without its history, for tests that compare whole states.
+    pub fn task_row(&self, id: TaskId) -> Option<TaskRow> {
+        Some(self.known_task(id)?.to_row_without_history(id))
     }
 
     pub fn queue(&self, name: &str) -> Option<QueueView> {
@@ -102,15 +110,15 @@ impl Machine {
         };
         let Found { ids, next, .. } = self.search(&search, is_wanted)?;
         let view = |id: &TaskId| self.task_view(*id, self.tasks.get(*id)?);
-        let views = within_body(ids.iter().filter_map(view), |view| view.row.lists_bytes());
+        let views = within_body(ids.iter().filter_map(view), TaskView::lists_bytes);
         let last = views.last().filter(|_| views.len() < ids.len());
-        let next = last.map(|last| TaskId::new(last.row.id)).or(next);
+        let next = last.map(|last| last.id).or(next);
         Ok((views, next))
     }
 
     pub(crate) fn task_view(&self, id: TaskId, task: &Task) -> Option<TaskView> {
         let queue = self.queues.get(task.queue)?.name.clone();
-        Some(TaskView { queue, row: task.to_row_without_history(id) })
+        Some(TaskView::new(queue, task.to_row_without_history(id)))
     }
 
     fn queue_view(&self, number: u32) -> Option<QueueView> {
@@ -176,7 +184,8 @@ impl Machine {
             let at_ms = task.enqueued_at.as_millis().saturating_add(event.later_ms);
             let (name, state) = (event.event(), event.state());
             if name == EventName::Leased {
-                worker_name = Some(event.worker).filter(|worker| !worker.is_empty());
+                worker_name =
+                    (!event.worker.is_empty()).then(|| WorkerName::from_stored(event.worker));
             }
             // The event that ends a lease also names its worker.
             let worker =
@@ -210,11 +219,7 @@ impl Machine {
         let mut rows: Vec<_> =
             rows.filter(|(_, row)| task_type.is_none_or(|only| row.task_type == only)).collect();
         rows.sort_unstable_by_key(|(_, row)| (Reverse(row.last_at_ms), row.queue, row.slot));
-        let view = |(queue, row): (&QueueName, &FailureRow)| FailureView {
-            queue: queue.clone(),
-            row: row.clone(),
-        };
-        rows.into_iter().take(limit).map(view).collect()
+        rows.into_iter().take(limit).map(failure_view).collect()
     }
 
     pub fn worker(&self, name: &str) -> Option<WorkerView<'_>> {
@@ -280,7 +285,7 @@ impl Machine {
             let depends_on = task.options().into_iter().flat_map(|options| &options.depends_on);
             let depends_on = depends_on.map(|id| self.name_in(first, TaskId::new(*id))).collect();
             let mut task = self.task_view(id, task)?;
-            task.row.clear_lists();
+            task.clear_lists();
             Some(WorkflowTaskView { task, depends_on })
         };
         members.filter_map(view).take(limit).collect()
@@ -344,10 +349,22 @@ const fn api_key_view<'a>((name, settings): (&'a str, &'a ApiKeySettings)) -> Ap
     ApiKeyView { name, settings }
 }
 
+fn failure_view((queue, row): (&QueueName, &FailureRow)) -> FailureView {
+    FailureView {
+        queue: queue.clone(),
+        task_type: Some(row.task_type.clone()).filter(|task_type| !task_type.is_empty()),
+        error: row.error.clone(),
+        count: row.count,
+        first_at: Timestamp::from_millis(row.first_at_ms),
+        last_at: Timestamp::from_millis(row.last_at_ms),
+        last_task: TaskId::new(row.last_task),
+    }
+}
+
 fn schedule_view(name: &str, schedule: &Schedule) -> ScheduleView {
     let schedule = schedule.clone();
     ScheduleView {
-        name: name.into(),
+        name: ScheduleName::from_stored(name),
         settings: schedule.settings,
         generation: schedule.generation,
         next_at: schedule.next_at,
@@ -359,7 +376,8 @@ fn schedule_view(name: &str, schedule: &Schedule) -> ScheduleView {
 }
 
 fn limit_view(name: &str, limit: &Limit) -> LimitView {
-    LimitView { name: name.into(), settings: limit.settings.clone(), leased: limit.leased }
+    let name = LimitName::from_stored(name);
+    LimitView { name, settings: limit.settings.clone(), leased: limit.leased }
 }
 
 fn worker_view(session: u64, worker: &Worker) -> WorkerView<'_> {

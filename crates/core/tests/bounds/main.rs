@@ -85,7 +85,7 @@ impl Node {
     }
 
     fn state(&self, id: u64) -> Option<StateName> {
-        self.machine().task(TaskId::new(id)).map(|view| view.row.state())
+        self.machine().task(TaskId::new(id)).map(|view| view.state)
     }
 }
 

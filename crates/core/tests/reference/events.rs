@@ -2,7 +2,7 @@
 
 use ferry_core::row::TaskEvent;
 use ferry_core::{EventName, HistoryView, StateName};
-use ferry_types::{LogIndex, NodeId, Timestamp};
+use ferry_types::{LogIndex, NodeId, Timestamp, WorkerName};
 
 use super::Reference;
 
@@ -30,7 +30,7 @@ impl Reference {
                 state: row.state(),
                 attempt: row.attempt,
                 node: Some(NodeId::new(node)),
-                worker,
+                worker: worker.map(WorkerName::from_stored),
                 error,
             });
         }

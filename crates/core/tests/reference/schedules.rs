@@ -137,7 +137,7 @@ impl Reference {
     pub(crate) fn schedule_views(&self) -> Vec<ScheduleView> {
         let time = Timestamp::from_millis;
         let view = |schedule: &Schedule| ScheduleView {
-            name: schedule.name.clone(),
+            name: schedule.name.parse().expect("the name is valid"),
             settings: schedule.settings.clone(),
             generation: schedule.generation,
             next_at: schedule.next_at.map(time),

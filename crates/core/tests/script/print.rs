@@ -4,7 +4,7 @@ use ferry_core::reply::{
     Accepted, Done, Enqueued, Lease, OperationResult, SettleOutcome, SettledItem, Swept,
     TaskChanged,
 };
-use ferry_core::row::{EventRow, FailureRow, ReportRow, TaskEvent};
+use ferry_core::row::{EventRow, ReportRow, TaskEvent};
 use ferry_core::{
     Applied, Availability, Change, Effect, FailureView, HistoryView, Machine, Outcome, Rejection,
     Reply, StateName, TaskView,
@@ -256,7 +256,8 @@ fn rows(changes: &[Change]) -> Vec<String> {
 
 /// Formats a task without default values.
 pub(crate) fn task(checked: &CheckedMachine, id: TaskId) -> String {
-    let Some(TaskView { queue, row }) = checked.machine.task(id) else { return "no task".into() };
+    let found = checked.machine.queue_of_task(id).zip(checked.machine.task_row(id));
+    let Some((queue, row)) = found else { return "no task".into() };
     let mut text = format!("{} in {queue} attempt={}", row.state(), row.attempt);
     let details = [
         ("enqueued", Some(time(row.enqueued_at_ms))),
@@ -315,10 +316,11 @@ pub(crate) fn history(machine: &Machine, id: TaskId) -> String {
 }
 
 pub(crate) fn failures(machine: &Machine, task_type: Option<String>) -> String {
-    let failure = |FailureView { queue, row }: FailureView| {
-        let FailureRow { task_type, error, count, last_task, .. } = row;
-        let (first, last) = (time(row.first_at_ms), time(row.last_at_ms));
-        format!("{count} of {task_type:?} in {queue} {error:?} {first}..{last} t{last_task}")
+    let failure = |view: FailureView| {
+        let FailureView { queue, task_type, error, count, first_at, last_at, last_task } = view;
+        let times = format!("{}..{}", time(first_at.as_millis()), time(last_at.as_millis()));
+        let task_type = task_type.unwrap_or_default();
+        format!("{count} of {task_type:?} in {queue} {error:?} {times} {last_task}")
     };
     let failures = machine.failures(task_type.as_deref(), 100, |_| true);
     let text: Vec<String> = failures.into_iter().map(failure).collect();
@@ -365,7 +367,7 @@ pub(crate) fn availability(machine: &Machine, name: &str, worker: Option<&str>) 
 }
 
 pub(crate) fn page((tasks, next): (Vec<TaskView>, Option<TaskId>)) -> String {
-    let task = |task: TaskView| format!("t{} {}", task.row.id, task.row.state());
+    let task = |task: TaskView| format!("{} {}", task.id, task.state);
     let mut text: Vec<String> = tasks.into_iter().map(task).collect();
     text.extend(next.map(|next| format!("more after {next}")));
     if text.is_empty() { "nothing".into() } else { text.join(", ") }

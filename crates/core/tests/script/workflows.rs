@@ -8,9 +8,9 @@
 //! its name runs even if a dependency fails. `f*3` stands for `f0,f1,f2`.
 
 use bytes::Bytes;
-use ferry_core::Machine;
 use ferry_core::command::{NewTask, SubmitWorkflow, Sweep, TaskOptions, Unique, WorkflowTask};
 use ferry_core::reply::{WorkflowCancelled, WorkflowSubmitted, WorkflowView};
+use ferry_core::{Machine, TaskView};
 use ferry_types::{TaskId, WorkflowId};
 
 use super::print::{counts, id_range, time};
@@ -99,14 +99,15 @@ pub(crate) fn graph(machine: &Machine, id: WorkflowId) -> String {
     loop {
         let page = machine.workflow_tasks(id, after, 2);
         let Some(last) = page.last() else { return all.join(" ") };
-        after = Some(TaskId::new(last.task.row.id));
+        after = Some(last.task.id);
         for view in page {
-            let (row, queue) = (view.task.row, view.task.queue);
+            let TaskView { id, queue, state, task_ref, .. } = view.task;
+            let task_ref = task_ref.expect("each task of a workflow has a ref");
             let depends_on = match view.depends_on.is_empty() {
                 true => String::new(),
                 false => format!("<{}", view.depends_on.join(",")),
             };
-            all.push(format!("{queue}:{}{depends_on}=t{},{}", row.task_ref, row.id, row.state()));
+            all.push(format!("{queue}:{task_ref}{depends_on}={id},{state}"));
         }
     }
 }

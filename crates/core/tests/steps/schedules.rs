@@ -33,7 +33,7 @@ impl Firing {
         let at_ms = next_at + self.at_offset;
         let last_ms = at_ms + self.more * INTERVAL;
         Command::Fire(Fire {
-            schedule: view.map_or_else(|| "none".into(), |view| view.name.clone()),
+            schedule: view.map_or_else(|| "none".into(), |view| view.name.to_string()),
             generation: view.map_or(0, |view| view.generation) + self.generation_offset,
             at_ms,
             last_ms,

@@ -18,7 +18,7 @@ pub struct Answer {
 #[derive(Clone, Debug)]
 pub struct LeasedTask {
     pub task: TaskView,
-    /// The payload as JSON text, or as bytes if `task.row.payload_is_bytes` is set.
+    /// The payload as JSON text, or as bytes if `task.payload_is_bytes` is set.
     pub payload: Bytes,
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn api_key_settings(
 }
 
 pub(crate) fn api_key_document(view: ApiKeyView<'_>) -> Option<api::ApiKeyDocument> {
-    Some(api_key_document_after_write(view.name.parse().ok()?, view.settings))
+    Some(api_key_document_after_write(ApiKeyName::from_stored(view.name), view.settings))
 }
 
 /// Returns an API key with these settings.
@@ -45,7 +45,7 @@ pub(crate) fn api_key_document_after_write(
     settings: &command::ApiKeySettings,
 ) -> api::ApiKeyDocument {
     let patterns =
-        |queues: &[String]| queues.iter().filter_map(|queue| queue.parse().ok()).collect();
+        |queues: &[String]| queues.iter().map(|queue| QueuePattern::from_stored(queue)).collect();
     api::ApiKeyDocument {
         api_key,
         secrets: settings.secret_digests.len(),

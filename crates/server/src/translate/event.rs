@@ -12,8 +12,8 @@ use super::task_state;
 
 fn task_change(event: EventName) -> api::TaskChange {
     match event {
-        // Unknown events are rejected when the state is restored.
-        EventName::Unknown | EventName::Enqueued => api::TaskChange::Enqueued,
+        EventName::Unknown => unreachable!("the state machine names every event"),
+        EventName::Enqueued => api::TaskChange::Enqueued,
         EventName::Due => api::TaskChange::Due,
         EventName::Leased => api::TaskChange::Leased,
         EventName::Extended => api::TaskChange::Extended,
@@ -41,24 +41,21 @@ pub(crate) fn history_document(events: Vec<HistoryView>, offset: TimeOffset) -> 
         state: task_state(event.state),
         attempt: event.attempt,
         node: event.node,
-        worker: event.worker.and_then(|worker| worker.parse().ok()),
+        worker: event.worker,
         error: event.error,
     };
     api::TaskHistory { history: events.into_iter().map(item).collect() }
 }
 
-pub(crate) fn failure_document(
-    FailureView { queue, row }: FailureView,
-    offset: TimeOffset,
-) -> api::FailureDocument {
+pub(crate) fn failure_document(view: FailureView, offset: TimeOffset) -> api::FailureDocument {
     api::FailureDocument {
-        queue,
-        task_type: Some(row.task_type).filter(|task_type| !task_type.is_empty()),
-        error: row.error,
-        count: row.count,
-        first_at: offset.real_of_millis(row.first_at_ms),
-        last_at: offset.real_of_millis(row.last_at_ms),
-        last_task: TaskId::new(row.last_task),
+        queue: view.queue,
+        task_type: view.task_type,
+        error: view.error,
+        count: view.count,
+        first_at: offset.real(view.first_at),
+        last_at: offset.real(view.last_at),
+        last_task: view.last_task,
     }
 }
 
@@ -68,10 +65,7 @@ pub(crate) fn event_document(
     row: &EventRow,
     is_included: impl Fn(&QueueName) -> bool,
 ) -> Option<api::EventDocument> {
-    let queues = row.queues.iter().filter_map(|queue| {
-        let name: QueueName = queue.name.parse().ok()?;
-        Some((queue.id, name))
-    });
+    let queues = row.queues.iter().map(|queue| (queue.id, QueueName::from_stored(&*queue.name)));
     let queues: BTreeMap<u32, QueueName> = queues.filter(|(_, name)| is_included(name)).collect();
     let change = |event: &TaskEvent| {
         Some(api::EventChange {

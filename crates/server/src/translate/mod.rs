@@ -1,7 +1,7 @@
 //! Converts between the HTTP API's types and the state machine's types.
 //!
-//! The API types are checked before they are converted. Conversions back cannot fail in practice:
-//! they return `None` for names that the API would have rejected.
+//! The API types are checked before they are converted. Conversions back do not check them
+//! again: the state contains only names that the API has accepted.
 //!
 //! The state has replicated times, and the API has real times. A `TimeOffset` converts between them.
 //! Only the expiry of an API key is stored as real time.
@@ -87,8 +87,8 @@ pub(crate) fn state_name(state: api::TaskState) -> StateName {
 
 fn task_state(state: StateName) -> api::TaskState {
     match state {
-        // Tasks with an unknown state are rejected when the state is restored.
-        StateName::Unknown | StateName::Scheduled => api::TaskState::Scheduled,
+        StateName::Unknown => unreachable!("the state machine names the state of every task"),
+        StateName::Scheduled => api::TaskState::Scheduled,
         StateName::Blocked => api::TaskState::Blocked,
         StateName::Ready => api::TaskState::Ready,
         StateName::Leased => api::TaskState::Leased,
@@ -98,9 +98,4 @@ fn task_state(state: StateName) -> api::TaskState {
         StateName::Cancelled => api::TaskState::Cancelled,
         StateName::Expired => api::TaskState::Expired,
     }
-}
-
-/// Converts the number of a [`StateName`] as it is stored in rows.
-fn stored_state(number: i32) -> api::TaskState {
-    task_state(StateName::try_from(number).unwrap_or(StateName::Unknown))
 }

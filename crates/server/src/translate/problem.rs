@@ -5,9 +5,9 @@ use ferry_core::rejection::{
     TaskNotFound, TooManyApiKeys, TooManyKeys, TooManyLimits, TooManySchedules, TooManyWorkers,
     WrongState,
 };
-use ferry_types::TaskId;
+use ferry_types::{QueueName, TaskId};
 
-use super::{counts, stored_state};
+use super::{counts, task_state};
 
 /// Describes a rejection and what the client can do about it.
 pub(super) fn problem(rejection: &Rejection) -> Problem {
@@ -15,26 +15,29 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
     match rejection {
         Rejection::QueueNotFound(QueueNotFound { queue }) => {
             let problem = with(Code::QueueNotFound, "create the queue or check its name");
+            // This name was never stored, so it may be invalid. The detail contains it anyway.
             Problem { queue: queue.parse().ok(), ..problem }
         }
         Rejection::QueueFull(QueueFull { queue, limit, .. }) => {
             let problem = with(Code::QueueFull, "try again later or raise the limit");
+            let queue = Some(QueueName::from_stored(queue.as_str()));
             let retry_after_ms = Some(1_000);
-            Problem { queue: queue.parse().ok(), limit: Some(*limit), retry_after_ms, ..problem }
+            Problem { queue, limit: Some(*limit), retry_after_ms, ..problem }
         }
         Rejection::QueueNotEmpty(QueueNotEmpty { queue, counts: tasks }) => {
             let problem = with(
                 Code::NotEmpty,
                 "wait for its tasks, purge them, or delete the queue with force=true",
             );
-            Problem { queue: queue.parse().ok(), counts: Some(counts(tasks)), ..problem }
+            let queue = Some(QueueName::from_stored(queue.as_str()));
+            Problem { queue, counts: Some(counts(tasks)), ..problem }
         }
-        Rejection::LeaseLost(LeaseLost { task, state, attempt, .. }) => {
+        Rejection::LeaseLost(lost @ LeaseLost { task, attempt, .. }) => {
             let problem =
                 with(Code::LeaseLost, "stop working on the task; another worker may have it");
             Problem {
                 task: Some(TaskId::new(*task)),
-                state: Some(stored_state(*state)),
+                state: Some(task_state(lost.state())),
                 attempt: Some(*attempt),
                 ..problem
             }
@@ -131,9 +134,9 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
             let field = item.map(|item| format!("tasks[{item}].depends_on"));
             Problem { field, task: Some(TaskId::new(*task)), ..problem }
         }
-        Rejection::WrongState(WrongState { task, state }) => {
+        Rejection::WrongState(wrong @ WrongState { task, .. }) => {
             let problem = with(Code::WrongState, "the operation is not allowed in this state");
-            let state = Some(stored_state(*state));
+            let state = Some(task_state(wrong.state()));
             Problem { task: Some(TaskId::new(*task)), state, ..problem }
         }
     }

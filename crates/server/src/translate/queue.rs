@@ -168,9 +168,9 @@ pub(crate) fn limit_settings(
 
 pub(crate) fn limit_document(view: LimitView) -> Option<api::LimitDocument> {
     let command::LimitSettings { scope, max_concurrency, rate } = view.settings;
-    let queue = scope.queue.and_then(|queue| queue.parse().ok());
+    let queue = scope.queue.map(QueueName::from_stored);
     Some(api::LimitDocument {
-        limit: view.name.parse().ok()?,
+        limit: view.name,
         scope: api::LimitMatch { queue, key: scope.key, task_type: scope.task_type },
         max_concurrency,
         rate: rate.map(rate_document),

@@ -2,6 +2,7 @@ use ferry_api as api;
 use ferry_core::row::Skip;
 use ferry_core::row::TimeOffset;
 use ferry_core::{ScheduleView, command};
+use ferry_types::{QueueName, ScheduleName};
 
 use super::task::{new_task, task_definition};
 
@@ -55,11 +56,11 @@ pub(crate) fn schedule_document(
         reason: skip.reason().as_str().into(),
     };
     Some(api::ScheduleDocument {
-        schedule: view.name.parse().ok()?,
+        schedule: view.name,
         cron,
         timezone,
         every_ms,
-        queue: settings.queue.parse().ok()?,
+        queue: QueueName::from_stored(settings.queue),
         task: task_definition(settings.task),
         overlap: if settings.skips_overlap { api::Overlap::Skip } else { api::Overlap::Allow },
         catch_up,
@@ -73,10 +74,7 @@ pub(crate) fn schedule_document(
 }
 
 /// Returns the schedule that created a task, and the time of the firing.
-pub(super) fn firing_document(
-    firing: command::Firing,
-    offset: TimeOffset,
-) -> Option<api::FiringDocument> {
-    let schedule = firing.schedule.parse().ok()?;
-    Some(api::FiringDocument { schedule, at: offset.real_of_millis(firing.at_ms) })
+pub(super) fn firing_document(firing: command::Firing, offset: TimeOffset) -> api::FiringDocument {
+    let schedule = ScheduleName::from_stored(firing.schedule);
+    api::FiringDocument { schedule, at: offset.real_of_millis(firing.at_ms) }
 }

@@ -11,7 +11,7 @@ use ferry_types::{LeaseId, TaskId};
 use hyper::StatusCode;
 
 use super::task::json_bytes;
-use super::{problem, stored_state};
+use super::{problem, task_state};
 
 /// Returns the command for a dequeue that settles these leases first.
 pub(crate) fn dequeue<'a>(
@@ -82,13 +82,13 @@ pub(crate) fn outcome(lease: LeaseId, item: SettledItem) -> Result<Accepted, Rej
 
 /// Returns the response to an ack, nack or release, or to a `require` in a transaction.
 pub(crate) fn settled(accepted: &Accepted) -> api::Settled {
-    let (task, state) = (TaskId::new(accepted.task), stored_state(accepted.state));
+    let (task, state) = (TaskId::new(accepted.task), task_state(accepted.state()));
     api::Settled { task, state, attempt: accepted.attempt }
 }
 
 /// Returns the response to a `cancel` in a transaction.
 pub(crate) fn settled_row(row: &TaskRow) -> api::Settled {
-    let (task, state) = (TaskId::new(row.id), stored_state(row.state));
+    let (task, state) = (TaskId::new(row.id), task_state(row.state()));
     api::Settled { task, state, attempt: row.attempt }
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn settled_row(row: &TaskRow) -> api::Settled {
 pub(crate) fn extended(accepted: &Accepted, offset: TimeOffset) -> api::Extended {
     api::Extended {
         task: TaskId::new(accepted.task),
-        state: stored_state(accepted.state),
+        state: task_state(accepted.state()),
         attempt: accepted.attempt,
         expires_at: offset.real_of_millis(accepted.expires_at_ms.unwrap_or_default()),
         cancelled: is_cancelled(accepted),
@@ -104,7 +104,7 @@ pub(crate) fn extended(accepted: &Accepted, offset: TimeOffset) -> api::Extended
 }
 
 fn is_cancelled(accepted: &Accepted) -> bool {
-    stored_state(accepted.state) == api::TaskState::Cancelled
+    task_state(accepted.state()) == api::TaskState::Cancelled
 }
 
 /// Returns the outcomes of a list of settlements. `leases` has the same order.
@@ -120,7 +120,7 @@ pub(crate) fn settled_items(
             code: None,
             detail: None,
             task: Some(TaskId::new(accepted.task)),
-            state: Some(stored_state(accepted.state)),
+            state: Some(task_state(accepted.state())),
             attempt: Some(accepted.attempt),
             expires_at: accepted.expires_at_ms.map(|at| offset.real_of_millis(at)),
             cancelled: accepted.expires_at_ms.map(|_| is_cancelled(&accepted)),

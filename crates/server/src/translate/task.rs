@@ -10,12 +10,12 @@ use ferry_core::command::{self, AttemptLimits, Requirements, TaskOptions};
 use ferry_core::reply::Lease;
 use ferry_core::row::ReportRow;
 use ferry_core::row::TimeOffset;
-use ferry_types::{LeaseId, LeaseToken, LogIndex, TaskId, WorkerName, WorkflowId};
+use ferry_types::{LeaseId, LeaseToken, TaskId, WorkerName};
 use serde_json::value::RawValue;
 
 use super::queue::{retry_document, retry_policy};
 use super::schedule::firing_document;
-use super::stored_state;
+use super::task_state;
 
 pub(super) fn json_bytes(json: Box<RawValue>) -> Bytes {
     let text: Box<str> = json.into();
@@ -153,39 +153,33 @@ pub(crate) fn task_document(
     result: Option<Bytes>,
     offset: TimeOffset,
 ) -> TaskDocument {
-    let TaskView { queue, row } = view;
-    let (options, requirements) = (row.options, row.requirements.unwrap_or_default());
-    let id = TaskId::new(row.id);
-    let state = stored_state(row.state);
-    let is_leased = state == TaskState::Leased || row.held;
-    let lease = match (is_leased, row.token, row.expires_at_ms) {
-        (true, Some(token), Some(expires_at)) => Some(LeaseDocument {
-            id: LeaseId { task: id, token: LeaseToken::new(token) },
-            token: LeaseToken::new(token),
-            worker: row.worker.and_then(|worker| worker.parse().ok()),
-            attempt: row.attempt,
-            expires_at: offset.real_of_millis(expires_at),
-        }),
-        _ => None,
-    };
-    let payload = payload.map(|payload| payload_document(&payload, row.payload_is_bytes));
+    let options = view.options;
+    let requirements = view.requirements.unwrap_or_default();
+    let lease = view.lease.map(|lease| LeaseDocument {
+        id: lease.id,
+        token: lease.id.token,
+        worker: lease.worker,
+        attempt: view.attempt,
+        expires_at: offset.real(lease.expires_at),
+    });
+    let payload = payload.map(|payload| payload_document(&payload, view.payload_is_bytes));
     let (payload, payload_base64) = payload.unwrap_or_default();
     let attempt_limits = options.attempt_limits.unwrap_or_default();
     TaskDocument {
-        id,
-        queue,
-        state,
-        priority: u8::try_from(row.priority).unwrap_or(u8::MAX),
-        attempt: row.attempt,
+        id: view.id,
+        queue: view.queue,
+        state: task_state(view.state),
+        priority: view.priority.get(),
+        attempt: view.attempt,
         max_attempts: options.max_attempts,
-        lost_leases: row.lost_leases,
+        lost_leases: view.lost_leases,
         max_lost_leases: attempt_limits.max_lost_leases,
         time_limit_ms: attempt_limits.time_limit_ms,
-        enqueued_at: offset.real_of_millis(row.enqueued_at_ms),
-        run_at: row.run_at_ms.map(|at| offset.real_of_millis(at)),
-        started_at: row.started_at_ms.map(|at| offset.real_of_millis(at)),
-        finished_at: row.finished_at_ms.map(|at| offset.real_of_millis(at)),
-        last_error: row.last_error,
+        enqueued_at: offset.real(view.enqueued_at),
+        run_at: view.run_at.map(|at| offset.real(at)),
+        started_at: view.started_at.map(|at| offset.real(at)),
+        finished_at: view.finished_at.map(|at| offset.real(at)),
+        last_error: view.last_error,
         result: result.and_then(|json| raw_json(&json)),
         report: None,
         payload,
@@ -206,11 +200,11 @@ pub(crate) fn task_document(
         },
         resources: requirements.resources,
         selector: requirements.selector,
-        workflow: row.workflow.map(|first| WorkflowId::new(TaskId::new(first))),
-        task_ref: row.task_ref.parse().ok(),
-        firing: options.firing.and_then(|firing| firing_document(*firing, offset)),
+        workflow: view.workflow,
+        task_ref: view.task_ref,
+        firing: options.firing.map(|firing| firing_document(*firing, offset)),
         lease,
-        index: LogIndex::new(row.index),
+        index: view.index,
         existed: false,
         waits_for: None,
     }

@@ -39,7 +39,7 @@ pub(crate) fn task_waits_for(
     if let Some(hold) = machine.hold_of_task(id) {
         return Some(describe(machine, grants, hold, now));
     }
-    let task = machine.task(id).filter(|task| task.row.state() == StateName::Ready)?;
+    let task = machine.task(id).filter(|task| task.state == StateName::Ready)?;
     no_worker(machine, task.queue.as_str(), now)
 }
 
@@ -127,11 +127,10 @@ fn no_worker(machine: &Machine, queue: &str, now: Timestamp) -> Option<WaitsFor>
 
 /// Returns a task with its worker and the time since its lease began.
 fn running(machine: &Machine, id: TaskId, now: Timestamp) -> String {
-    let row = machine.task(id).map(|task| task.row);
-    let lease = row.and_then(|row| Some((row.worker, row.started_at_ms?)));
-    let Some((worker, started_at)) = lease else { return format!("task {id}") };
-    let time = words(now.saturating_since(Timestamp::from_millis(started_at)));
-    match worker {
+    let lease = machine.task(id).and_then(|task| Some((task.lease, task.started_at?)));
+    let Some((lease, started_at)) = lease else { return format!("task {id}") };
+    let time = words(now.saturating_since(started_at));
+    match lease.and_then(|lease| lease.worker) {
         Some(worker) => format!("task {id}, which worker {worker} has run for {time}"),
         None => format!("task {id}, which has run for {time}"),
     }

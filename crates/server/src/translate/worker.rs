@@ -2,7 +2,7 @@ use ferry_api as api;
 use ferry_core::reply::WorkerStatus;
 use ferry_core::row::TimeOffset;
 use ferry_core::{TaskView, WorkerLeases, WorkerView, command};
-use ferry_types::{LeaseId, LeaseToken, QueueName, TaskId, WorkerName};
+use ferry_types::{QueueName, WorkerName};
 
 /// Checks and converts the settings of a worker.
 pub(crate) fn worker_settings(
@@ -20,7 +20,7 @@ pub(crate) fn worker_settings(
 
 /// Returns a worker without its leases.
 pub(crate) fn worker_document(view: WorkerView<'_>) -> Option<api::WorkerDocument> {
-    let name = view.name.parse().ok()?;
+    let name = WorkerName::from_stored(view.name);
     let load = api::WorkerLoad { slots: view.held.len() as u64, resources: view.used.clone() };
     let document = idle_worker(name, view.session, view.settings.clone());
     let registered = view.is_registered();
@@ -56,12 +56,11 @@ fn idle_worker(
     session: u64,
     settings: command::WorkerSettings,
 ) -> api::WorkerDocument {
-    let queue = |name: String| name.parse::<QueueName>().ok();
     api::WorkerDocument {
         worker,
         registered: false,
         session,
-        queues: settings.queues.into_iter().filter_map(queue).collect(),
+        queues: settings.queues.into_iter().map(QueueName::from_stored).collect(),
         slots: settings.slots,
         resources: settings.resources,
         labels: settings.labels,
@@ -75,13 +74,11 @@ fn idle_worker(
 
 /// Returns the lease of a task, or `None` if the task is not leased.
 pub(crate) fn worker_lease(view: &TaskView, offset: TimeOffset) -> Option<api::WorkerLease> {
-    let task = TaskId::new(view.row.id);
-    let lease = LeaseId { task, token: LeaseToken::new(view.row.token?) };
     Some(api::WorkerLease {
-        lease,
-        task,
+        lease: view.lease.as_ref()?.id,
+        task: view.id,
         queue: view.queue.clone(),
-        task_type: view.row.options.task_type.clone(),
-        started_at: view.row.started_at_ms.map(|at| offset.real_of_millis(at)),
+        task_type: view.options.task_type.clone(),
+        started_at: view.started_at.map(|at| offset.real(at)),
     })
 }

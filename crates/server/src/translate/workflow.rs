@@ -1,10 +1,10 @@
 use ferry_api as api;
+use ferry_core::WorkflowTaskView;
 use ferry_core::reply::WorkflowView;
 use ferry_core::row::TimeOffset;
-use ferry_core::{TaskView, WorkflowTaskView};
 use ferry_types::{TaskId, WorkflowId};
 
-use super::{counts, stored_state};
+use super::{counts, task_state};
 
 /// Returns the state and the progress of a workflow. Deleted tasks count as finished.
 pub(crate) fn workflow_status(view: &WorkflowView, offset: TimeOffset) -> api::WorkflowStatus {
@@ -31,13 +31,13 @@ pub(crate) fn workflow_status(view: &WorkflowView, offset: TimeOffset) -> api::W
 
 /// Returns a task as a node of the workflow's graph.
 pub(crate) fn graph_task(view: WorkflowTaskView) -> Option<api::GraphTask> {
-    let WorkflowTaskView { task: TaskView { queue, row }, depends_on } = view;
+    let WorkflowTaskView { task, depends_on } = view;
     Some(api::GraphTask {
-        task_ref: row.task_ref.parse().ok()?,
-        id: TaskId::new(row.id),
-        queue,
-        state: stored_state(row.state),
-        attempt: row.attempt,
+        task_ref: task.task_ref?,
+        id: task.id,
+        queue: task.queue,
+        state: task_state(task.state),
+        attempt: task.attempt,
         depends_on,
     })
 }

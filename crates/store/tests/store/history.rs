@@ -8,7 +8,7 @@ use ferry_core::command::{
 };
 use ferry_core::{Change, Command, Direction, Entry, Machine, Proposal, Reply, TaskView};
 use ferry_store::{LogId, Membership, State};
-use ferry_types::{LogIndex, NodeId, TaskId};
+use ferry_types::{LogIndex, NodeId};
 
 use crate::writer;
 
@@ -123,12 +123,12 @@ impl History {
         let audits = state.audit(u64::MAX, usize::MAX).expect("read the audit log");
         assert!(audits.iter().map(|row| row.number).eq((1..=self.machine.last_audit()).rev()));
         assert!(audits.iter().all(|row| row.audit == audit(row.index)), "{audits:?}");
-        for TaskView { row, .. } in expected {
-            let id = TaskId::new(row.id);
+        for TaskView { id, finished_at, .. } in expected {
+            assert_eq!(machine.task_row(id), self.machine.task_row(id));
             let payload = state.payloads(&[id]).expect("read a payload").remove(0);
-            assert_eq!(payload, Some(payload_of(row.id)), "the payload of {id}");
+            assert_eq!(payload, Some(payload_of(id.get())), "the payload of {id}");
             let result = state.result(id).expect("read a result");
-            assert_eq!(result.is_some(), row.finished_at_ms.is_some(), "the result of {id}");
+            assert_eq!(result.is_some(), finished_at.is_some(), "the result of {id}");
         }
     }
 }

@@ -262,7 +262,7 @@ impl Enqueued {
         if self.state() != StateName::Unknown {
             row.state = self.state;
         }
-        TaskView { queue, row }
+        TaskView::new(queue, row)
     }
 }
 

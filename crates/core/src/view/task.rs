@@ -1,0 +1,91 @@
+//! A task as queries return it.
+
+use ferry_types::{
+    LeaseId, LeaseToken, LogIndex, Priority, QueueName, TaskId, TaskRef, Timestamp, WorkerName,
+    WorkflowId,
+};
+
+use crate::command::{Requirements, TaskOptions};
+use crate::footprint::{clear_lists, lists_bytes};
+use crate::row::TaskRow;
+use crate::state::StateName;
+
+/// A task without its payload, result, report and history. The fields are described in [`TaskRow`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct TaskView {
+    pub id: TaskId,
+    pub queue: QueueName,
+    pub state: StateName,
+    pub priority: Priority,
+    pub attempt: u32,
+    pub lost_leases: u32,
+    pub payload_bytes: u64,
+    pub payload_is_bytes: bool,
+    pub has_report: bool,
+    pub enqueued_at: Timestamp,
+    pub run_at: Option<Timestamp>,
+    pub started_at: Option<Timestamp>,
+    pub finished_at: Option<Timestamp>,
+    pub last_error: Option<String>,
+    /// The current lease. A cancelled task keeps it until the lease ends.
+    pub lease: Option<TaskLease>,
+    pub options: TaskOptions,
+    pub requirements: Option<Requirements>,
+    pub workflow: Option<WorkflowId>,
+    pub task_ref: Option<TaskRef>,
+    pub index: LogIndex,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskLease {
+    pub id: LeaseId,
+    pub worker: Option<WorkerName>,
+    pub expires_at: Timestamp,
+}
+
+impl TaskView {
+    /// Converts a row that the state machine has produced, such as the one in a reply.
+    pub fn new(queue: QueueName, row: TaskRow) -> Self {
+        let id = TaskId::new(row.id);
+        let state = row.state();
+        let priority = u8::try_from(row.priority).ok().and_then(Priority::new);
+        let has_lease = state == StateName::Leased || row.held;
+        let lease = row.token.zip(row.expires_at_ms).filter(|_| has_lease);
+        Self {
+            id,
+            queue,
+            state,
+            priority: priority.expect("rows are written from tasks, whose priority is valid"),
+            attempt: row.attempt,
+            lost_leases: row.lost_leases,
+            payload_bytes: row.payload_bytes,
+            payload_is_bytes: row.payload_is_bytes,
+            has_report: row.has_report,
+            enqueued_at: Timestamp::from_millis(row.enqueued_at_ms),
+            run_at: row.run_at_ms.map(Timestamp::from_millis),
+            started_at: row.started_at_ms.map(Timestamp::from_millis),
+            finished_at: row.finished_at_ms.map(Timestamp::from_millis),
+            last_error: row.last_error,
+            lease: lease.map(|(token, expires_at_ms)| TaskLease {
+                id: LeaseId { task: id, token: LeaseToken::new(token) },
+                worker: row.worker.map(WorkerName::from_stored),
+                expires_at: Timestamp::from_millis(expires_at_ms),
+            }),
+            options: row.options,
+            requirements: row.requirements,
+            workflow: row.workflow.map(|first| WorkflowId::new(TaskId::new(first))),
+            task_ref: row.workflow.map(|_| TaskRef::from_stored(row.task_ref)),
+            index: LogIndex::new(row.index),
+        }
+    }
+
+    /// Returns the memory of the labels, locks, dependencies and requirements, in bytes.
+    pub fn lists_bytes(&self) -> u64 {
+        lists_bytes(&self.options, self.requirements.as_ref())
+    }
+
+    /// Leaves out the labels, locks, dependencies and requirements.
+    pub fn clear_lists(&mut self) {
+        clear_lists(&mut self.options, &mut self.requirements);
+    }
+}
