@@ -340,7 +340,7 @@ impl<'a> DequeueOperation<'a> {
         let worker = self.dequeue.worker.as_ref();
         let document = |LeasedTask { task, payload }| {
             // Both lists have the same order. `leased` lacks tasks that have been deleted.
-            let lease = leases.find(|lease| lease.task == task.row.id)?;
+            let lease = leases.find(|lease| lease.task == task.id.get())?;
             Some(translate::leased_task_document(task, payload, lease, worker, offset))
         };
         let tasks = leased.into_iter().filter_map(document).collect();

@@ -31,10 +31,10 @@ pub(crate) async fn find_tasks(
         found.extend(views);
         if found.len() > page.limit {
             found.truncate(page.limit);
-            next = found.last().map(|view| TaskId::new(view.row.id));
+            next = found.last().map(|view| view.id);
             break index;
         }
-        let bytes: u64 = found.iter().map(|view| view.row.lists_bytes()).sum();
+        let bytes: u64 = found.iter().map(|view| view.lists_bytes()).sum();
         if next.is_none() || searched >= PAYLOADS_SEARCHED_MAX || bytes >= BODY_BYTES_MAX as u64 {
             break index;
         }
@@ -86,7 +86,7 @@ async fn with_payload(
         let finder = memmem::Finder::new(&text);
         // One payload at a time, because they can be large.
         views.retain(|view| {
-            let payloads = reader.payloads(&[TaskId::new(view.row.id)]);
+            let payloads = reader.payloads(&[view.id]);
             let mut payloads = payloads.into_iter().flatten().flatten();
             payloads.any(|payload| finder.find(&payload).is_some())
         });

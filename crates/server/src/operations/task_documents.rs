@@ -32,16 +32,15 @@ pub(crate) async fn task_documents(
     // The state in memory can be slightly ahead of the disk.
     reader.applied(index, request.timeout).await?;
     let read = move || {
-        let ids: Vec<TaskId> =
-            views[..fitting(&views)].iter().map(|view| TaskId::new(view.row.id)).collect();
+        let ids: Vec<TaskId> = views[..fitting(&views)].iter().map(|view| view.id).collect();
         let payloads = reader.payloads(&ids).ok()?;
         let mut documents = Vec::with_capacity(ids.len());
         let offset = reader.time_offset();
         let mut bytes = 0;
         for ((view, id), payload) in views.into_iter().zip(ids).zip(payloads) {
-            let has_result = view.row.state == StateName::Succeeded as i32;
+            let has_result = view.state == StateName::Succeeded;
             let result = if has_result { reader.result(id).ok()? } else { None };
-            let report = if view.row.has_report { reader.report(id).ok()? } else { None };
+            let report = if view.has_report { reader.report(id).ok()? } else { None };
             let report = report.map(|row| translate::report_document(row, offset));
             bytes += payload.as_ref().map_or(0, Bytes::len) + result.as_ref().map_or(0, Bytes::len);
             bytes += report.as_ref().map_or(0, log_bytes);
@@ -66,7 +65,7 @@ fn log_bytes(report: &ReportDocument) -> usize {
 fn fitting(views: &[TaskView]) -> usize {
     let mut bytes = 0;
     let first_beyond = views.iter().position(|view| {
-        bytes += view.row.payload_bytes + view.row.lists_bytes();
+        bytes += view.payload_bytes + view.lists_bytes();
         bytes > limits::BODY_BYTES_MAX as u64
     });
     first_beyond.map_or(views.len(), |count| count.max(1))

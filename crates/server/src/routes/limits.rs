@@ -26,7 +26,7 @@ pub(super) async fn put(
         Ok((PutLimit { limit: limit.as_str().into(), settings: settings.clone() }, settings))
     };
     let (applied, put, settings) = propose_with(&services, &request, build).await?;
-    let view = LimitView { name: limit.as_str().to_owned(), settings, leased: put.leased };
+    let view = LimitView { name: limit, settings, leased: put.leased };
     Ok(applied.created_or_ok(put.created, &translate::limit_document(view)))
 }
 
@@ -64,5 +64,5 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
     };
     let select =
         |machine: &Machine, _: &Grants<'_>, after: Option<&str>, max| machine.limits(after, max);
-    respond_with_page(&services, &request, select, |view| &view.name, render).await
+    respond_with_page(&services, &request, select, |view| view.name.as_str(), render).await
 }

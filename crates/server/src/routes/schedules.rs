@@ -72,7 +72,7 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
             .filter(|(_, queue)| grants.allows(Permission::Read, queue));
         readable.take(max).filter_map(|(name, _)| machine.schedule(name)).collect()
     };
-    respond_with_page(&services, &request, select, |view| &view.name, render).await
+    respond_with_page(&services, &request, select, |view| view.name.as_str(), render).await
 }
 
 /// Builds the command, including the first firing after the current time.
@@ -97,7 +97,7 @@ fn put_schedule(
 /// Returns the schedule in its state after the command.
 fn view_after_put(put: PutSchedule, reply: &SchedulePut) -> ScheduleView {
     ScheduleView {
-        name: put.schedule,
+        name: ScheduleName::from_stored(put.schedule),
         settings: put.settings,
         generation: 0,
         next_at: reply.next_at_ms.map(Timestamp::from_millis),

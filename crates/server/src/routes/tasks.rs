@@ -62,7 +62,7 @@ pub(super) async fn enqueue(
             let replaces = |unique: &Unique| unique.on_conflict() == OnConflict::Replace;
             let payload =
                 task.options.unique.as_deref().is_some_and(replaces).then_some(task.payload);
-            let view = TaskView { queue, row: *row };
+            let view = TaskView::new(queue, *row);
             let document = changed_task(&services, &request, applied.index, view, payload).await?;
             TaskDocument { existed: true, ..document }
         }
@@ -301,7 +301,7 @@ async fn propose_change<C: TypedCommand<Reply = Box<TaskChanged>>>(
     let (applied, changed, payload) = propose_with(services, request, build).await?;
     let TaskChanged { queue, row } = *changed;
     let queue = queue.parse().map_err(|_| ApiError::outcome_unknown())?;
-    let view = TaskView { queue, row };
+    let view = TaskView::new(queue, row);
     let document = changed_task(services, request, applied.index, view, payload).await?;
     Ok(applied.json(StatusCode::OK, &document))
 }
@@ -316,11 +316,8 @@ async fn changed_task(
 ) -> Result<TaskDocument, ApiError> {
     // With their payloads and lists, the response to a small request with many writes could have a
     // gigabyte.
-    if request
-        .part_of
-        .is_some_and(|writes| view.row.lists_bytes() > (BODY_BYTES_MAX / writes) as u64)
-    {
-        view.row.clear_lists();
+    if request.part_of.is_some_and(|writes| view.lists_bytes() > (BODY_BYTES_MAX / writes) as u64) {
+        view.clear_lists();
     }
     if payload.is_some() || request.part_of.is_some() {
         return Ok(translate::task_document(view, payload, None, services.replica.time_offset()));

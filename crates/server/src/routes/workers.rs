@@ -84,7 +84,7 @@ async fn unregistered(
         let rejected = |rejection| ApiError::rejected(&rejection, index);
         let (views, next) = found.map_err(rejected)?;
         tasks.extend(views.into_iter().map(|mut view| {
-            view.row.clear_lists();
+            view.clear_lists();
             view
         }));
         if next.is_some() && tasks.len() < PAGE_MAX {

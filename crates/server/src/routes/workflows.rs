@@ -92,7 +92,7 @@ pub(super) async fn get(
         let view = view.ok_or_else(|| Rejection::WorkflowNotFound(not_found()))?;
         let has_more = tasks.len() > page.limit;
         tasks.truncate(page.limit);
-        let last = tasks.last().filter(|_| has_more).map(|last| TaskId::new(last.task.row.id));
+        let last = tasks.last().filter(|_| has_more).map(|last| last.task.id);
         let tasks = tasks.into_iter().filter_map(translate::graph_task).collect();
         Ok(WorkflowDocument {
             status: translate::workflow_status(&view, services.replica.time_offset()),

@@ -114,7 +114,7 @@ async fn move_calendars(replica: &Replica, offset: TimeOffset) -> bool {
             (schedules, machine.now())
         });
         let Some(last) = schedules.last() else { break };
-        after = Some(last.name.clone());
+        after = Some(last.name.to_string());
         let now = replica.now().max(applied_at);
         let moves = schedules.into_iter().filter_map(|view| plan::plan_move(view, now, offset));
         let results = join_all(moves.map(|fire| propose(replica, fire))).await;
@@ -165,7 +165,7 @@ fn due_firings(replica: &Replica, now: Timestamp) -> Vec<Fire> {
         match plan::plan_firings(&schedule, now, remaining.min(FIRINGS_PER_SCHEDULE_MAX), offset) {
             Ok(planned) => firings.extend(planned),
             Err(error) => {
-                tracing::warn!(schedule = schedule.name, %error, "schedule is invalid");
+                tracing::warn!(schedule = schedule.name.as_str(), %error, "schedule is invalid");
             }
         }
     }

@@ -30,9 +30,10 @@ pub(super) fn plan_firings(
         let last =
             if missed && !catches_up_all { occurrences.last_before(at, missed_before) } else { at };
         next = occurrences.next_after(last);
-        let jitter = Duration::from_millis(jitter(&schedule.name, last, settings.jitter_ms));
+        let jitter =
+            Duration::from_millis(jitter(schedule.name.as_str(), last, settings.jitter_ms));
         due.push(Fire {
-            schedule: schedule.name.clone(),
+            schedule: schedule.name.to_string(),
             generation: schedule.generation,
             at_ms: at.as_millis(),
             last_ms: last.as_millis(),
@@ -56,7 +57,7 @@ pub(super) fn plan_move(
     let planned = schedule.next_at.filter(|at| *at > now)?;
     let next = Occurrences::parse(recurrence, offset).ok()?.next_after(now)?;
     (next != planned).then(|| Fire {
-        schedule: schedule.name,
+        schedule: schedule.name.into(),
         generation: schedule.generation,
         at_ms: planned.as_millis(),
         next_at_ms: Some(next.as_millis()),
@@ -90,7 +91,7 @@ mod tests {
     /// Returns a schedule that fires every second.
     fn schedule(catch_up: CatchUp, resumed_at_ms: u64) -> ScheduleView {
         ScheduleView {
-            name: "tick".into(),
+            name: "tick".parse().expect("the name is valid"),
             settings: ScheduleSettings {
                 recurrence: Some(Recurrence::EveryMs(1_000)),
                 queue: "mail".into(),

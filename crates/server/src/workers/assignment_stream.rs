@@ -164,7 +164,7 @@ impl AssignmentStream {
         // The state in memory can be slightly ahead of the disk.
         self.replica.applied(index, KEEP_ALIVE_INTERVAL).await.ok()?;
         let reader = self.replica.clone();
-        let ids: Vec<TaskId> = views.iter().map(|view| TaskId::new(view.row.id)).collect();
+        let ids: Vec<TaskId> = views.iter().map(|view| view.id).collect();
         let payloads = tokio::task::spawn_blocking(move || reader.payloads(&ids)).await;
         // If the disk fails, the node stops anyway.
         let payloads = payloads.ok()?.ok()?;

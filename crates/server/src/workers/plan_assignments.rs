@@ -167,7 +167,7 @@ mod tests {
         ApiKeySettings, Assign, BestFit, Command, Enqueue, Entry, LeastLoaded, NewTask, Proposal,
         PutApiKey, PutQueue, PutWorker, QueueSettings, WorkerSettings,
     };
-    use ferry_types::{LeaseId, LeaseToken, LogIndex, TaskId};
+    use ferry_types::{LeaseId, LeaseToken, LogIndex};
 
     use super::*;
 
@@ -279,9 +279,9 @@ mod tests {
         assert!(chosen(&machine, &streams).is_empty(), "full workers must not get tasks");
         let held = machine.worker("a").expect("the worker is registered").held;
         let lease = held.first().and_then(|id| machine.task(*id)).expect("the worker has tasks");
-        let token = LeaseToken::new(lease.row.token.expect("the task is leased"));
+        let token = lease.lease.as_ref().expect("the task is leased").id.token;
         let ending = |token| {
-            let lease = LeaseId { task: TaskId::new(lease.row.id), token };
+            let lease = LeaseId { task: lease.id, token };
             PendingChanges { ending_leases: BTreeSet::from([lease]), ..PendingChanges::default() }
         };
         assert_eq!(planned_workers(&machine, &streams, &ending(token)), ["a"]);

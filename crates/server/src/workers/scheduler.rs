@@ -139,7 +139,7 @@ fn send_leases(
         let Some(AssignmentOutcome::Leased(lease)) = &item.outcome else { continue };
         assigned += 1;
         // Both lists have the same order. `leased` lacks tasks that have been deleted.
-        let Some(task) = leased.next_if(|leased| leased.task.row.id == lease.task) else {
+        let Some(task) = leased.next_if(|leased| leased.task.id.get() == lease.task) else {
             continue;
         };
         let worker = &assignment.to.worker;
