@@ -1,11 +1,10 @@
 //! Compares the formulas with simulated queues.
 
-mod distribution;
 mod queue;
-use distribution::Distribution;
-use fastrand::Rng;
+mod random;
 use ferry_forecast::Station;
 use queue::{Outcome, Source, simulate};
+use random::{Distribution, Random};
 
 /// Mean service time in milliseconds.
 const MEAN: f64 = 200.0;
@@ -26,7 +25,7 @@ fn source(utilisation: f64, servers: u32) -> Source {
 fn run(source: &Source, servers: u32, tasks: u64) -> Outcome {
     let seed = 20_260_101;
     println!("seed {seed}");
-    simulate(source, servers, tasks, &mut Rng::with_seed(seed))
+    simulate(source, servers, tasks, &mut Random::new(seed))
 }
 
 fn assert_near(forecast: f64, observed: f64, tolerance: f64, what: &str) {

@@ -1,8 +1,6 @@
 use ferry_forecast::{Observed, Sums};
 
-use fastrand::Rng;
-
-use crate::distribution::Distribution;
+use crate::random::{Distribution, Random};
 
 /// Arrivals and service times. Times are in milliseconds.
 pub(crate) struct Source {
@@ -33,14 +31,14 @@ impl Outcome {
 
 /// Simulates a queue that serves tasks in order of arrival. Times are rounded to milliseconds, as
 /// in the log.
-pub(crate) fn simulate(source: &Source, servers: u32, tasks: u64, random: &mut Rng) -> Outcome {
+pub(crate) fn simulate(source: &Source, servers: u32, tasks: u64, random: &mut Random) -> Outcome {
     let mut free_at = vec![0.0_f64; servers as usize];
     let mut observed = Observed::default();
     let (mut now, mut last, mut batch) = (0.0, None, 0);
     let mut waits = Vec::new();
     for task in 0..tasks {
         if task % source.batch == 0 {
-            now += source.gaps.draw(source.gap, random);
+            now += random.time(source.gaps, source.gap);
         }
         let stamp = now as u64;
         match last {
@@ -56,7 +54,7 @@ pub(crate) fn simulate(source: &Source, servers: u32, tasks: u64, random: &mut R
         let next_free =
             free_at.iter_mut().min_by(|a, b| a.total_cmp(b)).expect("there are servers");
         let start = next_free.max(now);
-        *next_free = start + source.services.draw(source.service, random);
+        *next_free = start + random.time(source.services, source.service);
         add(&mut observed.services, *next_free as u64 - start as u64);
         add(&mut observed.waits, start as u64 - stamp);
         waits.push(start as u64 - stamp);
