@@ -36,9 +36,8 @@ pub(crate) fn applied(applied: &Applied, deadline: Option<Timestamp>) -> String 
         });
     }
     text.extend(deadline.map(|at| format!("deadline {}", time(at.as_millis()))));
-    let rows = rows(&applied.changes);
-    let rows = if rows.is_empty() { String::new() } else { format!(" | {}", rows.join(", ")) };
-    text.join("; ") + &rows
+    let rows = rows(&applied.changes).join(", ");
+    if rows.is_empty() { text.join("; ") } else { format!("{} | {rows}", text.join("; ")) }
 }
 
 fn outcome(outcome: &Outcome) -> String {
