@@ -12,6 +12,7 @@ mod budget;
 mod commands;
 mod driver;
 mod operation;
+mod random;
 mod sequences;
 mod shape;
 
@@ -19,9 +20,9 @@ use std::ops::Range;
 
 use budget::assert_linear;
 use driver::{Driver, Records};
-use fastrand::Rng;
 use operation::Operation;
-use shape::{Shape, pick};
+use random::Random;
+use shape::Shape;
 
 const SEEDS: Range<u64> = 0..24;
 
@@ -48,10 +49,10 @@ fn check(name: &str, shape: Shape, records: &mut Records, test: impl Fn(&Shape, 
 fn random_entries_stay_within_the_budget() {
     let mut records = Records::default();
     for seed in seeds() {
-        let mut random = Rng::with_seed(seed);
+        let mut random = Random::new(seed);
         let shape = Shape::draw(&mut random);
         let mut operations: Vec<_> = (0..4).map(|_| Operation::draw(&mut random)).collect();
-        operations.push(pick(&mut random, &Operation::REMOVALS));
+        operations.push(random.pick(&Operation::REMOVALS));
         println!("seed {seed}: {shape:?}, {operations:?}");
         check(&format!("seed {seed}"), shape, &mut records, |shape, driver| {
             operations.iter().for_each(|operation| operation.run(shape, driver));

@@ -1,6 +1,5 @@
 //! Operations that affect many tasks, or one task many times.
 
-use fastrand::Rng;
 use ferry_core::Command;
 use ferry_core::command::{
     Ack, Action, Cancel, CancelWorkflow, DeleteQueue, Dequeue, Enqueue, Extend, LeaseAck, Nack,
@@ -14,7 +13,8 @@ use crate::commands::{
     unique,
 };
 use crate::driver::Driver;
-use crate::shape::{Shape, WORKER, pick};
+use crate::random::Random;
+use crate::shape::{Shape, WORKER};
 
 /// Number of dequeues that lease a batch.
 const DEQUEUES: usize = 20;
@@ -65,19 +65,30 @@ impl Operation {
     pub(crate) const REMOVALS: [Self; 4] =
         [Self::Expire, Self::Purge, Self::CancelAll, Self::DeleteQueues];
 
-    pub(crate) fn draw(random: &mut Rng) -> Self {
+    pub(crate) fn draw(random: &mut Random) -> Self {
         use Ending::{Ack, DieAndRedrive, DieAndRetry, Extend, Nack, Release, RolledBackAck};
-        let endings = [Ack, Nack, Release, Extend, RolledBackAck, DieAndRetry, DieAndRedrive];
-        let work = Self::Work(pick(random, &endings));
+        let work = Self::Work(random.pick(&[
+            Ack,
+            Nack,
+            Release,
+            Extend,
+            RolledBackAck,
+            DieAndRetry,
+            DieAndRedrive,
+        ]));
         let conflicts = Self::Conflicts {
-            on_conflict: pick(random, &[OnConflict::Return, OnConflict::Replace]),
-            is_spread: random.bool(),
-            form: pick(random, &[Form::Commands, Form::Transaction, Form::RolledBack]),
+            on_conflict: random.pick(&[OnConflict::Return, OnConflict::Replace]),
+            is_spread: random.flag(),
+            form: random.pick(&[Form::Commands, Form::Transaction, Form::RolledBack]),
         };
-        let cancel = Self::CancelLast { rolls_back: random.bool() };
-        let rare = pick(random, &[Self::Prioritize, Self::CancelWorkflow]);
-        let other = pick(random, &[rare, Self::ToggleFair]);
-        pick(random, &[work, work, work, conflicts, conflicts, conflicts, cancel, other, other])
+        let cancel = Self::CancelLast { rolls_back: random.flag() };
+        let other = random.pick(&[
+            Self::Prioritize,
+            Self::CancelWorkflow,
+            Self::ToggleFair,
+            Self::ToggleFair,
+        ]);
+        random.pick(&[work, work, work, conflicts, conflicts, conflicts, cancel, other, other])
     }
 
     pub(crate) fn run(self, shape: &Shape, driver: &mut Driver<'_>) {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use fastrand::Rng;
 use ferry_core::Command;
 use ferry_core::command::{LimitScope, LimitSettings, NewTask, OnConflict, PutLimit, Requirements};
 use ferry_types::limits::{
@@ -14,6 +13,7 @@ use prost::Message;
 
 use crate::commands::{HOUR_MS, enqueue, fan_in, full_labels, put_worker, task, text, unique};
 use crate::driver::Driver;
+use crate::random::Random;
 
 /// Number of locks, labels and dependencies in a state. It keeps the test short.
 const ITEMS_MAX: usize = 200_000;
@@ -83,7 +83,7 @@ impl Shape {
         has_small_tables: false,
     };
 
-    pub(crate) fn draw(random: &mut Rng) -> Self {
+    pub(crate) fn draw(random: &mut Random) -> Self {
         let widest = WORKFLOW_DEPENDENCIES_MAX / WORKFLOW_TASKS_MAX;
         let relations = [
             Relation::FanOut(1),
@@ -95,17 +95,17 @@ impl Shape {
         let shape = Self {
             tasks: WORKFLOW_TASKS_MAX,
             batch: OPERATIONS_MAX,
-            locks: pick(random, &[0, 1, 20, LOCKS_MAX, LOCKS_MAX]),
-            lock_sets: pick(random, &[1, 1, 10, usize::MAX]),
-            class: pick(random, &[Class::Type, Class::Selector, Class::Resources, Class::Queue]),
-            classes: pick(random, &[1, LOCK_CLASSES_MAX, QUEUES_MAX, QUEUES_MAX]),
-            keys: pick(random, &[0, 0, 10, usize::MAX]),
-            has_labels: random.bool(),
-            text_bytes: pick(random, &[1, KEY_BYTES_MAX]),
-            relation: if random.bool() { pick(random, &relations) } else { Relation::None },
-            limits: if random.bool() { pick(random, &limits) } else { Limits::None },
-            has_idempotency_keys: random.bool(),
-            has_small_tables: random.bool(),
+            locks: random.pick(&[0, 1, 20, LOCKS_MAX, LOCKS_MAX]),
+            lock_sets: random.pick(&[1, 1, 10, usize::MAX]),
+            class: random.pick(&[Class::Type, Class::Selector, Class::Resources, Class::Queue]),
+            classes: random.pick(&[1, LOCK_CLASSES_MAX, QUEUES_MAX, QUEUES_MAX]),
+            keys: random.pick(&[0, 0, 10, usize::MAX]),
+            has_labels: random.flag(),
+            text_bytes: random.pick(&[1, KEY_BYTES_MAX]),
+            relation: if random.flag() { random.pick(&relations) } else { Relation::None },
+            limits: if random.flag() { random.pick(&limits) } else { Limits::None },
+            has_idempotency_keys: random.flag(),
+            has_small_tables: random.flag(),
         };
         let dependencies = match shape.relation {
             Relation::None => 0,
@@ -210,8 +210,4 @@ impl Shape {
             Requirements::new(resources.into_iter().collect(), selector.into_iter().collect());
         task
     }
-}
-
-pub(crate) fn pick<T: Copy>(random: &mut Rng, values: &[T]) -> T {
-    values[random.usize(..values.len())]
 }
