@@ -30,7 +30,6 @@ mod run;
 mod schedules;
 mod shares;
 mod state;
-#[expect(dead_code, reason = "`TaskSearch::PARAMETERS` has no user")]
 mod translate;
 mod waiters;
 mod workers;

@@ -46,7 +46,7 @@ pub(super) async fn get(
     request: ApiRequest,
 ) -> Result<Response, Exit> {
     let select = |machine: &Machine, _: &Grants<'_>| {
-        Ok(machine.api_key(api_key.as_str()).and_then(translate::api_key_document))
+        Ok(machine.api_key(api_key.as_str()).map(translate::api_key_document))
     };
     let not_found = || ApiKeyNotFound { api_key: api_key.as_str().into() };
     respond(&services, &request, select, |document| {
@@ -70,7 +70,7 @@ pub(super) async fn delete(
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let select = |machine: &Machine, _: &Grants<'_>, after: Option<&str>, max| {
         let views = machine.api_keys(after, max);
-        views.into_iter().filter_map(translate::api_key_document).collect()
+        views.into_iter().map(translate::api_key_document).collect()
     };
     let render = |api_keys, next_page_token| ApiKeyList { api_keys, next_page_token };
     respond_with_page(

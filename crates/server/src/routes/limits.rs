@@ -39,7 +39,7 @@ pub(super) async fn get(
     let select = |machine: &Machine, _: &Grants<'_>| Ok(machine.limit(limit.as_str()));
     let not_found = || LimitNotFound { limit: limit.as_str().into() };
     respond(&services, &request, select, |view| {
-        let document = view.and_then(translate::limit_document);
+        let document = view.map(translate::limit_document);
         document.ok_or_else(|| Rejection::LimitNotFound(not_found()))
     })
     .await
@@ -59,7 +59,7 @@ pub(super) async fn delete(
 /// `GET /v1/limits`.
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let render = |views: Vec<LimitView>, next_page_token| {
-        let limits = views.into_iter().filter_map(translate::limit_document).collect();
+        let limits = views.into_iter().map(translate::limit_document).collect();
         LimitList { limits, next_page_token }
     };
     let select =

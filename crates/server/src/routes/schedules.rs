@@ -41,8 +41,8 @@ pub(super) async fn get(
     };
     let not_found = || ScheduleNotFound { schedule: schedule.as_str().into() };
     respond(&services, &request, select, |view| {
-        let document = view
-            .and_then(|view| translate::schedule_document(view, services.replica.time_offset()));
+        let document =
+            view.map(|view| translate::schedule_document(view, services.replica.time_offset()));
         document.ok_or_else(|| Rejection::ScheduleNotFound(not_found()))
     })
     .await
@@ -63,7 +63,7 @@ pub(super) async fn delete(
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let render = |views: Vec<ScheduleView>, next_page_token| {
         let document = |view| translate::schedule_document(view, services.replica.time_offset());
-        let schedules = views.into_iter().filter_map(document).collect();
+        let schedules = views.into_iter().map(document).collect();
         ScheduleList { schedules, next_page_token }
     };
     let select = |machine: &Machine, grants: &Grants<'_>, after: Option<&str>, max| {

@@ -51,7 +51,7 @@ pub(super) async fn get(
         if !grants.may_read_worker(&view) {
             return Err(ApiError::rejected(&worker_not_found(&worker), index));
         }
-        Ok(document_with_leases(machine, grants, view).map(|document| (index, document)))
+        Ok(Some((index, document_with_leases(machine, grants, view))))
     })?;
     let (index, document) = match registered {
         Some(found) => found,
@@ -171,7 +171,7 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
     let (index, stored) = access::view(&services, &request, |index, machine, grants| {
         let readable = machine.workers(after).filter(|view| grants.may_read_worker(view));
         let with_start = |view| document_with_start(machine, view);
-        Ok((index, readable.take(page.limit + 1).filter_map(with_start).collect::<Vec<_>>()))
+        Ok((index, readable.take(page.limit + 1).map(with_start).collect::<Vec<_>>()))
     })?;
     let unregistered =
         leases.into_iter().filter(|(name, _)| after.is_none_or(|after| &**name > after));
@@ -196,9 +196,9 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
     Ok(freshness.json(index, &list))
 }
 
-fn document_with_start(machine: &Machine, view: WorkerView<'_>) -> Option<WorkerDocument> {
+fn document_with_start(machine: &Machine, view: WorkerView<'_>) -> WorkerDocument {
     let oldest_lease_at = machine.oldest_lease_at(&view).map(|at| machine.time_offset().real(at));
-    Some(WorkerDocument { oldest_lease_at, ..translate::worker_document(view)? })
+    WorkerDocument { oldest_lease_at, ..translate::worker_document(view) }
 }
 
 /// `POST /v1/workers/{worker}/heartbeat`: extends the session of a worker. Writes nothing to the
@@ -292,7 +292,7 @@ fn document_with_leases(
     machine: &Machine,
     grants: &Grants<'_>,
     view: WorkerView<'_>,
-) -> Option<WorkerDocument> {
+) -> WorkerDocument {
     let is_visible = |task: &TaskView| {
         let allows = |permission| grants.allows(permission, task.queue.as_str());
         allows(Permission::Read) || grants.owns(&view) && allows(Permission::Consume)
@@ -300,6 +300,6 @@ fn document_with_leases(
     let tasks = view.held.iter().filter_map(|task| machine.task(*task)).filter(is_visible);
     let leases =
         tasks.filter_map(|task| translate::worker_lease(&task, machine.time_offset())).collect();
-    let document = document_with_start(machine, view)?;
-    Some(WorkerDocument { leases: Some(leases), ..document })
+    let document = document_with_start(machine, view);
+    WorkerDocument { leases: Some(leases), ..document }
 }

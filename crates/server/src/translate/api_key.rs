@@ -35,8 +35,8 @@ pub(crate) fn api_key_settings(
     })
 }
 
-pub(crate) fn api_key_document(view: ApiKeyView<'_>) -> Option<api::ApiKeyDocument> {
-    Some(api_key_document_after_write(ApiKeyName::from_stored(view.name), view.settings))
+pub(crate) fn api_key_document(view: ApiKeyView<'_>) -> api::ApiKeyDocument {
+    api_key_document_after_write(ApiKeyName::from_stored(view.name), view.settings)
 }
 
 /// Returns an API key with these settings.

@@ -166,14 +166,14 @@ pub(crate) fn limit_settings(
     })
 }
 
-pub(crate) fn limit_document(view: LimitView) -> Option<api::LimitDocument> {
+pub(crate) fn limit_document(view: LimitView) -> api::LimitDocument {
     let command::LimitSettings { scope, max_concurrency, rate } = view.settings;
     let queue = scope.queue.map(QueueName::from_stored);
-    Some(api::LimitDocument {
+    api::LimitDocument {
         limit: view.name,
         scope: api::LimitMatch { queue, key: scope.key, task_type: scope.task_type },
         max_concurrency,
         rate: rate.map(rate_document),
         leased: view.leased,
-    })
+    }
 }

@@ -35,10 +35,7 @@ pub(crate) fn schedule_settings(
     }
 }
 
-pub(crate) fn schedule_document(
-    view: ScheduleView,
-    offset: TimeOffset,
-) -> Option<api::ScheduleDocument> {
+pub(crate) fn schedule_document(view: ScheduleView, offset: TimeOffset) -> api::ScheduleDocument {
     let settings = view.settings;
     let (cron, every_ms) = match settings.recurrence.clone() {
         Some(command::Recurrence::Cron(cron)) => (Some(cron), None),
@@ -55,7 +52,7 @@ pub(crate) fn schedule_document(
         at: offset.real_of_millis(skip.at_ms),
         reason: skip.reason().as_str().into(),
     };
-    Some(api::ScheduleDocument {
+    api::ScheduleDocument {
         schedule: view.name,
         cron,
         timezone,
@@ -70,7 +67,7 @@ pub(crate) fn schedule_document(
         last_at: view.last_at.map(|at| offset.real(at)),
         last_task: view.last_task,
         last_skip: view.last_skip.map(skipped),
-    })
+    }
 }
 
 /// Returns the schedule that created a task, and the time of the firing.

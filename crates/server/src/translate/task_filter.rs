@@ -19,21 +19,6 @@ pub(crate) struct TaskSearch {
 }
 
 impl TaskSearch {
-    /// The query parameters that select tasks.
-    pub(crate) const PARAMETERS: [&str; 11] = [
-        "queue",
-        "state",
-        "worker",
-        "type",
-        "key",
-        "labels",
-        "error",
-        "min_age_ms",
-        "max_age_ms",
-        "payload",
-        "order",
-    ];
-
     pub(crate) fn parse(query: &Query, now: Timestamp) -> Result<Self, ApiError> {
         let text = |name| query.get(name).map(str::to_owned);
         let age = |name| query.parsed::<u64>(name, "a number of milliseconds");

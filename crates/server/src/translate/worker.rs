@@ -19,12 +19,12 @@ pub(crate) fn worker_settings(
 }
 
 /// Returns a worker without its leases.
-pub(crate) fn worker_document(view: WorkerView<'_>) -> Option<api::WorkerDocument> {
+pub(crate) fn worker_document(view: WorkerView<'_>) -> api::WorkerDocument {
     let name = WorkerName::from_stored(view.name);
     let load = api::WorkerLoad { slots: view.held.len() as u64, resources: view.used.clone() };
     let document = idle_worker(name, view.session, view.settings.clone());
     let registered = view.is_registered();
-    Some(api::WorkerDocument { registered, draining: view.draining, load, ..document })
+    api::WorkerDocument { registered, draining: view.draining, load, ..document }
 }
 
 /// Returns a worker that is not registered, without its leases.
