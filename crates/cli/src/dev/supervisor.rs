@@ -20,7 +20,7 @@ use crate::output::Output;
 /// Time for the nodes to stop gracefully before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a killed node to exit before it is reported as still running.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for ports to become free: the nodes of a killed `ferry dev` take a moment to exit.
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);
 
