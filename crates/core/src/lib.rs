@@ -2,7 +2,7 @@
 //!
 //! [`Machine::apply`] takes one committed [`Entry`] and returns replies, effects and changes. It is
 //! synchronous, total and bounded. It uses no clock, randomness, I/O or hash-order iteration. Code
-//! and tests refer to these invariants (G1 to G10 are the guarantees in `docs/internals/architecture.md`):
+//! and tests refer to these invariants (G1 to G12 are in `docs/reference/guarantees.md`):
 //!
 //! - **I1** Replicated time never runs backwards.
 //! - **I2** A task has at most one live lease (G2).

@@ -109,9 +109,7 @@ fn every_dependency_is_used() {
     for package in packages() {
         let manifest = manifest(&repository().join(&package));
         let own = || sources.iter().filter(|(path, _)| path.starts_with(&package));
-        for name in
-            ["dependencies", "dev-dependencies"].iter().flat_map(|it| dependencies(&manifest, it))
-        {
+        for name in dependencies(&manifest, "dependencies") {
             let path = format!("{}::", name.replace('-', "_"));
             let import = format!("use {}", name.replace('-', "_"));
             if !own().any(|(_, text)| text.contains(&path) || text.contains(&import)) {

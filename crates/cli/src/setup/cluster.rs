@@ -69,7 +69,7 @@ struct Member {
 }
 
 const CONFIG_HEAD: &str = "\
-# Written by `ferry setup`. docs/operations.md describes all settings.
+# Written by `ferry setup`. docs/reference/configuration.md describes all settings.
 # Relative paths start in the folder of this file.
 
 ";

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ferry_core::Entry;
 use ferry_types::LogIndex;
 
-pub(super) const ADVICE: &str = "see \"An entry stops every node\" in docs/operations.md";
+pub(super) const ADVICE: &str = "see \"An entry stops every node\" in docs/operate/troubleshoot.md";
 
 /// Time after which an entry is reported as slow.
 const SLOW_AFTER: Duration = Duration::from_secs(10);

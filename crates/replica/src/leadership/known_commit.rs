@@ -18,7 +18,7 @@ use crate::wire::LogIdMessage;
 /// Reason to stop. Raft rules it out, unless other nodes have forgotten what they confirmed.
 pub(crate) const LOST_WRITES: &str = "the leader lacks writes that this node has confirmed, probably \
     because another node was restored from an older copy of its disk; see \"Old copies of a disk\" \
-    in docs/operations.md";
+    in docs/operate/cluster.md";
 
 /// The last entries that this node and the other members know to be committed.
 #[derive(Clone, Default)]
