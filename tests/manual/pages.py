@@ -74,6 +74,5 @@ class Page:
 
 def all_pages():
     """Returns the manual and the README files."""
-    readmes = ["README.md", "tests/README.md", "crates/client-python/README.md"]
-    paths = [REPOSITORY / path for path in readmes] + sorted(REPOSITORY.glob("docs/**/*.md"))
-    return [Page(path) for path in paths]
+    patterns = ["README.md", "tests/*.md", "crates/*/*.md", "docs/**/*.md"]
+    return [Page(path) for pattern in patterns for path in sorted(REPOSITORY.glob(pattern))]

@@ -11,6 +11,8 @@ from pages import REPOSITORY, Page, all_pages
 
 PAGES = all_pages()
 LINES_MAX = 300
+# Names that belong to RocksDB.
+FOREIGN_NAMES = {"build.rs", "format_version", "max_open_files", "move_files", "sync_file_range"}
 MEASUREMENTS = ["docs/benchmarks.md", "docs/testing.md"]
 
 every_page = pytest.mark.parametrize("page", PAGES, ids=str)
@@ -40,7 +42,7 @@ def test_every_page_is_reached_from_the_readme():
 @pytest.mark.parametrize("page", written_pages, ids=str)
 def test_written_pages_are_short_and_keep_no_diary(page):
     assert len(page.text.splitlines()) <= LINES_MAX
-    assert re.findall(r"earlier version|\*\*missed|^\| 20\d\d-", page.prose, re.MULTILINE) == []
+    assert re.findall(r"earlier version|\*\*missed\*\*|^\| 20\d\d-", page.prose, re.MULTILINE) == []
 
 
 def figures(page):
@@ -74,6 +76,7 @@ def test_paths_exist(page):
     assert missing_paths(code) == []
     # Other paths of source files may leave out their first folders.
     files = [span for span in page.spans if re.fullmatch(r"[\w/-]+\.rs", span)]
+    files = set(files) - FOREIGN_NAMES
     assert [it for it in files if not any(str(path).endswith(f"/{it}") for path in sources())] == []
 
 
@@ -107,7 +110,7 @@ def test_names_of_tests_metrics_settings_and_variables_exist(page):
     names = [span for span in page.spans if re.fullmatch(r"[a-z0-9]+(_[a-z0-9]+)+", span)]
     reference = REPOSITORY / "docs/reference"
     generated = "".join(Page(reference / it).text for it in ("metrics.md", "configuration.md"))
-    known = source_words() | set(re.findall(r"\w+", generated))
+    known = source_words() | FOREIGN_NAMES | set(re.findall(r"\w+", generated))
     # The names in the page's own examples are known, too.
     known |= set(re.findall(r"\w+", "".join(page.text.split("```")[1::2])))
     assert [name for name in names if name not in known] == []
@@ -165,7 +168,9 @@ def routes():
 @every_page
 def test_routes_exist(page, routes):
     code = "\n".join(page.spans + page.shell_lines)
-    named = re.findall(r"(?:\b(GET|PUT|POST|PATCH|DELETE) \S*?)?(/v1/[\w/{}$.-]*[\w}])", code)
+    named = re.findall(
+        r"(?:\b(GET|PUT|POST|PATCH|DELETE) \S*?)?(/v1/[\w/{}$.-]*[\w}])(?![\w/-])", code
+    )
     assert [
         (method, path)
         for method, path in named

@@ -1,4 +1,4 @@
-"""Runs the examples of the README."""
+"""Runs the examples of the README and of its second page."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ import pytest
 from cluster import Cluster, binary
 from ferry_queue import DistributedQueue
 
-README = (Path(__file__).parent.parent / "README.md").read_text()
+PACKAGE = Path(__file__).parent.parent
+README = (PACKAGE / "README.md").read_text() + (PACKAGE / "scheduler.md").read_text()
 EXAMPLES = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
 # Examples that begin with a file name, such as `# worker.py`.
 FILES = {example.split("\n")[0][2:]: example for example in EXAMPLES if example.startswith("# ")}
@@ -22,9 +23,9 @@ OUTPUTS = [
     "sending mail to ada@example.org\n",
     "2.0\n",
     "1024\n[1.0, 2.0, 3.0]\n",
+    "hello\n",
     "5040\n",
     "",
-    "hello\n",
 ]
 COMMANDS = re.findall(r"^ferry (?!dev).*", README, re.MULTILINE)
 
