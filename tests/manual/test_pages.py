@@ -6,6 +6,7 @@ import subprocess
 from functools import cache
 
 import pytest
+
 from cluster import Cluster, binary
 from pages import REPOSITORY, Page, all_pages
 
