@@ -178,6 +178,21 @@ def test_the_worker_survives_errors_cancellation_a_lost_lease_and_a_killed_leade
     shell.check(Block("console", WORKER_FAULTS, 1), "WORKER_FAULTS")
 
 
+LARGE_RESULT = r"""$ sed -i 's/"slept": /"large": "x" * 1_100_000, &/' worker.py
+$ ferry enqueue jobs '{"seconds": 0}' --max-attempts 1
+t1
+$ python3 worker.py 2> worker.log &
+$ curl -s localhost:7101/v1/tasks/t1/result -H 'Prefer: wait=20' | jq -c '[.state, .last_error]'
+["dead","invalid_argument: ..."]
+$ kill -TERM $!; wait $!
+"""
+
+
+def test_the_worker_fails_an_attempt_whose_result_is_rejected(shell):
+    shell.write_files(blocks_of("docs/guides/workers.md"))
+    shell.check(Block("console", LARGE_RESULT, 1), "LARGE_RESULT")
+
+
 class LossyProxy(http.server.BaseHTTPRequestHandler):
     """Passes each write to a node, but loses the first two responses for each idempotency key."""
 

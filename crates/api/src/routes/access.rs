@@ -31,7 +31,7 @@ pub enum Access {
 impl Access {
     /// Describes the condition for requests to `path` in a sentence for the documentation.
     pub fn describe(self, path: &str) -> String {
-        let queues = if path.contains("{queue}") { "the queue" } else { "its queues" };
+        let queues = if path.contains("{queue}") { "the queue" } else { "each queue involved" };
         match self {
             Self::Open => "Needs no API key.".into(),
             Self::AnyKey => "Any API key can use it.".into(),

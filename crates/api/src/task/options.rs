@@ -213,8 +213,7 @@ pub enum OnConflict {
     /// The response contains the existing task, whatever its state. Nothing is stored.
     Return,
     /// The payload, priority and time of the existing task are replaced. Its other fields stay. If
-    /// a worker has started the task, or it is dead, the request is rejected with
-    /// `already_exists`.
+    /// the task is leased or dead, the request is rejected with `already_exists`.
     Replace,
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn describe(page: &mut Page) {
     let status = |code: &Code| code.status().expect("a code that nodes send has a status");
     let mut codes = Code::ALL.to_vec();
     codes.sort_by_key(status);
-    page.text("### Common errors\n\nThe routes in the last column do not list these errors.");
+    page.text("### Common errors\n\nThese errors can occur on the routes in the last column. The pages of the routes do not repeat them.");
     let common = codes.iter().filter_map(|code| {
         let routes = scope(*code)?.describe();
         Some([status(code).to_string(), format!("`{code}`"), meaning(*code), routes])

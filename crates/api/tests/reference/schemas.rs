@@ -134,6 +134,7 @@ fn range(kind: &str, schema: &Value) -> String {
     let number = |value: &Value| value.as_u64().map_or_else(|| value.to_string(), grouped);
     match (min.as_f64().filter(|min| *min != 0.0 || !max.is_null()), max.is_null()) {
         (Some(_), false) => format!(" ({} to {}{unit})", number(min), number(max)),
+        (Some(1.0), true) if !unit.is_empty() => " (not empty)".to_owned(),
         (Some(_), true) => format!(" (at least {}{unit})", number(min)),
         (None, false) => format!(" (at most {}{unit})", number(max)),
         (None, true) => String::new(),

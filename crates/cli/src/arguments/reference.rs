@@ -61,6 +61,10 @@ fn the_command_line_reference_is_up_to_date() {
     page.text("## Global options\n\nThese options may come before or after the command.");
     let global = root.get_arguments().filter(|argument| is_shown(argument));
     page.table(["option", "meaning"], global.map(argument_row));
+    page.text(
+        "A duration has a unit, as in `500ms`, `30s`, `5m` or `2h`. There is no unit for days. An \
+         option whose name ends with `-ms` also takes a number of milliseconds.",
+    );
     page.text("## Environment variables");
     page.text(
         "`ferry serve` reads its [settings](configuration.md) instead. \

@@ -107,7 +107,7 @@ struct TaskOptions {
     #[arg(long, value_name = "TIME", value_parser = arguments::millis, requires = "unique")]
     unique_ms: Option<u64>,
     /// Reject the command if another task owns the unique key, return that task, or replace its
-    /// payload, priority and time; a task that a worker has started cannot be replaced
+    /// payload, priority and time; a leased or dead task cannot be replaced
     #[arg(long, value_name = "CHOICE", requires = "unique", default_value = "reject")]
     on_conflict: OnConflictChoice,
     /// Maximum delay since the first enqueue of a task that is replaced, such as 1m

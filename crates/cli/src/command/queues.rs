@@ -339,7 +339,8 @@ impl ValueEnum for State {
             PurgedState::Dead => {
                 PossibleValue::new("dead").help("Tasks that failed and will not be retried")
             }
-            PurgedState::All => PossibleValue::new("all").help("All tasks that are not leased"),
+            PurgedState::All => PossibleValue::new("all")
+                .help("All tasks that are not leased, including finished ones and their results"),
         })
     }
 }

@@ -101,7 +101,7 @@ enum Action {
         /// Task id
         task: TaskId,
     },
-    /// Change the payload, priority or time of a task that no worker has started
+    /// Change the payload, priority or time of a task that waits, also for a retry
     Set(Set),
     /// Cancel tasks; their workers are notified when they next extend or settle the lease
     Cancel(OneOrMany),

@@ -27,7 +27,8 @@ binary payloads as bytes. Its environment has FERRY_TASK_ID, FERRY_QUEUE, FERRY_
 FERRY_ATTEMPT and FERRY_LEASE. The label `team` is in FERRY_LABEL_TEAM. With --timeout, \
 FERRY_DEADLINE is the time at which the command is killed.
 
-Exit code 0 completes the task, and stdout becomes its result. Any other exit code fails the \
+Exit code 0 completes the task, and stdout becomes its result. The result is cut to 64 KiB, \
+unless it is JSON of at most 1 MiB. Any other exit code fails the \
 attempt, and the end of stderr becomes its error. Leases are extended while commands run.
 
 `ferry tasks show` prints the last lines of stdout and stderr, also while the command runs. It also \

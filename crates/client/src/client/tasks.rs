@@ -52,7 +52,7 @@ impl Client {
         self.write(routes::CHANGE_TASKS, None, request)
     }
 
-    /// Changes the payload, priority or time of a task that no worker has started.
+    /// Changes the payload, priority or time of a task that waits, also for a retry.
     pub fn change_task(&self, task: TaskId, request: &ChangeTaskRequest) -> Request<TaskDocument> {
         self.write(routes::CHANGE_TASK, Some(&task.to_string()), request)
     }

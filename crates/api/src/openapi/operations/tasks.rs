@@ -96,8 +96,8 @@ pub(super) fn tasks() -> Vec<Operation> {
         write(
             CHANGE_TASK,
             "changeTask",
-            "Change the payload, priority or time of a task that no worker has started. Fields that \
-             you omit do not change.",
+            "Change the payload, priority or time of a waiting task. It may also wait for a retry. \
+             Fields that you omit do not change.",
         )
         .body::<ChangeTaskRequest, ChangeTaskRequest>(r#"{"priority": 9, "delay_ms": 0}"#)
         .returns::<TaskDocument>(200)
