@@ -120,6 +120,23 @@ pub struct SetTime {
     pub node: NodeId,
 }
 
+/// The body of `POST /v1/cluster/backup`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct StoredBackup {
+    /// The time at which the backup was taken.
+    #[serde(with = "crate::json::Rfc3339")]
+    pub taken_at: ferry_types::Timestamp,
+}
+
+impl StoredBackup {
+    /// Describes a backup that was taken at this time.
+    pub const fn new(taken_at: ferry_types::Timestamp) -> Self {
+        Self { taken_at }
+    }
+}
+
 /// A hash of a node's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Digest {

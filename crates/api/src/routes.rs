@@ -138,6 +138,9 @@ routes! {
     "/v1/tasks/change" {
         CHANGE_TASKS = Post, Queue(Manage);
     }
+    "/v1/tasks/import" {
+        IMPORT_TASKS = Post, Queue(Manage);
+    }
     "/v1/tasks/{task}" {
         GET_TASK = Get, Queue(Read);
         CHANGE_TASK = Patch, Queue(Manage);
@@ -252,6 +255,10 @@ routes! {
     }
     "/v1/cluster/digest" {
         GET_DIGEST = Get, Access::Admin;
+    }
+    "/v1/cluster/backup" {
+        GET_BACKUP = Get, Access::Admin;
+        RECORD_BACKUP = Post, Access::Admin;
     }
     "/v1/api-keys" {
         LIST_API_KEYS = Get, Access::Admin;

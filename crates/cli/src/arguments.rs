@@ -19,6 +19,7 @@ use crate::failure::Failure;
 use crate::history::History;
 use crate::output::Output;
 use crate::prove::Prove;
+use crate::recovery::{Backup, Export, Import, Inspect, Recover, Restore};
 use crate::setup::Setup;
 use crate::work::Work;
 
@@ -47,6 +48,7 @@ Examples:
   seq 1000 | ferry enqueue numbers -       enqueue one task per line
   ferry work numbers --drain -- wc -c      run a command for each task
   ferry cluster                            show the nodes and the leader
+  ferry backup monday.ferry                take a backup of the cluster
   ferry bench                              measure throughput and latency
   ferry prove                              check that a cluster loses nothing when nodes fail
 
@@ -90,7 +92,7 @@ pub(crate) struct Global {
     json: bool,
     /// Read from any node, even if there is no leader; the data may be old
     #[arg(long, global = true, help_heading = "Global options")]
-    stale: bool,
+    pub(crate) stale: bool,
     /// Time limit of each request, such as 30s [default: 5s; 30s for bulk operations]
     #[arg(
         long,
@@ -106,6 +108,8 @@ pub(crate) struct Global {
 pub(crate) enum Command {
     Serve(Serve),
     Setup(Setup),
+    Restore(Restore),
+    Recover(Recover),
     /// Print a script that completes the commands of ferry in a shell
     #[command(after_help = COMPLETIONS)]
     Completions {
@@ -140,6 +144,10 @@ pub(crate) enum ClientCommand {
     Cluster(Cluster),
     ApiKeys(ApiKeys),
     Audit(Audit),
+    Backup(Backup),
+    Inspect(Inspect),
+    Export(Export),
+    Import(Import),
     Bench(Bench),
     Prove(Prove),
 }
@@ -162,13 +170,18 @@ impl Global {
 
     /// Returns a client for short requests.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        self.connect(TIMEOUT)
+        self.connect(self.servers(), TIMEOUT)
+    }
+
+    /// Returns a client for short requests to one node.
+    pub(crate) fn client_of(&self, url: &str) -> Result<Client, Failure> {
+        self.connect(&[url.to_owned()], TIMEOUT)
     }
 
     /// Returns a client for long operations. It has a longer timeout and learns the addresses of
     /// all nodes, so it still works if the nodes in `--server` fail. Fails if none can be reached.
     pub(crate) async fn bulk_client(&self) -> Result<Client, Failure> {
-        let client = self.connect(self.bulk_timeout())?;
+        let client = self.connect(self.servers(), self.bulk_timeout())?;
         match client.learn_servers().await {
             Ok(()) => Ok(client),
             Err(error) if matches!(error.last_failure(), Some(Cause::Unreachable { .. })) => {
@@ -217,9 +230,9 @@ impl Global {
         self.api_key_file.clone().or_else(|| default().map(Into::into))
     }
 
-    fn connect(&self, timeout: Duration) -> Result<Client, Failure> {
+    fn connect(&self, servers: &[String], timeout: Duration) -> Result<Client, Failure> {
         let timeout = self.timeout_ms.map_or(timeout, Duration::from_millis);
-        let builder = self.credentials()?.servers(self.servers()).timeout(timeout);
+        let builder = self.credentials()?.servers(servers).timeout(timeout);
         Ok(builder.connect_timeout(CONNECT_TIMEOUT.min(timeout)).stale_reads(self.stale).build()?)
     }
 
@@ -268,6 +281,10 @@ impl ClientCommand {
             Self::Cluster(cluster) => cluster.run(global).await,
             Self::ApiKeys(api_keys) => api_keys.run(global).await,
             Self::Audit(audit) => audit.run(global).await,
+            Self::Backup(backup) => backup.run(global).await,
+            Self::Inspect(inspect) => inspect.run(global.output()).await,
+            Self::Export(export) => export.run(global).await,
+            Self::Import(import) => import.run(global).await,
             Self::Prove(prove) => prove.run(global).await,
             Self::Bench(bench) => bench.run(global).await,
         }

@@ -119,6 +119,10 @@ impl Fields {
         self.0.iter().find(|(field, _)| field == name).map(|(_, json)| &**json)
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_str())
+    }
+
     pub(crate) fn set(&mut self, name: &str, value: &impl Serialize) {
         self.remove(name);
         self.0.push((name.to_owned(), to_json(value)));

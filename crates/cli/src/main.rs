@@ -6,7 +6,7 @@
 //! 2. Exit codes: 0 success, 1 failure, 2 invalid command line, 3 outcome unknown.
 //!
 //! `arguments` parses the command line. `command` contains most commands; the larger ones are in
-//! `dev`, `setup`, `work`, `bench` and `history`.
+//! `dev`, `setup`, `work`, `recovery`, `bench` and `history`.
 
 mod arguments;
 mod bench;
@@ -19,6 +19,7 @@ mod interrupts;
 mod output;
 mod payload;
 mod prove;
+mod recovery;
 mod secret;
 mod setup;
 mod work;
@@ -62,6 +63,8 @@ fn run(Arguments { global, command }: Arguments) -> Result<(), Failure> {
     let command = match command {
         Command::Serve(serve) => return serve.run(),
         Command::Setup(setup) => return setup.run(),
+        Command::Restore(restore) => return restore.run(global.output()),
+        Command::Recover(recover) => return recover.run(global.output()),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "ferry", &mut script);

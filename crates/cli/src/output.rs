@@ -15,7 +15,12 @@ const HAS_JSON_FORM: &str = "every document can be written as JSON";
 
 /// Formats a number of tasks: `1 task`, `5 tasks`.
 pub(crate) fn tasks(count: u64) -> String {
-    if count == 1 { "1 task".to_owned() } else { format!("{count} tasks") }
+    counted(count, "task")
+}
+
+/// Formats a number of things: `1 queue`, `5 queues`.
+pub(crate) fn counted(count: u64, thing: &str) -> String {
+    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Returns the current time by the clock of this machine.
@@ -39,6 +44,23 @@ pub(crate) async fn confirm(request: Request<()>, done: String) -> Result<(), Fa
     request.await?;
     eprintln!("{done}");
     Ok(())
+}
+
+/// Fetches all pages of a list. `field` names the list in a page.
+pub(crate) async fn fetch_pages<P: Response, T: DeserializeOwned + JsonSchema>(
+    page: impl Fn(&PageQuery) -> Request<P>,
+    field: &str,
+) -> Result<Vec<Document<T>>, Failure> {
+    let mut query = PageQuery { limit: Some(limits::PAGE_MAX), page_token: None };
+    let mut documents = Vec::new();
+    loop {
+        let page = fetch(page(&query)).await?;
+        documents.extend(page.items(field)?);
+        query.page_token = page.part::<Option<String>>("next_page_token")?.clone();
+        if query.page_token.is_none() {
+            return Ok(documents);
+        }
+    }
 }
 
 /// Prints data to stdout, as text or as one JSON document per line.
@@ -96,16 +118,7 @@ impl Output {
         none: &str,
         text: impl FnOnce(&[Document<T>]) -> String,
     ) -> Result<(), Failure> {
-        let mut query = PageQuery { limit: Some(limits::PAGE_MAX), page_token: None };
-        let mut documents = Vec::new();
-        loop {
-            let page = fetch(page(&query)).await?;
-            documents.extend(page.items(field)?);
-            query.page_token = page.part::<Option<String>>("next_page_token")?.clone();
-            if query.page_token.is_none() {
-                return self.show_all(&documents, none, text);
-            }
-        }
+        self.show_all(&fetch_pages(page, field).await?, none, text)
     }
 
     /// Prints a document as one line of JSON.

@@ -29,6 +29,7 @@
 pub mod worker;
 
 mod api_key;
+mod backup;
 mod call;
 mod client;
 mod deprecated;
@@ -44,6 +45,7 @@ mod streams;
 struct Manual;
 
 pub use api_key::read_api_key;
+pub use backup::Backup;
 pub use client::{Client, ClientBuilder};
 pub use deprecated::*;
 pub use error::{Cause, Error};

@@ -9,6 +9,7 @@ mod assign;
 mod audit;
 mod dequeue;
 mod enqueue;
+mod import;
 mod limit;
 mod queue;
 mod schedule;
@@ -25,9 +26,10 @@ use ferry_types::limits::TABLE_BYTES_MAX;
 
 pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
-pub use audit::{Audit, RecordChange};
+pub use audit::{Audit, RecordBackup, RecordChange};
 pub use dequeue::Dequeue;
 pub use enqueue::{AttemptLimits, Enqueue, NewTask, OnConflict, Requirements, TaskOptions, Unique};
+pub use import::{DeadTask, Import, ImportedTask, TaskIdentity};
 pub use limit::{DeleteLimit, LimitScope, LimitSettings, PutLimit, Rate};
 pub use queue::{DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy};
 pub use schedule::{
@@ -113,7 +115,7 @@ pub struct Proposal {
     /// Always set: [`Entry::read`] rejects proposals whose command is missing or unknown.
     #[prost(
         oneof = "Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35"
     )]
     pub command: Option<Command>,
     /// Key under which the reply is cached. Without a key, the reply is not cached.
@@ -239,4 +241,10 @@ pub enum Command {
     /// Changes nothing. Stores only the audit of the proposal.
     #[prost(message, tag = "30")]
     RecordChange(RecordChange),
+    /// Adds exported tasks, except those that the cluster already has: all of them or none.
+    #[prost(message, tag = "34")]
+    Import(Import),
+    /// Records that a client has stored a backup.
+    #[prost(message, tag = "35")]
+    RecordBackup(RecordBackup),
 }

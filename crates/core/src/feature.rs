@@ -40,6 +40,10 @@ pub enum Feature {
     TableShares,
     /// A lease belongs to a registered worker only if its API key took it, or could have.
     WorkerOwners,
+    /// Imports of exported tasks.
+    Import,
+    /// The state contains the time of the last backup.
+    BackupTime,
 }
 
 impl Feature {
@@ -53,7 +57,12 @@ impl Feature {
             | Self::TextBytes
             | Self::Search
             | Self::UnregisteredDrain => 1,
-            Self::TimeOffset | Self::BoundedWork | Self::TableShares | Self::WorkerOwners => 2,
+            Self::TimeOffset
+            | Self::BoundedWork
+            | Self::TableShares
+            | Self::WorkerOwners
+            | Self::Import
+            | Self::BackupTime => 2,
         }
     }
 }
@@ -73,6 +82,8 @@ impl fmt::Display for Feature {
             Self::BoundedWork => "bounding the work of an entry",
             Self::TableShares => "limiting tables in bytes",
             Self::WorkerOwners => "separating the workers of API keys",
+            Self::Import => "importing tasks",
+            Self::BackupTime => "recording the time of a backup",
         })
     }
 }
@@ -89,6 +100,8 @@ impl Command {
             Self::ChangeTask(_) => Some(Feature::TaskChanges),
             Self::Fire(fire) if fire.only_moves => Some(Feature::TimeOffset),
             Self::Dequeue(dequeue) if !dequeue.api_key.is_empty() => Some(Feature::WorkerOwners),
+            Self::Import(_) => Some(Feature::Import),
+            Self::RecordBackup(_) => Some(Feature::BackupTime),
             Self::Enqueue(_)
             | Self::Dequeue(_)
             | Self::Settle(_)

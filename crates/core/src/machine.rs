@@ -190,6 +190,25 @@ impl Machine {
         self.counters.last_audit
     }
 
+    /// Returns the real time at which the last recorded backup was taken.
+    pub fn last_backup(&self) -> Option<Timestamp> {
+        Some(self.counters.last_backup_ms).filter(|ms| *ms > 0).map(Timestamp::from_millis)
+    }
+
+    /// Returns the counters of a new cluster that is made from this state without its events. Its
+    /// task ids and fencing tokens begin at `first`, which is also the index of its last entry.
+    pub fn counters_from(&self, first: u64) -> CountersRow {
+        CountersRow {
+            next_task: first,
+            next_token: first,
+            events_from: first + 1,
+            recent_events_bytes: 0,
+            recent_events_from: 0,
+            fitting_events_from: 0,
+            ..self.counters
+        }
+    }
+
     /// Returns the id that the next new task will get.
     pub fn next_task(&self) -> TaskId {
         TaskId::new(self.counters.next_task)

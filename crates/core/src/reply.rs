@@ -19,7 +19,7 @@ pub use worker::{
 /// The reply to a command that was not rejected.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Reply {
-    /// Reply to `Enqueue`.
+    /// Reply to `Enqueue` and `Import`.
     #[prost(message, tag = "1")]
     Enqueued(Enqueued),
     /// Reply to `Dequeue`.
@@ -88,7 +88,7 @@ pub enum Reply {
     /// Reply to `DeleteApiKey`.
     #[prost(message, tag = "24")]
     ApiKeyDeleted(ApiKeyDeleted),
-    /// Reply to `RecordChange`.
+    /// Reply to `RecordChange` and `RecordBackup`.
     #[prost(message, tag = "25")]
     ChangeRecorded(ChangeRecorded),
 }

@@ -72,6 +72,9 @@ pub struct CountersRow {
     /// The previous value of `recent_events_from`. Earlier events are deleted.
     #[prost(uint64, tag = "15")]
     pub fitting_events_from: u64,
+    /// Real time at which the last recorded backup was taken, or 0 if there is none.
+    #[prost(uint64, tag = "16")]
+    pub last_backup_ms: u64,
 }
 
 impl CountersRow {

@@ -11,7 +11,10 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use ferry_core::command::{Dequeue, DigestAt, Fire, TableLimits};
+use ferry_core::command::{
+    DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, RecordBackup, TableLimits,
+    TaskIdentity, WorkflowTask,
+};
 use ferry_core::rejection::{Deferred, TableFull};
 use ferry_core::reply::Refused;
 use ferry_core::row::{CountersRow, OldKeyRules, QueueRow, ReleasedLockRow, TaskRow, TimeOffset};
@@ -106,6 +109,7 @@ fn encodings_have_not_changed() {
     check_feature_rows(&mut golden);
     check_time_offset(&mut golden);
     check_bounds(&mut golden);
+    check_recovery(&mut golden);
     golden.finish();
 }
 
@@ -166,6 +170,25 @@ fn check_time_offset(golden: &mut Golden) {
     golden.check(("entry-time-offset", Entry { time_offset_ms: 9, proposals, ..tick().1 }));
     let time_offset = Some(TimeOffset { ms: 9, from_ms: 8, earlier_ms: 7 });
     golden.check(("row-counters-time-offset", CountersRow { time_offset, ..Default::default() }));
+}
+
+fn check_recovery(golden: &mut Golden) {
+    let entry = |command| {
+        let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];
+        Entry { proposals, ..tick().1 }
+    };
+    let task = ImportedTask {
+        task: WorkflowTask { queue: "q".into(), after: vec![601], ..WorkflowTask::default() },
+        original: TaskIdentity { task: 602, enqueued_at_ms: 603 },
+        original_dependencies: vec![TaskIdentity { task: 604, enqueued_at_ms: 605 }],
+        dead: Some(DeadTask { attempt: 606, last_error: Some("e".into()) }),
+    };
+    let import = Import { tasks: vec![task], is_workflow: true, create_queues: true };
+    golden.check(("command-import", entry(Command::Import(import))));
+    let backup = RecordBackup { taken_at_ms: 607 };
+    golden.check(("command-record-backup", entry(Command::RecordBackup(backup))));
+    let counters = CountersRow { last_backup_ms: 608, ..CountersRow::default() };
+    golden.check(("row-counters-backup", counters));
 }
 
 fn check_bounds(golden: &mut Golden) {

@@ -22,6 +22,7 @@ const COUNTERS: CountersRow = CountersRow {
     next_generation: 3,
     level: 1,
     last_audit: 0,
+    last_backup_ms: 0,
     time_offset: None,
     deadlines_held: false,
     recent_events_bytes: 0,

@@ -32,7 +32,9 @@ mod time;
 mod wire;
 
 pub use apply::answer::{Answer, LeasedTask};
+pub use apply::backup::Backup;
 pub use apply::digest::StateDigest;
+pub use apply::marker::rejected_entry;
 pub use apply::task_waiters::TaskWaiter;
 pub use error::{AdminError, DigestError, FeatureUnavailable, ProposeError, ReadError, StartError};
 pub use ferry_store::{Activity, ActivityKind, FsyncTimes, LogOptions, StateOptions};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ferry_core::Effect;
 use ferry_store::{Identity, Log, LogId, OpenedState, State, StateOptions};
-use ferry_types::{GroupId, LogIndex};
+use ferry_types::LogIndex;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{mpsc, watch};
@@ -71,7 +71,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let listen = |source| StartError::Listen { address: options.peer_listen.clone(), source };
     let listener = Listener::bind(&options.peer_listen).await.map_err(listen)?;
     if identity.is_new() {
-        check_id_is_unused(&options, &peers).await?;
+        bootstrap::check_id_is_unused(&options, &peers.handshake).await?;
     }
 
     let clock = SharedClock::after_start(&opened.machine);
@@ -288,7 +288,7 @@ async fn open_data_dir(
     let options = options.clone();
     let open = move || {
         let identity = Identity::open(&options.data_dir, &options.cluster, options.node)?;
-        let group = options.data_dir.join(format!("group-{}", GroupId::FIRST));
+        let group = ferry_store::group_dir(&options.data_dir);
         let log_dir = group.join("log");
         identity.check_log(&log_dir)?;
         ferry_store::migrate(&group)?;
@@ -320,23 +320,6 @@ fn check_no_gap(path: PathBuf, log: &Log, opened: &OpenedState) -> Result<(), St
     }
     let index = |id: Option<LogId>| id.map_or(0, |id| id.index.get());
     Err(StartError::Gap { path, applied: index(opened.applied), purged: index(purged) })
-}
-
-/// Asks the other members if they know this node's id with another disk. This is necessary because
-/// the data directory is new. Members that do not answer check the id when they are next contacted.
-async fn check_id_is_unused(
-    options: &ReplicaOptions,
-    peers: &PeerClient,
-) -> Result<(), StartError> {
-    let Bootstrap::Members(members) = &options.bootstrap else { return Ok(()) };
-    let others = members.iter().filter(|(id, _)| **id != options.node);
-    let timeout = options.election.0;
-    let asked = others.map(|(id, address)| async move {
-        let error = peers.status(*id, &address.peer, timeout).await.err()?;
-        error.downcast::<StartError>().ok()
-    });
-    let errors = futures::future::join_all(asked).await;
-    errors.into_iter().flatten().next().map_or(Ok(()), Err)
 }
 
 fn raft_config(options: &ReplicaOptions) -> Result<Config, StartError> {

@@ -11,7 +11,7 @@
 //!    builds the HTTP response.
 //!
 //! `workers` and `schedules` run in the background while this node leads. The rules for tasks and
-//! queues are in `ferry-core`.
+//! queues are in `ferry-core`. [`offline`] serves the commands that need no running node.
 
 mod access;
 mod config;
@@ -22,6 +22,7 @@ mod hosts;
 mod http;
 mod key_catch_up;
 mod observability;
+pub mod offline;
 mod operations;
 mod request;
 mod response;

@@ -1,10 +1,12 @@
 //! Creates, syncs, lists and removes directories, and locks them for exclusive use.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ferry_types::GroupId;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 
@@ -62,6 +64,28 @@ pub(crate) fn names(dir: &Path) -> Result<Vec<String>, StoreError> {
     list().map_err(StoreError::io("list", dir))
 }
 
+/// Copies a file without its permissions, so that the copy of a read-only file can be changed.
+pub(crate) fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
+    io::copy(&mut File::open(from)?, &mut File::create(to)?).map(drop)
+}
+
+/// Gives a file, or a directory with its content, to the owner of `like`, if root has created it.
+/// Root may prepare the data of a node that has its own user.
+pub(crate) fn hand_over(path: &Path, like: &Metadata) -> io::Result<()> {
+    if fs::metadata(path)?.uid() != 0 || like.uid() == 0 {
+        return Ok(());
+    }
+    if path.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| hand_over(&entry?.path(), like))?;
+    }
+    chown(path, Some(like.uid()), Some(like.gid()))
+}
+
+/// Returns the directory of the only Raft group in a data directory.
+pub fn group_dir(data_dir: &Path) -> PathBuf {
+    data_dir.join(format!("group-{}", GroupId::FIRST))
+}
+
 /// A directory that can be deleted after its last use.
 pub(crate) struct OwnedDir {
     path: PathBuf,
@@ -117,10 +141,22 @@ impl DirLock {
             .write(true)
             .open(&path)
             .map_err(StoreError::io("open", &path))?;
-        match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
+        Self::lock(file, &path, FlockArg::LockExclusiveNonblock)
+    }
+
+    /// Keeps a node from using the directory, without writing to it. Returns `None` if one does.
+    pub(crate) fn acquire_for_reading(claimed: &Path) -> Result<Option<Self>, StoreError> {
+        // A copy of a data directory may lack the empty file.
+        let path = Some(claimed.join(LOCK)).filter(|path| path.exists()).unwrap_or(claimed.into());
+        let file = File::open(&path).map_err(StoreError::io("open", &path))?;
+        Self::lock(file, &path, FlockArg::LockSharedNonblock)
+    }
+
+    fn lock(file: File, path: &Path, kind: FlockArg) -> Result<Option<Self>, StoreError> {
+        match Flock::lock(file, kind) {
             Ok(lock) => Ok(Some(Self { _lock: lock })),
             Err((_, Errno::EWOULDBLOCK)) => Ok(None),
-            Err((_, errno)) => Err(StoreError::io("lock", &path)(errno.into())),
+            Err((_, errno)) => Err(StoreError::io("lock", path)(errno.into())),
         }
     }
 }

@@ -36,12 +36,13 @@ fn cells(line: &str) -> Option<Vec<String>> {
 }
 
 /// Path prefix of source files and the heading for their messages. The first match counts.
-const SECTIONS: [(&str, &str); 6] = [
+const SECTIONS: [(&str, &str); 7] = [
     ("core/src/command", "Commands"),
     ("core/src/reply", "Replies"),
     ("core/src/rejection", "Rejections"),
     ("core/src", "Rows of the state"),
     ("store/src/row.rs", "Rows of the log"),
+    ("store/src/backup", "Messages of backups"),
     ("store/src", "Messages of atomic files"),
 ];
 

@@ -132,7 +132,9 @@ fn rows_are_written_and_read_as_before() {
     assert_eq!(<(Option<LogId>, Membership)>::from(StoredMembershipRow::from(&stored)), stored);
     let known = vec![KnownDiskRow { node: 2, disk: u64::MAX - 1 }];
     let (cluster, node, disk, has_voted) = ("c".into(), 1, 77, true);
-    check_message("identity", &IdentityRow { cluster, node, disk, known, has_voted });
+    let identity = IdentityRow { cluster, node, disk, known, has_voted, incarnation: 0 };
+    check_message("identity", &identity);
+    check_message("identity-restored", &IdentityRow { incarnation: 78, ..identity });
     check_message("current", &CurrentRow { state: 4, snapshot: Some(0) });
     check_message("newest", &LastSegmentRow { segment: 1 << 20 });
     let at = Some(LogIdRow::from(id()));

@@ -3,8 +3,13 @@
 //! A node that has lost its disk has also lost its votes and acknowledged entries, so it must not
 //! return under its old id. Each disk therefore has a random number, which is part of the
 //! membership. Other nodes also remember it from their first contact.
+//!
+//! A restore makes a new cluster that may have the name, the ids and the addresses of the old one.
+//! It therefore draws a random number, the incarnation, and nodes only work with others that have
+//! the same. A cluster that was never restored has 0.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use ferry_types::{ClusterId, NodeId};
@@ -12,7 +17,9 @@ use ferry_types::{ClusterId, NodeId};
 use crate::directory::{DirLock, LOCK};
 use crate::{Log, Membership, StoreError, atomic_file, directory};
 
-const IDENTITY: &str = "identity";
+pub(crate) const IDENTITY: &str = "identity";
+/// The directory in which a restore builds the data. Without an identity, it has not finished.
+pub(crate) const RESTORING: &str = "restoring";
 
 /// The locked data directory of this node. The lock is released on drop.
 pub struct Identity {
@@ -20,6 +27,8 @@ pub struct Identity {
     disk: u64,
     is_new: bool,
     row: Mutex<IdentityRow>,
+    /// True once the incarnation cannot change. Only set while `row` is locked.
+    has_incarnation: AtomicBool,
     _lock: DirLock,
 }
 
@@ -37,6 +46,9 @@ pub(crate) struct IdentityRow {
     /// True once the node has voted. From then on it does not start without its log.
     #[prost(bool, tag = "5")]
     pub(crate) has_voted: bool,
+    /// Random number of the restore that made the cluster, or 0.
+    #[prost(fixed64, tag = "6")]
+    pub(crate) incarnation: u64,
 }
 
 /// Number of another node's disk.
@@ -64,6 +76,9 @@ pub enum IdentityError {
         /// This node and its cluster.
         wanted: String,
     },
+    /// `ferry restore` or `ferry recover` was interrupted.
+    #[error("the data directory {} contains an unfinished restore; repeat `ferry restore` or `ferry recover`", path.display())]
+    Restoring { path: PathBuf },
     /// The directory cannot be read or written, or the identity file is damaged.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -87,8 +102,11 @@ impl Identity {
         };
         let row = match found {
             Some(row) => row,
+            None if data_dir.join(RESTORING).is_dir() => {
+                return Err(IdentityError::Restoring { path: data_dir.to_owned() });
+            }
             None => {
-                if let Some(name) = unexpected_file(data_dir)? {
+                if let Some(name) = unexpected_file(data_dir, |_| false)? {
                     return Err(foreign(format!(
                         "another program (it contains {name}, but no `identity` file)"
                     )));
@@ -100,7 +118,27 @@ impl Identity {
             return Err(foreign(format!("node {} of cluster {}", row.node, row.cluster)));
         }
         let (disk, is_new) = (row.disk, !row.has_voted);
-        Ok(Self { path, disk, is_new, row: Mutex::new(row), _lock: lock })
+        let has_incarnation = AtomicBool::new(row.has_voted || row.incarnation != 0);
+        Ok(Self { path, disk, is_new, row: Mutex::new(row), has_incarnation, _lock: lock })
+    }
+
+    /// Returns the incarnation of this node's cluster; `None` while a new node belongs to none.
+    pub fn incarnation(&self) -> Option<u64> {
+        let row = self.row();
+        self.has_incarnation.load(Ordering::Relaxed).then_some(row.incarnation)
+    }
+
+    /// Makes a node without an incarnation adopt this one. Returns true if the node has it now.
+    ///
+    /// # Errors
+    /// The disk has failed; stop the node.
+    pub fn adopt(&self, incarnation: u64) -> Result<bool, StoreError> {
+        self.change(|row| {
+            if !self.has_incarnation.swap(true, Ordering::Relaxed) {
+                row.incarnation = incarnation;
+            }
+        })?;
+        Ok(self.row().incarnation == incarnation)
     }
 
     /// Returns the random number of this disk, which was generated when the directory was first
@@ -199,21 +237,29 @@ fn create(path: &Path, cluster: &ClusterId, node: NodeId) -> Result<IdentityRow,
     let row = IdentityRow {
         cluster: cluster.to_string(),
         node: node.get(),
-        disk: getrandom::u64()
-            .map_err(|error| StoreError::io("draw a disk number for", path)(error.into()))?,
+        disk: random_number(path)?,
         ..IdentityRow::default()
     };
     atomic_file::write(path, &row)?;
     Ok(row)
 }
 
+/// Returns a number other than 0 for the identity file at `path`.
+pub(crate) fn random_number(path: &Path) -> Result<u64, StoreError> {
+    let number = getrandom::u64().map(|number| number.max(1));
+    number.map_err(|error| StoreError::io("draw a random number for", path)(error.into()))
+}
+
 /// Returns the name of a file which shows that a directory without an identity is already in use.
 /// The directory may belong to another program, or to a node whose identity file is lost. Ignores
 /// `lost+found`, and files that an interrupted first start leaves: the lock and a temporary
 /// identity file.
-fn unexpected_file(data_dir: &Path) -> Result<Option<String>, StoreError> {
+pub(crate) fn unexpected_file(
+    data_dir: &Path,
+    is_expected: impl Fn(&str) -> bool,
+) -> Result<Option<String>, StoreError> {
     let unfinished = atomic_file::temporary_path(Path::new(IDENTITY));
     let allowed =
         |name: &str| [LOCK, "lost+found"].contains(&name) || Path::new(name) == unfinished;
-    Ok(directory::names(data_dir)?.into_iter().find(|name| !allowed(name)))
+    Ok(directory::names(data_dir)?.into_iter().find(|name| !allowed(name) && !is_expected(name)))
 }

@@ -5,6 +5,8 @@
 //! - `identity` locks the data directory and checks that it belongs to this node. It also detects
 //!   other nodes that have lost their disk.
 //! - `format_0` migrates the data of the first release.
+//! - `backup` defines the format of backups.
+//! - [`offline`] reads a backup or the directory of a stopped node, and makes a new cluster from it.
 //!
 //! These indexes are always in ascending order: the last purged log entry, the last entry in the
 //! snapshot, the last entry whose changes are on disk, and the last applied entry. After a crash,
@@ -14,6 +16,7 @@
 
 mod activity;
 mod atomic_file;
+mod backup;
 mod committed;
 mod directory;
 mod entry;
@@ -21,11 +24,14 @@ mod error;
 mod format_0;
 mod identity;
 mod log;
+pub mod offline;
 mod row;
 mod state;
 
 pub use activity::{Activity, ActivityKind};
+pub use backup::{BackupError, BackupHead};
 pub use committed::{read_committed, write_committed};
+pub use directory::group_dir;
 pub use entry::{LogEntry, LogId, Member, Membership, Payload, Vote};
 pub use error::StoreError;
 pub use format_0::migrate;

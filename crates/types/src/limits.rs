@@ -10,6 +10,9 @@ pub use crate::deprecated::limits::*;
 /// Maximum size of an HTTP request body, in bytes. Also limits the total size of the payloads and
 /// results on one page of tasks; a single task may exceed it.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of the body of an import, in bytes. It must hold the largest workflow, and says
+/// more about each task than the workflow's own request did.
+pub const IMPORT_BYTES_MAX: usize = 8 << 20;
 /// Maximum length of the path and query of a request.
 pub const URI_BYTES_MAX: usize = 8 << 10;
 /// Maximum size of a task's payload and of its result, in bytes each.
@@ -75,6 +78,8 @@ pub const PAGE_DEFAULT: usize = 100;
 pub const PAGE_MAX: usize = 1_000;
 /// Time for which the answer to a request with an `Idempotency-Key` is stored.
 pub const IDEMPOTENCY_RETENTION: Duration = Duration::from_secs(600);
+/// Time for which the answer to an import is stored, so that an interrupted one can continue.
+pub const IMPORT_RETENTION: Duration = Duration::from_secs(30 * 86_400);
 /// Time for which the answer to a forwarded write is stored under the forwarding node's key. The
 /// node repeats the write for less than half of this time: at most for the wait of a dequeue plus
 /// one request timeout.

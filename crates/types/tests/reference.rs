@@ -66,6 +66,8 @@ fn every_constant_is_on_the_page_or_unlisted() {
 fn requests() -> Rows {
     vec![
         ("Body of a request", bytes(BODY_BYTES_MAX)),
+        ("Body of an import", bytes(IMPORT_BYTES_MAX)),
+        ("Time in which an interrupted import can continue", time(IMPORT_RETENTION)),
         ("Path and query of a request", bytes(URI_BYTES_MAX)),
         ("`Idempotency-Key`", characters(IdempotencyKey::BYTES_MAX)),
         ("`Ferry-Timeout-Ms`", time(REQUEST_TIMEOUT_MAX)),

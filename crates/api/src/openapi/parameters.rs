@@ -99,6 +99,15 @@ pub(super) struct DigestQuery {
     index: Option<LogIndex>,
 }
 
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct BackupQuery {
+    /// `stale` takes the state of this node as it is, even if there is no leader.
+    #[schemars(extend("enum" = ["linearizable", "stale"], "default" = "linearizable"))]
+    consistency: Option<String>,
+    /// The log index, which may be in the future. By default, the current one.
+    index: Option<LogIndex>,
+}
+
 /// Describes the headers that responses can have.
 pub(super) fn response_headers() -> Value {
     json!({

@@ -22,7 +22,7 @@ impl InvalidField {
     }
 
     /// Prepends the path of the enclosing object to the path of the field.
-    pub(crate) fn within(self, outer: impl Display) -> Self {
+    pub fn within(self, outer: impl Display) -> Self {
         Self { field: format!("{outer}.{}", self.field), ..self }
     }
 

@@ -1,12 +1,12 @@
-use std::time::Duration;
+mod table;
 
 use clap::builder::PossibleValue;
 use clap::{Args, Subcommand, ValueEnum};
 use ferry_api::{
     AssignPolicy, Code, PageQuery, PurgedState, QueueDocument, QueueSettings, RedriveRequest,
-    StateCounts, TaskFilter,
+    TaskFilter,
 };
-use ferry_client::Error;
+use ferry_client::{Client, Error};
 use ferry_types::QueueName;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -14,7 +14,9 @@ use serde_json::{Value, json};
 use crate::arguments::{self, Global};
 use crate::document::{Document, fetch, indent};
 use crate::failure::Failure;
-use crate::output::{self, Table, cell, confirm};
+use crate::output::{self, confirm};
+pub(crate) use table::count_columns;
+use table::table;
 
 /// List, configure, pause, purge and delete queues
 #[derive(Debug, Args)]
@@ -52,7 +54,11 @@ enum Action {
     /// Resume a paused queue
     Resume {
         /// Queue name
-        queue: QueueName,
+        #[arg(required_unless_present = "all")]
+        queue: Option<QueueName>,
+        /// Resume every paused queue
+        #[arg(long, conflicts_with = "queue")]
+        all: bool,
     },
     /// Remove tasks from a queue; leased tasks stay
     Purge(Purge),
@@ -83,8 +89,17 @@ impl Queues {
                 let paused = fetch(client.pause_queue(&queue)).await?;
                 output.show(&paused, |_| format!("paused {queue}; running tasks continue"))
             }
-            Action::Resume { queue } => output
-                .show(&fetch(client.resume_queue(&queue)).await?, |_| format!("resumed {queue}")),
+            Action::Resume { queue, .. } => {
+                let queues = match queue {
+                    Some(queue) => vec![queue],
+                    None => paused_queues(&client).await?,
+                };
+                for queue in queues {
+                    let resumed = fetch(client.resume_queue(&queue)).await?;
+                    output.show(&resumed, |_| format!("resumed {queue}"))?;
+                }
+                Ok(())
+            }
             Action::Purge(purge) => purge.run(global).await,
             Action::Redrive(redrive) => redrive.run(global).await,
             Action::Delete { queue, force } => {
@@ -94,42 +109,15 @@ impl Queues {
     }
 }
 
+async fn paused_queues(client: &Client) -> Result<Vec<QueueName>, Failure> {
+    let queues: Vec<Document<QueueDocument>> =
+        output::fetch_pages(|page| client.queues(page), "queues").await?;
+    Ok(queues.iter().filter(|queue| queue.paused).map(|queue| queue.queue.clone()).collect())
+}
+
 /// Formats the settings of a queue that was changed.
 fn settings_text(queue: &Document<QueueDocument>) -> String {
     queue.fields().get("settings").map(indent).unwrap_or_default()
-}
-
-type Count = fn(&StateCounts) -> u64;
-
-/// Formats queues as a table. States without any task have no column.
-fn table(queues: &[Document<QueueDocument>]) -> String {
-    let states: [(&str, Count); 9] = [
-        ("READY", |counts| counts.ready),
-        ("LEASED", |counts| counts.leased),
-        ("RETRYING", |counts| counts.retrying),
-        ("DEAD", |counts| counts.dead),
-        ("SCHEDULED", |counts| counts.scheduled),
-        ("BLOCKED", |counts| counts.blocked),
-        ("SUCCEEDED", |counts| counts.succeeded),
-        ("CANCELLED", |counts| counts.cancelled),
-        ("EXPIRED", |counts| counts.expired),
-    ];
-    // The first four are shown in any case, so that scripts and eyes find them in the same place.
-    let is_shown = |count: Count| queues.iter().any(|queue| count(&queue.counts) > 0);
-    let shown = states.iter().enumerate().filter(|(n, (_, count))| *n < 4 || is_shown(*count));
-    let shown: Vec<_> = shown.map(|(_, state)| state).collect();
-    let headings = shown.iter().map(|(heading, _)| *heading);
-    let headings: Vec<&str> =
-        ["QUEUE"].into_iter().chain(headings).chain(["OLDEST READY", "WAITS FOR"]).collect();
-    let mut table = Table::new(&headings);
-    for queue in queues {
-        let counts = shown.iter().map(|(_, count)| count(&queue.counts).to_string());
-        let age = queue.oldest_ready_age_ms.map(|age| output::age(Duration::from_millis(age)));
-        let waits_for = queue.waits_for.as_ref().map(|waits_for| waits_for.message.as_str());
-        let row = [queue.queue.to_string()].into_iter().chain(counts);
-        table.row(row.chain([cell(age), cell(waits_for)]).collect());
-    }
-    table.into_text()
 }
 
 #[derive(Debug, Args)]

@@ -6,7 +6,7 @@ use ferry_types::{QueueName, ScheduleName};
 use crate::arguments::{self, Global};
 use crate::document::{Document, fetch, write_back};
 use crate::failure::Failure;
-use crate::output::{Table, cell, confirm};
+use crate::output::{Table, cell, confirm, fetch_pages};
 use crate::payload;
 
 /// List, set, pause and delete schedules
@@ -41,7 +41,11 @@ enum Action {
     /// Resume a paused schedule; --catch-up decides what happens to missed runs
     Resume {
         /// Schedule name
-        schedule: ScheduleName,
+        #[arg(required_unless_present = "all")]
+        schedule: Option<ScheduleName>,
+        /// Resume every paused schedule
+        #[arg(long, conflicts_with = "schedule")]
+        all: bool,
     },
     /// Delete a schedule; tasks that it has enqueued stay
     Delete {
@@ -115,8 +119,17 @@ impl Schedules {
             Action::Pause { schedule } => {
                 output.show_indented(&set_paused(&client, &schedule, true).await?)
             }
-            Action::Resume { schedule } => {
+            Action::Resume { schedule: Some(schedule), .. } => {
                 output.show_indented(&set_paused(&client, &schedule, false).await?)
+            }
+            Action::Resume { schedule: None, .. } => {
+                let all: Vec<Document<ScheduleDocument>> =
+                    fetch_pages(|page| client.schedules(page), "schedules").await?;
+                for paused in all.iter().filter(|schedule| schedule.paused) {
+                    let resumed = set_paused(&client, &paused.schedule, false).await?;
+                    output.show(&resumed, |it| format!("resumed {}", it.schedule))?;
+                }
+                Ok(())
             }
             Action::Delete { schedule } => {
                 confirm(client.delete_schedule(&schedule), format!("deleted schedule {schedule}"))

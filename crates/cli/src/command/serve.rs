@@ -26,11 +26,7 @@ Examples:
 impl Serve {
     /// Runs the node until a signal stops it.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        // Variables that are not valid Unicode cannot be settings.
-        let environment = std::env::vars_os()
-            .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
-        let config = Config::load(&self.source, environment)
-            .map_err(|problems| Failure::new(problems.to_string()))?;
+        let config = load_config(&self.source)?;
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(config.worker_threads)
             .enable_all()
@@ -40,6 +36,14 @@ impl Serve {
         runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         outcome.map_err(|error| Failure::new(error.to_string()))
     }
+}
+
+/// Reads the configuration of a node from `source` and the environment.
+pub(crate) fn load_config(source: &ConfigSource) -> Result<Config, Failure> {
+    // Variables that are not valid Unicode cannot be settings.
+    let environment = std::env::vars_os()
+        .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
+    Config::load(source, environment).map_err(|problems| Failure::new(problems.to_string()))
 }
 
 impl Args for Serve {

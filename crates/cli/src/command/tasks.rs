@@ -56,7 +56,7 @@ struct List {
 /// Options that select tasks.
 #[derive(Debug, Args)]
 #[group(id = "filter", multiple = true)]
-struct Filter {
+pub(crate) struct Filter {
     /// Only tasks of this queue
     #[arg(long)]
     queue: Option<QueueName>,
@@ -218,7 +218,7 @@ impl List {
 }
 
 impl Filter {
-    fn into_filter(self) -> TaskFilter {
+    pub(crate) fn into_filter(self) -> TaskFilter {
         let Self { queue, state, worker, task_type, key, labels, error, older_than, newer_than } =
             self;
         TaskFilter {

@@ -11,6 +11,7 @@ use super::supervisor::Supervisor;
 use super::{Layout, State};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::recovery::RestoreFlags;
 
 /// Maximum time to wait until `ferry dev` has noticed that a node was killed.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,6 +21,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 #[command(after_help = "Examples:
   ferry dev
   ferry dev --nodes 5 --http-port 8001 --data-dir /tmp/five
+  ferry dev --restore monday.ferry --paused --data-dir /tmp/monday
   ferry dev kill 2          in another terminal: simulate a crash
   ferry dev start 2
 
@@ -33,6 +35,11 @@ pub(crate) struct Dev {
     /// HTTP port of the first node [default: 7101]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     http_port: Option<u16>,
+    /// Make the new cluster from a backup, or from the data directory of a stopped node
+    #[arg(long, value_name = "PATH")]
+    restore: Option<PathBuf>,
+    #[command(flatten)]
+    restore_flags: RestoreFlags,
     /// Data directory of the cluster
     #[arg(long, global = true, value_name = "DIR", default_value = "ferry-data")]
     data_dir: PathBuf,
@@ -58,9 +65,22 @@ impl Dev {
         if self.action.is_some() && (self.nodes.is_some() || self.http_port.is_some()) {
             return Err(Failure::new("--nodes and --http-port only apply to a new cluster"));
         }
+        if self.restore.is_some() && self.action.is_some() {
+            return Err(Failure::new("--restore only applies to a new cluster"));
+        }
+        if self.restore.is_none() && self.restore_flags != RestoreFlags::default() {
+            return Err(Failure::new("--paused and --trust-clock need --restore"));
+        }
         match self.action {
             None => {
+                let existed = directory.exists();
                 let layout = Layout::open(directory, self.nodes, self.http_port)?;
+                if let Some(source) = &self.restore {
+                    // A failed restore leaves nothing behind.
+                    let clean_up =
+                        |_: &Failure| drop((!existed).then(|| std::fs::remove_dir(directory)));
+                    layout.restore(source, self.restore_flags).inspect_err(clean_up)?;
+                }
                 Box::pin(Supervisor::new(layout, output)?.run()).await
             }
             Some(Action::Kill { node }) => {

@@ -1,10 +1,13 @@
 use std::path::{Path, PathBuf};
 
-use ferry_local_cluster::{Addresses, NodeConfig};
+use ferry_local_cluster::{Addresses, Member, NodeConfig};
+use ferry_server::offline::NewNode;
+use ferry_types::{ClusterId, NodeAddress, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::state;
 use crate::failure::Failure;
+use crate::recovery::{RestoreFlags, restore_either};
 
 /// Ports and paths of a local cluster. The ports cannot change after the cluster was created,
 /// because its nodes store each other's addresses.
@@ -59,6 +62,26 @@ impl Layout {
         state::write(&self.directory.join("layout.json"), &self.options)
     }
 
+    /// Gives the first node of a new cluster the data of a backup or a stopped node.
+    pub(super) fn restore(&self, source: &Path, flags: RestoreFlags) -> Result<(), Failure> {
+        if self.directory.join("layout.json").exists() {
+            return Err(Failure::new(format!(
+                "{} already contains a cluster; choose another --data-dir, or omit --restore to start it",
+                self.directory.display()
+            )));
+        }
+        let config = self.node_config(1);
+        let member = |member: Member| {
+            let address = NodeAddress { http: member.http, peer: member.peer.to_string() };
+            (NodeId::new(member.id.into()), address)
+        };
+        let members = config.members.into_iter().map(member).collect();
+        let cluster = ClusterId::from_stored(config.cluster);
+        let new = NewNode { cluster, node: NodeId::new(1), members };
+        restore_either(source, &config.data_dir, &new, flags)?;
+        self.save()
+    }
+
     pub(super) fn nodes(&self) -> impl Iterator<Item = u16> + use<> {
         1..=self.options.nodes
     }
@@ -83,15 +106,22 @@ impl Layout {
         for node in self.nodes() {
             let path = self.config(node);
             let fail = |error| Failure::new(format!("cannot write {}: {error}", path.display()));
-            let folder = self.node_directory(node);
-            std::fs::create_dir_all(&folder).map_err(fail)?;
-            let config =
-                NodeConfig::new("dev", node, self.options.nodes, &folder, self.addresses());
-            let text = config.to_toml().map_err(fail)?;
+            std::fs::create_dir_all(self.node_directory(node)).map_err(fail)?;
+            let text = self.node_config(node).to_toml().map_err(fail)?;
             let head = "# Overwritten by `ferry dev` at each start.\n\n";
             std::fs::write(&path, format!("{head}{text}")).map_err(fail)?;
         }
         Ok(())
+    }
+
+    fn node_config(&self, node: u16) -> NodeConfig {
+        NodeConfig::new(
+            "dev",
+            node,
+            self.options.nodes,
+            &self.node_directory(node),
+            self.addresses(),
+        )
     }
 
     fn node_directory(&self, node: u16) -> PathBuf {

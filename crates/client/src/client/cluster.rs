@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use ferry_api::{
     AddNode, ApiKeyDocument, ApiKeyList, ApiKeySettings, AuditList, ClusterStatus, Digest,
-    Heartbeat, HistoryDocument, HistoryQuery, PageQuery, SetTime, TransferLeader, WorkerDocument,
-    WorkerList, WorkerSettings, routes,
+    Heartbeat, HistoryDocument, HistoryQuery, PageQuery, SetTime, StoredBackup, TransferLeader,
+    WorkerDocument, WorkerList, WorkerSettings, routes,
 };
 use ferry_types::{ApiKeyName, NodeId, QueueName, WorkerName};
 
@@ -122,6 +122,11 @@ impl Client {
     /// Takes a snapshot on one node.
     pub fn snapshot(&self) -> Request<ClusterStatus> {
         self.request(self.call(routes::TAKE_SNAPSHOT, None))
+    }
+
+    /// Records that a [backup](Self::backup) was stored, for the metric of the last one.
+    pub fn record_backup(&self, backup: &StoredBackup) -> Request<()> {
+        self.write(routes::RECORD_BACKUP, None, backup)
     }
 
     /// Registers a worker, or changes the settings of a registered one.

@@ -42,7 +42,7 @@ pub(crate) struct Shared {
     pub(crate) try_timeout: Duration,
     pub(crate) timeout: Duration,
     connect_timeout: Duration,
-    has_stale_reads: bool,
+    pub(crate) has_stale_reads: bool,
     keys: Keys,
 }
 

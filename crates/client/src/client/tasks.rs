@@ -3,9 +3,10 @@ use std::time::Duration;
 use ferry_api::{
     AckRequest, ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, DequeueRequest,
     DequeueResponse, EnqueueRequest, EnqueuedTasks, ExtendRequest, Extended, FailureList,
-    FailuresQuery, NackRequest, NewTask, PageQuery, ReleaseRequest, SettleRequest, SettleResponse,
-    Settled, Settlement, SubmittedWorkflow, TaskBatch, TaskDocument, TaskHistory, TaskList,
-    TasksQuery, WorkflowDocument, WorkflowList, WorkflowRequest, WorkflowStatus, routes,
+    FailuresQuery, ImportRequest, ImportResponse, NackRequest, NewTask, PageQuery, ReleaseRequest,
+    SettleRequest, SettleResponse, Settled, Settlement, SubmittedWorkflow, TaskBatch, TaskDocument,
+    TaskHistory, TaskList, TasksQuery, WorkflowDocument, WorkflowList, WorkflowRequest,
+    WorkflowStatus, routes,
 };
 use ferry_types::{LeaseId, QueueName, TaskId, WorkflowId};
 
@@ -25,6 +26,12 @@ impl Client {
     pub fn enqueue_many(&self, queue: &QueueName, tasks: Vec<NewTask>) -> Request<EnqueuedTasks> {
         let body = EnqueueRequest::Many(TaskBatch { tasks });
         self.write(routes::ENQUEUE, Some(queue.as_str()), &body)
+    }
+
+    /// Adds exported tasks atomically, except those that the cluster has. With a
+    /// [key](Request::key), the request can be repeated for 30 days.
+    pub fn import_tasks(&self, request: &ImportRequest) -> Request<ImportResponse> {
+        self.write(routes::IMPORT_TASKS, None, request)
     }
 
     /// Returns a task with its payload and, after an ack, its result.

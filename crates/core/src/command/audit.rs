@@ -23,3 +23,11 @@ pub struct Audit {
 /// the membership. Proposed before that change.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct RecordChange {}
+
+/// Records that a client has stored a backup.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct RecordBackup {
+    /// Real time at which the backup was taken. A time in the future counts as now.
+    #[prost(uint64, tag = "1")]
+    pub taken_at_ms: u64,
+}

@@ -64,6 +64,8 @@ impl Command {
             Self::PutApiKey(it) => format!("put API key {}", it.api_key),
             Self::DeleteApiKey(it) => format!("delete API key {}", it.api_key),
             Self::RecordChange(_) => "record a change".into(),
+            Self::Import(it) => format!("import of {} tasks", it.tasks.len()),
+            Self::RecordBackup(_) => "record a backup".into(),
         }
     }
 }

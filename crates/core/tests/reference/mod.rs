@@ -331,6 +331,9 @@ impl Reference {
             Command::PutApiKey(put) => self.put_api_key(*put),
             Command::DeleteApiKey(delete) => self.delete_api_key(delete),
             Command::RecordChange(RecordChange {}) => Ok(Reply::ChangeRecorded(ChangeRecorded {})),
+            Command::Import(_) | Command::RecordBackup(_) => {
+                unreachable!("the model test has no such steps; see tests/import.rs")
+            }
         }
     }
 }

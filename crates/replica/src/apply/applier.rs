@@ -9,6 +9,7 @@ use ferry_types::{LogIndex, Timestamp};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::activity::Activity;
+use super::backup::BackupRequest;
 use super::digest::{DIGESTS_MAX, DigestRequest, DigestRequests, DigestResult};
 use super::divergence::StateChecks;
 use super::marker::Marker;
@@ -188,11 +189,12 @@ impl Applier {
     pub(crate) fn digest(
         &self,
         index: Option<LogIndex>,
+        backup: Option<Box<BackupRequest>>,
     ) -> Option<oneshot::Receiver<DigestResult>> {
         let permit = self.digests.clone().try_acquire_owned().ok()?;
         let (result, receiver) = oneshot::channel();
         // If the thread has ended, this drops the request, and the receiver fails.
-        let _ = self.jobs.send(Job::Digest(DigestRequest { index, result, permit }));
+        let _ = self.jobs.send(Job::Digest(DigestRequest { index, backup, result, permit }));
         Some(receiver)
     }
 

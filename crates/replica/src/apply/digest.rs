@@ -8,6 +8,7 @@ use ferry_store::{State, StoreError};
 use ferry_types::LogIndex;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::backup::BackupRequest;
 use crate::{DigestError, Replica};
 
 /// Maximum number of digests that are requested or calculated at once.
@@ -35,6 +36,8 @@ pub(crate) enum DigestFailure {
 pub(crate) struct DigestRequest {
     /// Index of the state; `None` for the current one.
     pub(crate) index: Option<LogIndex>,
+    /// Set if the rows are also sent as a backup.
+    pub(crate) backup: Option<Box<BackupRequest>>,
     pub(crate) result: oneshot::Sender<DigestResult>,
     /// Counts towards [`DIGESTS_MAX`] until the request is done or abandoned.
     pub(crate) permit: OwnedSemaphorePermit,
@@ -83,7 +86,7 @@ impl DigestRequests {
     }
 
     fn complete(&self, request: DigestRequest, index: LogIndex, applied: LogIndex) {
-        let DigestRequest { result, permit, .. } = request;
+        let DigestRequest { backup, result, permit, .. } = request;
         // The caller may have stopped waiting, so errors of `send` are ignored.
         if index < applied {
             let _ = result.send(Err(DigestFailure::Past { applied }));
@@ -94,7 +97,11 @@ impl DigestRequests {
             let _ = result.send(digest.map_err(DigestFailure::Unreadable));
             drop(permit);
         };
-        if let Err(error) = self.store.digest(done) {
+        let started = match backup {
+            Some(backup) => backup.start(&self.store, index, done),
+            None => self.store.digest(done),
+        };
+        if let Err(error) = started {
             tracing::error!(%error, "cannot start a thread for a state digest");
         }
     }
@@ -111,13 +118,21 @@ impl Replica {
         index: Option<LogIndex>,
         timeout: Duration,
     ) -> Result<StateDigest, DigestError> {
-        let requested = self.inner.applier.digest(index).ok_or(DigestError::TooMany)?;
-        match tokio::time::timeout(timeout, requested).await {
-            Err(_elapsed) => Err(DigestError::NotReached),
-            Ok(Err(_dropped)) => Err(DigestError::Stopped),
-            Ok(Ok(Ok(digest))) => Ok(digest),
-            Ok(Ok(Err(DigestFailure::Past { applied }))) => Err(DigestError::Past { applied }),
-            Ok(Ok(Err(DigestFailure::Unreadable(error)))) => {
+        let requested = self.inner.applier.digest(index, None).ok_or(DigestError::TooMany)?;
+        let digest = tokio::time::timeout(timeout, self.digest_result(requested)).await;
+        digest.unwrap_or(Err(DigestError::NotReached))
+    }
+
+    /// Waits for a requested digest. Stops the node if its rows cannot be read.
+    pub(super) async fn digest_result(
+        &self,
+        requested: oneshot::Receiver<DigestResult>,
+    ) -> Result<StateDigest, DigestError> {
+        match requested.await {
+            Err(_dropped) => Err(DigestError::Stopped),
+            Ok(Ok(digest)) => Ok(digest),
+            Ok(Err(DigestFailure::Past { applied })) => Err(DigestError::Past { applied }),
+            Ok(Err(DigestFailure::Unreadable(error))) => {
                 self.inner.fail_stop.stop(error);
                 Err(DigestError::Stopped)
             }

@@ -32,10 +32,7 @@ pub(crate) struct Marker {
 impl Marker {
     pub(crate) fn open(data_dir: &Path, replayed: LogIndex) -> Self {
         let path = data_dir.join(FILE);
-        let text = std::fs::read_to_string(&path).unwrap_or_default();
-        let numbers: Option<Vec<u64>> = text.split_whitespace().map(|it| it.parse().ok()).collect();
-        let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
-        let [begun, finished, rejected] = numbers.unwrap_or([0, 1, 0]);
+        let [begun, finished, rejected] = read(&path);
         let file = File::options().write(true).create(true).truncate(false).open(path).ok();
         let (is_finished, replayed, written_at) = (finished != 0, replayed.get(), Instant::now());
         Self { file, begun, is_finished, rejected, replayed, written_at }
@@ -93,4 +90,16 @@ impl Marker {
         let _ = self.file.as_ref().map(|file| file.write_all_at(text.as_bytes(), 0));
         self.written_at = Instant::now();
     }
+}
+
+/// Returns the last entry that the node in a data directory has agreed to reject.
+pub fn rejected_entry(data_dir: &Path) -> Option<LogIndex> {
+    let [_, _, rejected] = read(&data_dir.join(FILE));
+    (rejected != 0).then(|| LogIndex::new(rejected))
+}
+
+fn read(path: &Path) -> [u64; 3] {
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let numbers: Option<Vec<u64>> = text.split_whitespace().map(|it| it.parse().ok()).collect();
+    numbers.and_then(|numbers| numbers.try_into().ok()).unwrap_or([0, 1, 0])
 }

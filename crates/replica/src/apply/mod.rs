@@ -13,6 +13,7 @@ pub(crate) mod answer;
 pub(crate) mod applier;
 #[cfg(test)]
 mod applier_tests;
+pub(crate) mod backup;
 pub(crate) mod digest;
 pub(crate) mod divergence;
 pub(crate) mod marker;

@@ -13,8 +13,10 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ServerState};
 
-use crate::peer::PeerClient;
+use crate::background::FailStop;
+use crate::peer::{Handshake, PeerClient};
 use crate::raft::Raft;
+use crate::{Bootstrap, ReplicaOptions, StartError};
 
 /// Time limit for a member's answer. Long enough for several round trips between continents.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,6 +29,26 @@ const MISSING_MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause before asking again for a disk number that is missing from the membership.
 const DISK_PAUSE: Duration = Duration::from_secs(1);
+
+/// Asks the other members if they know this node's id with another disk. This is necessary because
+/// the data directory is new. Members that do not answer check the id when they are next contacted.
+pub(crate) async fn check_id_is_unused(
+    options: &ReplicaOptions,
+    handshake: &Handshake,
+) -> Result<(), StartError> {
+    let Bootstrap::Members(members) = &options.bootstrap else { return Ok(()) };
+    // A rejection must not stop the node before all members have answered.
+    let peers = &PeerClient::new(Handshake { fail_stop: FailStop::new(), ..handshake.clone() });
+    let others = members.iter().filter(|(id, _)| **id != options.node);
+    let (timeout, incarnation) = (options.election.0, handshake.identity.incarnation());
+    let asked = others.map(|(id, address)| async move {
+        let error = peers.status(*id, &address.peer, timeout).await.err()?;
+        error.downcast::<StartError>().ok()
+    });
+    let error = join_all(asked).await.into_iter().flatten().next();
+    // If a restored node has answered, the rejection may come from a node of the old cluster.
+    error.filter(|_| handshake.identity.incarnation() == incarnation).map_or(Ok(()), Err)
+}
 
 /// Creates the cluster if this node has the smallest id, unless the log already contains a
 /// membership. A member that has lost its disk cannot create a second cluster, because the other
@@ -47,6 +69,10 @@ pub(crate) async fn run(
         if reachable < members.len() && !(is_late && reachable * 2 > members.len()) {
             tokio::time::sleep(RETRY_PAUSE).await;
             continue;
+        }
+        // If a member has restored data, this node has adopted its incarnation and gets that data.
+        if !peers.handshake.adopt(Some(0)).await.unwrap_or(false) {
+            return;
         }
         let identity = &peers.handshake.identity;
         let member = |(id, address): (&NodeId, &NodeAddress)| {
@@ -88,7 +114,8 @@ pub(crate) async fn record_disks(raft: Raft, peers: Arc<PeerClient>) {
                 found.insert(id, Member { address, disk });
             }
         }
-        if !found.is_empty() {
+        // openraft logs an error if the leader has not reached a majority yet.
+        if !found.is_empty() && raft.metrics().borrow_watched().last_quorum_acked.is_some() {
             // Prevents this change from restoring a node that was removed in the meantime.
             let last_membership_log_id = *server.membership_config.log_id();
             let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id }];
@@ -119,7 +146,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::{Bootstrap, Replica, ReplicaOptions};
+    use crate::Replica;
 
     async fn start(id: u64, members: &BTreeMap<NodeId, NodeAddress>, dir: &TempDir) -> Replica {
         let (node, count) = (NodeId::new(id), 1_000);

@@ -16,6 +16,9 @@ use crate::wire::{HandshakeReply, HandshakeRequest, Purpose, RejectReason};
 /// Identifies both nodes at the beginning of a connection. Only nodes of the same cluster are
 /// accepted, and each node only with the disk that it used first: a node that has lost its disk has
 /// also lost its votes and entries, so it must not return under its old id.
+///
+/// A restored cluster is another cluster. A new node adopts the incarnation of the first node that
+/// has one (see [`Identity::incarnation`]).
 #[derive(Clone)]
 pub(crate) struct Handshake {
     pub(crate) cluster: ClusterId,
@@ -35,10 +38,15 @@ pub(crate) struct Handshake {
 impl Handshake {
     /// Returns the first message to `callee`.
     pub(crate) fn request(&self, callee: NodeId, purpose: Purpose) -> HandshakeRequest {
+        let incarnation = self.identity.incarnation();
         HandshakeRequest {
             level_min: *self.levels.own.start(),
             level_max: *self.levels.own.end(),
-            cluster: self.cluster.as_str().to_owned(),
+            cluster: match incarnation {
+                None | Some(0) => self.cluster.to_string(),
+                Some(number) => format!("{}/{number:016x}", self.cluster),
+            },
+            is_undecided: incarnation.is_none(),
             node: self.node.get(),
             disk: self.identity.disk(),
             callee: callee.get(),
@@ -58,7 +66,7 @@ impl Handshake {
         let caller = NodeId::new(request.node);
         let reason = if !self.levels.overlap(request.level_min, request.level_max) {
             RejectReason::FormatLevel
-        } else if request.cluster != self.cluster.as_str() {
+        } else if !self.may_share_cluster(request) {
             RejectReason::Cluster
         } else if request.callee != self.node.get() || self.has_lost_its_disk(request) {
             RejectReason::Callee
@@ -66,6 +74,8 @@ impl Handshake {
             RejectReason::UsedId
         } else if rejection != RejectReason::None {
             rejection
+        } else if !self.adopt(incarnation(request)).await? {
+            RejectReason::Cluster
         } else if !self.check_disk(caller, request.disk).await? {
             RejectReason::UsedId
         } else {
@@ -78,7 +88,27 @@ impl Handshake {
         let node = self.node.get();
         let level_max = *self.levels.own.end();
         let committed = self.commit.last().filter(|_| reason == RejectReason::None);
-        Ok(HandshakeReply { node, disk, reason: reason.into(), level_max, committed })
+        let incarnation = self.identity.incarnation().filter(|_| reason == RejectReason::None);
+        let incarnation = incarnation.unwrap_or_default();
+        Ok(HandshakeReply { node, disk, reason: reason.into(), level_max, committed, incarnation })
+    }
+
+    /// Returns false if the caller has another name for the cluster, or another incarnation.
+    fn may_share_cluster(&self, request: &HandshakeRequest) -> bool {
+        let incarnations = self.identity.incarnation().zip(incarnation(request));
+        request.cluster.split('/').next() == Some(self.cluster.as_str())
+            && incarnations.is_none_or(|(own, other)| own == other)
+    }
+
+    /// Adopts the incarnation of another node. Returns false if this node has a different one.
+    pub(crate) async fn adopt(&self, incarnation: Option<u64>) -> io::Result<bool> {
+        let identity = self.identity.clone();
+        match incarnation {
+            None => Ok(true),
+            // Nothing is written for a cluster that was never restored.
+            Some(0) => identity.adopt(0).map_err(io::Error::other),
+            Some(number) => run_blocking(move || identity.adopt(number)).await,
+        }
     }
 
     pub(crate) async fn check_reply(
@@ -123,6 +153,9 @@ impl Handshake {
                 return rejected("cannot confirm that this node is a member");
             }
         }
+        if !self.adopt(Some(reply.incarnation).filter(|number| *number != 0)).await? {
+            return rejected("belongs to another cluster");
+        }
         if !self.check_disk(callee, reply.disk).await? {
             return rejected("has a different disk than before and is not trusted");
         }
@@ -153,4 +186,10 @@ impl Handshake {
         let identity = self.identity.clone();
         run_blocking(move || identity.check_disk(node, disk)).await
     }
+}
+
+/// Returns the incarnation of a caller, unless it has none yet.
+fn incarnation(request: &HandshakeRequest) -> Option<u64> {
+    let number = request.cluster.split_once('/').map(|(_, hex)| u64::from_str_radix(hex, 16));
+    (!request.is_undecided).then(|| number.and_then(Result::ok).unwrap_or_default())
 }

@@ -36,10 +36,14 @@ impl PeerClient {
             self.put_idle(node, connection);
             return Ok(reply);
         }
+        // Two new nodes may end up in different incarnations, so their connection is not kept.
+        let may_keep = self.handshake.identity.incarnation().is_some();
         let mut connection =
             Connection::open(&self.handshake, node, address, Purpose::Calls).await?;
         let reply = connection.call(request, timeout).await?;
-        self.put_idle(node, connection);
+        if may_keep {
+            self.put_idle(node, connection);
+        }
         Ok(reply)
     }
 

@@ -96,7 +96,10 @@ fn advice(reason: RejectReason) -> &'static str {
             "upgrade the older node; nodes with format 0 cannot work with newer ones, so stop and \
              upgrade all of them"
         }
-        RejectReason::Cluster => "correct the addresses in members, or the name in cluster",
+        RejectReason::Cluster => {
+            "correct the addresses in members, or the name in cluster; after a restore, start all \
+             nodes except the restored one with an empty data directory"
+        }
         RejectReason::Callee => {
             "the node expects another node at this address; correct the id or the address in \
              members or in `ferry cluster add`"

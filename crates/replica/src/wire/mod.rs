@@ -2,14 +2,15 @@
 //! that they have a format level in common.
 
 mod frame;
+mod handshake;
 mod message;
 
 pub use message::{Resource, Shortage};
 
 pub(crate) use frame::{Frame, FrameCodec};
+pub(crate) use handshake::{HandshakeReply, HandshakeRequest, Purpose, RejectReason};
 pub(crate) use message::{
-    AppendReply, AppendRequest, Body, Empty, HandshakeReply, HandshakeRequest, LogIdMessage,
-    Message, Purpose, ReadIndexReply, RejectReason, SnapshotBegin, SnapshotChunk, SnapshotEnd,
-    SnapshotFile, SnapshotReply, StatusReply, TransferReply, TransferRequest, VoteReply,
-    VoteRequest,
+    AppendReply, AppendRequest, Body, Empty, LogIdMessage, Message, ReadIndexReply, SnapshotBegin,
+    SnapshotChunk, SnapshotEnd, SnapshotFile, SnapshotReply, StatusReply, TransferReply,
+    TransferRequest, VoteReply, VoteRequest,
 };

@@ -1,5 +1,7 @@
 //! Builds the rows of the audit log from checked requests.
 
+use std::collections::BTreeSet;
+
 use ferry_api::{ApiKeySettings, ChangeTaskRequest, NewTask, ScheduleSettings};
 use ferry_core::command::{Audit, Command, Step};
 use ferry_types::{TaskId, limits};
@@ -54,7 +56,12 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
         | Command::PutLimit(_)
         | Command::DeleteLimit(_)
         | Command::DeleteApiKey(_)
+        | Command::RecordBackup(_)
         | Command::RecordChange(_) => Some(whole()),
+        Command::Import(import) => {
+            let queues: BTreeSet<_> = import.tasks.iter().map(|it| &it.task.queue).collect();
+            Some(json!({ "tasks": import.tasks.len(), "queues": queues }).to_string())
+        }
         Command::ChangeTask(_) => Some(rewritten(request, |change| ChangeTaskRequest {
             payload: None,
             payload_base64: None,

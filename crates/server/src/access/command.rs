@@ -105,6 +105,12 @@ impl CommandCheck<'_> {
                 self.queue(Permission::Produce, &task.queue)?;
                 self.dependencies(std::slice::from_ref(&task.task))
             }),
+            Command::Import(import) => import.tasks.iter_mut().try_for_each(|imported| {
+                self.queue(Permission::Manage, &imported.task.queue)?;
+                imported.original_dependencies.retain(|it| !self.is_hidden(it.task));
+                imported.task.task.options.depends_on.retain(|task| !self.is_hidden(*task));
+                Ok(())
+            }),
             Command::Dequeue(dequeue) => {
                 for queue in &dequeue.queues {
                     self.queue(Permission::Consume, queue)?;
@@ -158,6 +164,7 @@ impl CommandCheck<'_> {
             | Command::PutApiKey(_)
             | Command::DeleteApiKey(_)
             | Command::RecordChange(_)
+            | Command::RecordBackup(_)
             | Command::EndSessions(_)
             | Command::Assign(_)
             | Command::Fire(_) => Ok(()),
@@ -228,12 +235,15 @@ impl CommandCheck<'_> {
         Ok(())
     }
 
+    /// Returns true for a task in a queue for which the caller has no permission.
+    fn is_hidden(&self, task: u64) -> bool {
+        let queue = self.machine.queue_of_task(TaskId::new(task));
+        queue.is_some_and(|queue| !self.grants.knows(queue.as_str()))
+    }
+
     /// Rejects dependencies on tasks in queues for which the caller has no permission.
     fn dependencies(&self, tasks: &[NewTask]) -> Result<(), Denied> {
-        let is_hidden = |task: &u64| {
-            let queue = self.machine.queue_of_task(TaskId::new(*task));
-            queue.is_some_and(|queue| !self.grants.knows(queue.as_str()))
-        };
+        let is_hidden = |task: &u64| self.is_hidden(*task);
         for (item, task) in (0..).zip(tasks) {
             if let Some(hidden) = task.options.depends_on.iter().copied().find(is_hidden) {
                 return Err(missing_task(hidden, Some(item).filter(|_| tasks.len() > 1)));

@@ -110,6 +110,10 @@ pub(crate) fn text(process: &ProcessState) -> String {
         .by("keys", [("callers", stored.0), ("forwarders", stored.1)]);
     let help = "Stored responses that were deleted early, because there were too many.";
     out.counter("ferry_idempotency_answers_evicted_total", help).value(evicted);
+    let last_backup = services.replica.view(|_, machine| machine.last_backup());
+    let help = "Time at which the last complete backup was taken, or 0 if there is none.";
+    out.gauge("ferry_last_backup_at_seconds", help)
+        .value(last_backup.map_or(0, |at| at.as_millis() / 1_000));
     for (name, help, value) in services.replica.metrics() {
         out.gauge(name, help).by("group", [(GroupId::FIRST, value)]);
     }

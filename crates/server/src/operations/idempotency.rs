@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use ferry_api::routes;
 use ferry_core::command::{self, Sweep};
 use ferry_types::{IdempotencyKey, limits};
 use hyper::Method;
@@ -57,6 +58,28 @@ fn without_quotes<'a>(
     unquoted.map_or(Cow::Borrowed(key), Cow::Owned)
 }
 
+/// Returns true if the reply must outlast a long interruption of an import.
+fn is_import(request: &ApiRequest) -> bool {
+    request.uri.path() == routes::IMPORT_TASKS.path
+}
+
+/// Returns the key under which a reply is stored. Imports have their own share of the table, so that
+/// other requests of the same API key do not evict their replies.
+fn stored_key(
+    services: &Services,
+    request: &ApiRequest,
+    key: &IdempotencyKey,
+    step: ProposalStep,
+) -> String {
+    if is_import(request) {
+        let owner = request.caller.restricted().map_or("", |api_key| api_key.as_str());
+        let unquoted = key.unquoted();
+        let key = unquoted.as_ref().unwrap_or(key);
+        return command::Idempotency::key_of(&format!("{owner}+import"), key.as_str());
+    }
+    step_key(&request.caller, &without_quotes(services, request, key), step)
+}
+
 /// Returns the idempotency data of a proposal, or `None` if the request has no key.
 pub(super) fn for_proposal(
     services: &Services,
@@ -66,11 +89,12 @@ pub(super) fn for_proposal(
     let StoredKey { key, by_node } = request.key.get()?;
     let retention = match by_node {
         true => limits::FORWARDED_RETENTION,
+        false if is_import(request) => limits::IMPORT_RETENTION,
         false => services.config.idempotency_retention,
     };
     let (path, query) = (request.uri.path(), request.uri.query());
     Some(command::Idempotency {
-        key: step_key(&request.caller, &without_quotes(services, request, key), step),
+        key: stored_key(services, request, key, step),
         fingerprint: fingerprint(&request.method, path, query, &request.body),
         retention_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
         forwarded: by_node,
@@ -84,7 +108,7 @@ pub(super) fn has_stored_reply(
     step: ProposalStep,
 ) -> bool {
     request.key.get().is_some_and(|StoredKey { key, by_node }| {
-        let key = step_key(&request.caller, &without_quotes(services, request, key), step);
+        let key = stored_key(services, request, key, step);
         services.replica.view(|_, machine| machine.has_cached_reply(&key, by_node))
     })
 }

@@ -32,7 +32,8 @@ pub(crate) async fn task_documents(
     // The state in memory can be slightly ahead of the disk.
     reader.applied(index, request.timeout).await?;
     let read = move || {
-        let ids: Vec<TaskId> = views[..fitting(&views)].iter().map(|view| view.id).collect();
+        let ids: Vec<TaskId> =
+            views[..translate::fitting_tasks(&views)].iter().map(|view| view.id).collect();
         let payloads = reader.payloads(&ids).ok()?;
         let mut documents = Vec::with_capacity(ids.len());
         let offset = reader.time_offset();
@@ -59,14 +60,4 @@ pub(crate) async fn task_documents(
 
 fn log_bytes(report: &ReportDocument) -> usize {
     report.log.iter().map(String::len).sum()
-}
-
-/// Returns the number of tasks whose payloads and lists fit into a body, at least one.
-fn fitting(views: &[TaskView]) -> usize {
-    let mut bytes = 0;
-    let first_beyond = views.iter().position(|view| {
-        bytes += view.payload_bytes + view.lists_bytes();
-        bytes > limits::BODY_BYTES_MAX as u64
-    });
-    first_beyond.map_or(views.len(), |count| count.max(1))
 }

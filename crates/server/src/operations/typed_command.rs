@@ -36,6 +36,8 @@ macro_rules! typed_commands {
 
 typed_commands! {
     Enqueue => Enqueued(reply::Enqueued),
+    Import => Enqueued(reply::Enqueued),
+    RecordBackup => ChangeRecorded(reply::ChangeRecorded),
     Dequeue => Dequeued(reply::Dequeued),
     Settle => Settled(reply::Settled),
     Cancel => TaskChanged(Box<reply::TaskChanged>),

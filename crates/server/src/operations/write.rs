@@ -19,7 +19,7 @@ use crate::state::Services;
 pub(crate) struct Applied {
     pub(crate) index: LogIndex,
     /// True if the reply was stored by an earlier attempt.
-    pub(super) is_replayed: bool,
+    pub(crate) is_replayed: bool,
 }
 
 impl Applied {
@@ -182,7 +182,7 @@ fn queue_with_new_task(command: &Command) -> Option<QueueName> {
 /// the shortage. Firings also add tasks, but `schedules` proposes none during a shortage.
 fn needs_space(command: &Command) -> bool {
     match command {
-        Command::Enqueue(_) | Command::SubmitWorkflow(_) => true,
+        Command::Enqueue(_) | Command::SubmitWorkflow(_) | Command::Import(_) => true,
         Command::ChangeTask(change) => change.payload.is_some(),
         Command::PutSchedule(put) => put.settings.footprint() >= 4 * LARGE_ROW_BYTES,
         Command::PutWorker(put) => put.settings.footprint() >= 4 * LARGE_ROW_BYTES,
@@ -206,6 +206,7 @@ fn needs_space(command: &Command) -> bool {
         | Command::CancelWorkflow(_)
         | Command::PutApiKey(_)
         | Command::DeleteApiKey(_)
+        | Command::RecordBackup(_)
         | Command::RecordChange(_) => false,
         Command::Transact(transact) => {
             let adds = |operation: &Operation| matches!(operation.step, Some(Step::Enqueue(_)));

@@ -23,12 +23,14 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use bytes::Bytes;
+use ferry_api::InvalidField;
 use ferry_api::routes::{self, Access};
 use ferry_api::{CombinedWrite, headers as names};
 use ferry_types::{IdempotencyKey, limits};
 use hyper::{HeaderMap, Method, Uri};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 use tokio::time::Instant;
@@ -43,7 +45,7 @@ pub(crate) use query::{NAME_GRAMMAR, Query};
 pub(crate) use suggest::suggest;
 
 use self::body::{Body, Reservation};
-use crate::response::{ApiError, EVENT_STREAM, JSON, JSON_LINES};
+use crate::response::{ApiError, BYTES, EVENT_STREAM, JSON, JSON_LINES};
 use crate::shares::Client;
 
 /// Size of a body in bytes above which it is parsed while another thread takes over the other
@@ -99,8 +101,9 @@ impl ApiRequest {
         let may_forward = query.flag("forward", true)?;
         let timeout = timeout(&parts.headers)?;
         let chunks = body.into_data_stream();
-        let body =
-            body::read(&parts.headers, chunks, limits::BODY_BYTES_MAX, memory, client.as_ref());
+        let is_import = parts.uri.path() == routes::IMPORT_TASKS.path;
+        let bytes_max = if is_import { limits::IMPORT_BYTES_MAX } else { limits::BODY_BYTES_MAX };
+        let body = body::read(&parts.headers, chunks, bytes_max, memory, client.as_ref());
         let Body { bytes: body, reservation } = body.await?;
         json::check_headers(&parts.headers, &body)?;
         Ok(Self {
@@ -213,6 +216,12 @@ impl ApiRequest {
     }
 }
 
+/// Checks a payload in a body that was parsed with [`ApiRequest::json_with_bodies`].
+pub(crate) fn check_payload(payload: &RawValue) -> Result<(), InvalidField> {
+    let checked = payload_check::check(payload.get().as_bytes());
+    checked.map_err(|error| InvalidField::new("payload", format!("is invalid: {}", error.message)))
+}
+
 /// The body of a route without options.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -251,6 +260,7 @@ fn media_types(path: &str) -> &'static [&'static str] {
     match path.strip_prefix("/v1/workers/") {
         Some(rest) if rest.ends_with("/assignments") => &[JSON_LINES, EVENT_STREAM],
         _ if path == routes::FOLLOW_EVENTS.path => &[EVENT_STREAM],
+        _ if path == routes::GET_BACKUP.path => &[BYTES, JSON],
         _ => &[JSON],
     }
 }

@@ -2,8 +2,7 @@
 
 mod error;
 
-use std::convert::Infallible;
-
+use axum::BoxError;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -20,6 +19,8 @@ pub(crate) use error::ApiError;
 pub(crate) const JSON: &str = "application/json";
 /// A stream with one JSON value per line.
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
+/// Binary data.
+pub(crate) const BYTES: &str = "application/octet-stream";
 /// Server-sent events.
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 
@@ -96,11 +97,11 @@ pub(crate) fn no_content(index: LogIndex) -> Response {
 }
 
 /// Returns a response whose body is sent as `chunks` arrive. The stream uses `share` until it ends.
-pub(crate) fn stream(
+pub(crate) fn stream<E: Into<BoxError> + 'static>(
     media_type: &'static str,
     index: LogIndex,
     share: Option<Share>,
-    chunks: impl Stream<Item = Result<Bytes, Infallible>> + Send + 'static,
+    chunks: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
 ) -> Response {
     let chunks = chunks.inspect(move |_| {
         let _: &Option<Share> = &share;

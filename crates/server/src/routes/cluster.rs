@@ -1,5 +1,7 @@
 //! The cluster: status, history, members, leadership, time, snapshots and digests.
 
+pub(super) mod backup;
+
 use axum::response::{IntoResponse, Response};
 use ferry_api as api;
 use ferry_api::{ActivityList, AddNode, Digest, SetTime, TransferLeader};

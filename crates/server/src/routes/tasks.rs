@@ -1,5 +1,7 @@
 //! Tasks: enqueue, read, find, cancel, retry and run now.
 
+pub(super) mod import;
+
 use axum::response::Response;
 use bytes::Bytes;
 use ferry_api::headers::{PREFERENCE_APPLIED, TRACEPARENT};

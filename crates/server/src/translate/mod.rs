@@ -40,7 +40,7 @@ pub(crate) use settlement::{
     ack, dequeue, extended, nack, outcome, settled, settled_items, settled_row, settlement,
 };
 pub(crate) use task::{
-    leased_task_document, new_task, report_document, task_change, task_document,
+    fitting_tasks, leased_task_document, new_task, report_document, task_change, task_document,
 };
 pub(crate) use task_filter::{TaskSearch, task_action, task_filter};
 pub(crate) use worker::{

@@ -10,6 +10,7 @@ use ferry_core::command::{self, AttemptLimits, Requirements, TaskOptions};
 use ferry_core::reply::Lease;
 use ferry_core::row::ReportRow;
 use ferry_core::row::TimeOffset;
+use ferry_types::limits::BODY_BYTES_MAX;
 use ferry_types::{LeaseId, LeaseToken, TaskId, WorkerName};
 use serde_json::value::RawValue;
 
@@ -259,4 +260,14 @@ fn payload_document(payload: &[u8], is_bytes: bool) -> (Option<Box<RawValue>>, O
 pub(super) fn raw_json(json: &[u8]) -> Option<Box<RawValue>> {
     let text = String::from_utf8(json.to_vec()).ok()?;
     RawValue::from_string(text).ok()
+}
+
+/// Returns the number of tasks whose payloads and lists fit into a body, at least one.
+pub(crate) fn fitting_tasks(views: &[TaskView]) -> usize {
+    let mut bytes = 0;
+    let first_beyond = views.iter().position(|view| {
+        bytes += view.payload_bytes + view.lists_bytes();
+        bytes > BODY_BYTES_MAX as u64
+    });
+    first_beyond.map_or(views.len(), |count| count.max(1))
 }

@@ -14,22 +14,16 @@ mod messages;
 mod switch;
 
 use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
 use std::time::Instant;
 
+use crate::log::blocking::{batches, durably};
 use crate::state::rewrite;
-use crate::{
-    Flushed, Log, LogEntry, LogOptions, Payload, State, StateOptions, StoreError, directory,
-};
+use crate::{Log, LogEntry, LogOptions, Payload, State, StateOptions, StoreError, directory};
 
 /// An empty file in every group that is known not to have format 0. The content of the group cannot
 /// show this, because translated rows and entries also have level 0.
 const MARK: &str = "format-1";
-
-/// Total size of the entries that are in memory at once.
-const BATCH_BYTES: usize = 4 << 20;
 
 /// Migrates the directory of a group if it has format 0. Call this before the log and the state are
 /// opened, while the data directory is locked.
@@ -62,6 +56,11 @@ pub fn migrate(group_dir: &Path) -> Result<(), StoreError> {
     switch::remove_other(&group)?;
     tracing::info!(elapsed_ms = start.elapsed().as_millis(), "data of format 0 migrated");
     Ok(())
+}
+
+/// Migrates a copy of the state and the log of a group, if the original has format 0.
+pub(crate) fn migrate_copy(original: &Path, copy: &Path) -> Result<(), StoreError> {
+    if original.join(MARK).exists() { Ok(()) } else { migrate(copy) }
 }
 
 /// Replaces the usual advice for damaged data. If no node can migrate, removing them loses it all.
@@ -128,29 +127,6 @@ fn translate_log(old_dir: &Path, new_dir: &Path) -> Result<(), StoreError> {
         new.save_committed(committed)?;
     }
     state.vote.map_or(Ok(()), |vote| durably(new_dir, |done| new.save_vote(vote, done)))
-}
-
-/// Reads all entries of a log.
-fn batches(log: &Log) -> impl Iterator<Item = Result<Vec<LogEntry>, StoreError>> {
-    let mut next = log.state().purged.map_or(0, |purged| purged.index.get() + 1);
-    std::iter::from_fn(move || match log.read(next, u64::MAX, Some(BATCH_BYTES)) {
-        Ok(entries) => {
-            next = entries.last()?.id.index.get() + 1;
-            Some(Ok(entries))
-        }
-        Err(error) => Some(Err(error)),
-    })
-}
-
-/// Changes a log, and waits until the change is on disk.
-fn durably(
-    log_dir: &Path,
-    change: impl FnOnce(Flushed) -> Result<(), StoreError>,
-) -> Result<(), StoreError> {
-    let (done, flushed) = mpsc::channel();
-    change(Box::new(move |result| drop(done.send(result))))?;
-    let result = flushed.recv().unwrap_or_else(|error| Err(io::Error::other(error)));
-    result.map_err(StoreError::io("write to", log_dir))
 }
 
 fn mark(group: &Path) -> Result<(), StoreError> {

@@ -2,8 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, Metadata};
-use std::io;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -46,10 +45,7 @@ pub(super) fn check(group: &Path) -> Result<(), StoreError> {
 pub(super) fn exchange(group: &Path) -> Result<(), StoreError> {
     let (other, old) = (other_dir(group), metadata(group)?);
     let adopt = || {
-        // Root may run the migration for a node that has its own user.
-        if fs::metadata(&other)?.uid() == 0 && old.uid() != 0 {
-            set_owner(&other, &old)?;
-        }
+        directory::hand_over(&other, &old)?;
         fs::set_permissions(&other, old.permissions())
     };
     adopt().map_err(StoreError::io("set the permissions of", &other))?;
@@ -64,11 +60,4 @@ pub(super) fn exchange(group: &Path) -> Result<(), StoreError> {
 
 fn metadata(path: &Path) -> Result<Metadata, StoreError> {
     fs::symlink_metadata(path).map_err(StoreError::io("read", path))
-}
-
-fn set_owner(path: &Path, like: &Metadata) -> io::Result<()> {
-    if path.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| set_owner(&entry?.path(), like))?;
-    }
-    chown(path, Some(like.uid()), Some(like.gid()))
 }

@@ -12,6 +12,7 @@
 //! [`recovery`] reads the log when it is opened, and [`segments`] defines the files.
 //! `docs/internals/decisions/0010-own-log.md` explains why Ferry has its own log.
 
+pub(crate) mod blocking;
 mod buffer;
 mod entry_cache;
 mod entry_index;

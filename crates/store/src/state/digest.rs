@@ -20,26 +20,48 @@ impl State {
         &self,
         done: impl FnOnce(Result<[u8; 32], StoreError>) + Send + 'static,
     ) -> io::Result<()> {
+        self.read_aside("digest", |rows| done(sum(rows, |_, _| Ok(()))))
+    }
+
+    /// Passes all rows to `read` on a new thread. Later commits do not affect them.
+    pub(super) fn read_aside(
+        &self,
+        thread: &str,
+        read: impl FnOnce(&mut dyn Iterator<Item = Row>) + Send + 'static,
+    ) -> io::Result<()> {
         let db = self.db();
         let (started, is_started) = sync_channel(1);
-        let hash = move || {
+        let run = move || {
             let _activity = ActivityKind::Digest.start();
             let start = || {
                 // Cannot fail, because the caller waits for this message.
                 let _ = started.send(());
             };
-            done(db.read_all(start, sum));
+            db.read_all(start, read);
         };
-        std::thread::Builder::new().name("digest".into()).spawn(hash)?;
+        std::thread::Builder::new().name(thread.into()).spawn(run)?;
         is_started.recv().map_err(io::Error::other)
+    }
+
+    /// Passes each row to `take`, in the order of the keys. Returns their digest.
+    pub(crate) fn read_rows<E: From<StoreError>>(
+        &self,
+        take: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<[u8; 32], E> {
+        self.db().read_all(|| {}, |rows| sum(rows, take))
     }
 }
 
-/// Hashes the rows in key order. Each key and value is preceded by its length.
-fn sum(rows: &mut dyn Iterator<Item = Row>) -> Result<[u8; 32], StoreError> {
+/// Hashes the rows in key order, and passes each to `take`.
+/// Each key and value is preceded by its length.
+fn sum<E: From<StoreError>>(
+    rows: &mut dyn Iterator<Item = Row>,
+    mut take: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+) -> Result<[u8; 32], E> {
     let mut sum = Sha256::new();
     for row in rows {
         let (key, value) = row?;
+        take(&key, &value)?;
         for part in [key.as_slice(), &value] {
             sum.update((part.len() as u64).to_be_bytes());
             sum.update(part);

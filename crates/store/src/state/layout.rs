@@ -25,7 +25,7 @@ pub(crate) struct CurrentRow {
 
 impl Layout {
     pub(super) fn open(group: &Path) -> Result<Self, StoreError> {
-        let layout = Self { group: group.to_owned(), next: AtomicU64::new(1) };
+        let layout = Self::unchanged(group);
         directory::open(group)?;
         directory::create(&layout.states())?;
         directory::create(&layout.snapshots())?;
@@ -33,6 +33,11 @@ impl Layout {
         let highest = taken.iter().flatten().max().copied().unwrap_or(0);
         layout.next.store(highest + 1, Ordering::Relaxed);
         Ok(layout)
+    }
+
+    /// Returns the paths of a group that is only read.
+    pub(super) fn unchanged(group: &Path) -> Self {
+        Self { group: group.to_owned(), next: AtomicU64::new(1) }
     }
 
     /// Returns an unused directory number.

@@ -6,6 +6,8 @@
 //!   taken.
 //! - Taking a snapshot flushes the state, so the Raft log can be purged up to the snapshot (G11).
 
+mod backup;
+pub(crate) mod build;
 mod changes;
 mod db;
 mod digest;

@@ -1,7 +1,8 @@
-//! Copies a state that is not open and rewrites some of its rows, for migrations.
+//! Copies a state that is not open, for migrations and for commands that must not change it.
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use ferry_core::row::CountersRow;
@@ -9,7 +10,7 @@ use ferry_core::row::CountersRow;
 use super::db::Db;
 use super::keyspace::{COUNTERS_KEY, Keyspace};
 use super::layout::{CurrentRow, Layout};
-use super::{StateOptions, load};
+use super::{Snapshot, StateOptions, load};
 use crate::{StoreError, directory};
 
 /// Returns the new value of a row, or a description of the damage in the old one.
@@ -45,6 +46,38 @@ pub(crate) fn copy(
     }
     new.flush()?;
     layout.write_current(CurrentRow { state: number, snapshot: None })
+}
+
+/// Creates a temporary copy of a group's state, without its snapshot and without writing to the
+/// group. The tables of the copy are symbolic links, so they need no space on any file system.
+pub(crate) fn borrow(from_group: &Path, to_group: &Path) -> Result<(), StoreError> {
+    let original = Layout::unchanged(from_group);
+    let missing = || StoreError::corrupt(&original.current_path(), "the file is missing");
+    let row = original.read_current()?.ok_or_else(missing)?;
+    let (from, layout) = (super::existing_state(&original, row)?, Layout::open(to_group)?);
+    let to = layout.state(row.state);
+    directory::create(&to)?;
+    for name in directory::names(&from)? {
+        let (from, to) = (from.join(&name), to.join(&name));
+        let made = match name.ends_with(".sst") {
+            true => symlink(&from, &to),
+            false => directory::copy_file(&from, &to),
+        };
+        made.map_err(StoreError::io("copy", &from))?;
+    }
+    layout.write_current(CurrentRow { snapshot: None, ..row })
+}
+
+/// Verifies the checksums of a group's snapshot, if it has one.
+pub(crate) fn verify_snapshot(group: &Path) -> Result<(), StoreError> {
+    let layout = Layout::unchanged(group);
+    let Some(number) = layout.read_current()?.and_then(|row| row.snapshot) else { return Ok(()) };
+    let snapshot = Snapshot::open_existing(number, layout.snapshot(number))?;
+    for file in snapshot.files() {
+        let mut reader = snapshot.open(&file.name)?;
+        while !reader.read(1 << 20)?.is_empty() {}
+    }
+    Ok(())
 }
 
 /// Returns the directory of the valid state; `None` if the group has none yet.

@@ -50,7 +50,7 @@ const SERVER: Layers = Layers {
         &["request"],
         &["config", "forwarder", "key_catch_up", "translate"],
         &["credentials", "hosts", "observability", "workers"],
-        &["schedules"],
+        &["offline", "schedules"],
         &["state"],
         &["access"],
         &["http", "operations"],

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 
 use super::{Kind, Operation, local, read, write};
-use crate::openapi::parameters::DigestQuery;
+use crate::openapi::parameters::{BackupQuery, DigestQuery};
 use crate::routes::*;
 use crate::*;
 
@@ -150,6 +150,24 @@ pub(super) fn cluster() -> Vec<Operation> {
         .timeout()
         .returns::<Digest>(200)
         .fails(&[Code::TooManyWaiters, Code::ShuttingDown, Code::IndexNotReached]),
+        local(
+            GET_BACKUP,
+            "getBackup",
+            "Stream a backup of the cluster from this node. It contains every write that was \
+             confirmed before the request. If the node cannot finish it, the connection breaks.",
+        )
+        .query::<BackupQuery>()
+        .timeout()
+        .streams_bytes()
+        .fails(&[Code::NoLeader, Code::TooManyWaiters, Code::ShuttingDown, Code::IndexNotReached]),
+        write(
+            RECORD_BACKUP,
+            "recordBackup",
+            "Record that a backup was stored. Every node then reports its time as a metric.",
+        )
+        .body::<StoredBackup, StoredBackup>(r#"{"taken_at": "2026-01-31T03:00:00Z"}"#)
+        .returns_nothing()
+        .fails(&[Code::PreconditionFailed]),
     ]
 }
 

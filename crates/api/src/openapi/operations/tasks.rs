@@ -64,6 +64,26 @@ pub(super) fn tasks() -> Vec<Operation> {
         )
         .returns::<ChangedTasks>(200)
         .fails(&[Code::QueueNotFound, Code::QueueFull]),
+        write(
+            IMPORT_TASKS,
+            "importTasks",
+            "Add exported tasks: all that the cluster lacks, or none. `ferry import` uses this route. \
+             The answer for an `Idempotency-Key` is stored for 30 days.",
+        )
+        .body::<ImportRequest, ImportRequest>(
+            r#"{"tasks": [{"queue": "mail", "original": {"id": "t7", "enqueued_at": "2026-01-31T12:00:00Z"}, "task": {"payload": "hello"}}]}"#,
+        )
+        .returns::<ImportResponse>(200)
+        .fails(&[
+            Code::QueueNotFound,
+            Code::TaskNotFound,
+            Code::AlreadyExists,
+            Code::DependencyCycle,
+            Code::PreconditionFailed,
+            Code::QueueFull,
+            Code::QuotaExceeded,
+            Code::DiskFull,
+        ]),
         read(GET_TASK, "getTask", "Get a task.")
             .returns::<TaskDocument>(200)
             .fails(&[Code::TaskNotFound]),

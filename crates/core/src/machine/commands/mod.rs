@@ -8,6 +8,7 @@ mod change_tasks;
 mod dependency_cycle;
 mod dequeue;
 mod enqueue;
+mod import;
 mod limit;
 mod queue;
 mod schedule;
@@ -19,7 +20,7 @@ mod workflow;
 
 use ferry_types::{LogIndex, Timestamp};
 
-use crate::command::{Audit, RecordChange};
+use crate::command::{Audit, RecordBackup, RecordChange};
 use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::machine::{Applied, Machine, Outcome};
 use crate::rejection::Deferred;
@@ -149,7 +150,16 @@ impl ApplyContext<'_> {
             Command::PutApiKey(put) => self.put_api_key(*put).map(Reply::ApiKeyPut),
             Command::DeleteApiKey(delete) => self.delete_api_key(delete).map(Reply::ApiKeyDeleted),
             Command::RecordChange(RecordChange {}) => Ok(Reply::ChangeRecorded(ChangeRecorded {})),
+            Command::Import(import) => self.import(import).map(Reply::Enqueued),
+            Command::RecordBackup(backup) => Ok(Reply::ChangeRecorded(self.record_backup(backup))),
         }
+    }
+
+    fn record_backup(&mut self, backup: RecordBackup) -> ChangeRecorded {
+        let now = self.machine.time_offset().real(self.machine.now()).as_millis();
+        let last = &mut self.machine.counters.last_backup_ms;
+        *last = backup.taken_at_ms.max(*last).min(now);
+        ChangeRecorded {}
     }
 }
 

@@ -32,7 +32,10 @@ impl ApplyContext<'_> {
         submitted
     }
 
-    fn add_workflow(&mut self, command: SubmitWorkflow) -> Result<WorkflowSubmitted, Rejection> {
+    pub(super) fn add_workflow(
+        &mut self,
+        command: SubmitWorkflow,
+    ) -> Result<WorkflowSubmitted, Rejection> {
         let SubmitWorkflow { tasks, create_queues } = command;
         let first = self.machine.next_task();
         let count = u32::try_from(tasks.len()).expect("entries are smaller than 4 GiB");

@@ -6,7 +6,7 @@ use crate::{StoreError, atomic_file, directory};
 
 /// Number of spare files to keep. Further unneeded files are deleted.
 const SPARES_MAX: usize = 16;
-const SPARE: &str = "spare-";
+pub(crate) const SPARE: &str = "spare-";
 const SUFFIX: &str = ".log";
 
 /// Files of the segments. Files that are no longer needed are kept as spares and reused for new

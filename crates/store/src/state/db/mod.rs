@@ -26,6 +26,7 @@ pub(super) use self::memtable::Memtable;
 pub(super) use self::merge::Row;
 use self::merge::{Merge, TableRow};
 use self::pacer::Pacer;
+pub(super) use self::settings::compressed_file;
 use self::tables::Tables;
 use super::StateOptions;
 use super::keyspace::Keyspace;

@@ -27,6 +27,13 @@ pub(super) fn new_file() -> Options {
     settings
 }
 
+/// Returns the settings for a file whose rows stay.
+pub(in crate::state) fn compressed_file() -> Options {
+    let mut settings = new_file();
+    settings.set_compression_type(DBCompressionType::Lz4);
+    settings
+}
+
 fn blocks() -> BlockBasedOptions {
     let mut blocks = BlockBasedOptions::default();
     // Most tasks have no result. The filter avoids most of the disk reads for missing keys.

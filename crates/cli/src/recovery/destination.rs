@@ -1,0 +1,101 @@
+//! The file or pipe to which a backup or an export is written.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read};
+use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use crate::failure::Failure;
+
+/// A file gets its name only when it is complete and on disk. Until then it is `NAME.partial`, which
+/// is removed on drop.
+pub(super) struct Destination {
+    file: File,
+    name: String,
+    /// The temporary and the final path, unless this is stdout, a pipe or a device.
+    paths: Option<(PathBuf, PathBuf)>,
+}
+
+impl Destination {
+    /// Opens `path`, or stdout for `-`. An existing file is only replaced if it is empty, or if
+    /// `is_same_kind` accepts its first bytes. `kind` names such files.
+    pub(super) fn open(
+        path: &Path,
+        kind: &str,
+        is_same_kind: fn(&[u8]) -> bool,
+    ) -> Result<Self, Failure> {
+        let is_stdout = path == Path::new("-");
+        let name = if is_stdout { "stdout".to_owned() } else { path.display().to_string() };
+        let fail = |error| Failure::new(format!("cannot write to {name}: {error}"));
+        if is_stdout {
+            let file = io::stdout().as_fd().try_clone_to_owned().map_err(fail)?.into();
+            return Ok(Self { file, name, paths: None });
+        }
+        if path.is_dir() || name.ends_with('/') {
+            return Err(Failure::new(format!("{name} is a directory; name a file in it")));
+        }
+        if path.exists() && !path.is_file() {
+            let file = File::options().write(true).open(path).map_err(fail)?;
+            return Ok(Self { file, name, paths: None });
+        }
+        let mut start = Vec::new();
+        if path.exists() {
+            File::open(path).and_then(|old| old.take(64).read_to_end(&mut start)).map_err(fail)?;
+        }
+        if !start.is_empty() && !is_same_kind(&start) {
+            let advice = "choose another name, or delete it";
+            return Err(Failure::new(format!("{name} exists and is not {kind}; {advice}")));
+        }
+        // A symbolic link stays, and its target is replaced.
+        let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let partial = path.with_added_extension("partial");
+        // It contains the payloads of all tasks.
+        let mut options = File::options();
+        let file = options.write(true).create(true).truncate(false).mode(0o600).open(&partial);
+        let file = file.map_err(fail)?;
+        if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+            return Err(Failure::new(format!("another process is writing {name}")));
+        }
+        file.set_len(0).map_err(fail)?;
+        Ok(Self { file, name, paths: Some((partial, path)) })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns a handle to write to.
+    pub(super) fn file(&self) -> Result<File, Failure> {
+        self.file.try_clone().map_err(|error| self.failure(&error))
+    }
+
+    /// Describes a failed write. Unlike for other output, a closed pipe is a failure.
+    pub(super) fn failure(&self, error: &io::Error) -> Failure {
+        Failure::new(format!("cannot write to {}: {error}", self.name))
+    }
+
+    /// Makes the content durable, and then gives the file its name.
+    pub(super) fn finish(mut self) -> Result<(), Failure> {
+        let finish = || {
+            // Also applies to stdout, if the shell has redirected it.
+            if self.file.metadata()?.is_file() {
+                self.file.sync_all()?;
+            }
+            let Some((partial, path)) = &self.paths else { return Ok(()) };
+            fs::rename(partial, path)?;
+            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+            File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+        };
+        finish().map_err(|error| self.failure(&error))?;
+        self.paths = None;
+        Ok(())
+    }
+}
+
+impl Drop for Destination {
+    fn drop(&mut self) {
+        // If this fails, the next attempt overwrites the file.
+        let _ = self.paths.take().map(|(partial, _)| fs::remove_file(partial));
+    }
+}

@@ -1,0 +1,215 @@
+use std::collections::{BTreeSet, VecDeque};
+use std::io::{BufWriter, Write};
+use std::path::PathBuf;
+
+use clap::Args;
+use ferry_api::{Code, PageQuery, QueueDocument, TaskDocument, TaskFilter, TasksQuery, raw_json};
+use ferry_client::{Client, Error};
+use ferry_server::offline::StoredCluster;
+use ferry_types::limits::PAGE_MAX;
+use ferry_types::{QueueName, TaskId};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tempfile::TempDir;
+
+use super::destination::Destination;
+use super::source::{self, NodeFlags};
+use super::transfer::lines::{self, Dependency, End, Head, Line};
+use super::{counted, on_thread, progress_bar, until_interrupted};
+use crate::arguments::Global;
+use crate::command::Filter;
+use crate::document::{Document, fetch};
+use crate::failure::Failure;
+use crate::output;
+
+/// Write tasks as JSON Lines, from a cluster, a backup or a stopped node
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ferry export mail billing --output queues.jsonl
+  ferry export mail --from monday.ferry --output mail.jsonl
+  ferry export --state dead --error timeout | jq .task.payload
+
+The tasks stay where they are. `ferry import` reads the file.")]
+pub(crate) struct Export {
+    /// Queues to export [default: all]
+    #[arg(value_name = "QUEUE")]
+    queues: Vec<QueueName>,
+    /// Backup, - for a backup on stdin, or data directory of a stopped node [default: the cluster]
+    #[arg(long, value_name = "PATH")]
+    from: Option<PathBuf>,
+    /// File to write [default: stdout]
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    filter: Filter,
+    #[command(flatten)]
+    node: NodeFlags,
+}
+
+/// The place from which tasks are read.
+enum Origin {
+    Cluster(Client),
+    Stored { cluster: Box<StoredCluster>, _scratch: TempDir },
+}
+
+/// The remaining tasks that match a filter, in the order of their ids.
+struct Pages {
+    filter: TaskFilter,
+    tasks: VecDeque<Document<TaskDocument>>,
+    /// A page token, or the id of a task.
+    next: Option<String>,
+    has_ended: bool,
+}
+
+impl Export {
+    pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        until_interrupted(Box::pin(self.export(global))).await
+    }
+
+    async fn export(self, global: &Global) -> Result<(), Failure> {
+        let filter = self.filter.into_filter();
+        filter.check().map_err(|invalid| Failure::new(invalid.to_string()))?;
+        let names: BTreeSet<QueueName> =
+            self.queues.into_iter().chain(filter.queue.clone()).collect();
+        let path = self.output.unwrap_or("-".into());
+        let destination = Destination::open(&path, "an export", lines::is_export)?;
+        let (origin, head) = match self.from {
+            Some(path) => Origin::stored(path, self.node, names.clone()).await?,
+            None => Origin::cluster(global).await?,
+        };
+        let mut queues = origin.queues().await?;
+        if let Some(name) = names.iter().find(|name| !queues.iter().any(|it| it.queue == **name)) {
+            let advice = "`ferry queues` and `ferry inspect` list the queues";
+            return Err(Failure::new(format!("there is no queue {name} to export; {advice}")));
+        }
+        queues.retain(|queue| names.is_empty() || names.contains(&queue.queue));
+
+        let mut out = BufWriter::new(destination.file()?);
+        let mut write =
+            |line: Line| line.write(&mut out).map_err(|error| destination.failure(&error));
+        write(Line::FerryExport(head))?;
+        queues.iter().try_for_each(|queue| write(Line::queue(queue)))?;
+        let of_queue = |queue| Pages::new(TaskFilter { queue, ..filter.clone() });
+        let mut pages: Vec<Pages> = names.into_iter().map(Some).map(of_queue).collect();
+        pages.extend(pages.is_empty().then(|| of_queue(None)));
+        let tasks = write_tasks(&origin, pages, &mut write).await?;
+        write(Line::End(End { tasks }))?;
+        out.flush().map_err(|error| destination.failure(&error))?;
+        let name = destination.name().to_owned();
+        destination.finish()?;
+        let queues = counted(queues.len() as u64, "queue");
+        eprintln!("exported {} of {queues} to {name}", output::tasks(tasks));
+        Ok(())
+    }
+}
+
+/// Writes the tasks in the order of their ids, and then the dependencies that are not among them.
+/// Returns the number of tasks.
+async fn write_tasks(
+    origin: &Origin,
+    mut pages: Vec<Pages>,
+    write: &mut impl FnMut(Line) -> Result<(), Failure>,
+) -> Result<u64, Failure> {
+    let bar = progress_bar(None, "{spinner} {human_pos} tasks, {per_sec}");
+    let (mut exported, mut dependencies) = (Vec::new(), BTreeSet::new());
+    loop {
+        for pages in &mut pages {
+            pages.fill(origin).await?;
+        }
+        let waiting = pages.iter_mut().filter(|pages| !pages.tasks.is_empty());
+        let first = waiting.min_by_key(|pages| pages.tasks.front().map(|task| task.id));
+        let Some(task) = first.and_then(|pages| pages.tasks.pop_front()) else { break };
+        exported.push(task.id);
+        if lines::is_imported(task.state) {
+            dependencies.extend(task.depends_on.iter().copied());
+        }
+        write(Line::task(&task))?;
+        bar.inc(1);
+    }
+    for id in dependencies.into_iter().filter(|id| exported.binary_search(id).is_err()) {
+        write(Line::Dependency(Dependency::new(id, origin.task(id).await?.as_ref())))?;
+    }
+    Ok(bar.position())
+}
+
+impl Origin {
+    async fn cluster(global: &Global) -> Result<(Self, Head), Failure> {
+        let client = global.bulk_client().await?;
+        let head = Head::new(client.cluster().await?.cluster_id.to_string(), output::now());
+        Ok((Self::Cluster(client), head))
+    }
+
+    async fn stored(
+        path: PathBuf,
+        node: NodeFlags,
+        names: BTreeSet<QueueName>,
+    ) -> Result<(Self, Head), Failure> {
+        let (_scratch, dir) = source::scratch()?;
+        let open = move || {
+            let source = node.open(&path, &dir.join("node"), false)?;
+            let head = Head::new(source.about().cluster.clone(), source.about().time);
+            let is_wanted = |name: &str| names.is_empty() || names.contains(name);
+            Ok::<_, Failure>((StoredCluster::open(source, &dir.join("state"), is_wanted)?, head))
+        };
+        let (cluster, head) = on_thread(open).await?;
+        Ok((Self::Stored { cluster: Box::new(cluster), _scratch }, head))
+    }
+
+    async fn queues(&self) -> Result<Vec<Document<QueueDocument>>, Failure> {
+        match self {
+            Self::Cluster(client) => {
+                output::fetch_pages(|page: &PageQuery| client.queues(page), "queues").await
+            }
+            Self::Stored { cluster, .. } => cluster.queues().iter().map(document).collect(),
+        }
+    }
+
+    /// Returns `None` if there is no such task, or if the API key may not read it.
+    async fn task(&self, id: TaskId) -> Result<Option<TaskDocument>, Failure> {
+        match self {
+            Self::Cluster(client) => match client.task(id).await {
+                Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => Ok(None),
+                task => Ok(Some(task?)),
+            },
+            Self::Stored { cluster, .. } => Ok(cluster.task(id)),
+        }
+    }
+}
+
+impl Pages {
+    const fn new(filter: TaskFilter) -> Self {
+        Self { filter, tasks: VecDeque::new(), next: None, has_ended: false }
+    }
+
+    /// Reads pages until there is a task, or none is left.
+    async fn fill(&mut self, origin: &Origin) -> Result<(), Failure> {
+        while self.tasks.is_empty() && !self.has_ended {
+            match origin {
+                Origin::Cluster(client) => {
+                    let (limit, page_token) = (Some(PAGE_MAX), self.next.take());
+                    let query = TasksQuery { limit, page_token, ..self.filter.clone().into() };
+                    let page = fetch(client.tasks(&query)).await?;
+                    self.tasks = page.items("tasks")?.into();
+                    self.next.clone_from(&page.next_page_token);
+                }
+                Origin::Stored { cluster, .. } => {
+                    let after = self.next.take().and_then(|id| id.parse().ok());
+                    let (tasks, next) = cluster.tasks(&self.filter, after)?;
+                    self.tasks = tasks.iter().map(document).collect::<Result<_, _>>()?;
+                    self.next = next.map(String::from);
+                    // Lets the command notice a signal.
+                    tokio::task::yield_now().await;
+                }
+            }
+            self.has_ended = self.next.is_none();
+        }
+        Ok(())
+    }
+}
+
+fn document<T: Serialize + DeserializeOwned + JsonSchema>(
+    value: &T,
+) -> Result<Document<T>, Failure> {
+    Document::parse(raw_json(value).expect("API types can be written as JSON"))
+}

@@ -1,0 +1,74 @@
+//! Opens the backup or the data directory that the user names.
+
+use std::fs::File;
+use std::io::{self, IsTerminal};
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use ferry_server::offline::{NodeOptions, Source, rejected_entry};
+use tempfile::TempDir;
+
+use super::progress_bar;
+use crate::failure::Failure;
+
+/// Options for reading a data directory.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub(super) struct NodeFlags {
+    /// For a data directory whose log is damaged: use only the stored state, which is older
+    #[arg(long)]
+    without_log: bool,
+}
+
+/// Opens a file, or stdin for `-`. Also returns its name for messages.
+pub(super) fn open_file(path: &Path) -> Result<(File, String), Failure> {
+    let is_stdin = path == Path::new("-");
+    if is_stdin && io::stdin().is_terminal() {
+        return Err(Failure::new("stdin is a terminal; pipe the data to it, or name a file"));
+    }
+    let (file, name) = match is_stdin {
+        true => (io::stdin().as_fd().try_clone_to_owned().map(File::from), "stdin".to_owned()),
+        false => (File::open(path), path.display().to_string()),
+    };
+    Ok((file.map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?, name))
+}
+
+/// Opens a backup, and shows the progress while it is read.
+pub(super) fn backup(path: &Path) -> Result<Source<'static>, Failure> {
+    let (file, name) = open_file(path)?;
+    let bar = match file.metadata().ok().filter(|metadata| metadata.is_file()) {
+        Some(metadata) => {
+            progress_bar(Some(metadata.len()), "{spinner} {bar:30} {bytes} of {total_bytes}")
+        }
+        None => progress_bar(None, "{spinner} {bytes}"),
+    };
+    Ok(Source::backup(bar.wrap_read(file), &name)?)
+}
+
+impl NodeFlags {
+    /// Opens a backup or a data directory. A directory is copied to `scratch`.
+    pub(super) fn open(
+        self,
+        path: &Path,
+        scratch: &Path,
+        verifies_snapshot: bool,
+    ) -> Result<Source<'static>, Failure> {
+        if !path.is_dir() {
+            return backup(path);
+        }
+        let _spinner = progress_bar(None, "{spinner} reading the state and the log");
+        let (rejected, without_log) = (rejected_entry(path), self.without_log);
+        Ok(Source::node(path, scratch, NodeOptions { rejected, without_log, verifies_snapshot })?)
+    }
+}
+
+/// Creates a temporary directory that only this user can read. Also returns its path.
+pub(super) fn scratch() -> Result<(TempDir, PathBuf), Failure> {
+    let mut builder = tempfile::Builder::new();
+    let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+    let dir = builder.prefix("ferry-").permissions(private).tempdir().map_err(|error| {
+        Failure::new(format!("cannot create a temporary directory: {error}; set TMPDIR"))
+    })?;
+    let path = dir.path().to_owned();
+    Ok((dir, path))
+}

@@ -1,0 +1,185 @@
+//! `ferry import`, and the format that it shares with `ferry export`.
+
+mod file;
+pub(super) mod lines;
+mod plan;
+mod steps;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use ferry_api::{Code, QueueSettings};
+use ferry_client::{Client, Error};
+use ferry_types::{IdempotencyKey, QueueName};
+use serde::Serialize;
+use sha2::Digest;
+
+use self::file::ExportFile;
+use self::plan::Plan;
+use self::steps::Steps;
+use super::{counted, progress_bar, until_interrupted};
+use crate::arguments::Global;
+use crate::failure::Failure;
+use crate::output;
+
+/// Add the unfinished and dead tasks of an export to a cluster
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ferry import mail.jsonl
+  ferry export mail --from monday.ferry | ferry import -
+
+Tasks get new ids. Those that the cluster still has are skipped. If an import is interrupted, repeat
+the command within 30 days: it continues without duplicates. It needs the permission manage.")]
+pub(crate) struct Import {
+    /// File that `ferry export` has written, or - for stdin
+    file: PathBuf,
+    /// Add all tasks to this queue instead of their own
+    #[arg(long, value_name = "QUEUE")]
+    into: Option<QueueName>,
+    /// Check the file and count its tasks without importing them
+    #[arg(long)]
+    dry_run: bool,
+    /// Let tasks run without dependencies that are neither in the file nor in the cluster
+    #[arg(long)]
+    drop_missing_dependencies: bool,
+    /// Import a file once more that was imported before; use a new number each time
+    #[arg(long, value_name = "N")]
+    again: Option<u64>,
+}
+
+/// The number of tasks by outcome.
+#[derive(Default, Serialize)]
+struct Totals {
+    imported: u64,
+    /// Imported by an earlier run of the command.
+    imported_earlier: u64,
+    /// Still in the cluster, or their unique keys are taken.
+    existing: u64,
+    finished: u64,
+}
+
+impl Import {
+    pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let mut file = ExportFile::open(&self.file)?;
+        let spinner = progress_bar(None, "{spinner} checking the file");
+        let plan = Plan::read(&mut file)?;
+        drop(spinner);
+        let client = global.bulk_client().await?;
+        if !self.drop_missing_dependencies {
+            check_dependencies(&client, &plan).await?;
+        }
+        let mut totals = Totals { finished: plan.finished, ..Totals::default() };
+        if self.dry_run {
+            totals.imported = plan.imported.len() as u64;
+            return global.output().show(&totals, |totals| totals.text("would import up to"));
+        }
+        self.create_queues(&client, &plan).await?;
+        let steps = Steps::new(file, &plan, self.into.clone())?;
+        let sent = until_interrupted(Box::pin(self.send(&client, &plan, steps, &mut totals))).await;
+        if sent.is_err() && totals.imported + totals.imported_earlier > 0 {
+            let count = output::tasks(totals.imported + totals.imported_earlier);
+            eprintln!("{count} imported so far; repeat the command to continue");
+        }
+        sent?;
+        global.output().show(&totals, |totals| totals.text("imported"))
+    }
+
+    /// Creates the queues that are missing, with their exported settings.
+    async fn create_queues(&self, client: &Client, plan: &Plan) -> Result<(), Failure> {
+        // With --into, the first queue that has tasks provides the settings.
+        let has_tasks = |queue: &&lines::Queue| plan.used_queues.contains(&queue.queue);
+        let queues = plan.queues.iter().filter(|queue| self.into.is_none() || has_tasks(queue));
+        for queue in queues {
+            let name = self.into.as_ref().unwrap_or(&queue.queue);
+            match client.queue(name).await {
+                Err(Error::Refused(problem)) if problem.code == Code::QueueNotFound => {}
+                found => {
+                    found?;
+                    continue;
+                }
+            }
+            client
+                .put_queue(name, &QueueSettings::default())
+                .json_body(queue.settings.clone())
+                .await?;
+            if queue.paused {
+                client.pause_queue(name).await?;
+            }
+            eprintln!("created queue {name}{}", if queue.paused { ", paused" } else { "" });
+        }
+        Ok(())
+    }
+
+    async fn send(
+        &self,
+        client: &Client,
+        plan: &Plan,
+        mut steps: Steps<'_>,
+        totals: &mut Totals,
+    ) -> Result<(), Failure> {
+        let into = self.into.as_ref().map_or("", QueueName::as_str);
+        let again = self.again.map(|number| number.to_string()).unwrap_or_default();
+        let hash = plan.hash.clone().chain_update(format!(" {into} {again}")).finalize();
+        let name: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+        let template = "{spinner} {bar:30} {human_pos} of {human_len} tasks";
+        let bar = progress_bar(Some(plan.imported.len() as u64), template);
+        for number in 0.. {
+            let Some(request) = steps.next()? else { break };
+            let key: IdempotencyKey = format!("{name}-{number}").parse().expect("the key is valid");
+            let response = client.import_tasks(&request).key(key).await.map_err(explain)?;
+            steps.record(&request, &response);
+            let existing = response.tasks.iter().filter(|task| task.existed).count() as u64;
+            let added = response.tasks.len() as u64 - existing;
+            totals.existing += existing;
+            *if response.replayed { &mut totals.imported_earlier } else { &mut totals.imported } +=
+                added;
+            bar.inc(added + existing);
+        }
+        Ok(())
+    }
+}
+
+/// Fails if a task would run although it still waited for another one.
+async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(), Failure> {
+    for (id, dependent, found) in plan.outside_dependencies() {
+        let enqueued_at = match client.task(id).await {
+            Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => None,
+            task => Some(task?.enqueued_at),
+        };
+        if found.is_none_or(|found| enqueued_at != Some(found.enqueued_at)) {
+            let queue = found.map(|found| format!(" of queue {}", found.queue)).unwrap_or_default();
+            return Err(Failure::new(format!(
+                "{} waits for {id}{queue}, which is neither in the file nor in the cluster; export \
+                 both, or use --drop-missing-dependencies",
+                dependent.id
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn explain(error: Error) -> Failure {
+    // A node without the route takes `import` for the id of a task.
+    if matches!(&error, Error::Refused(problem) if problem.code == Code::MethodNotAllowed) {
+        return Failure::new("the cluster is too old to import tasks; upgrade all of its nodes");
+    }
+    error.into()
+}
+
+impl Totals {
+    fn text(&self, verb: &str) -> String {
+        let skipped = [
+            (
+                self.imported_earlier,
+                "that this file has imported before; --again imports them once more",
+            ),
+            (self.existing, "that the cluster still has, or whose unique key is taken"),
+            (self.finished, "that had succeeded, expired or been cancelled"),
+        ];
+        let line = |(count, why)| {
+            (count > 0).then(|| format!("\nskipped {} {why}", counted(count, "task")))
+        };
+        let skipped: String = skipped.into_iter().filter_map(line).collect();
+        format!("{verb} {}{skipped}", output::tasks(self.imported))
+    }
+}

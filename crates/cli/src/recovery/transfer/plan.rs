@@ -1,0 +1,141 @@
+//! The first pass over an export. It checks every line, so that a bad file imports nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ferry_api::{QueueSettings, TaskDocument, TaskState};
+use ferry_types::limits::{DEPENDENCIES_MAX, WORKFLOW_TASKS_MAX};
+use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
+use sha2::{Digest, Sha256};
+
+use super::file::ExportFile;
+use super::lines::{self, Found, Line, Queue, VERSION};
+use super::steps::new_task;
+use crate::failure::Failure;
+use crate::output;
+
+/// What an export contains.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// The time of the export.
+    pub(super) time: Timestamp,
+    /// Hash of all lines. It identifies the import when it is repeated.
+    pub(super) hash: Sha256,
+    pub(super) queues: Vec<Queue>,
+    /// The queues that have tasks to import.
+    pub(super) used_queues: BTreeSet<QueueName>,
+    /// The tasks to import, by ascending id.
+    pub(super) imported: Vec<(TaskId, Option<WorkflowId>)>,
+    /// Number of tasks that are not imported, because they have finished.
+    pub(super) finished: u64,
+    /// Each task that an imported one depends on, with one of these.
+    pub(super) dependencies: BTreeMap<TaskId, Dependent>,
+    /// Tasks that the file mentions, and that are not imported. `None` if one no longer existed.
+    pub(super) others: BTreeMap<TaskId, Option<Found>>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Dependent {
+    pub(super) id: TaskId,
+    workflow: Option<WorkflowId>,
+    pub(super) is_blocked: bool,
+}
+
+impl Plan {
+    pub(super) fn read(file: &mut ExportFile) -> Result<Self, Failure> {
+        let Some(Line::FerryExport(head)) = file.next()? else { return Err(file.foreign()) };
+        if head.version > VERSION {
+            return Err(Failure::new(format!(
+                "{} has version {}, and this ferry binary reads only up to {VERSION}; use a newer one",
+                file.name, head.version
+            )));
+        }
+        let (mut plan, mut last) = (Self { time: head.time, ..Self::default() }, None);
+        loop {
+            plan.hash.update(file.text());
+            match file.next()?.ok_or_else(|| file.incomplete())? {
+                Line::FerryExport(_) => return Err(file.incomplete()),
+                Line::Queue(queue) => plan.add_queue(queue).map_err(|what| file.invalid(what))?,
+                Line::Task(json) => {
+                    let task = lines::read_task(&json).map_err(|what| file.invalid(what))?;
+                    if last.replace(task.id) >= Some(task.id) {
+                        return Err(
+                            file.invalid("tasks must be in the order of their ids, each once")
+                        );
+                    }
+                    plan.add_task(task).map_err(|what| file.invalid(what))?;
+                }
+                Line::Dependency(other) => drop(plan.others.insert(other.id, other.found)),
+                Line::End(_) if file.next()?.is_none() => break,
+                Line::End(_) => {
+                    return Err(file.invalid("the export has ended; import each file alone"));
+                }
+            }
+        }
+        plan.others.retain(|id, _| plan.dependencies.contains_key(id));
+        plan.check_order().map_err(|what| Failure::new(format!("{}: {what}", file.name)))?;
+        Ok(plan)
+    }
+
+    /// Returns the dependencies that are not imported and may still be unfinished, with what the file
+    /// says about them.
+    pub(super) fn outside_dependencies(
+        &self,
+    ) -> impl Iterator<Item = (TaskId, Dependent, Option<&Found>)> {
+        let outside = self.dependencies.iter().filter(|(id, _)| self.workflow_of(**id).is_none());
+        outside.filter_map(|(id, dependent)| match self.others.get(id) {
+            Some(Some(found)) if !found.state.is_finished() => Some((*id, *dependent, Some(found))),
+            // Its line was deleted.
+            None if dependent.is_blocked => Some((*id, *dependent, None)),
+            Some(_) | None => None,
+        })
+    }
+
+    fn add_queue(&mut self, queue: Queue) -> Result<(), String> {
+        let settings = ferry_api::read_response::<QueueSettings>(queue.settings.get().as_bytes());
+        let settings = settings.map_err(|error| lines::reason(&error))?;
+        settings.check().map_err(|invalid| invalid.to_string())?;
+        self.queues.push(queue);
+        Ok(())
+    }
+
+    fn add_task(&mut self, task: TaskDocument) -> Result<(), String> {
+        let TaskDocument { id, state, workflow, enqueued_at, .. } = task;
+        if !lines::is_imported(state) {
+            self.finished += 1;
+            self.others.insert(id, Some(Found { queue: task.queue, state, enqueued_at }));
+            return Ok(());
+        }
+        if workflow.is_some() && task.task_ref.is_none() {
+            return Err("a task of a workflow needs its `ref`".into());
+        }
+        let max = if workflow.is_some() { WORKFLOW_TASKS_MAX } else { DEPENDENCIES_MAX };
+        if task.depends_on.len() > max {
+            return Err(format!("`depends_on` must have at most {max} items"));
+        }
+        let dependent = Dependent { id, workflow, is_blocked: state == TaskState::Blocked };
+        for dependency in &task.depends_on {
+            let known = self.dependencies.entry(*dependency).or_insert(dependent);
+            known.is_blocked |= dependent.is_blocked;
+        }
+        self.imported.push((id, workflow));
+        self.used_queues.insert(task.queue.clone());
+        new_task(task, self.time).check(output::now()).map(drop).map_err(|it| it.to_string())
+    }
+
+    /// Checks that a task depends on a later one only within its workflow.
+    fn check_order(&self) -> Result<(), String> {
+        let is_wrong = |(id, dependent): &(&TaskId, &Dependent)| {
+            let is_apart =
+                |workflow: Option<_>| workflow.is_none() || workflow != dependent.workflow;
+            **id >= dependent.id && self.workflow_of(**id).is_some_and(is_apart)
+        };
+        let Some((id, dependent)) = self.dependencies.iter().find(is_wrong) else { return Ok(()) };
+        Err(format!("{} depends on {id}, which is not an earlier task", dependent.id))
+    }
+
+    /// Returns `None` if the task is not imported.
+    fn workflow_of(&self, id: TaskId) -> Option<Option<WorkflowId>> {
+        let position = self.imported.binary_search_by_key(&id, |(id, _)| *id).ok()?;
+        Some(self.imported[position].1)
+    }
+}

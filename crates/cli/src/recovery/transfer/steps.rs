@@ -1,0 +1,142 @@
+//! The second pass over an export, which divides its tasks into requests.
+//!
+//! The requests depend only on the file and on the responses to earlier ones. A repeated import
+//! therefore sends the same requests, and the cluster answers those that it has seen from its stored
+//! responses. Changing how they are built breaks imports that are continued after an upgrade.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ferry_api::{
+    DeadTask, ImportRequest, ImportResponse, ImportedTask, NewTask, TaskDocument, TaskIdentity,
+    TaskState, Unique, UniqueUntil,
+};
+use ferry_types::limits::TASKS_PER_REQUEST_MAX;
+use ferry_types::{QueueName, TaskId, Timestamp};
+
+use super::file::ExportFile;
+use super::lines::{self, Line};
+use super::plan::Plan;
+use crate::failure::Failure;
+
+/// A request whose lines have reached this size takes no further task, except of its workflow.
+const STEP_BYTES: usize = 1 << 20;
+
+pub(super) struct Steps<'a> {
+    file: ExportFile,
+    plan: &'a Plan,
+    into: Option<QueueName>,
+    /// The first task of the next request, with the length of its line.
+    ahead: Option<(TaskDocument, usize)>,
+    /// The ids in the cluster of the imported tasks that others depend on.
+    new_ids: BTreeMap<TaskId, TaskId>,
+}
+
+impl<'a> Steps<'a> {
+    pub(super) fn new(
+        mut file: ExportFile,
+        plan: &'a Plan,
+        into: Option<QueueName>,
+    ) -> Result<Self, Failure> {
+        file.rewind()?;
+        Ok(Self { file, plan, into, ahead: None, new_ids: BTreeMap::new() })
+    }
+
+    /// Returns the next request: a workflow, or consecutive tasks outside of workflows.
+    pub(super) fn next(&mut self) -> Result<Option<ImportRequest>, Failure> {
+        let Some((first, mut bytes)) = self.next_task()? else { return Ok(None) };
+        let (workflow, mut tasks) = (first.workflow, vec![first]);
+        while workflow.is_some() || (tasks.len() < TASKS_PER_REQUEST_MAX && bytes < STEP_BYTES) {
+            self.ahead = self.next_task()?;
+            let same = self.ahead.take_if(|(task, _)| task.workflow == workflow);
+            let Some((task, line_bytes)) = same else { break };
+            bytes += line_bytes;
+            tasks.push(task);
+        }
+        let ids: Vec<TaskId> = tasks.iter().map(|task| task.id).collect();
+        let mut request = ImportRequest::default();
+        request.workflow = workflow.is_some();
+        request.tasks = tasks.into_iter().map(|task| self.imported(task, &ids)).collect();
+        Ok(Some(request))
+    }
+
+    /// Records the ids that the tasks of a request have in the cluster.
+    pub(super) fn record(&mut self, request: &ImportRequest, response: &ImportResponse) {
+        let ids =
+            request.tasks.iter().zip(&response.tasks).map(|(old, new)| (old.original.id, new.id));
+        self.new_ids.extend(ids.filter(|(old, _)| self.plan.dependencies.contains_key(old)));
+    }
+
+    fn next_task(&mut self) -> Result<Option<(TaskDocument, usize)>, Failure> {
+        if self.ahead.is_some() {
+            return Ok(self.ahead.take());
+        }
+        while let Some(line) = self.file.next()? {
+            let Line::Task(json) = line else { continue };
+            let task = lines::read_task(&json).map_err(|what| self.file.invalid(what))?;
+            if lines::is_imported(task.state) {
+                return Ok(Some((task, self.file.text().len())));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Converts a task of the request whose tasks have the old ids `ids`.
+    fn imported(&self, mut task: TaskDocument, ids: &[TaskId]) -> ImportedTask {
+        let queue = self.into.clone().unwrap_or_else(|| task.queue.clone());
+        let original = TaskIdentity::new(task.id, task.enqueued_at);
+        let mut imported = ImportedTask::new(queue, original, NewTask::default());
+        imported.task_ref = task.task_ref.take();
+        imported.traceparent = task.traceparent.take();
+        if task.state == TaskState::Dead {
+            let dead = imported.dead.insert(DeadTask::default());
+            (dead.attempt, dead.last_error) = (task.attempt, task.last_error.take());
+        }
+        let dependencies = std::mem::take(&mut task.depends_on);
+        imported.task = new_task(task, self.plan.time);
+        for id in dependencies {
+            if let Ok(position) = ids.binary_search(&id) {
+                imported.after.extend(u32::try_from(position));
+            } else if let Some(new_id) = self.new_ids.get(&id) {
+                imported.task.depends_on.push(*new_id);
+            } else if let Some(Some(found)) = self.plan.others.get(&id) {
+                imported.original_dependencies.push(TaskIdentity::new(id, found.enqueued_at));
+            }
+        }
+        imported
+    }
+}
+
+/// Returns the payload and the options of a task that was exported at `time`, without its
+/// dependencies.
+pub(super) fn new_task(task: TaskDocument, time: Timestamp) -> NewTask {
+    // A later task may own a key whose time had ended.
+    let is_owned = |unique: &Unique| match unique.until {
+        UniqueUntil::Done => true,
+        UniqueUntil::Millis(millis) => {
+            time.saturating_since(task.enqueued_at) < Duration::from_millis(millis)
+        }
+    };
+    NewTask {
+        payload: task.payload,
+        payload_base64: task.payload_base64,
+        priority: Some(task.priority),
+        run_at: task.run_at,
+        delay_ms: None,
+        max_attempts: task.max_attempts,
+        max_lost_leases: task.max_lost_leases,
+        lease_ms: task.lease_ms,
+        time_limit_ms: task.time_limit_ms,
+        ttl_ms: task.ttl_ms,
+        retry: task.retry,
+        task_type: task.task_type,
+        labels: task.labels,
+        key: task.key,
+        locks: task.locks,
+        unique: task.unique.filter(is_owned),
+        depends_on: Vec::new(),
+        on_dependency_failure: task.on_dependency_failure,
+        resources: task.resources,
+        selector: task.selector,
+    }
+}

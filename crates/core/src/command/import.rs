@@ -1,0 +1,55 @@
+use super::WorkflowTask;
+
+/// Adds exported tasks, except those that the cluster already has: all of them or none.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Import {
+    /// 1 to 1,000 tasks, or up to 20,000 in a workflow. The new ids increase in this order.
+    #[prost(message, repeated, tag = "1")]
+    pub tasks: Vec<ImportedTask>,
+    /// True if the new tasks form a workflow.
+    #[prost(bool, tag = "2")]
+    pub is_workflow: bool,
+    /// If a queue does not exist: true creates it with default settings, false rejects the command.
+    #[prost(bool, tag = "3")]
+    pub create_queues: bool,
+}
+
+/// A task of an import.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ImportedTask {
+    /// The task and its queue. Outside a workflow, its name is ignored, and so are the positions of
+    /// later tasks. Tasks in its `depends_on` that do not exist are ignored.
+    #[prost(message, required, tag = "1")]
+    pub task: WorkflowTask,
+    /// The exported task. Nothing is added if it is still in the queue and was not cancelled.
+    #[prost(message, required, tag = "2")]
+    pub original: TaskIdentity,
+    /// Further dependencies, which count if the cluster has them.
+    #[prost(message, repeated, tag = "3")]
+    pub original_dependencies: Vec<TaskIdentity>,
+    /// Set if the task is added as a dead task.
+    #[prost(message, optional, tag = "4")]
+    pub dead: Option<DeadTask>,
+}
+
+/// Distinguishes a task from one of another cluster that has the same id.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct TaskIdentity {
+    /// Id of the task.
+    #[prost(uint64, tag = "1")]
+    pub task: u64,
+    /// Real time of its enqueue.
+    #[prost(uint64, tag = "2")]
+    pub enqueued_at_ms: u64,
+}
+
+/// The attempts of an imported dead task.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct DeadTask {
+    /// Number of attempts.
+    #[prost(uint32, tag = "1")]
+    pub attempt: u32,
+    /// Error of the last attempt.
+    #[prost(string, optional, tag = "2")]
+    pub last_error: Option<String>,
+}

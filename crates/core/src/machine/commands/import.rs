@@ -1,0 +1,143 @@
+//! Adds exported tasks. A task is skipped if the cluster still has it, or if another task owns its
+//! unique key. That task then takes its place as a dependency.
+
+use ferry_types::TaskId;
+use ferry_types::limits::ERROR_BYTES_MAX;
+
+use super::dependency_cycle::require_acyclic;
+use crate::Rejection;
+use crate::command::{
+    DeadTask, Enqueue, Import, ImportedTask, SubmitWorkflow, TaskIdentity, WorkflowTask,
+};
+use crate::event::EventName;
+use crate::machine::apply::ApplyContext;
+use crate::machine::task::{LastLease, Task, truncated};
+use crate::reply::{Enqueued, ExistingTask};
+use crate::state::StateName;
+
+/// The existing task for each task of an import, or `None` if it was added.
+type Substitutes = Vec<Option<TaskId>>;
+
+impl ApplyContext<'_> {
+    /// Adds all tasks that the cluster lacks or none, within the bounds of their queues (I7).
+    pub(crate) fn import(&mut self, command: Import) -> Result<Enqueued, Rejection> {
+        let Import { tasks, is_workflow, create_queues } = command;
+        let first_task = self.machine.counters.next_task;
+        self.begin();
+        let imported = match is_workflow {
+            true => self.import_workflow(tasks, create_queues),
+            false => self.import_tasks(tasks, create_queues),
+        };
+        let substitutes = imported.inspect_err(|_| self.roll_back())?;
+        self.commit();
+        let existing = |(position, task): (u32, Option<TaskId>)| {
+            Some(ExistingTask { position, task: task?.get(), row: None })
+        };
+        let added = self.machine.counters.next_task - first_task;
+        Ok(Enqueued {
+            first_task,
+            tasks: u32::try_from(added).expect("entries are smaller than 4 GiB"),
+            at_ms: self.machine.now().as_millis(),
+            index: self.index.get(),
+            existing: (0..).zip(substitutes).filter_map(existing).collect(),
+            ..Enqueued::default()
+        })
+    }
+
+    fn import_tasks(
+        &mut self,
+        tasks: Vec<ImportedTask>,
+        create_queue: bool,
+    ) -> Result<Substitutes, Rejection> {
+        let mut substitutes = Vec::with_capacity(tasks.len());
+        let mut ids: Vec<TaskId> = Vec::with_capacity(tasks.len());
+        for imported in tasks {
+            let substitute = self.substitute(&imported);
+            let id = substitute.unwrap_or_else(|| self.machine.next_task());
+            if substitute.is_none() {
+                let earlier = imported.task.after.iter().filter_map(|at| ids.get(*at as usize));
+                let earlier = earlier.copied().collect();
+                let (WorkflowTask { queue, task, .. }, dead) = self.resolved(imported, earlier);
+                self.enqueue(Enqueue { queue, tasks: vec![task], create_queue }, false)?;
+                dead.into_iter().for_each(|dead| self.import_death(id, &dead));
+            }
+            substitutes.push(substitute);
+            ids.push(id);
+        }
+        Ok(substitutes)
+    }
+
+    fn import_workflow(
+        &mut self,
+        tasks: Vec<ImportedTask>,
+        create_queues: bool,
+    ) -> Result<Substitutes, Rejection> {
+        let substitutes: Substitutes = tasks.iter().map(|task| self.substitute(task)).collect();
+        let mut new_positions = 0..;
+        let positions =
+            substitutes.iter().map(|it| it.map_or_else(|| new_positions.next(), |_| None));
+        let positions: Vec<Option<u32>> = positions.collect();
+        let added = tasks.into_iter().zip(&substitutes).filter(|(_, it)| it.is_none());
+        let resolve = |(mut imported, _): (ImportedTask, _)| {
+            let after = std::mem::take(&mut imported.task.after);
+            imported.task.after =
+                after.iter().filter_map(|at| *positions.get(*at as usize)?).collect();
+            let existing = after.iter().filter_map(|at| *substitutes.get(*at as usize)?);
+            self.resolved(imported, existing.collect())
+        };
+        let (tasks, deaths): (Vec<_>, Vec<_>) = added.map(resolve).unzip();
+        require_acyclic(&tasks)?;
+        let first = self.add_workflow(SubmitWorkflow { tasks, create_queues })?.first_task;
+        for (id, dead) in (first..).map(TaskId::new).zip(deaths) {
+            dead.into_iter().for_each(|dead| self.import_death(id, &dead));
+        }
+        Ok(substitutes)
+    }
+
+    /// Returns the task that the queue has in place of an imported one.
+    fn substitute(&self, imported: &ImportedTask) -> Option<TaskId> {
+        let queue = self.machine.queues.number(&imported.task.queue)?;
+        // A purge cancels the tasks that depend on the removed ones. An import must undo that too.
+        let is_kept =
+            |task: &Task| task.queue == queue && task.state().name() != StateName::Cancelled;
+        let original = self.identified(imported.original).filter(|(_, task)| is_kept(task));
+        let unique = imported.task.task.options.unique.as_ref();
+        original.map(|(id, _)| id).or_else(|| self.unique_key_owner(queue, &unique?.key))
+    }
+
+    fn identified(&self, identity: TaskIdentity) -> Option<(TaskId, &Task)> {
+        let id = TaskId::new(identity.task);
+        let task = self.machine.known_task(id)?;
+        let enqueued_at = self.machine.time_offset().real(task.enqueued_at);
+        (enqueued_at.as_millis() == identity.enqueued_at_ms).then_some((id, task))
+    }
+
+    /// Collects the dependencies of a task, including `others`, in its `depends_on`. Leaves out
+    /// those that the cluster does not have, because they may have run and been removed since the
+    /// import began.
+    fn resolved(
+        &self,
+        imported: ImportedTask,
+        others: Vec<TaskId>,
+    ) -> (WorkflowTask, Option<DeadTask>) {
+        let ImportedTask { mut task, original_dependencies, dead, .. } = imported;
+        let originals = original_dependencies.into_iter().filter_map(|it| self.identified(it));
+        let depends_on = &mut task.task.options.depends_on;
+        depends_on.extend(originals.map(|(id, _)| id).chain(others).map(TaskId::get));
+        depends_on.retain(|id| self.machine.known_task(TaskId::new(*id)).is_some());
+        (task, dead)
+    }
+
+    /// Makes a new task dead, unless a failed dependency has cancelled it.
+    fn import_death(&mut self, id: TaskId, dead: &DeadTask) {
+        if !self.machine.tasks.get(id).is_some_and(Task::is_unfinished) {
+            return;
+        }
+        let error = dead.last_error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
+        let last_lease = LastLease::new(self.machine.now(), error, 0);
+        self.mark_dead(id, EventName::Nacked, |task| {
+            task.attempt = dead.attempt;
+            task.details_mut().last_lease = Some(last_lease);
+        });
+    }
+}

@@ -1,0 +1,110 @@
+//! The data of a backup or a stopped node, in the types of the API.
+
+use std::path::Path;
+
+use ferry_api::{QueueDocument, StateCounts, TaskDocument, TaskFilter};
+use ferry_core::{Direction, StateName, TaskView};
+use ferry_replica::Bootstrap;
+pub use ferry_replica::rejected_entry;
+use ferry_store::OpenedState;
+pub use ferry_store::offline::*;
+use ferry_types::limits::{PAGE_DEFAULT, QUEUES_MAX};
+use ferry_types::{TaskId, Timestamp};
+
+use crate::config::Config;
+use crate::translate;
+
+impl Config {
+    /// Describes this node as the first one of a restored cluster. A node that is configured to join
+    /// a cluster becomes its only member.
+    pub fn new_node(&self) -> NewNode {
+        let members = match &self.bootstrap {
+            Bootstrap::Members(members) => members.clone(),
+            Bootstrap::Join => [(self.node, self.address.clone())].into(),
+        };
+        NewNode { cluster: self.cluster.clone(), node: self.node, members }
+    }
+}
+
+/// Returns the number of tasks of a queue in each state.
+pub fn state_counts(queue: &QueueContents) -> StateCounts {
+    let count = |state| queue.tasks.get(&state).copied().unwrap_or_default();
+    StateCounts {
+        scheduled: count(StateName::Scheduled),
+        blocked: count(StateName::Blocked),
+        ready: count(StateName::Ready),
+        leased: count(StateName::Leased),
+        retrying: count(StateName::Retrying),
+        succeeded: count(StateName::Succeeded),
+        dead: count(StateName::Dead),
+        cancelled: count(StateName::Cancelled),
+        expired: count(StateName::Expired),
+    }
+}
+
+/// Answers queries about a source as its cluster would have at that time.
+pub struct StoredCluster {
+    opened: OpenedState,
+    /// Replicated time of the source.
+    now: Timestamp,
+}
+
+impl StoredCluster {
+    /// Opens a source. See [`Source::open`].
+    ///
+    /// # Errors
+    /// The source is cut, damaged or newer, or `scratch` cannot be written.
+    pub fn open(
+        source: Source<'_>,
+        scratch: &Path,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Self, OfflineError> {
+        let time = source.about().time;
+        let opened = source.open(scratch, is_wanted)?;
+        let now = opened.machine.time_offset().replicated(time).max(opened.machine.now());
+        Ok(Self { opened, now })
+    }
+
+    /// Returns all queues, sorted by name.
+    pub fn queues(&self) -> Vec<QueueDocument> {
+        let views = self.opened.machine.queues(None, QUEUES_MAX);
+        views.into_iter().map(|view| translate::queue_document(view, self.now)).collect()
+    }
+
+    /// Returns a task without its payload, result and report.
+    pub fn task(&self, id: TaskId) -> Option<TaskDocument> {
+        let machine = &self.opened.machine;
+        Some(translate::task_document(machine.task(id)?, None, None, machine.time_offset()))
+    }
+
+    /// Returns some matching tasks after `after`, and the value of `after` for the next call if there
+    /// may be more. A queue that does not exist has no tasks.
+    ///
+    /// # Errors
+    /// The copy of the source cannot be read.
+    pub fn tasks(
+        &self,
+        filter: &TaskFilter,
+        after: Option<TaskId>,
+    ) -> Result<(Vec<TaskDocument>, Option<TaskId>), OfflineError> {
+        let filter = translate::task_filter(filter.clone(), self.now);
+        let found =
+            self.opened.machine.tasks(&filter, Direction::Ascending, after, PAGE_DEFAULT, |_| true);
+        let (mut views, mut next) = found.unwrap_or_default();
+        let count = translate::fitting_tasks(&views);
+        if count < views.len() {
+            views.truncate(count);
+            next = views.last().map(|view| view.id);
+        }
+        let tasks: Result<_, _> = views.into_iter().map(|view| self.document(view)).collect();
+        Ok((tasks?, next))
+    }
+
+    fn document(&self, view: TaskView) -> Result<TaskDocument, OfflineError> {
+        let (state, offset) = (&self.opened.state, self.opened.machine.time_offset());
+        let payload = state.payloads(&[view.id])?.pop().flatten();
+        let (result, report) = (state.result(view.id)?, state.report(view.id)?);
+        let report = report.map(|row| translate::report_document(row, offset));
+        Ok(TaskDocument { report, ..translate::task_document(view, payload, result, offset) })
+    }
+}

@@ -1,0 +1,63 @@
+use axum::response::Response;
+use ferry_api::{EnqueuedTask, ImportRequest, ImportResponse};
+use ferry_core::command::{DeadTask, Import, ImportedTask, TaskIdentity, WorkflowTask};
+use hyper::StatusCode;
+
+use crate::operations::propose;
+use crate::request::{ApiRequest, check_payload};
+use crate::response::{ApiError, Exit};
+use crate::state::Services;
+use crate::translate;
+
+/// `POST /v1/tasks/import`: adds exported tasks in one log entry, or none.
+pub(in crate::routes) async fn post(
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    let build = || {
+        // Payloads lie deeper in this body than in an enqueue, so they are checked separately.
+        let import: ImportRequest = request.json_with_bodies()?;
+        import.check()?;
+        let tasks = import.tasks.into_iter().enumerate();
+        let tasks: Result<_, _> =
+            tasks.map(|(index, task)| imported(&services, index, task)).collect();
+        let create_queues = services.config.auto_create_queues;
+        Ok(Import { tasks: tasks?, is_workflow: import.workflow, create_queues })
+    };
+    let (applied, enqueued) = propose(&services, &request, build).await?;
+    let mut response = ImportResponse::default();
+    response.tasks = enqueued.ids().map(|(id, existed)| EnqueuedTask { id, existed }).collect();
+    response.replayed = applied.is_replayed;
+    Ok(applied.json(StatusCode::OK, &response))
+}
+
+fn imported(
+    services: &Services,
+    index: usize,
+    imported: ferry_api::ImportedTask,
+) -> Result<ImportedTask, ApiError> {
+    let field = format_args!("tasks[{index}].task");
+    if let Some(payload) = &imported.task.payload {
+        check_payload(payload).map_err(|invalid| invalid.within(field))?;
+    }
+    let checked = imported.task.check(services.replica.real_now());
+    let checked = checked.map_err(|invalid| invalid.within(field))?;
+    let task = WorkflowTask {
+        task_ref: imported.task_ref.map(Into::into).unwrap_or_default(),
+        queue: imported.queue.into(),
+        task: translate::new_task(checked, imported.traceparent, services.replica.time_offset()),
+        after: imported.after,
+    };
+    let identity = |task: ferry_api::TaskIdentity| TaskIdentity {
+        task: task.id.get(),
+        enqueued_at_ms: task.enqueued_at.as_millis(),
+    };
+    Ok(ImportedTask {
+        task,
+        original: identity(imported.original),
+        original_dependencies: imported.original_dependencies.into_iter().map(identity).collect(),
+        dead: imported
+            .dead
+            .map(|dead| DeadTask { attempt: dead.attempt, last_error: dead.last_error }),
+    })
+}

@@ -1,0 +1,60 @@
+//! The format of a backup: all rows of a state, in one compressed stream with checksums.
+//!
+//! The rows are encoded as for the digest of a state, and cut into blocks. The hash of all blocks is
+//! therefore that digest. `docs/internals/backups.md` describes the bytes.
+
+mod reader;
+mod writer;
+
+use std::io;
+
+pub(crate) use reader::BackupReader;
+pub(crate) use writer::BackupWriter;
+
+use crate::StoreError;
+
+/// The first bytes of a backup. The version follows.
+pub(crate) const MAGIC: [u8; 8] = *b"FERRYBAK";
+/// Version of the frames. The rows have the format level of the cluster.
+const VERSION: u32 = 1;
+
+/// Size of a block of rows before it is compressed. Only the last one is smaller.
+const BLOCK_BYTES: usize = 256 << 10;
+
+/// Kinds of frames.
+const HEAD: u8 = b'h';
+const BLOCK: u8 = b'b';
+const END: u8 = b'e';
+
+/// The first frame of a backup: its source and time.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct BackupHead {
+    /// Name of the cluster.
+    #[prost(string, tag = "1")]
+    pub cluster: String,
+    /// Id of the node that wrote the backup.
+    #[prost(uint64, tag = "2")]
+    pub node: u64,
+    /// Real time of the cluster when the backup was requested, in milliseconds since the epoch.
+    #[prost(uint64, tag = "3")]
+    pub taken_at_ms: u64,
+}
+
+/// The reason why a backup was not completely written.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The state cannot be read; stop the node.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The receiver is gone.
+    #[error(transparent)]
+    Receiver(#[from] io::Error),
+}
+
+/// Returns the checksum of a part of a frame. It includes the previous checksum, so that frames
+/// cannot be dropped, repeated or exchanged.
+fn checksum(previous: u32, part: &[u8]) -> u32 {
+    let mut sum = crc32fast::Hasher::new_with_initial(previous);
+    sum.update(part);
+    sum.finalize()
+}

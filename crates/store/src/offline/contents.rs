@@ -1,0 +1,129 @@
+//! Counts the rows of a source.
+
+use std::collections::BTreeMap;
+
+use ferry_core::row::{CountersRow, QueueRow, ScheduleRow, TaskRow};
+use ferry_core::{FORMAT_LEVELS, StateName};
+use ferry_types::{QueueName, ScheduleName};
+use prost::Message;
+
+use super::OfflineError;
+use crate::LogId;
+use crate::row::LogIdRow;
+use crate::state::keyspace::{APPLIED_KEY, Keyspace};
+
+/// What a source contains.
+#[derive(Clone, Debug, Default)]
+pub struct Contents {
+    /// The last entry of the state.
+    pub last: LogId,
+    /// SHA-256 of all rows, as `GET /v1/cluster/digest` returns it.
+    pub digest: [u8; 32],
+    pub counters: CountersRow,
+    /// By number. Deleted queues are left out, and so are their tasks.
+    pub queues: BTreeMap<u32, QueueContents>,
+    /// By name. The value is true for a paused schedule.
+    pub schedules: BTreeMap<String, bool>,
+    pub workflows: u64,
+    pub limits: u64,
+    pub api_keys: u64,
+    last_key: Vec<u8>,
+}
+
+/// A queue of a source.
+#[derive(Clone, Debug, Default)]
+pub struct QueueContents {
+    pub name: String,
+    pub paused: bool,
+    /// Number of tasks by state.
+    pub tasks: BTreeMap<StateName, u64>,
+    pub payload_bytes: u64,
+}
+
+/// A row whose checksum is right, but that this version cannot use.
+pub(super) enum InvalidRow {
+    Level(u32),
+    Other(String),
+}
+
+impl Contents {
+    /// Returns the number of tasks in all queues.
+    pub fn tasks(&self) -> u64 {
+        self.queues.values().flat_map(|queue| queue.tasks.values()).sum()
+    }
+
+    pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), InvalidRow> {
+        let invalid = |what: &str| {
+            let start = &key[..key.len().min(32)];
+            InvalidRow::Other(format!("the row at key {start:02x?} {what}"))
+        };
+        if key <= self.last_key.as_slice() {
+            return Err(invalid("is out of order"));
+        }
+        key.clone_into(&mut self.last_key);
+        let keyspace = Keyspace::of(key).ok_or_else(|| invalid("has an unknown type"))?;
+        self.count(keyspace, key, value).ok_or_else(|| invalid("is invalid"))?;
+        match self.counters.level {
+            level if level > *FORMAT_LEVELS.end() => Err(InvalidRow::Level(level)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns `None` if the row is invalid.
+    fn count(&mut self, keyspace: Keyspace, key: &[u8], value: &[u8]) -> Option<()> {
+        match keyspace {
+            Keyspace::Meta if key == APPLIED_KEY => {
+                self.last = LogIdRow::decode(value).ok()?.into()
+            }
+            Keyspace::Counters => self.counters = CountersRow::decode(value).ok()?,
+            Keyspace::Queue => {
+                let QueueRow { id, name, paused, deleted, .. } = QueueRow::decode(value).ok()?;
+                name.parse::<QueueName>().ok()?;
+                let queue = QueueContents { name, paused, ..QueueContents::default() };
+                self.queues.extend((!deleted).then_some((id, queue)));
+            }
+            Keyspace::Task => {
+                let task = TaskRow::decode(value).ok()?;
+                let state = Some(task.state()).filter(|state| *state != StateName::Unknown)?;
+                if let Some(queue) = self.queues.get_mut(&task.queue) {
+                    *queue.tasks.entry(state).or_default() += 1;
+                    queue.payload_bytes = queue.payload_bytes.checked_add(task.payload_bytes)?;
+                }
+            }
+            Keyspace::Schedule => {
+                let ScheduleRow { schedule, settings, .. } = ScheduleRow::decode(value).ok()?;
+                schedule.parse::<ScheduleName>().ok()?;
+                self.schedules.insert(schedule, settings.paused);
+            }
+            Keyspace::Workflow => self.workflows += 1,
+            Keyspace::Limit => self.limits += 1,
+            Keyspace::ApiKey => self.api_keys += 1,
+            Keyspace::Meta
+            | Keyspace::Payload
+            | Keyspace::Result
+            | Keyspace::Idempotency
+            | Keyspace::Events
+            | Keyspace::Leaders
+            | Keyspace::Lane
+            | Keyspace::Ended
+            | Keyspace::Worker
+            | Keyspace::Wait
+            | Keyspace::Audit
+            | Keyspace::Failure
+            | Keyspace::Report
+            | Keyspace::ReleasedLock => {}
+        }
+        Some(())
+    }
+}
+
+impl InvalidRow {
+    pub(super) fn error(self, name: &str) -> OfflineError {
+        match self {
+            Self::Level(level) => {
+                OfflineError::newer(name, "format level", level, *FORMAT_LEVELS.end())
+            }
+            Self::Other(what) => OfflineError::new(format!("{name} is damaged: {what}")),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Reads a backup or the directory of a stopped node, and makes a new cluster from it.
+//!
+//! Both are a [`Source`]: the rows of one state, in the order of their keys. Nothing here changes a
+//! source.
+
+mod contents;
+mod error;
+mod first_number;
+mod stopped_node;
+mod target;
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::Path;
+
+use ferry_core::row::TaskRow;
+use ferry_types::{NodeId, Timestamp};
+use prost::Message;
+
+pub use contents::{Contents, QueueContents};
+pub use error::OfflineError;
+pub use stopped_node::{LogEnd, NodeOptions};
+pub use target::{NewNode, RestoreOptions, Restored, Target};
+
+use self::contents::InvalidRow;
+use self::stopped_node::StoppedNode;
+use crate::backup::{BackupReader, MAGIC};
+use crate::state::build::StateBuilder;
+use crate::state::keyspace::Keyspace;
+use crate::{OpenedState, State, StateOptions};
+
+/// The state in a backup or in the directory of a stopped node.
+pub struct Source<'a> {
+    about: About,
+    rows: Rows<'a>,
+}
+
+enum Rows<'a> {
+    Backup(Box<BackupReader<'a>>),
+    Node(StoppedNode),
+}
+
+/// What is known about a source before its rows are read.
+#[derive(Clone, Debug)]
+pub struct About {
+    /// Names the source in messages.
+    pub name: String,
+    pub cluster: String,
+    pub node: NodeId,
+    /// Real time at which the backup was taken, or that of the node's last entry.
+    pub time: Timestamp,
+    /// `None` for a backup.
+    pub log_end: Option<LogEnd>,
+}
+
+/// Returns true if a file with these first bytes is meant to be a backup.
+pub fn is_backup(start: &[u8]) -> bool {
+    start.starts_with(&MAGIC)
+}
+
+impl<'a> Source<'a> {
+    /// Reads the head of a backup.
+    ///
+    /// # Errors
+    /// The input is not a backup, or it is cut, damaged or newer.
+    pub fn backup(input: impl Read + 'a, name: &str) -> Result<Self, OfflineError> {
+        let (reader, head) = BackupReader::open(Box::new(input), name)?;
+        let about = About {
+            name: name.to_owned(),
+            cluster: head.cluster,
+            node: NodeId::new(head.node),
+            time: Timestamp::from_millis(head.taken_at_ms),
+            log_end: None,
+        };
+        Ok(Self { about, rows: Rows::Backup(Box::new(reader)) })
+    }
+
+    /// Applies the log of a stopped node to a copy of its state, which is kept in the new directory
+    /// `scratch`. The node cannot start until the source is dropped.
+    ///
+    /// # Errors
+    /// The node runs, or its data is damaged or newer, or `scratch` cannot be written.
+    pub fn node(
+        data_dir: &Path,
+        scratch: &Path,
+        options: NodeOptions,
+    ) -> Result<Self, OfflineError> {
+        let (node, about) = StoppedNode::open(data_dir, scratch, options)?;
+        Ok(Self { about, rows: Rows::Node(node) })
+    }
+
+    pub const fn about(&self) -> &About {
+        &self.about
+    }
+
+    /// Reads all rows, which verifies their checksums, and counts them.
+    ///
+    /// # Errors
+    /// The source is cut, damaged or newer.
+    pub fn verify(self) -> Result<Contents, OfflineError> {
+        self.read(|_, _, _| Ok(()))
+    }
+
+    /// Copies the state to the new directory `scratch` and opens it. Only the tasks of queues for
+    /// which `is_wanted` returns true have their payloads, results and reports.
+    ///
+    /// # Errors
+    /// The source is cut, damaged or newer, or `scratch` cannot be written.
+    pub fn open(
+        self,
+        scratch: &Path,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<OpenedState, OfflineError> {
+        let (mut builder, mut wanted) = (StateBuilder::create(scratch)?, BTreeSet::new());
+        let name = self.about.name.clone();
+        self.read(|contents, key, value| {
+            let keyspace = Keyspace::of(key);
+            if keyspace == Some(Keyspace::Task)
+                && let Ok(task) = TaskRow::decode(value)
+                && contents.queues.get(&task.queue).is_some_and(|queue| is_wanted(&queue.name))
+            {
+                wanted.insert(task.id.to_be_bytes());
+            }
+            let is_needed = match keyspace {
+                Some(Keyspace::Payload | Keyspace::Result | Keyspace::Report) => {
+                    key[1..].try_into().is_ok_and(|id: [u8; 8]| wanted.contains(&id))
+                }
+                other => other != Some(Keyspace::Events),
+            };
+            if is_needed { Ok(builder.row(key, value)?) } else { Ok(()) }
+        })?;
+        builder.finish()?;
+        open_copy(scratch, &name)
+    }
+
+    /// Passes each row to `take`, with the contents up to that row.
+    fn read(
+        self,
+        mut take: impl FnMut(&Contents, &[u8], &[u8]) -> Result<(), OfflineError>,
+    ) -> Result<Contents, OfflineError> {
+        let (name, mut contents) = (self.about.name, Contents::default());
+        let mut row = |key: &[u8], value: &[u8]| {
+            contents.add(key, value).map_err(|invalid: InvalidRow| invalid.error(&name))?;
+            take(&contents, key, value)
+        };
+        let digest = match self.rows {
+            Rows::Node(node) => node.read(row)?,
+            Rows::Backup(mut reader) => {
+                let (mut key, mut value) = (Vec::new(), Vec::new());
+                while reader.row(&mut key, &mut value)? {
+                    row(&key, &value)?;
+                }
+                reader.digest()
+            }
+        };
+        contents.digest = digest;
+        Ok(contents)
+    }
+}
+
+/// Opens the state that was copied from the source `name`, which checks that its rows fit together.
+fn open_copy(group: &Path, name: &str) -> Result<OpenedState, OfflineError> {
+    State::open(group, StateOptions::default()).map_err(|error| OfflineError::in_copy(error, name))
+}

@@ -1,0 +1,75 @@
+//! Writes a backup of the state while commits continue.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::State;
+use super::db::{Db, Row};
+use super::keyspace::APPLIED_KEY;
+use crate::backup::BackupWriter;
+use crate::{BackupError, BackupHead};
+
+/// Length of a pause, relative to the work before it. On a busy node, a backup therefore uses a
+/// fifth of a processor core.
+const PAUSE_FACTOR: u32 = 4;
+/// Maximum pause. Work that takes longer has waited for the disk or the processor anyway.
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+
+impl State {
+    /// Like [`digest`](Self::digest), but also writes the rows to `out` as a backup.
+    ///
+    /// # Errors
+    /// The thread cannot be started; `done` is not called.
+    pub fn backup(
+        &self,
+        head: BackupHead,
+        out: impl Write + Send + 'static,
+        done: impl FnOnce(Result<[u8; 32], BackupError>) + Send + 'static,
+    ) -> io::Result<()> {
+        let out = Paced { out, db: self.db(), applied: None, resumed_at: Instant::now() };
+        self.read_aside("backup", move |rows| done(write(rows, &head, out)))
+    }
+}
+
+fn write(
+    rows: &mut dyn Iterator<Item = Row>,
+    head: &BackupHead,
+    out: impl Write,
+) -> Result<[u8; 32], BackupError> {
+    let mut writer = BackupWriter::begin(out, head)?;
+    for row in rows {
+        let (key, value) = row?;
+        writer.row(&key, &value)?;
+    }
+    Ok(writer.finish()?)
+}
+
+/// Pauses after each frame if the node has applied an entry since the previous one.
+struct Paced<W> {
+    out: W,
+    db: Arc<Db>,
+    applied: Option<Bytes>,
+    resumed_at: Instant,
+}
+
+impl<W: Write> Write for Paced<W> {
+    fn write(&mut self, frame: &[u8]) -> io::Result<usize> {
+        let work = self.resumed_at.elapsed();
+        self.out.write_all(frame)?;
+        // The scan reports a failure of the database.
+        let applied = self.db.get(&APPLIED_KEY).ok().flatten();
+        if std::mem::replace(&mut self.applied, applied) != self.applied {
+            thread::sleep(PAUSE_MAX.min(work * PAUSE_FACTOR));
+        }
+        self.resumed_at = Instant::now();
+        Ok(frame.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
