@@ -58,3 +58,30 @@ fn checksum(previous: u32, part: &[u8]) -> u32 {
     sum.update(part);
     sum.finalize()
 }
+
+#[cfg(test)]
+mod tests {
+    use ferry_fuzz::Format;
+
+    use super::*;
+    use crate::offline::Source;
+
+    /// Checksums stop accidents, so this damages the rows before their checksums are computed.
+    #[test]
+    fn fuzzed_rows_are_counted_or_reported() {
+        let golden = include_bytes!("../../tests/golden/backup-1.ferry").as_slice();
+        let (mut reader, head) = BackupReader::open(Box::new(golden), "x").expect("it is valid");
+        let (mut corpus, mut key, mut value) = (Vec::new(), Vec::new(), Vec::new());
+        while reader.row(&mut key, &mut value).expect("it is valid") {
+            corpus.push([&key[..1], &value].concat());
+        }
+        ferry_fuzz::run(Format::Protobuf, &corpus, 5_000, |input| {
+            let (mut bytes, (key, value)) = (Vec::new(), input.split_at(input.len().min(1)));
+            let mut writer = BackupWriter::begin(&mut bytes, &head).expect("memory is writable");
+            writer.row(key, value).expect("memory is writable");
+            let digest = writer.finish().expect("memory is writable");
+            let contents = Source::backup(bytes.as_slice(), "x").and_then(Source::verify);
+            contents.inspect(|contents| assert_eq!(contents.digest, digest)).is_ok()
+        });
+    }
+}

@@ -1,5 +1,6 @@
 //! Tests of the store through its public interface, including crashes and damaged files.
 
+mod backup;
 mod child;
 mod disk;
 mod feed;
