@@ -65,6 +65,7 @@ fn responses(operation: &Value, schemas: &Schemas) -> String {
             match media_type.as_str() {
                 "application/json" => schema,
                 "text/plain" => "plain text".to_owned(),
+                "application/octet-stream" => format!("a stream of bytes (`{media_type}`)"),
                 stream => format!("a stream of {schema} (`{stream}`)"),
             }
         });

@@ -28,7 +28,7 @@ fn response_reader(name: &str) -> Reader {
         HistoryDocument LimitDocument LimitList Problem Purged QueueDocument QueueList Redriven
         ScheduleDocument ScheduleList SettleResponse Settled SubmittedWorkflow TaskDocument
         TaskHistory TaskList TransactionResponse WorkerDocument WorkerList WorkflowDocument
-        WorkflowList WorkflowStatus WritesResponse
+        WorkflowList WorkflowStatus WritesResponse ImportResponse
     }
 }
 
@@ -38,7 +38,8 @@ fn request_reader(name: &str) -> Reader {
         AckRequest AddNode ApiKeySettings ChangeTaskRequest ChangeTasksRequest DequeueFromRequest
         DequeueRequest ExtendRequest LimitSettings NackRequest NewTask PurgeRequest QueueSettings
         RedriveRequest ReleaseRequest ScheduleSettings SettleRequest TaskBatch TransactionRequest
-        SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest
+        SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest ImportRequest
+        StoredBackup
     }
 }
 
