@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ferry_api::{QueueDocument, StateCounts, TaskDocument, TaskFilter};
+use ferry_api::{InvalidField, QueueDocument, StateCounts, TaskDocument, TaskFilter};
 use ferry_core::{Direction, StateName, TaskView};
 use ferry_replica::Bootstrap;
 pub use ferry_replica::rejected_entry;
@@ -12,7 +12,7 @@ use ferry_types::limits::{PAGE_DEFAULT, QUEUES_MAX};
 use ferry_types::{TaskId, Timestamp};
 
 use crate::config::Config;
-use crate::translate;
+use crate::{request, translate};
 
 impl Config {
     /// Describes this node as the first one of a restored cluster. A node that is configured to join
@@ -24,6 +24,14 @@ impl Config {
         };
         NewNode { cluster: self.cluster.clone(), node: self.node, members }
     }
+}
+
+/// Checks the payload of an exported task as a node would on import.
+///
+/// # Errors
+/// The payload is nested too deeply, or has an unpaired surrogate.
+pub fn check_payload(task: &TaskDocument) -> Result<(), InvalidField> {
+    task.payload.as_deref().map_or(Ok(()), request::check_payload)
 }
 
 /// Returns the number of tasks of a queue in each state.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_api::{QueueSettings, TaskDocument, TaskState};
+use ferry_server::offline::check_payload;
 use ferry_types::limits::{DEPENDENCIES_MAX, WORKFLOW_TASKS_MAX};
 use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
 use sha2::{Digest, Sha256};
@@ -13,7 +14,7 @@ use super::steps::new_task;
 use crate::failure::Failure;
 use crate::output;
 
-/// What an export contains.
+/// The contents of an export.
 #[derive(Default)]
 pub(super) struct Plan {
     /// The time of the export.
@@ -112,6 +113,7 @@ impl Plan {
         if task.depends_on.len() > max {
             return Err(format!("`depends_on` must have at most {max} items"));
         }
+        check_payload(&task).map_err(|invalid| invalid.to_string())?;
         let dependent = Dependent { id, workflow, is_blocked: state == TaskState::Blocked };
         for dependency in &task.depends_on {
             let known = self.dependencies.entry(*dependency).or_insert(dependent);
