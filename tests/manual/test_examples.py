@@ -78,7 +78,8 @@ def test_the_commands_print_what_the_page_shows(page, shell):
         shell.check(block, page)
 
 
-@pytest.mark.parametrize("page", GUIDES)
+# `test_recovery.py` runs the last page.
+@pytest.mark.parametrize("page", [*GUIDES, "docs/operate/recovery.md"])
 def test_every_block_is_run_or_says_why_not(page):
     text = (ROOT / page).read_text()
     blocks = read_blocks(text)
