@@ -208,6 +208,12 @@ impl Target {
             routes::SUBMIT_WORKFLOW => {
                 json!({ "tasks": [{ "ref": "a", "queue": queue, "payload": 1 }] })
             }
+            routes::IMPORT_TASKS => {
+                let original = json!({ "id": "t1", "enqueued_at": "2020-01-01T00:00:00Z" });
+                let task = json!({ "payload": 1 });
+                json!({ "tasks": [{ "queue": queue, "original": original, "task": task }] })
+            }
+            routes::RECORD_BACKUP => json!({ "taken_at": "2020-01-01T00:00:00Z" }),
             routes::PUT_WORKER => json!({ "queues": [queue] }),
             routes::PUT_SCHEDULE => {
                 json!({ "every_ms": 3_600_000, "queue": queue, "task": { "payload": 1 } })

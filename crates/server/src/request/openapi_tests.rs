@@ -46,6 +46,9 @@ fn cases() -> Vec<Case> {
         case("EnqueueOperation", operation, ENQUEUE, "operations[0].enqueue.", transaction),
         case("WorkflowTask", r#"{"tasks": [{FIELDS}]}"#, MEMBER, "tasks[0].", workflow),
         case("CombinedWrite", r#"{"writes": [{FIELDS}]}"#, write, "writes[0].", writes),
+        case("ImportRequest", "{FIELDS}", IMPORT, "", import),
+        case("ImportedTask", r#"{"tasks": [{FIELDS}]}"#, IMPORTED, "tasks[0].", import),
+        case("DeadTask", DEAD, r#""attempt": 1"#, "tasks[0].dead.", import),
         case("WorkerSettings", "{FIELDS}", "", "", worker),
         case("ScheduleSettings", "{FIELDS}", SCHEDULE, "", schedule),
         case("NackOperation", operation, r#""lease": "l1.1""#, "operations[0].nack.", transaction),
@@ -80,6 +83,12 @@ const MATCH: &str = r#""OTHER": "o""#;
 const UNIQUE: &str = r#""key": "u", "on_conflict": "replace""#;
 const ENQUEUE: &str = r#""queue": "q", "payload": 1"#;
 const MEMBER: &str = r#""ref": "a", "queue": "q", "payload": 1"#;
+const IMPORT: &str = r#""tasks": [{"queue":"q","task":{},
+    "original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]"#;
+const IMPORTED: &str =
+    r#""queue":"q","task":{},"original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}"#;
+const DEAD: &str = r#"{"tasks": [{"dead": {FIELDS}, "queue": "q", "task": {},
+    "original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]}"#;
 const SCHEDULE: &str = r#"WHEN, "queue": "q", "task": {"payload": 1}"#;
 const SETTLEMENT: &str = r#""lease": "l1.1", "action": "ACTION""#;
 const CHANGE: &str = r#""action": "cancel", "filter": {"queue": "q"}"#;
@@ -279,6 +288,11 @@ fn worker(body: &str) -> Read {
 
 fn workflow(body: &str) -> Read {
     debug_text(parse::<api::WorkflowRequest>(body)?.check(Timestamp::from_millis(0)))
+}
+
+fn import(body: &str) -> Read {
+    let import: api::ImportRequest = parse(body)?;
+    debug_text(import.check().map(|()| import))
 }
 
 fn schedule(body: &str) -> Read {
