@@ -63,6 +63,12 @@ impl Request {
         response.status().is_success().then(|| AssignmentStream::new(response))
     }
 
+    /// Returns a response whose body has not been read. Panics if there is no answer.
+    pub async fn download(self) -> reqwest::Response {
+        let response = self.builder.timeout(STREAM_TIMEOUT).send().await;
+        response.unwrap_or_else(|error| panic!("{}: {error}", self.what))
+    }
+
     /// Sends the request, and panics if there is no answer.
     pub async fn send(self) -> Answer {
         let what = self.what.clone();

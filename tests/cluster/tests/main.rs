@@ -69,6 +69,16 @@ mod releases {
     mod stored;
 }
 
+/// Backups, and new clusters from a backup or from a surviving node.
+mod recovery {
+    mod backups;
+    mod bad_files;
+    mod crashes;
+    mod fixtures;
+    mod restores;
+    mod survivors;
+}
+
 /// Killed, paused and failing nodes.
 mod faults {
     mod bit_flips;
@@ -107,6 +117,15 @@ mod security {
     mod renewal;
     mod revocation;
     mod shares;
+}
+
+/// `ferry export` and `ferry import`.
+mod transfer {
+    mod commands;
+    mod contents;
+    mod refusals;
+    mod repeats;
+    mod sources;
 }
 
 mod command_line {
