@@ -41,10 +41,9 @@ impl Test {
 
     /// Returns the id of each task, and whether it existed.
     fn import(&mut self, is_workflow: bool, tasks: Vec<ImportedTask>) -> Result<Ids, Rejection> {
-        match self.apply(Command::Import(Import { tasks, is_workflow, create_queues: true }))? {
-            Reply::Enqueued(new) => Ok(new.ids().map(|(id, old)| (id.get(), old)).collect()),
-            other => panic!("unexpected reply {other:?}"),
-        }
+        let import = Command::Import(Import { tasks, is_workflow, create_queues: true });
+        let Reply::Enqueued(new) = self.apply(import)? else { panic!("unexpected reply") };
+        Ok(new.ids().map(|(id, existed)| (id.get(), existed)).collect())
     }
 
     fn put_queue(&mut self, queue: &str, change: impl FnOnce(&mut QueueSettings)) {
