@@ -7,8 +7,8 @@ use ferry_client::{Cause, Error};
 
 /// Replaces the message of the node, which describes the HTTP header.
 const NO_API_KEY: &str = "the cluster needs a valid API key; set FERRY_API_KEY_FILE or use \
-                          --api-key-file, and check that the key was not deleted and has not \
-                          expired";
+                          --api-key-file, and check that the key belongs to this cluster, was not \
+                          deleted and has not expired";
 
 /// Reason why a command failed. Determines the message on stderr and the exit code.
 #[derive(Debug)]

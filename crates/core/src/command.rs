@@ -14,7 +14,6 @@ mod limit;
 mod queue;
 mod schedule;
 mod settle;
-mod summary;
 mod sweep;
 mod task;
 mod transact;

@@ -51,6 +51,7 @@ pub mod rejection;
 pub mod reply;
 pub mod row;
 mod state;
+mod summary;
 mod traffic;
 mod view;
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use ferry_api::{InvalidField, QueueDocument, StateCounts, TaskDocument, TaskFilter};
-use ferry_core::{Direction, StateName, TaskView};
+use ferry_core::{Direction, Feature, StateName, TaskView};
 use ferry_replica::Bootstrap;
 pub use ferry_replica::rejected_entry;
 use ferry_store::OpenedState;
@@ -13,6 +13,9 @@ use ferry_types::{TaskId, Timestamp};
 
 use crate::config::Config;
 use crate::{request, translate};
+
+/// The format level that a cluster needs for an import.
+pub const IMPORT_LEVEL: u32 = Feature::Import.level();
 
 impl Config {
     /// Describes this node as the first one of a restored cluster. A node that is configured to join

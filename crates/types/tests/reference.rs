@@ -227,7 +227,13 @@ fn characters(value: usize) -> String {
 /// Writes a duration in the largest unit of which it is a multiple of at least 2.
 fn time(duration: Duration) -> String {
     let seconds = duration.as_secs();
-    let units = [(365 * 86_400, "years"), (3_600, "hours"), (60, "minutes"), (1, "seconds")];
+    let units = [
+        (365 * 86_400, "years"),
+        (86_400, "days"),
+        (3_600, "hours"),
+        (60, "minutes"),
+        (1, "seconds"),
+    ];
     let unit = units.into_iter().find(|(unit, _)| seconds > *unit && seconds.is_multiple_of(*unit));
     let (unit, name) = unit.unwrap_or((1, "second"));
     format!("{} {name}", seconds / unit)

@@ -135,7 +135,10 @@ async fn receive(
     if let Some(error) = write_error {
         return Err(destination.failure(&error));
     }
-    downloaded?;
+    downloaded.map_err(|error| {
+        let cause = error.last_failure().map_or_else(|| error.to_string(), ToString::to_string);
+        Failure::new(format!("{cause}; repeat the command"))
+    })?;
     let report = report?;
     destination.finish()?;
     Ok((report, bar.position()))

@@ -29,7 +29,7 @@ pub(crate) struct Inspect {
     node: NodeFlags,
 }
 
-/// What a backup or a data directory contains.
+/// The contents of a backup or a data directory.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     /// `backup` or `directory`.

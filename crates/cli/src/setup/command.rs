@@ -117,6 +117,7 @@ fn create(folder: &Path, cluster: ClusterId, hosts: Vec<Host>) -> Result<(), Fai
     eprintln!("  . {}", quoted(&cluster.environment()));
     eprintln!("  ferry enqueue mail hello");
     eprintln!("\nKeep {} secret, and make a backup.", folder.display());
+    eprintln!("To restore data instead, do not start the nodes yet; see `ferry restore --help`.");
     Ok(())
 }
 

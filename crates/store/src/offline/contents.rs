@@ -12,7 +12,7 @@ use crate::LogId;
 use crate::row::LogIdRow;
 use crate::state::keyspace::{APPLIED_KEY, Keyspace};
 
-/// What a source contains.
+/// The counts of a source.
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
     /// The last entry of the state.

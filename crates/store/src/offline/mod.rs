@@ -40,7 +40,7 @@ enum Rows<'a> {
     Node(StoppedNode),
 }
 
-/// What is known about a source before its rows are read.
+/// The facts about a source that are known before its rows are read.
 #[derive(Clone, Debug)]
 pub struct About {
     /// Names the source in messages.

@@ -8,8 +8,9 @@ mod steps;
 use std::path::PathBuf;
 
 use clap::Args;
-use ferry_api::{Code, QueueSettings};
+use ferry_api::{Code, NodeStatus, QueueSettings};
 use ferry_client::{Client, Error};
+use ferry_server::offline::IMPORT_LEVEL;
 use ferry_types::{IdempotencyKey, QueueName};
 use serde::Serialize;
 use sha2::Digest;
@@ -65,6 +66,7 @@ impl Import {
         let plan = Plan::read(&mut file)?;
         drop(spinner);
         let client = global.bulk_client().await?;
+        check_level(&client).await?;
         if !self.drop_missing_dependencies {
             check_dependencies(&client, &plan).await?;
         }
@@ -126,7 +128,7 @@ impl Import {
         for number in 0.. {
             let Some(request) = steps.next()? else { break };
             let key: IdempotencyKey = format!("{name}-{number}").parse().expect("the key is valid");
-            let response = client.import_tasks(&request).key(key).await.map_err(explain)?;
+            let response = client.import_tasks(&request).key(key).await?;
             steps.record(&request, &response);
             let existing = response.tasks.iter().filter(|task| task.existed).count() as u64;
             let added = response.tasks.len() as u64 - existing;
@@ -158,12 +160,18 @@ async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(), Failure>
     Ok(())
 }
 
-fn explain(error: Error) -> Failure {
-    // A node without the route takes `import` for the id of a task.
-    if matches!(&error, Error::Refused(problem) if problem.code == Code::MethodNotAllowed) {
-        return Failure::new("the cluster is too old to import tasks; upgrade all of its nodes");
-    }
-    error.into()
+/// Fails before any queue is created if the cluster would refuse the tasks.
+async fn check_level(client: &Client) -> Result<(), Failure> {
+    let status = client.cluster().await?;
+    // A cluster that has only just started may not have raised its level yet.
+    let is_old = |node: &&NodeStatus| node.reachable && node.format_level_max < Some(IMPORT_LEVEL);
+    let Some(node) = status.nodes.iter().find(is_old) else { return Ok(()) };
+    Err(Failure::new(format!(
+        "importing tasks needs format level {IMPORT_LEVEL} on every node, but node {} has only level \
+         {}; upgrade it, and remove format_level_max from its configuration",
+        node.id,
+        node.format_level_max.unwrap_or_default()
+    )))
 }
 
 impl Totals {

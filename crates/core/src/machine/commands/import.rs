@@ -4,7 +4,7 @@
 use ferry_types::TaskId;
 use ferry_types::limits::ERROR_BYTES_MAX;
 
-use super::dependency_cycle::require_acyclic;
+use super::workflow::require_acyclic;
 use crate::Rejection;
 use crate::command::{
     DeadTask, Enqueue, Import, ImportedTask, SubmitWorkflow, TaskIdentity, WorkflowTask,

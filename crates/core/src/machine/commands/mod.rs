@@ -5,7 +5,6 @@
 mod api_key;
 mod assign;
 mod change_tasks;
-mod dependency_cycle;
 mod dequeue;
 mod enqueue;
 mod import;

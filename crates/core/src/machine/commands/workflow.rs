@@ -1,9 +1,11 @@
+mod cycle;
+
 use std::collections::BTreeSet;
 
 use ferry_types::TaskId;
 use ferry_types::limits::SWEPT_TASKS_PER_ENTRY_MAX;
 
-use super::dependency_cycle::require_acyclic;
+pub(super) use self::cycle::require_acyclic;
 use super::enqueue::set_default_ttl;
 use crate::Rejection;
 use crate::command::{CancelWorkflow, QueueSettings, SubmitWorkflow, Sweep, WorkflowTask};
