@@ -52,7 +52,6 @@ pub mod reply;
 pub mod row;
 mod state;
 mod summary;
-mod traffic;
 mod view;
 
 pub use change::Change;
@@ -66,7 +65,7 @@ pub use machine::{Applied, Machine, Outcome};
 pub use rejection::Rejection;
 pub use reply::Reply;
 pub use state::StateName;
-pub use traffic::{Sums, TrafficBucket, TrafficView};
+pub use view::traffic::{Sums, TrafficBucket, TrafficView};
 pub use view::{
     ApiKeyView, Availability, Direction, FailureView, HistoryView, Hold, LeaseView, LimitView,
     QueueLoad, QueueTotals, QueueView, ReadyTask, ScanStep, ScheduleView, TaskLease, TaskView,

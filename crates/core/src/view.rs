@@ -1,6 +1,7 @@
 //! Results of queries.
 
 mod task;
+pub(crate) mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -189,6 +189,9 @@ fn check_recovery(golden: &mut Golden) {
     golden.check(("command-record-backup", entry(Command::RecordBackup(backup))));
     let counters = CountersRow { last_backup_ms: 608, ..CountersRow::default() };
     golden.check(("row-counters-backup", counters));
+    let mut task = rows().task;
+    task.options.imported_from = Some(Box::new(TaskIdentity { task: 609, enqueued_at_ms: 610 }));
+    golden.check(("row-task-imported", task));
 }
 
 fn check_bounds(golden: &mut Golden) {

@@ -8,6 +8,8 @@ mod commands;
 
 use checked_machine::CheckedMachine;
 use commands::{dequeue, enqueue, leases, proposal, settle, task, unique};
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use ferry_core::command::{
     Ack, Action, Cancel, DeadTask, DeleteQueue, Dequeue, Import, ImportedTask, NewTask, OnConflict,
     PutQueue, QueueSettings, RecordBackup, TableLimits, TaskIdentity, WorkflowTask,
@@ -99,7 +101,9 @@ type Ids = Vec<(u64, bool)>;
 fn exported(queue: &str, after: &[u32]) -> ImportedTask {
     let (queue, after) = (queue.into(), after.to_vec());
     let task = WorkflowTask { task_ref: "r".into(), queue, after, ..WorkflowTask::default() };
-    ImportedTask { task, ..ImportedTask::default() }
+    static NEXT: AtomicU64 = AtomicU64::new(1 << 32);
+    let original = TaskIdentity { task: NEXT.fetch_add(1, Ordering::Relaxed), enqueued_at_ms: 1 };
+    ImportedTask { task, original, ..ImportedTask::default() }
 }
 
 fn with(new: NewTask, mut imported: ImportedTask) -> ImportedTask {
@@ -155,6 +159,23 @@ fn only_an_original_that_is_still_in_its_queue_is_skipped() {
         assert_eq!(test.dependencies(6), [1, 3]);
         assert_eq!(test.import(is_workflow, vec![of("a", kept)]), Ok(vec![(1, true)]));
         assert_eq!(test.next_id(), 7);
+    }
+}
+
+#[test]
+fn a_copy_from_an_earlier_import_is_skipped_until_it_is_cancelled() {
+    for is_workflow in [false, true] {
+        let mut test = Test::new();
+        let first = exported("a", &[]);
+        assert_eq!(test.import(is_workflow, vec![first.clone()]), Ok(vec![(1, false)]));
+        test.checked.restart();
+        let wider = vec![first.clone(), exported("b", &[0])];
+        assert_eq!(test.import(is_workflow, wider), Ok(vec![(1, true), (2, false)]));
+        assert_eq!(test.dependencies(2), [1]);
+        test.apply(Command::Cancel(Cancel { task: 1 })).expect("the task is ready");
+        assert_eq!(test.import(is_workflow, vec![first.clone()]), Ok(vec![(3, false)]));
+        assert_eq!(test.work("a"), [3]);
+        assert_eq!(test.import(is_workflow, vec![first]), Ok(vec![(3, true)]));
     }
 }
 
@@ -233,8 +254,8 @@ fn a_full_queue_rejects_the_whole_import() {
         test.put_queue("a", |settings| settings.max_tasks = Some(2));
         test.enqueue("a", 1);
         let before = test.contents();
-        let (first, last) = (dead(exported("new", &[])), exported("a", &[]));
-        let tasks = vec![first, exported("new", &[0]), last.clone(), last];
+        let first = dead(exported("new", &[]));
+        let tasks = vec![first, exported("new", &[0]), exported("a", &[]), exported("a", &[])];
         assert!(matches!(test.import(is_workflow, tasks), Err(Rejection::QueueFull(_))));
         assert_eq!(test.contents(), before);
     }

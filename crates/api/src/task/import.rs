@@ -38,8 +38,8 @@ pub struct ImportRequest {
 pub struct ImportedTask {
     /// The queue to which the task is added.
     pub queue: QueueName,
-    /// The task that was exported. If the queue still has it, and it was not cancelled, nothing
-    /// is added.
+    /// The task that was exported. If the queue has it or a copy from an earlier import, and
+    /// that was not cancelled, nothing is added.
     pub original: TaskIdentity,
     /// The fields of the new task. Tasks in its `depends_on` that no longer exist are left out.
     pub task: NewTask,
@@ -51,7 +51,7 @@ pub struct ImportedTask {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "crate::json::or_default")]
     pub after: Vec<u32>,
-    /// Dependencies that were not imported. Those that the cluster does not have are left out.
+    /// Dependencies that were not imported. Those that are cancelled or missing are left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "crate::json::or_default")]
     pub original_dependencies: Vec<TaskIdentity>,
@@ -90,8 +90,8 @@ pub struct DeadTask {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ImportResponse {
-    /// The tasks, in the order of the request. `existed` is true if the queue still had the
-    /// original, or if another task owned the unique key.
+    /// The tasks, in the order of the request. `existed` is true if the queue had the original
+    /// or a copy, or if another task owned the unique key.
     pub tasks: Vec<EnqueuedTask>,
     /// True if an earlier request with the same idempotency key has imported the tasks.
     pub replayed: bool,

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use ferry_api::{AddNode, ClusterStatus, Digest, NodeRole, NodeStatus};
 use ferry_types::NodeId;
@@ -6,6 +8,9 @@ use crate::arguments::Global;
 use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
+
+/// Time limit for asking another node.
+const OTHER_NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Show the cluster, add and remove nodes
 #[derive(Debug, Args)]
@@ -63,7 +68,13 @@ impl Cluster {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         let status = match self.action.unwrap_or(Action::Status) {
-            Action::Status => fetch(client.cluster()).await?,
+            Action::Status => {
+                let status = fetch(client.cluster()).await?;
+                if status.leader.is_none() {
+                    name_other_leader(global, &status).await;
+                }
+                status
+            }
             Action::Add { id, http, peer } => {
                 fetch(client.add_node(&AddNode { id, http, peer })).await?
             }
@@ -89,6 +100,23 @@ impl Cluster {
         };
         let nodes = status.items("nodes")?;
         global.output().show(&status, |status| text(status, &nodes))
+    }
+}
+
+/// Says so if the node that has answered lacks a leader, but another one in `--server` has one.
+async fn name_other_leader(global: &Global, status: &ClusterStatus) {
+    // The nodes that it reaches have no leader either.
+    let is_reached = |url: &str| status.nodes.iter().any(|node| node.reachable && node.http == url);
+    for url in global.servers().iter().filter(|url| global.servers().len() > 1 && !is_reached(url))
+    {
+        let Ok(client) = global.client_of(url) else { continue };
+        let other = client.cluster().timeout(OTHER_NODE_TIMEOUT).await;
+        if let Some(leader) = other.ok().and_then(|other| other.leader) {
+            return eprintln!(
+                "{url} has the leader {leader}. The node that reports below is cut off, or has data \
+                 from before a restore; see its log."
+            );
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use ferry_api::{ClusterStatus, Code, NodeRole, NodeStatus, StoredBackup};
 use ferry_client::{Client, Error};
-use ferry_server::offline::{Source, is_backup};
+use ferry_server::offline::{Source, is_backup, lower_priority};
 use indicatif::HumanBytes;
 use tokio::sync::mpsc;
 
@@ -117,6 +117,8 @@ async fn receive(
     let mut copy =
         Copy { chunks, chunk: io::Cursor::default(), to: destination.file()?, error: None };
     let verify = on_thread(move || {
+        // The command may run on the machine of a node.
+        lower_priority();
         let report = Source::backup(&mut copy, "the backup from the node").and_then(Report::read);
         (report, copy.error)
     });

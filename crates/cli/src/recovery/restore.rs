@@ -156,7 +156,12 @@ fn restore(
     eprintln!("restored {}", report.counts());
     eprintln!("The data is that of cluster {} at {}.", about.cluster, report.time);
     eprintln!(
-        "Tasks that ran after that time will run again, and tasks enqueued since are missing."
+        "{}",
+        match about.log_end {
+            None =>
+                "Tasks that ran after that time will run again, and tasks enqueued since are missing.",
+            Some(_) => "Tasks whose ack is missing will run again.",
+        }
     );
     eprintln!(
         "New tasks begin at {}, and fencing tokens at that number.",

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Firing, RetryPolicy};
+use super::{Firing, RetryPolicy, TaskIdentity};
 
 /// Adds tasks to a queue: all of them or none.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -92,6 +92,9 @@ pub struct TaskOptions {
     /// Limits that most tasks do not set.
     #[prost(message, optional, boxed, tag = "14")]
     pub attempt_limits: Option<Box<AttemptLimits>>,
+    /// The exported task of which this is a copy. Only an `Import` sets it.
+    #[prost(message, optional, boxed, tag = "15")]
+    pub imported_from: Option<Box<TaskIdentity>>,
 }
 
 /// Limits of the attempts of a task. If one is missing, that of the queue applies.

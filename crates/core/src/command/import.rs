@@ -21,10 +21,11 @@ pub struct ImportedTask {
     /// later tasks. Tasks in its `depends_on` that do not exist are ignored.
     #[prost(message, required, tag = "1")]
     pub task: WorkflowTask,
-    /// The exported task. Nothing is added if it is still in the queue and was not cancelled.
+    /// The exported task. Nothing is added if the queue has it or a copy of it, unless that was
+    /// cancelled.
     #[prost(message, required, tag = "2")]
     pub original: TaskIdentity,
-    /// Further dependencies, which count if the cluster has them.
+    /// Further dependencies, which count if the cluster has them and they were not cancelled.
     #[prost(message, repeated, tag = "3")]
     pub original_dependencies: Vec<TaskIdentity>,
     /// Set if the task is added as a dead task.
@@ -33,7 +34,7 @@ pub struct ImportedTask {
 }
 
 /// Distinguishes a task from one of another cluster that has the same id.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct TaskIdentity {
     /// Id of the task.
     #[prost(uint64, tag = "1")]

@@ -22,7 +22,7 @@ use crate::machine::workers::Worker;
 use crate::reply::WorkflowView;
 use crate::row::{FailureRow, TaskRow};
 use crate::state::StateName;
-use crate::traffic::TrafficView;
+use crate::view::traffic::TrafficView;
 use crate::view::{
     ApiKeyView, Direction, FailureView, HistoryView, LeaseView, LimitView, QueueLoad, QueueTotals,
     QueueView, ScheduleView, TaskView, WorkerView, WorkflowTaskView,

@@ -320,6 +320,7 @@ fn enqueue() -> impl Strategy<Value = (Enqueue, Vec<usize>)> {
                     key,
                     locks,
                     firing: None,
+                    imported_from: None,
                     attempt_limits,
                     labels: (0..labels).map(|n| (format!("k{n}"), "v".into())).collect(),
                 },

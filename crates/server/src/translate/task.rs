@@ -46,6 +46,7 @@ pub(crate) fn new_task(
         depends_on: request.depends_on.into_iter().map(TaskId::get).collect(),
         run_on_dependency_failure: request.on_dependency_failure == OnDependencyFailure::Run,
         firing: None,
+        imported_from: None,
     };
     command::NewTask {
         payload,

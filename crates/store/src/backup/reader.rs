@@ -10,12 +10,13 @@ use super::{BLOCK, BLOCK_BYTES, BackupHead, END, HEAD, MAGIC, VERSION, checksum}
 use crate::offline::OfflineError;
 
 /// The first bytes of files that are mistaken for backups, and what to do with them.
-const OTHER_FILES: [(&[u8], &str); 6] = [
+const OTHER_FILES: [(&[u8], &str); 7] = [
     (b"{\"ferry_exp", "it is an export, which `ferry import` reads"),
     (b"\x1f\x8b", "it is compressed with gzip; pipe it through `gzip -d`"),
     (b"\x28\xb5\x2f\xfd", "it is compressed with zstd; pipe it through `zstd -d`"),
     (b"\xfd7zXZ", "it is compressed with xz; pipe it through `xz -d`"),
     (b"age-encrypt", "it is encrypted; pipe it through `age -d`"),
+    (b"Salted__", "it is encrypted; pipe it through `openssl enc -d`"),
     (b"\xff\xfe", "it was converted to UTF-16, as the > of PowerShell does; take it again"),
 ];
 
@@ -80,7 +81,8 @@ impl<'a> BackupReader<'a> {
         }
         if !start.starts_with(&MAGIC) && !MAGIC.starts_with(&start) {
             let known = OTHER_FILES.iter().find(|(first, _)| start.starts_with(first));
-            let advice = known.map_or("`ferry backup` writes one", |(_, advice)| advice);
+            let advice = known
+                .map_or("if you have compressed or encrypted it, undo that", |(_, advice)| advice);
             return Err(OfflineError::new(format!("{name} is not a backup of Ferry; {advice}")));
         }
         let version = start.get(MAGIC.len()..).and_then(|version| version.try_into().ok());

@@ -17,6 +17,7 @@ use ferry_core::row::TaskRow;
 use ferry_types::{NodeId, Timestamp};
 use prost::Message;
 
+pub use crate::state::lower_priority;
 pub use contents::{Contents, QueueContents};
 pub use error::OfflineError;
 pub use stopped_node::{LogEnd, NodeOptions};

@@ -13,9 +13,9 @@ use super::keyspace::APPLIED_KEY;
 use crate::backup::BackupWriter;
 use crate::{BackupError, BackupHead};
 
-/// Length of a pause, relative to the work before it. On a busy node, a backup therefore uses a
-/// fifth of a processor core.
-const PAUSE_FACTOR: u32 = 4;
+/// Length of a pause, relative to the work before it. On a busy node, a backup therefore uses at
+/// most a quarter of a processor core.
+const PAUSE_FACTOR: u32 = 3;
 /// Maximum pause. Work that takes longer has waited for the disk or the processor anyway.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 
@@ -31,8 +31,17 @@ impl State {
         done: impl FnOnce(Result<[u8; 32], BackupError>) + Send + 'static,
     ) -> io::Result<()> {
         let out = Paced { out, db: self.db(), applied: None, resumed_at: Instant::now() };
-        self.read_aside("backup", move |rows| done(write(rows, &head, out)))
+        self.read_aside("backup", move |rows| {
+            lower_priority();
+            done(write(rows, &head, out));
+        })
     }
+}
+
+/// Gives the calling thread the lowest priority, as compactions have, so that requests come first.
+pub fn lower_priority() {
+    // If this is not allowed, the work goes on at the old priority.
+    let _ = rustix::process::setpriority_process(None, 19);
 }
 
 fn write(

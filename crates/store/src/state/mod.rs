@@ -29,6 +29,7 @@ use ferry_types::{LogIndex, TaskId};
 use rocksdb::Direction;
 use rocksdb::checkpoint::Checkpoint;
 
+pub use self::backup::lower_priority;
 pub use self::incoming::IncomingSnapshot;
 pub use self::install::InstalledSnapshot;
 pub use self::snapshot::{Snapshot, SnapshotFile, SnapshotMeta, SnapshotReader};

@@ -165,6 +165,10 @@ async fn old_nodes_neither_join_nor_stop_the_new_ones() {
     cluster.client(3).get(&stale).await.expect(200);
     let old = cluster.node(3).url();
     wait::until("node 3 to miss its leader", async || !is_ready(&old).await).await;
+    let servers = format!("{old},{}", cluster.node(2).url());
+    let names_leader =
+        async || ferry(&servers, &["cluster"], "").stderr.contains("before a restore");
+    wait::until("`ferry cluster` to explain it", names_leader).await;
 
     cluster.node(3).kill();
     cluster.node(3).wipe();

@@ -186,5 +186,6 @@ async fn an_unfinished_dependency_must_be_in_the_file_or_in_the_cluster() {
     assert_eq!(source.count("copy", "blocked").await, 1);
     work(&source, "a").await;
     assert_eq!(source.count("copy", "ready").await, 1);
-    assert_eq!(import(&target, &export(&source, &["b"]), &[]), [1, 0, 0, 0]);
+    // The finished dependency is no obstacle, and the task was imported above.
+    assert_eq!(import(&target, &export(&source, &["b"]), &[]), [0, 0, 1, 0]);
 }

@@ -94,11 +94,22 @@ async fn a_file_is_imported_again_only_on_request() {
     assert_eq!(import(&target, &file, &["--dry-run"]), [3, 0, 0, 0]);
     assert_eq!(target.get("/v1/queues/mail").await.status, 404);
     for arguments in [&[][..], &["--again", "1"], &["--again", "2"], &["--into", "copy"]] {
+        target.post("/v1/queues/mail/purge", json!({"state": "all"})).await;
         assert_eq!(import(&target, &file, arguments), [3, 0, 0, 0], "{arguments:?}");
         assert_eq!(import(&target, &file, arguments), [0, 3, 0, 0], "{arguments:?}");
     }
-    assert_eq!((target.count("mail", "ready").await, target.count("copy", "ready").await), (9, 3));
+    assert_eq!((target.count("mail", "ready").await, target.count("copy", "ready").await), (0, 3));
     assert_eq!(target.queue("copy").await["settings"]["max_attempts"], 2);
+}
+
+#[tokio::test]
+async fn a_second_and_wider_export_adds_only_what_the_first_lacked() {
+    let ((_old, source), (_new, target)) = (start().await, start().await);
+    source.enqueue_many("pay", 3).await;
+    source.enqueue_many("mail", 2).await;
+    assert_eq!(import(&target, &export(&source, &["pay"]), &[]), [3, 0, 0, 0]);
+    assert_eq!(import(&target, &export(&source, &[]), &[]), [2, 0, 3, 0]);
+    assert_eq!((target.count("pay", "ready").await, target.count("mail", "ready").await), (3, 2));
 }
 
 #[tokio::test]

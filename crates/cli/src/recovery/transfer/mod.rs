@@ -8,7 +8,7 @@ mod steps;
 use std::path::PathBuf;
 
 use clap::Args;
-use ferry_api::{Code, NodeStatus, QueueSettings};
+use ferry_api::{Code, NodeStatus, QueueSettings, TaskState};
 use ferry_client::{Client, Error};
 use ferry_server::offline::IMPORT_LEVEL;
 use ferry_types::{IdempotencyKey, QueueName};
@@ -29,8 +29,9 @@ use crate::output;
   ferry import mail.jsonl
   ferry export mail --from monday.ferry | ferry import -
 
-Tasks get new ids. Those that the cluster still has are skipped. If an import is interrupted, repeat
-the command within 30 days: it continues without duplicates. It needs the permission manage.")]
+Tasks get new ids. Those that the cluster has, as originals or from another import, are skipped. If
+an import is interrupted, repeat the command within 30 days: it continues without duplicates. It needs
+the permission manage.")]
 pub(crate) struct Import {
     /// File that `ferry export` has written, or - for stdin
     file: PathBuf,
@@ -146,13 +147,15 @@ async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(), Failure>
     for (id, dependent, found) in plan.outside_dependencies() {
         let enqueued_at = match client.task(id).await {
             Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => None,
-            task => Some(task?.enqueued_at),
+            task => {
+                Some(task?).filter(|it| it.state != TaskState::Cancelled).map(|it| it.enqueued_at)
+            }
         };
         if found.is_none_or(|found| enqueued_at != Some(found.enqueued_at)) {
             let queue = found.map(|found| format!(" of queue {}", found.queue)).unwrap_or_default();
             return Err(Failure::new(format!(
-                "{} waits for {id}{queue}, which is neither in the file nor in the cluster; export \
-                 both, or use --drop-missing-dependencies",
+                "{} waits for {id}{queue}, which is not in the file, and is missing or cancelled in \
+                 the cluster; export both, or use --drop-missing-dependencies",
                 dependent.id
             )));
         }
@@ -181,7 +184,7 @@ impl Totals {
                 self.imported_earlier,
                 "that this file has imported before; --again imports them once more",
             ),
-            (self.existing, "that the cluster still has, or whose unique key is taken"),
+            (self.existing, "that the cluster already has, or whose unique key is taken"),
             (self.finished, "that had succeeded, expired or been cancelled"),
         ];
         let line = |(count, why)| {

@@ -1,5 +1,5 @@
-//! Adds exported tasks. A task is skipped if the cluster still has it, or if another task owns its
-//! unique key. That task then takes its place as a dependency.
+//! Adds exported tasks. A task is skipped if its queue has it or a copy from an earlier import, or if
+//! another task owns its unique key. That task then takes its place as a dependency.
 
 use ferry_types::TaskId;
 use ferry_types::limits::ERROR_BYTES_MAX;
@@ -97,30 +97,36 @@ impl ApplyContext<'_> {
     /// Returns the task that the queue has in place of an imported one.
     fn substitute(&self, imported: &ImportedTask) -> Option<TaskId> {
         let queue = self.machine.queues.number(&imported.task.queue)?;
-        // A purge cancels the tasks that depend on the removed ones. An import must undo that too.
-        let is_kept =
-            |task: &Task| task.queue == queue && task.state().name() != StateName::Cancelled;
-        let original = self.identified(imported.original).filter(|(_, task)| is_kept(task));
+        let original = self.identified(imported.original).filter(|(_, task)| task.queue == queue);
+        let copy = || self.uncancelled(self.machine.tasks.copies.last(queue, imported.original)?);
         let unique = imported.task.task.options.unique.as_ref();
-        original.map(|(id, _)| id).or_else(|| self.unique_key_owner(queue, &unique?.key))
+        let same = original.or_else(copy).map(|(id, _)| id);
+        same.or_else(|| self.unique_key_owner(queue, &unique?.key))
     }
 
     fn identified(&self, identity: TaskIdentity) -> Option<(TaskId, &Task)> {
-        let id = TaskId::new(identity.task);
-        let task = self.machine.known_task(id)?;
+        let (id, task) = self.uncancelled(TaskId::new(identity.task))?;
         let enqueued_at = self.machine.time_offset().real(task.enqueued_at);
         (enqueued_at.as_millis() == identity.enqueued_at_ms).then_some((id, task))
     }
 
-    /// Collects the dependencies of a task, including `others`, in its `depends_on`. Leaves out
-    /// those that the cluster does not have, because they may have run and been removed since the
-    /// import began.
+    /// Returns a task unless it was cancelled. A purge cancels the tasks that depend on the removed
+    /// ones, and an import must undo that too.
+    fn uncancelled(&self, id: TaskId) -> Option<(TaskId, &Task)> {
+        let task = self.machine.known_task(id)?;
+        (task.state().name() != StateName::Cancelled).then_some((id, task))
+    }
+
+    /// Records the original of a task, and collects its dependencies, including `others`, in its
+    /// `depends_on`. Leaves out those that the cluster does not have, because they may have run and
+    /// been removed since the import began.
     fn resolved(
         &self,
         imported: ImportedTask,
         others: Vec<TaskId>,
     ) -> (WorkflowTask, Option<DeadTask>) {
-        let ImportedTask { mut task, original_dependencies, dead, .. } = imported;
+        let ImportedTask { mut task, original, original_dependencies, dead } = imported;
+        task.task.options.imported_from = Some(Box::new(original));
         let originals = original_dependencies.into_iter().filter_map(|it| self.identified(it));
         let depends_on = &mut task.task.options.depends_on;
         depends_on.extend(originals.map(|(id, _)| id).chain(others).map(TaskId::get));

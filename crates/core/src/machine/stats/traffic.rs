@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ferry_types::Timestamp;
 use ferry_types::limits::WORKERS_SEEN_MAX;
 
-use crate::traffic::{TrafficBucket, TrafficView};
+use crate::view::traffic::{TrafficBucket, TrafficView};
 
 const BUCKET_MS: u64 = TrafficView::BUCKET.as_millis() as u64;
 const WINDOW_MS: u64 = BUCKET_MS * TrafficView::WINDOW;
@@ -142,7 +142,7 @@ fn millis(from: Timestamp, to: Timestamp) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::traffic::Sums;
+    use crate::view::traffic::Sums;
 
     const BEGIN: u64 = 1_000_000 * BUCKET_MS;
 

@@ -3,6 +3,7 @@
 mod api_keys;
 mod attributes;
 mod audit_log;
+mod copies;
 mod failures;
 mod idempotency;
 mod leaders;

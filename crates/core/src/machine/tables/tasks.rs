@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use ferry_types::{Priority, TaskId, Timestamp};
 
 use super::attributes::AttributeIndex;
+use super::copies::Copies;
 use super::shares::Shares;
 use super::waits::Waits;
 use super::workflows::Workflows;
@@ -18,6 +19,7 @@ pub(crate) struct Tasks {
     table: TaskPages,
     indexes: TaskIndexes,
     attributes: AttributeIndex,
+    pub(crate) copies: Copies,
     requirements: RequirementsPool,
     pub(crate) workflows: Workflows,
     /// Updated by the callers, because most changes of a task leave its many pairs as they are.
@@ -69,6 +71,7 @@ impl Tasks {
         queues.add(id, &task);
         self.indexes.insert(id, &task);
         self.attributes.insert(id, &task);
+        self.copies.insert(id, &task);
         let session = queues.workers.session_of(&task);
         queues.workers.move_lease((id, &task), None, session);
         self.workflows.count_task(&task);
@@ -143,6 +146,7 @@ impl Tasks {
         let task = self.table.remove(id).expect("the caller has checked that the task exists");
         self.indexes.remove(id, &task);
         self.attributes.remove(id, &task);
+        self.copies.remove(id, &task);
         self.workflows.uncount_task(&task);
         self.requirements.remove(&task);
         queues.remove(id, &task);
@@ -171,10 +175,11 @@ impl Tasks {
     /// Checks the indexes; for tests.
     pub(crate) fn check(&self) -> Result<(), String> {
         let (mut indexes, mut workflows) = (TaskIndexes::default(), self.workflows.without_tasks());
-        let mut attributes = AttributeIndex::default();
+        let (mut attributes, mut copies) = (AttributeIndex::default(), Copies::default());
         for (id, task) in self.table.after(None) {
             indexes.insert(id, task);
             attributes.insert(id, task);
+            copies.insert(id, task);
             workflows.count_task(task);
         }
         if workflows != self.workflows {
@@ -186,7 +191,7 @@ impl Tasks {
         if requirements != self.requirements {
             return Err("the shared requirements do not match the tasks".into());
         }
-        if indexes != self.indexes || attributes != self.attributes {
+        if indexes != self.indexes || attributes != self.attributes || copies != self.copies {
             return Err("the indexes do not match the tasks".into());
         }
         Ok(())
