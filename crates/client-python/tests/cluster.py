@@ -135,6 +135,8 @@ def claim_ports() -> tuple[socket.socket, int]:
 
 def is_free(port: int) -> bool:
     with socket.socket() as probe:
+        # Like a node, ignores the closed connections of an earlier cluster.
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind(("127.0.0.1", port))
         except OSError:

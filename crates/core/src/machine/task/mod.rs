@@ -18,7 +18,7 @@ use ferry_types::{LogIndex, Priority, TaskId, Timestamp};
 
 use crate::command::{AttemptLimits, NewTask, QueueSettings, RetryPolicy};
 use history::History;
-use options::ActiveOptions;
+use options::{ActiveOptions, PackedTime};
 use relations::TaskRelations;
 
 pub(crate) use backoff::backoff_ms;
@@ -83,7 +83,7 @@ impl Task {
         options.locks.sort_unstable();
         options.locks.dedup();
         let active = ActiveOptions {
-            ttl_ends_at: options.ttl_ms.map(|ttl| due.max(now) + millis(ttl)),
+            ttl_ends_at: options.ttl_ms.map(|ttl| PackedTime::new(due.max(now) + millis(ttl))),
             requirements: new.requirements.map(Arc::new),
             relations: TaskRelations { waits_for, membership: None }.boxed(),
             options,
@@ -174,7 +174,8 @@ impl Task {
         let details = self.details_mut();
         (details.state, details.due) = (state, due);
         if let Some(active) = &mut details.options {
-            active.ttl_ends_at = active.options.ttl_ms.map(|ttl| due + millis(ttl));
+            active.ttl_ends_at =
+                active.options.ttl_ms.map(|ttl| PackedTime::new(due + millis(ttl)));
         }
         let enqueued_at = self.enqueued_at;
         self.details = self.details.take().and_then(|details| details.boxed(enqueued_at));

@@ -1,3 +1,4 @@
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use ferry_types::Timestamp;
@@ -13,8 +14,22 @@ pub(crate) struct ActiveOptions {
     /// Shared between tasks to save memory.
     pub(crate) requirements: Option<Arc<Requirements>>,
     /// End of the time to live. Recalculated when a client retries the task or runs it now.
-    pub(crate) ttl_ends_at: Option<Timestamp>,
+    pub(crate) ttl_ends_at: Option<PackedTime>,
     pub(crate) relations: Option<Box<TaskRelations>>,
+}
+
+/// A time plus one millisecond. It is never 0, so an `Option` of it needs no further memory.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct PackedTime(NonZeroU64);
+
+impl PackedTime {
+    pub(crate) const fn new(time: Timestamp) -> Self {
+        Self(NonZeroU64::MIN.saturating_add(time.as_millis()))
+    }
+
+    pub(crate) const fn get(self) -> Timestamp {
+        Timestamp::from_millis(self.0.get() - 1)
+    }
 }
 
 impl ActiveOptions {
@@ -34,7 +49,7 @@ impl Task {
     }
 
     pub(crate) fn ttl_end(&self) -> Option<Timestamp> {
-        self.active_options().and_then(|active| active.ttl_ends_at)
+        self.active_options().and_then(|active| active.ttl_ends_at).map(PackedTime::get)
     }
 
     pub(crate) fn key(&self) -> Option<&str> {

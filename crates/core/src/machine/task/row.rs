@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ferry_types::{LeaseToken, LogIndex, Priority, TaskId, Timestamp};
 
 use super::history::History;
-use super::options::ActiveOptions;
+use super::options::{ActiveOptions, PackedTime};
 use super::relations::{TaskRelations, WorkflowMembership};
 use super::state::{CancelledLease, LastLease, Lease, TaskState};
 use super::{Task, TaskDetails};
@@ -47,7 +47,7 @@ impl Task {
         if let Some(active) = self.active_options() {
             row.options.clone_from(&active.options);
             row.requirements = active.requirements.as_deref().cloned();
-            row.ttl_ends_at_ms = active.ttl_ends_at.map(Timestamp::as_millis);
+            row.ttl_ends_at_ms = active.ttl_ends_at.map(|end| end.get().as_millis());
         }
         if let Some(relations) = self.relations() {
             match &relations.membership {
@@ -84,7 +84,7 @@ impl Task {
         let active = ActiveOptions {
             options: row.options,
             requirements: row.requirements.map(Arc::new),
-            ttl_ends_at: row.ttl_ends_at_ms.map(Timestamp::from_millis),
+            ttl_ends_at: row.ttl_ends_at_ms.map(Timestamp::from_millis).map(PackedTime::new),
             relations: relations.boxed(),
         };
         let details = TaskDetails {
