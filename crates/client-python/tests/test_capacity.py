@@ -9,6 +9,8 @@ import pytest
 
 from cluster import Cluster
 from ferry_queue import DistributedQueue
+from ferry_queue.aio.attempt import AttemptFailed
+from ferry_queue.aio.client import Client
 
 
 def test_maxsize_counts_items_of_all_producers(cluster: Cluster, name: str) -> None:
@@ -71,3 +73,24 @@ def test_maxsize_holds_after_its_version_task_was_deleted(cluster: Cluster, name
         q.put_nowait("second")
         with pytest.raises(queue.Full):
             q.put_nowait("third")
+
+
+def test_a_put_goes_on_if_its_version_is_replaced_during_a_failover(cluster, name, monkeypatch):
+    attempt = Client._attempt_combined
+    failures = [AttemptFailed("the leader has died", maybe_written=True)]
+
+    async def fail_once(client, url, request, limit):
+        if failures and request.path.endswith("transactions"):
+            raise failures.pop()
+        return await attempt(client, url, request, limit)
+
+    with (
+        DistributedQueue(name, 5, servers=cluster.servers) as q,
+        DistributedQueue(name, 5, servers=cluster.servers) as other,
+    ):
+        q.put(1)
+        other.put(2)
+        monkeypatch.setattr(Client, "_attempt_combined", fail_once)
+        q.put(3)
+        assert not failures
+        assert [q.get_nowait() for _ in range(q.qsize())] == [1, 2, 3]

@@ -22,7 +22,7 @@ from typing import Any
 
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.queue_state import QueueState
-from ferry_queue.errors import RequestRejected
+from ferry_queue.errors import OutcomeUnknown, RequestRejected
 
 VERSIONS_QUEUE = "python.bounds"
 # Deletes a version task as soon as it is replaced.
@@ -60,6 +60,11 @@ class CapacityLimit:
                     self._version = await self._enqueue(item, version)
                 except RequestRejected as error:
                     if error.code not in VERSION_REPLACED:
+                        raise
+                except OutcomeUnknown as error:
+                    # After an applied attempt, the node would have repeated its reply.
+                    cause = error.__cause__
+                    if not (isinstance(cause, RequestRejected) and cause.code in VERSION_REPLACED):
                         raise
                 else:
                     return True
