@@ -176,6 +176,9 @@ routes! {
     "/v1/leases/{lease}/release" {
         RELEASE = Post, Queue(Consume);
     }
+    "/v1/leases/{lease}/results" {
+        GET_LEASE_RESULTS = Get, Queue(Consume);
+    }
     "/v1/events" {
         FOLLOW_EVENTS = Get, Listed;
     }
@@ -192,6 +195,9 @@ routes! {
     "/v1/workflows/{workflow}" {
         GET_WORKFLOW = Get, Queue(Read);
         CANCEL_WORKFLOW = Delete, Queue(Manage);
+    }
+    "/v1/workflows/{workflow}/results" {
+        GET_WORKFLOW_RESULTS = Get, Queue(Read);
     }
     "/v1/limits" {
         LIST_LIMITS = Get, AllQueues(Read);

@@ -39,7 +39,7 @@ pub use sweep::{ChangeTasks, Sweep, TaskAction, TaskFilter};
 pub use task::{Cancel, ChangeTask, Retry, RunNow};
 pub use transact::{LeaseAck, LeaseNack, Operation, Require, Step, Transact};
 pub use worker::{DeleteWorker, DrainWorker, EndSessions, PutWorker, Session, WorkerSettings};
-pub use workflow::{CancelWorkflow, SubmitWorkflow, WorkflowTask};
+pub use workflow::{CancelWorkflow, SubmitWorkflow, WorkflowOptions, WorkflowTask};
 
 /// A log entry: commands, with the time and the table limits that apply to them.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -44,6 +44,8 @@ pub enum Feature {
     Import,
     /// The state contains the time of the last backup.
     BackupTime,
+    /// A workflow can have a name, keep its results, and wait for the retry of dead tasks.
+    WorkflowOptions,
 }
 
 impl Feature {
@@ -62,7 +64,8 @@ impl Feature {
             | Self::TableShares
             | Self::WorkerOwners
             | Self::Import
-            | Self::BackupTime => 2,
+            | Self::BackupTime
+            | Self::WorkflowOptions => 2,
         }
     }
 }
@@ -84,6 +87,7 @@ impl fmt::Display for Feature {
             Self::WorkerOwners => "separating the workers of API keys",
             Self::Import => "importing tasks",
             Self::BackupTime => "recording the time of a backup",
+            Self::WorkflowOptions => "a workflow with options",
         })
     }
 }
@@ -102,6 +106,9 @@ impl Command {
             Self::Dequeue(dequeue) if !dequeue.api_key.is_empty() => Some(Feature::WorkerOwners),
             Self::Import(_) => Some(Feature::Import),
             Self::RecordBackup(_) => Some(Feature::BackupTime),
+            Self::SubmitWorkflow(submit) if submit.options.is_some() => {
+                Some(Feature::WorkflowOptions)
+            }
             Self::Enqueue(_)
             | Self::Dequeue(_)
             | Self::Settle(_)

@@ -68,6 +68,6 @@ pub use state::StateName;
 pub use view::traffic::{Sums, TrafficBucket, TrafficView};
 pub use view::{
     ApiKeyView, Availability, Direction, FailureView, HistoryView, Hold, LeaseView, LimitView,
-    QueueLoad, QueueTotals, QueueView, ReadyTask, ScanStep, ScheduleView, TaskLease, TaskView,
-    WorkerLeases, WorkerView, WorkflowTaskView,
+    OutcomeView, QueueLoad, QueueTotals, QueueView, ReadyTask, ScanStep, ScheduleView, TaskLease,
+    TaskView, WorkerLeases, WorkerView, WorkflowTaskView,
 };

@@ -170,6 +170,7 @@ impl Machine {
         let reply = self.idempotency.next_expiry();
         let has_work = self.queues.next_deleted_task().is_some()
             || !self.ended.is_empty()
+            || self.tasks.workflows.next_ended().is_some()
             || self.queues.locks.has_released()
             || !self.queues.updating_keys.is_empty();
         task.into_iter().chain(reply).chain(has_work.then(|| self.now())).min()

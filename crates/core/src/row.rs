@@ -8,7 +8,7 @@ mod time_offset;
 
 use bytes::Bytes;
 
-use crate::command::{Report, Requirements, TaskOptions, WorkerSettings};
+use crate::command::{Report, Requirements, TaskOptions, WorkerSettings, WorkflowOptions};
 use crate::event::EventName;
 use crate::rejection::StateCounts;
 use crate::reply::Reply;
@@ -199,6 +199,12 @@ pub struct TaskRow {
     /// True if the last lease does not belong to the worker that is registered under its name.
     #[prost(bool, tag = "33")]
     pub has_namesake: bool,
+    /// True while its workflow keeps results. Only a dead task is then removed at `kept_until_ms`.
+    #[prost(bool, tag = "34")]
+    pub kept_for_workflow: bool,
+    /// Time at which its workflow stopped keeping results, and its retention began.
+    #[prost(uint64, optional, tag = "35")]
+    pub kept_from_ms: Option<u64>,
 }
 
 /// The last report of a task's worker. Deleted with the task.
@@ -219,7 +225,7 @@ pub struct ReportRow {
 }
 
 /// A workflow. Deleted with its last task.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct WorkflowRow {
     /// Id of the first task. The workflow has the same id.
     #[prost(uint64, tag = "1")]
@@ -239,6 +245,9 @@ pub struct WorkflowRow {
     /// Number of tasks that were removed before they finished, by a purge or with their queue.
     #[prost(uint64, tag = "6")]
     pub removed: u64,
+    /// Not set if all options have their defaults.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub options: Option<Box<WorkflowOptions>>,
 }
 
 /// An unfinished dependency of a workflow task. If a task with more than 100 of them stops waiting,
@@ -251,6 +260,9 @@ pub struct WaitRow {
     /// Id of the task that must finish first.
     #[prost(uint64, tag = "2")]
     pub dependency: u64,
+    /// True if the task continues to wait while the dependency is dead.
+    #[prost(bool, tag = "3")]
+    pub waits_for_retry: bool,
 }
 
 /// A registered worker.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::{
     LimitName, LogIndex, NodeId, Permission, Priority, QueueName, QueuePattern, ScheduleName,
-    TaskId, Timestamp, WorkerName,
+    TaskId, TaskRef, Timestamp, WorkerName,
 };
 
 use crate::command::{
@@ -159,6 +159,8 @@ pub enum Hold {
     NotDue(Timestamp),
     /// It depends on these tasks. At most [`Hold::DEPENDENCIES_MAX`] of them are listed.
     Dependencies(Vec<TaskId>),
+    /// The task waits for the retry of this dead task.
+    DeadDependency(TaskId),
     /// The queue is paused.
     Paused,
     /// The queue has this number of leases, which is its maximum.
@@ -273,6 +275,17 @@ pub struct WorkflowTaskView {
     pub task: TaskView,
     /// Names of dependencies in the same workflow, and ids of other or removed tasks.
     pub depends_on: Vec<String>,
+}
+
+/// The outcome of a workflow task, without its result, which is only on disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OutcomeView {
+    pub id: TaskId,
+    pub task_ref: TaskRef,
+    pub state: StateName,
+    /// `None` if the task has succeeded.
+    pub last_error: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

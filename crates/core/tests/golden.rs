@@ -12,12 +12,14 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use ferry_core::command::{
-    DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, RecordBackup, TableLimits,
-    TaskIdentity, WorkflowTask,
+    DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, RecordBackup, SubmitWorkflow,
+    TableLimits, TaskIdentity, WorkflowOptions, WorkflowTask,
 };
 use ferry_core::rejection::{Deferred, TableFull};
-use ferry_core::reply::Refused;
-use ferry_core::row::{CountersRow, OldKeyRules, QueueRow, ReleasedLockRow, TaskRow, TimeOffset};
+use ferry_core::reply::{Refused, WorkflowView};
+use ferry_core::row::{
+    CountersRow, OldKeyRules, QueueRow, ReleasedLockRow, TaskRow, TimeOffset, WaitRow, WorkflowRow,
+};
 use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal, Rejection};
 use prost::Message;
 use samples::{
@@ -110,6 +112,7 @@ fn encodings_have_not_changed() {
     check_time_offset(&mut golden);
     check_bounds(&mut golden);
     check_recovery(&mut golden);
+    check_workflow_options(&mut golden);
     golden.finish();
 }
 
@@ -183,7 +186,12 @@ fn check_recovery(golden: &mut Golden) {
         original_dependencies: vec![TaskIdentity { task: 604, enqueued_at_ms: 605 }],
         dead: Some(DeadTask { attempt: 606, last_error: Some("e".into()) }),
     };
-    let import = Import { tasks: vec![task], is_workflow: true, create_queues: true };
+    let import = Import {
+        tasks: vec![task],
+        is_workflow: true,
+        create_queues: true,
+        workflow_options: None,
+    };
     golden.check(("command-import", entry(Command::Import(import))));
     let backup = RecordBackup { taken_at_ms: 607 };
     golden.check(("command-record-backup", entry(Command::RecordBackup(backup))));
@@ -192,6 +200,27 @@ fn check_recovery(golden: &mut Golden) {
     let mut task = rows().task;
     task.options.imported_from = Some(Box::new(TaskIdentity { task: 609, enqueued_at_ms: 610 }));
     golden.check(("row-task-imported", task));
+}
+
+fn check_workflow_options(golden: &mut Golden) {
+    let entry = |command| {
+        let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];
+        Entry { proposals, ..tick().1 }
+    };
+    let options = WorkflowOptions { name: "n".into(), keep_results: true, wait_for_retry: true };
+    let options = Some(Box::new(options));
+    let submit = SubmitWorkflow { options: options.clone(), ..SubmitWorkflow::default() };
+    golden.check(("command-submit-workflow-options", entry(Command::SubmitWorkflow(submit))));
+    let import = Import { workflow_options: options.clone(), ..Import::default() };
+    golden.check(("command-import-workflow-options", entry(Command::Import(import))));
+    let view = WorkflowView { options: options.clone(), stalled: true, ..WorkflowView::default() };
+    golden.check(("reply-workflow-options", view));
+
+    let rows = workflows::rows();
+    golden.check(("row-workflow-options", WorkflowRow { options, ..rows.workflow }));
+    golden.check(("row-wait-for-retry", WaitRow { waits_for_retry: true, ..rows.wait }));
+    let task = TaskRow { kept_for_workflow: true, kept_from_ms: Some(701), ..rows.task };
+    golden.check(("row-task-kept-for-workflow", task));
 }
 
 fn check_bounds(golden: &mut Golden) {

@@ -43,7 +43,12 @@ impl Test {
 
     /// Returns the id of each task, and whether it existed.
     fn import(&mut self, is_workflow: bool, tasks: Vec<ImportedTask>) -> Result<Ids, Rejection> {
-        let import = Command::Import(Import { tasks, is_workflow, create_queues: true });
+        let import = Command::Import(Import {
+            tasks,
+            is_workflow,
+            create_queues: true,
+            workflow_options: None,
+        });
         let Reply::Enqueued(new) = self.apply(import)? else { panic!("unexpected reply") };
         Ok(new.ids().map(|(id, existed)| (id.get(), existed)).collect())
     }

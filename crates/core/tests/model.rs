@@ -20,7 +20,7 @@ use ferry_core::{
     ApiKeyView, Applied, Availability, Direction, Effect, Machine, Outcome, Rejection, Reply,
     ScanStep, StateName, WorkerView,
 };
-use ferry_types::{TaskId, Timestamp, WorkflowId};
+use ferry_types::{LeaseId, LeaseToken, TaskId, Timestamp, WorkflowId};
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
 use reference::workers::{Requester, WorkerState};
@@ -208,6 +208,7 @@ fn assert_same(checked: &CheckedMachine, reference: &Reference, applied: &Applie
     let limits: Vec<_> = limits.map(|limit| (limit.name.to_string(), limit.leased)).collect();
     assert_eq!(limits, reference.limit_usage());
     assert_eq!(machine.schedules(None, usize::MAX), reference.schedule_views());
+    assert_dependency_outcomes(machine, reference);
     assert_workers(machine, reference);
     assert_api_keys(machine, reference);
     assert!(checked.audit().eq(&reference.audit), "the audit logs differ");
@@ -344,5 +345,24 @@ fn list_all_tasks(machine: &Machine) -> Vec<ferry_core::TaskView> {
             Some(_) => after = next,
             None => return all,
         }
+    }
+}
+
+fn assert_dependency_outcomes(machine: &Machine, reference: &Reference) {
+    let is_leased = |task: &&Task| {
+        let is_live = task.row.expires_at_ms > Some(reference.now);
+        task.is(StateName::Leased) && is_live && !task.is_queue_deleted()
+    };
+    for task in reference.tasks.iter().filter(is_leased) {
+        let token = LeaseToken::new(task.row.token.expect("a leased task has a token"));
+        let lease = LeaseId { task: TaskId::new(task.row.id), token };
+        let (mut found, mut after) = (Vec::new(), None);
+        let page =
+            |after| machine.dependency_outcomes(lease, after, 1).expect("the lease is valid");
+        while let Some(outcome) = page(after).pop() {
+            found.push((outcome.id.get(), outcome.state));
+            after = Some(outcome.id);
+        }
+        assert_eq!(found, reference.readable_dependencies(task));
     }
 }

@@ -191,10 +191,10 @@ fn contradictory_rows_are_rejected() {
         ("task 1 cannot wait for task 2", |rows| {
             rows.task(member(1));
             rows.workflow(workflow(1, 1));
-            rows.wait(WaitRow { task: 1, dependency: 2 });
+            rows.wait(WaitRow { task: 1, dependency: 2, waits_for_retry: false });
         }),
         ("task 1 cannot wait for task 2", |rows| {
-            rows.wait(WaitRow { task: 1, dependency: 2 });
+            rows.wait(WaitRow { task: 1, dependency: 2, waits_for_retry: false });
         }),
         ("task t1 is blocked without a dependency", |rows| {
             rows.task(TaskRow { state: StateName::Blocked.into(), ..member(1) });

@@ -2,14 +2,16 @@
 
 use std::path::Path;
 
-use ferry_api::{InvalidField, QueueDocument, StateCounts, TaskDocument, TaskFilter};
+use ferry_api::{
+    InvalidField, QueueDocument, StateCounts, TaskDocument, TaskFilter, WorkflowStatus,
+};
 use ferry_core::{Direction, Feature, StateName, TaskView};
 use ferry_replica::Bootstrap;
 pub use ferry_replica::rejected_entry;
 use ferry_store::OpenedState;
 pub use ferry_store::offline::*;
 use ferry_types::limits::{PAGE_DEFAULT, QUEUES_MAX};
-use ferry_types::{TaskId, Timestamp};
+use ferry_types::{TaskId, Timestamp, WorkflowId};
 
 use crate::config::Config;
 use crate::{request, translate};
@@ -86,6 +88,12 @@ impl StoredCluster {
     pub fn task(&self, id: TaskId) -> Option<TaskDocument> {
         let machine = &self.opened.machine;
         Some(translate::task_document(machine.task(id)?, None, None, machine.time_offset()))
+    }
+
+    /// Returns the state and the options of a workflow.
+    pub fn workflow(&self, id: WorkflowId) -> Option<WorkflowStatus> {
+        let machine = &self.opened.machine;
+        Some(translate::workflow_status(&machine.workflow(id)?, machine.time_offset()))
     }
 
     /// Returns some matching tasks after `after`, and the value of `after` for the next call if there

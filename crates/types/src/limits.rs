@@ -45,6 +45,8 @@ pub const DEPENDENCIES_MAX: usize = 100;
 pub const WORKFLOW_TASKS_MAX: usize = 20_000;
 /// Maximum number of dependencies in a workflow, over all its tasks.
 pub const WORKFLOW_DEPENDENCIES_MAX: usize = 100_000;
+/// Maximum length of the name of a workflow, in bytes.
+pub const WORKFLOW_NAME_BYTES_MAX: usize = 256;
 /// Maximum number of tasks listed in the error about a dependency cycle.
 pub const CYCLE_PATH_MAX: usize = 100;
 /// Maximum length of a unique key, in bytes.

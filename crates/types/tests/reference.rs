@@ -171,6 +171,7 @@ fn workflows() -> Rows {
         ("Dependencies of a task outside a workflow", count(DEPENDENCIES_MAX)),
         ("Tasks in a workflow", count(WORKFLOW_TASKS_MAX)),
         ("Dependencies in a workflow, over all its tasks", count(WORKFLOW_DEPENDENCIES_MAX)),
+        ("`name` of a workflow", bytes(WORKFLOW_NAME_BYTES_MAX)),
         ("`ref` of a task in a workflow", characters(TaskRef::BYTES_MAX)),
         ("Operations in a transaction", count(OPERATIONS_MAX)),
     ]

@@ -30,6 +30,7 @@ mod tasks {
     mod lifecycle;
     mod transactions;
     mod ttl;
+    mod workflow_options;
     mod workflows;
 }
 

@@ -12,7 +12,7 @@ use serde_with::skip_serializing_none;
 
 use super::check_optional;
 use crate::json::Rfc3339;
-use crate::{EnqueuedTask, InvalidField, NewTask};
+use crate::{EnqueuedTask, InvalidField, NewTask, WorkflowOptions};
 
 /// Maximum length of a trace context, in bytes.
 const TRACEPARENT_BYTES_MAX: usize = 128;
@@ -28,6 +28,9 @@ pub struct ImportRequest {
     /// Makes the new tasks a workflow. Each of them then needs a `ref`.
     #[serde(default, deserialize_with = "crate::json::or_default")]
     pub workflow: bool,
+    /// The options of the new workflow. Needs `workflow`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workflow_options: Option<WorkflowOptions>,
 }
 
 /// An exported task.
@@ -136,6 +139,12 @@ impl ImportRequest {
         let dependencies = self.tasks.iter().map(ImportedTask::dependencies).sum();
         let max = WORKFLOW_DEPENDENCIES_MAX;
         InvalidField::check_length("tasks", dependencies, max, "dependencies in total")?;
+        if let Some(options) = &self.workflow_options {
+            if !self.workflow {
+                return Err(InvalidField::new("workflow_options", "needs `workflow`"));
+            }
+            options.check().map_err(|invalid| invalid.within(format_args!("workflow_options")))?;
+        }
         let mut refs = BTreeSet::new();
         self.tasks.iter().enumerate().try_for_each(|(index, task)| {
             let is_named = task.task_ref.as_ref().is_some_and(|name| refs.insert(name));

@@ -1,5 +1,7 @@
 //! Workflows: tasks that depend on each other, submitted in one request.
 
+mod options;
+mod results;
 mod task;
 
 use std::collections::BTreeMap;
@@ -14,10 +16,12 @@ use strum::IntoStaticStr;
 use crate::json::Rfc3339;
 use crate::{CheckedTask, InvalidField, OnConflict, StateCounts, TaskState};
 
+pub use options::*;
+pub use results::*;
 pub use task::*;
 
 /// Tasks that depend on each other. Either all of them are enqueued or none. Together they may have
-/// up to 100,000 dependencies.
+/// up to 100,000 dependencies. `NewWorkflow` also has options.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WorkflowRequest {
@@ -59,12 +63,25 @@ pub struct SubmittedTask {
 }
 
 /// The state and progress of a workflow.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkflowStatus {
     /// The id of the workflow, as in `/v1/workflows/{workflow}`.
     pub id: WorkflowId,
+    /// The name from the submission.
+    pub name: Option<String>,
     /// The state of the workflow as a whole.
     pub state: WorkflowState,
+    /// True if a running workflow with `wait_for_retry` has dead tasks, and all its unfinished tasks
+    /// are blocked. Left out otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stalled: bool,
+    /// True if the submission had `keep_results`. Left out otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_results: bool,
+    /// True if the submission had `wait_for_retry`. Left out otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wait_for_retry: bool,
     /// The time of the submission.
     #[serde(with = "Rfc3339")]
     pub submitted_at: Timestamp,

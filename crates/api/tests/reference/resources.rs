@@ -86,7 +86,14 @@ pub(crate) const RESOURCES: &[Resource] = &[
         file: "workflows.md",
         title: "Workflows",
         purpose: "Submit, follow and cancel groups of tasks that depend on each other.",
-        routes: &[SUBMIT_WORKFLOW, GET_WORKFLOW, LIST_WORKFLOWS, CANCEL_WORKFLOW],
+        routes: &[
+            SUBMIT_WORKFLOW,
+            GET_WORKFLOW,
+            GET_WORKFLOW_RESULTS,
+            GET_LEASE_RESULTS,
+            LIST_WORKFLOWS,
+            CANCEL_WORKFLOW,
+        ],
         schemas: &["Workflow", "TaskRef"],
     },
     Resource {

@@ -28,12 +28,13 @@ fn response_reader(name: &str) -> Reader {
         HistoryDocument LimitDocument LimitList Problem Purged QueueDocument QueueList Redriven
         ScheduleDocument ScheduleList SettleResponse Settled SubmittedWorkflow TaskDocument
         TaskHistory TaskList TransactionResponse WorkerDocument WorkerList WorkflowDocument
-        WorkflowList WorkflowStatus WritesResponse ImportResponse
+        WorkflowList WorkflowResults WorkflowStatus WritesResponse ImportResponse
     }
 }
 
 fn request_reader(name: &str) -> Reader {
     type DequeueFromRequest = DequeueRequest;
+    type WorkflowRequest = NewWorkflow;
     reader! { as_node, name;
         AckRequest AddNode ApiKeySettings ChangeTaskRequest ChangeTasksRequest DequeueFromRequest
         DequeueRequest ExtendRequest LimitSettings NackRequest NewTask PurgeRequest QueueSettings

@@ -3,7 +3,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use ferry_api::{
-    GraphTask, PageQuery, WorkflowGraph, WorkflowProgress, WorkflowRequest, WorkflowStatus,
+    GraphTask, NewWorkflow, PageQuery, WorkflowGraph, WorkflowProgress, WorkflowResult,
+    WorkflowStatus,
 };
 use ferry_client::Client;
 use ferry_types::{WorkflowId, limits};
@@ -13,12 +14,16 @@ use crate::document::{Document, fetch, to_json};
 use crate::failure::Failure;
 use crate::output::{self, Table};
 
+/// Longer results and errors are shortened in the table. `--json` prints them in full.
+const CELL_CHARACTERS_MAX: usize = 200;
+
 /// List, submit and cancel workflows (tasks with dependencies)
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ferry workflows
   ferry workflows submit build.json
   ferry workflows show w42
+  ferry workflows results w42
   ferry workflows cancel w42
 
 The file is the body of POST /v1/workflows:
@@ -43,6 +48,11 @@ enum Action {
         /// Workflow id
         workflow: WorkflowId,
     },
+    /// Show the results and errors of a workflow's tasks
+    Results {
+        /// Workflow id
+        workflow: WorkflowId,
+    },
     /// Cancel all unfinished tasks of a workflow
     Cancel {
         /// Workflow id
@@ -61,7 +71,8 @@ impl Workflows {
             Action::Submit { file } => {
                 let request = read(&file)?;
                 let submitted =
-                    fetch(global.bulk_client().await?.submit_workflow(&request)).await?;
+                    fetch(global.bulk_client().await?.submit_workflow_with_options(&request))
+                        .await?;
                 global.output().show(&submitted, |submitted| submitted.id.to_string())
             }
             Action::Show { workflow } => {
@@ -69,6 +80,11 @@ impl Workflows {
                 global.output().show(&document, |document| {
                     format!("{}\n{}", progress_line(document), table(&tasks))
                 })
+            }
+            Action::Results { workflow } => {
+                let client = global.client()?;
+                let page = |page: &PageQuery| client.workflow_results(workflow, page);
+                global.output().show_pages(page, "results", "there are no results", results).await
             }
             Action::Cancel { workflow } => {
                 let status = fetch(global.bulk_client().await?.cancel_workflow(workflow)).await?;
@@ -78,7 +94,7 @@ impl Workflows {
     }
 }
 
-fn read(file: &Path) -> Result<WorkflowRequest, Failure> {
+fn read(file: &Path) -> Result<NewWorkflow, Failure> {
     let name = file.display();
     let read = if file == Path::new("-") {
         let mut text = String::new();
@@ -116,25 +132,44 @@ fn progress_line(status: &Document<WorkflowStatus>) -> String {
     let WorkflowStatus { id, progress, .. } = &**status;
     let WorkflowProgress { total, finished, counts, .. } = progress;
     let succeeded = counts.succeeded;
-    let state = status.word("state");
-    format!("{id} {state}: {finished} of {total} tasks finished, {succeeded} succeeded")
+    let state = state(status);
+    let name = status.name.as_deref().map(|name| format!(" ({})", escaped(name)));
+    let name = name.unwrap_or_default();
+    format!("{id}{name} {state}: {finished} of {total} tasks finished, {succeeded} succeeded")
+}
+
+fn state(status: &Document<WorkflowStatus>) -> String {
+    if status.stalled { "stalled".into() } else { status.word("state") }
+}
+
+/// Escapes control characters, so that a user's text cannot add lines or control the terminal.
+fn escaped(text: &str) -> String {
+    let shown = |letter: char| match letter.is_control() {
+        true => letter.escape_debug().to_string(),
+        false => letter.to_string(),
+    };
+    text.chars().map(shown).collect()
 }
 
 fn list(workflows: &[Document<WorkflowStatus>]) -> String {
     let now = output::now();
-    let mut table =
-        Table::new(&["WORKFLOW", "STATE", "AGE", "TASKS", "FINISHED", "RUNNING", "DEAD"]);
+    let mut headings = vec!["WORKFLOW", "STATE", "AGE", "TASKS", "FINISHED", "RUNNING", "DEAD"];
+    let has_names = workflows.iter().any(|workflow| workflow.name.is_some());
+    headings.extend(has_names.then_some("NAME"));
+    let mut table = Table::new(&headings);
     for workflow in workflows {
         let WorkflowStatus { id, submitted_at, progress, .. } = &**workflow;
-        table.row(vec![
+        let mut cells = vec![
             id.to_string(),
-            workflow.word("state"),
+            state(workflow),
             output::age(now.saturating_since(*submitted_at)),
             progress.total.to_string(),
             progress.finished.to_string(),
             progress.counts.leased.to_string(),
             progress.counts.dead.to_string(),
-        ]);
+        ];
+        cells.extend(has_names.then(|| escaped(workflow.name.as_deref().unwrap_or_default())));
+        table.row(cells);
     }
     table.into_text()
 }
@@ -149,6 +184,21 @@ fn table(tasks: &[Document<GraphTask>]) -> String {
             task.word("state"),
             task.attempt.to_string(),
             task.depends_on.join(","),
+        ]);
+    }
+    table.into_text()
+}
+
+fn results(outcomes: &[Document<WorkflowResult>]) -> String {
+    let mut table = Table::new(&["REF", "TASK", "STATE", "RESULT OR ERROR"]);
+    for outcome in outcomes {
+        let result = outcome.result.as_ref().map(|json| json.get());
+        let text = result.or(outcome.last_error.as_deref()).unwrap_or_default();
+        table.row(vec![
+            outcome.task_ref.to_string(),
+            outcome.id.to_string(),
+            outcome.word("state"),
+            escaped(&output::shorten(text, CELL_CHARACTERS_MAX)),
         ]);
     }
     table.into_text()

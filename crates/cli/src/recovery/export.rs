@@ -3,11 +3,13 @@ use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use ferry_api::{Code, PageQuery, QueueDocument, TaskDocument, TaskFilter, TasksQuery, raw_json};
+use ferry_api::{
+    Code, PageQuery, QueueDocument, TaskDocument, TaskFilter, TasksQuery, WorkflowOptions, raw_json,
+};
 use ferry_client::{Client, Error};
 use ferry_server::offline::StoredCluster;
 use ferry_types::limits::PAGE_MAX;
-use ferry_types::{QueueName, TaskId};
+use ferry_types::{QueueName, TaskId, WorkflowId};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,7 +17,7 @@ use tempfile::TempDir;
 
 use super::destination::Destination;
 use super::source::{self, NodeFlags};
-use super::transfer::lines::{self, Dependency, End, Head, Line};
+use super::transfer::lines::{self, Dependency, End, Head, Line, Workflow};
 use super::{counted, on_thread, progress_bar, until_interrupted};
 use crate::arguments::Global;
 use crate::command::Filter;
@@ -113,6 +115,7 @@ async fn write_tasks(
 ) -> Result<u64, Failure> {
     let bar = progress_bar(None, "{spinner} {human_pos} tasks, {per_sec}");
     let (mut exported, mut dependencies) = (Vec::new(), BTreeSet::new());
+    let mut last_workflow = None;
     loop {
         for pages in &mut pages {
             pages.fill(origin).await?;
@@ -123,6 +126,18 @@ async fn write_tasks(
         exported.push(task.id);
         if lines::is_imported(task.state) {
             dependencies.extend(task.depends_on.iter().copied());
+            // The tasks of a workflow have consecutive ids.
+            if let Some(id) = task.workflow.filter(|id| last_workflow.replace(*id) != Some(*id)) {
+                match origin.workflow_options(id).await? {
+                    Some(options) if options == WorkflowOptions::default() => {}
+                    Some(options) => write(Line::Workflow(Workflow { id, options }))?,
+                    None => bar.suspend(|| {
+                        eprintln!(
+                            "cannot read workflow {id}; exporting its tasks without its options"
+                        );
+                    }),
+                }
+            }
         }
         write(Line::task(&task))?;
         bar.inc(1);
@@ -162,6 +177,19 @@ impl Origin {
                 output::fetch_pages(|page: &PageQuery| client.queues(page), "queues").await
             }
             Self::Stored { cluster, .. } => cluster.queues().iter().map(document).collect(),
+        }
+    }
+
+    /// Returns `None` if there is no such workflow, or if the API key may not read all its queues.
+    async fn workflow_options(&self, id: WorkflowId) -> Result<Option<WorkflowOptions>, Failure> {
+        let page = PageQuery { limit: Some(1), page_token: None };
+        let unreadable = [Code::WorkflowNotFound, Code::Forbidden];
+        match self {
+            Self::Cluster(client) => match client.workflow(id, &page).await {
+                Err(Error::Refused(problem)) if unreadable.contains(&problem.code) => Ok(None),
+                document => Ok(Some(document?.status.options())),
+            },
+            Self::Stored { cluster, .. } => Ok(cluster.workflow(id).map(|status| status.options())),
         }
     }
 

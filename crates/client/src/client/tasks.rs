@@ -3,10 +3,10 @@ use std::time::Duration;
 use ferry_api::{
     AckRequest, ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, DequeueRequest,
     DequeueResponse, EnqueueRequest, EnqueuedTasks, ExtendRequest, Extended, FailureList,
-    FailuresQuery, ImportRequest, ImportResponse, NackRequest, NewTask, PageQuery, ReleaseRequest,
-    SettleRequest, SettleResponse, Settled, Settlement, SubmittedWorkflow, TaskBatch, TaskDocument,
-    TaskHistory, TaskList, TasksQuery, WorkflowDocument, WorkflowList, WorkflowRequest,
-    WorkflowStatus, routes,
+    FailuresQuery, ImportRequest, ImportResponse, NackRequest, NewTask, NewWorkflow, PageQuery,
+    ReleaseRequest, SettleRequest, SettleResponse, Settled, Settlement, SubmittedWorkflow,
+    TaskBatch, TaskDocument, TaskHistory, TaskList, TasksQuery, WorkflowDocument, WorkflowList,
+    WorkflowRequest, WorkflowResults, WorkflowStatus, routes,
 };
 use ferry_types::{LeaseId, QueueName, TaskId, WorkflowId};
 
@@ -114,6 +114,29 @@ impl Client {
     /// Submits a workflow atomically.
     pub fn submit_workflow(&self, request: &WorkflowRequest) -> Request<SubmittedWorkflow> {
         self.write(routes::SUBMIT_WORKFLOW, None, request)
+    }
+
+    /// Submits a workflow atomically, with its name and its other options.
+    pub fn submit_workflow_with_options(
+        &self,
+        workflow: &NewWorkflow,
+    ) -> Request<SubmittedWorkflow> {
+        self.write(routes::SUBMIT_WORKFLOW, None, workflow)
+    }
+
+    /// Returns a page of the results of a workflow's tasks.
+    pub fn workflow_results(
+        &self,
+        workflow: WorkflowId,
+        page: &PageQuery,
+    ) -> Request<WorkflowResults> {
+        self.read(routes::GET_WORKFLOW_RESULTS, Some(&workflow.to_string()), page)
+    }
+
+    /// Returns a page of the results of a leased task's dependencies within its workflow. The page
+    /// is empty unless the workflow has `keep_results`.
+    pub fn lease_results(&self, lease: LeaseId, page: &PageQuery) -> Request<WorkflowResults> {
+        self.read(routes::GET_LEASE_RESULTS, Some(&lease.to_string()), page)
     }
 
     /// Lists workflows, newest first.

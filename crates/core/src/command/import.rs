@@ -1,4 +1,4 @@
-use super::WorkflowTask;
+use super::{WorkflowOptions, WorkflowTask};
 
 /// Adds exported tasks, except those that the cluster already has: all of them or none.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -12,6 +12,9 @@ pub struct Import {
     /// If a queue does not exist: true creates it with default settings, false rejects the command.
     #[prost(bool, tag = "3")]
     pub create_queues: bool,
+    /// Options of the new workflow. Not set if all of them have their defaults.
+    #[prost(message, optional, boxed, tag = "4")]
+    pub workflow_options: Option<Box<WorkflowOptions>>,
 }
 
 /// A task of an import.

@@ -9,6 +9,24 @@ pub struct SubmitWorkflow {
     /// If a queue does not exist: true creates it with default settings, false rejects the command.
     #[prost(bool, tag = "2")]
     pub create_queues: bool,
+    /// Not set if all options have their defaults. From format level 2.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub options: Option<Box<WorkflowOptions>>,
+}
+
+/// Options of a workflow as a whole.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct WorkflowOptions {
+    /// Up to 256 bytes. Empty if the workflow has no name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// True if the retention of its succeeded, cancelled and expired tasks begins only when no task
+    /// is unfinished or dead.
+    #[prost(bool, tag = "2")]
+    pub keep_results: bool,
+    /// True if its tasks stay blocked while a dependency within the workflow is dead.
+    #[prost(bool, tag = "3")]
+    pub wait_for_retry: bool,
 }
 
 /// A task of a workflow.

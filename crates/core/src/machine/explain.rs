@@ -24,6 +24,9 @@ impl Machine {
         match task.state() {
             TaskState::Scheduled | TaskState::Retrying => Some(Hold::NotDue(task.due())),
             TaskState::Blocked => {
+                if let Some(dead) = self.dead_dependency(task) {
+                    return Some(Hold::DeadDependency(dead));
+                }
                 let waits = task.relations().into_iter().flat_map(|relations| &relations.waits_for);
                 Some(Hold::Dependencies(waits.take(Hold::DEPENDENCIES_MAX).copied().collect()))
             }
@@ -34,6 +37,13 @@ impl Machine {
             | TaskState::Cancelled { .. }
             | TaskState::Expired { .. } => None,
         }
+    }
+
+    /// Returns the first dead task for whose retry a task waits.
+    fn dead_dependency(&self, task: &Task) -> Option<TaskId> {
+        let first = task.workflow().filter(|first| self.tasks.workflows.waits_for_retry(*first))?;
+        let is_dead = |id: &TaskId| self.known_task(*id).is_some_and(Task::is_dead);
+        task.waits()?.range(first..).copied().find(is_dead)
     }
 
     fn hold_of_ready(&self, id: TaskId, task: &Task, queue: &Queue) -> Option<Hold> {

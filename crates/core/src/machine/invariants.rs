@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use ferry_types::TaskId;
+
 use crate::machine::Machine;
-use crate::machine::task::{DispatchState, Task, TaskState};
+use crate::machine::tables::Waits;
+use crate::machine::task::{DispatchState, Retention, Task, TaskState};
 
 impl Machine {
     /// Checks the state and describes the first violated invariant; for tests.
@@ -116,11 +119,12 @@ impl Machine {
         Ok(())
     }
 
-    /// Each dependency of a blocked task is either unfinished or recorded as finished.
+    /// Each dependency of a blocked task is unfinished, recorded as finished, or dead while the task
+    /// waits for its retry.
     fn check_dependencies(&self) -> Result<(), String> {
         for (id, task) in self.tasks.after(None) {
-            let mut waits = task.waits().into_iter().flatten();
-            if !waits.all(|dependency| self.tasks.waits.contains(id, *dependency)) {
+            let mut rows = Waits::rows_of(id, task, &self.tasks.workflows);
+            if !rows.all(|row| self.tasks.waits.row(id, TaskId::new(row.dependency)) == Some(row)) {
                 return Err(format!("a dependency of {id} is not indexed"));
             }
         }
@@ -130,11 +134,27 @@ impl Machine {
                 return Err(format!("a task is indexed that does not wait for {id}"));
             }
             let is_unfinished = self.tasks.get(id).is_some_and(Task::is_unfinished);
-            if is_unfinished == self.ended.contains_key(&id) {
+            let only_waits_for_retry = self.tasks.first_dependent(id).is_none();
+            if is_unfinished == self.ended.contains_key(&id) && !only_waits_for_retry {
                 return Err(format!("the finished dependency {id} is not recorded"));
             }
         }
         Ok(())
+    }
+
+    /// A workflow that keeps its results suspends the retention of all its tasks, until none is
+    /// unfinished or dead.
+    fn check_retention(&self, task: &Task) -> Result<(), String> {
+        let workflows = &self.tasks.workflows;
+        let keeping = task.workflow().filter(|first| workflows.keeps_results(*first));
+        let fits = match task.retention() {
+            Retention::FromFinish => keeping.is_none(),
+            Retention::Suspended => keeping.is_some(),
+            Retention::From(start) => {
+                start <= self.now() && keeping.is_some() && !task.is_unfinished() && !task.is_dead()
+            }
+        };
+        if fits { Ok(()) } else { Err("has a retention that does not match its workflow".into()) }
     }
 
     fn check_task(&self, task: &Task) -> Result<(), String> {
@@ -142,6 +162,8 @@ impl Machine {
         if task.enqueued_at > now {
             return Err("was enqueued in the future".into());
         }
+        self.check_retention(task)?;
+        let is_kept = task.is_kept_for_workflow();
         let was_leased = task.last_lease().is_some();
         let fits = match task.state() {
             // Its worker may have released it for later.
@@ -155,12 +177,12 @@ impl Machine {
                 was_held && *finished_at <= now
             }
             TaskState::Expired { finished_at, kept_until } => {
-                *finished_at <= now && kept_until > finished_at
+                *finished_at <= now && (is_kept || kept_until > finished_at)
             }
             TaskState::Leased(_) => task.due() <= now && task.attempt > 0 && was_leased,
             TaskState::Retrying => task.attempt > 0 && was_leased,
             TaskState::Succeeded { finished_at, kept_until, .. } => {
-                task.attempt > 0 && *finished_at <= now && kept_until > finished_at
+                task.attempt > 0 && *finished_at <= now && (is_kept || kept_until > finished_at)
             }
             TaskState::Dead { finished_at, kept_until } => {
                 task.attempt > 0

@@ -1,12 +1,13 @@
 //! Read-only queries for other crates.
 
+mod workflows;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ferry_types::limits::BODY_BYTES_MAX;
 use ferry_types::{
     LeaseId, LimitName, LogIndex, QueueName, ScheduleName, TaskId, Timestamp, WorkerName,
-    WorkflowId,
 };
 
 use crate::Rejection;
@@ -19,13 +20,12 @@ use crate::machine::stats::Traffic;
 use crate::machine::tables::Schedule;
 use crate::machine::task::Task;
 use crate::machine::workers::Worker;
-use crate::reply::WorkflowView;
 use crate::row::{FailureRow, TaskRow};
 use crate::state::StateName;
 use crate::view::traffic::TrafficView;
 use crate::view::{
     ApiKeyView, Direction, FailureView, HistoryView, LeaseView, LimitView, QueueLoad, QueueTotals,
-    QueueView, ScheduleView, TaskView, WorkerView, WorkflowTaskView,
+    QueueView, ScheduleView, TaskView, WorkerView,
 };
 
 impl Machine {
@@ -258,45 +258,6 @@ impl Machine {
     pub fn available_workers(&self) -> impl ExactSizeIterator<Item = WorkerView<'_>> {
         let open = self.queues.workers.available();
         open.map(|(session, worker)| worker_view(session, worker))
-    }
-
-    /// Returns the workflows, newest first, starting before `before`.
-    pub fn workflows(&self, before: Option<WorkflowId>) -> impl Iterator<Item = WorkflowView> {
-        let before = before.map_or(TaskId::new(u64::MAX), WorkflowId::first_task);
-        self.tasks.workflows.before(before).filter_map(|first| self.tasks.workflows.view(first))
-    }
-
-    pub fn workflow(&self, id: WorkflowId) -> Option<WorkflowView> {
-        self.tasks.workflows.view(id.first_task())
-    }
-
-    /// Returns up to `limit` tasks of a workflow with ids above `after`, without their labels,
-    /// locks and requirements. Removed tasks are skipped.
-    pub fn workflow_tasks(
-        &self,
-        id: WorkflowId,
-        after: Option<TaskId>,
-        limit: usize,
-    ) -> Vec<WorkflowTaskView> {
-        let first = id.first_task();
-        let before_all = TaskId::new(first.get().saturating_sub(1));
-        let members = self.tasks_of_workflow(first, after.unwrap_or(before_all).max(before_all));
-        let view = |(id, task): (TaskId, &Task)| {
-            let depends_on = task.options().into_iter().flat_map(|options| &options.depends_on);
-            let depends_on = depends_on.map(|id| self.name_in(first, TaskId::new(*id))).collect();
-            let mut task = self.task_view(id, task)?;
-            task.clear_lists();
-            Some(WorkflowTaskView { task, depends_on })
-        };
-        members.filter_map(view).take(limit).collect()
-    }
-
-    /// Returns the ref of a task in the workflow that begins with `first`. Returns the id of any
-    /// other task, and of a removed one.
-    fn name_in(&self, first: TaskId, id: TaskId) -> String {
-        let membership = self.tasks.get(id).and_then(Task::membership);
-        let membership = membership.filter(|membership| membership.workflow == first);
-        membership.map_or_else(|| id.to_string(), |membership| membership.task_ref.to_string())
     }
 
     /// Returns up to `limit` schedules whose next firing is due at `now`, earliest first.

@@ -236,7 +236,7 @@ impl Machine {
             if task.has_lease() && task.locks().iter().any(|lock| self.queues.locks.is_held(lock)) {
                 return Err(format!("a lock of task {id} is also held by another task"));
             }
-            self.tasks.waits.insert_task(id, &task);
+            self.tasks.insert_waits(id, &task);
             self.tasks.insert(id, task, &mut self.queues);
             last = Some(id);
         }
@@ -305,10 +305,11 @@ impl Machine {
     }
 
     pub(crate) fn restore_workflow(&mut self, row: WorkflowRow) -> Result<(), String> {
+        let first_task = row.first_task;
         if self.tasks.workflows.put(row) {
             return Ok(());
         }
-        Err(format!("the workflow of task {} is stored twice", row.first_task))
+        Err(format!("the workflow of task {first_task} is stored twice"))
     }
 
     fn restore_api_key(&mut self, row: ApiKeyRow) -> Result<(), String> {
@@ -356,15 +357,13 @@ impl Machine {
         tasks: &mut [(TaskId, Task)],
         waits: Vec<WaitRow>,
     ) -> Result<(), String> {
-        for WaitRow { task, dependency } in waits {
+        for row in waits {
+            let WaitRow { task, dependency, .. } = row;
             let position = tasks.binary_search_by_key(&task, |(id, _)| id.get());
             let waiting = position.ok().map(|position| &mut tasks[position].1);
             let is_valid = match waiting.filter(|waiting| waiting.is_unfinished()) {
                 Some(waiting) => waiting.add_wait(TaskId::new(dependency)),
-                None => {
-                    self.has(Feature::BoundedWork)
-                        && self.tasks.waits.insert(TaskId::new(task), TaskId::new(dependency))
-                }
+                None => self.has(Feature::BoundedWork) && self.tasks.waits.insert(row),
             };
             if !is_valid {
                 return Err(format!("task {task} cannot wait for task {dependency}"));

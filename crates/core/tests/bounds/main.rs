@@ -9,6 +9,7 @@ mod locks;
 mod tables;
 mod work;
 mod workers;
+mod workflows;
 
 use checked_machine::CheckedMachine;
 use commands::{dequeue, leases, proposal};

@@ -206,7 +206,7 @@ impl Stored {
         let mut restoring = RestoreBuilder::default();
         self.workers.values().rev().for_each(|row| restoring.worker(row.clone()));
         self.waits.values().rev().for_each(|row| restoring.wait(*row));
-        self.workflows.values().rev().for_each(|row| restoring.workflow(*row));
+        self.workflows.values().rev().for_each(|row| restoring.workflow(row.clone()));
         self.key_turns.values().rev().for_each(|row| restoring.key_turn(row.clone()));
         self.released_locks.values().rev().for_each(|row| restoring.released_lock(row.clone()));
         self.schedules.values().rev().for_each(|row| restoring.schedule(row.clone()));

@@ -62,6 +62,7 @@ pub(crate) fn fan_in(queue: &str, first: Vec<NewTask>, last: Vec<NewTask>) -> Co
     Command::SubmitWorkflow(SubmitWorkflow {
         tasks: tasks.map(member).collect(),
         create_queues: true,
+        options: None,
     })
 }
 

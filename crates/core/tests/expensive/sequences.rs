@@ -1,13 +1,15 @@
 //! Sequences that once stopped a cluster, or never ended.
 
-use ferry_core::command::{Action, Nack, OnConflict, Release, Retry, TaskAction};
+use ferry_core::command::{
+    Ack, Action, Nack, NewTask, OnConflict, Release, Retry, TaskAction, WorkflowOptions,
+};
 use ferry_core::{Command, Rejection};
 use ferry_types::limits::{
     ENTRY_COMMANDS_MAX, KEY_BYTES_MAX, KEYS_SETTLED_MAX, LOCK_CLASSES_MAX, LOCKS_MAX, SETTLE_MAX,
-    WORKFLOW_TASKS_MAX,
+    WORKFLOW_DEPENDENCIES_MAX, WORKFLOW_TASKS_MAX,
 };
 
-use crate::commands::{dequeue, leases, set_fair, settle, sweep};
+use crate::commands::{HOUR_MS, dequeue, fan_in, leases, set_fair, settle, sweep};
 use crate::driver::{Driver, Records};
 use crate::operation::{Ending, Form, Operation};
 use crate::shape::{Class, Limits, Relation, Shape};
@@ -128,6 +130,42 @@ fn a_task_with_many_dependants_is_retried_at_once() {
             let counts = driver.machine.queue("q0").expect("the queue exists").counts;
             assert_eq!((counts.ready, counts.cancelled), (1, shape.tasks as u64 - 1));
         });
+    }
+}
+
+#[test]
+fn the_largest_workflows_with_options_die_repeatedly_and_end() {
+    let few = WORKFLOW_DEPENDENCIES_MAX / WORKFLOW_TASKS_MAX;
+    for first in [few, WORKFLOW_TASKS_MAX - few] {
+        let plain = |tasks| vec![NewTask::default(); tasks];
+        let mut submit = fan_in("q0", plain(first), plain(WORKFLOW_TASKS_MAX - first));
+        if let Command::SubmitWorkflow(submit) = &mut submit {
+            let name = "n".repeat(256);
+            let options = WorkflowOptions { name, keep_results: true, wait_for_retry: true };
+            submit.options = Some(Box::new(options));
+        }
+        let mut records = Records::default();
+        let mut driver = Driver::new(format!("{first} first tasks with options"), &mut records);
+        driver.phase = "submission".into();
+        driver.run([submit]);
+        let work = |driver: &mut Driver<'_>, action: Action| {
+            let held = leases(&driver.run([Command::Dequeue(dequeue(&["q0"], None))])[0]);
+            assert!(!held.is_empty());
+            driver.run([settle(&held, &action)]);
+        };
+        driver.phase = "deaths and retries".into();
+        for _ in 0..10 {
+            work(&mut driver, Action::Nack(Nack { dead: true, ..Nack::default() }));
+            driver.run([sweep(TaskAction::Retry)]);
+            assert_eq!(driver.unfinished(), WORKFLOW_TASKS_MAX as u64);
+        }
+        driver.phase = "acks".into();
+        while driver.unfinished() > 0 {
+            work(&mut driver, Action::Ack(Ack::default()));
+        }
+        driver.wait(HOUR_MS);
+        assert_eq!(driver.machine.workflows(None).count(), 0);
+        records.print();
     }
 }
 

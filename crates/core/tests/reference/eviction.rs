@@ -30,7 +30,9 @@ impl Reference {
         let rows = self.tasks.iter().map(|task| &task.row);
         let rows =
             rows.filter(|row| [Succeeded, Cancelled, Expired].contains(&row.state()) && !row.held);
-        let rows: Vec<_> = rows.map(|row| (row.queue, (row.finished_at_ms, row.id))).collect();
+        let rows = rows.filter(|row| !row.kept_for_workflow);
+        let rows = rows.map(|row| (row.queue, (row.kept_from_ms.or(row.finished_at_ms), row.id)));
+        let rows: Vec<_> = rows.collect();
         surplus(&rows, self.limits.finished_tasks_max).map(|(_, id)| id)
     }
 }

@@ -119,8 +119,9 @@ impl Task {
             }
             StateName::Leased => self.row.expires_at_ms,
             StateName::Cancelled if self.row.held => self.row.expires_at_ms,
-            StateName::Succeeded | StateName::Dead | StateName::Cancelled | StateName::Expired => {
-                self.row.kept_until_ms
+            StateName::Dead => self.row.kept_until_ms,
+            StateName::Succeeded | StateName::Cancelled | StateName::Expired => {
+                self.row.kept_until_ms.filter(|_| !self.row.kept_for_workflow)
             }
         }
     }
@@ -150,6 +151,7 @@ impl Reference {
             outcomes.push(self.propose(command, request, audit));
         }
         self.unblock(|_| true);
+        self.begin_retentions();
         self.evict();
         outcomes
     }

@@ -103,7 +103,9 @@ impl Reference {
                 self.failed.iter().filter(|(id, _)| which(**id)).find_map(|(id, failed)| {
                     let waits = |task: &&Task| {
                         let waits_for = task.waits.iter().chain(&task.row.waits_for);
-                        task.is(StateName::Blocked) && waits_for.copied().any(|other| other == *id)
+                        task.is(StateName::Blocked)
+                            && waits_for.copied().any(|other| other == *id)
+                            && !self.waits_for_retry(task, *id)
                     };
                     Some((*id, *failed, self.tasks.iter().find(waits)?.row.id))
                 });

@@ -110,7 +110,7 @@ impl Reference {
         task.row.finished_at_ms = Some(now);
         let kept_until = task.kept_until(now + retention);
         task.row.kept_until_ms = Some(kept_until);
-        if kept_until <= now {
+        if kept_until <= now && !task.row.kept_for_workflow {
             return self.remove(|task| task.row.id == id);
         }
         self.record_finished(id, state != StateName::Succeeded);

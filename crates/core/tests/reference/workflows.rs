@@ -1,6 +1,6 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ferry_core::command::{QueueSettings, SubmitWorkflow, WorkflowTask};
+use ferry_core::command::{QueueSettings, SubmitWorkflow, WorkflowOptions, WorkflowTask};
 use ferry_core::rejection::{
     AlreadyExists, DependencyCycle, StateCounts, TaskNotFound, WorkflowNotFound,
 };
@@ -16,6 +16,7 @@ pub(crate) struct Workflow {
     submitted_at: u64,
     cancelled: bool,
     gone: Vec<StateName>,
+    options: Option<Box<WorkflowOptions>>,
 }
 
 impl Reference {
@@ -35,7 +36,9 @@ impl Reference {
         let first_task = self.last_task + 1;
         let tasks = submit.tasks.len() as u32;
         let (cancelled, gone) = (false, Vec::new());
-        let workflow = Workflow { tasks, submitted_at: self.now, cancelled, gone };
+        let options = submit.options;
+        let keeps_results = options.as_ref().is_some_and(|options| options.keep_results);
+        let workflow = Workflow { tasks, submitted_at: self.now, cancelled, gone, options };
         self.workflows.insert(first_task, workflow);
         let mut cancelled = Vec::new();
         for WorkflowTask { task_ref, queue, task: mut new, after } in submit.tasks {
@@ -64,7 +67,11 @@ impl Reference {
             self.require_capacity(&queue, 1, counted_bytes(&self.new_row(&queue, new.clone())))?;
             let (mut waits, failed) = self.dependencies(&new);
             let after = after.into_iter().filter(|position| *position < tasks);
-            let after: Vec<u64> = after.map(|position| first_task + u64::from(position)).collect();
+            let mut after: Vec<u64> =
+                after.map(|position| first_task + u64::from(position)).collect();
+            if keeps_results {
+                after = BTreeSet::from_iter(after).into_iter().collect();
+            }
             waits.extend(&after);
             waits.sort_unstable();
             waits.dedup();
@@ -75,6 +82,7 @@ impl Reference {
                 row.state = StateName::Blocked.into();
             }
             (row.workflow, row.task_ref) = (Some(first_task), task_ref);
+            row.kept_for_workflow = keeps_results;
             self.add_task(queue, row, waits);
             cancelled.extend(failed.then_some(self.last_task));
         }
@@ -99,12 +107,61 @@ impl Reference {
             self.cancel(id)?;
         }
         let workflow = self.view(first_task, &self.workflows[&first_task]);
+        let workflow = WorkflowView { stalled: false, ..workflow };
         let next = None;
         Ok(Reply::WorkflowCancelled(Box::new(WorkflowCancelled { workflow, next })))
     }
 
     pub(crate) fn is_workflow_cancelled(&self, task: &Task) -> bool {
         task.row.workflow.is_some_and(|first| self.workflows[&first].cancelled)
+    }
+
+    /// Returns true if a task stays blocked although this dependency has failed.
+    pub(crate) fn waits_for_retry(&self, task: &Task, dependency: u64) -> bool {
+        let Some(first) = task.row.workflow else { return false };
+        let is_dead = |other: &Task| other.row.id == dependency && other.is(StateName::Dead);
+        self.workflows[&first].options.as_ref().is_some_and(|options| options.wait_for_retry)
+            && !task.row.options.run_on_dependency_failure
+            && self.members(first).any(is_dead)
+    }
+
+    /// Begins the retention of the tasks of workflows that have kept their results until the end.
+    pub(crate) fn begin_retentions(&mut self) {
+        let may_run = |task: &Task| task.is_unfinished() || task.is(StateName::Dead);
+        let has_ended = |first| !self.members(first).any(may_run);
+        let kept = self.tasks.iter().filter(|task| task.row.kept_for_workflow);
+        let ended = kept.filter(|task| task.row.workflow.is_some_and(has_ended));
+        let ids: Vec<u64> = ended.map(|task| task.row.id).collect();
+        for id in ids {
+            if self.task_mut(id).is_queue_deleted() {
+                self.remove(|task| task.row.id == id);
+                continue;
+            }
+            let now = self.now;
+            let retention = self.settings(id).result_retention_ms;
+            let task = self.task_mut(id);
+            let kept_until = task.kept_until(now + retention);
+            task.row.kept_for_workflow = false;
+            task.row.kept_from_ms = Some(now);
+            task.row.kept_until_ms = Some(kept_until);
+            if kept_until <= now && !task.row.held {
+                self.remove(|task| task.row.id == id);
+            }
+        }
+    }
+
+    /// Returns the ids and states of the dependencies whose results the worker of a task may read.
+    pub(crate) fn readable_dependencies(&self, task: &Task) -> Vec<(u64, StateName)> {
+        let first = task.row.workflow.filter(|_| task.row.kept_for_workflow);
+        let members = first.into_iter().flat_map(|first| self.members(first));
+        let is_readable = |other: &&Task| {
+            task.row.options.depends_on.contains(&other.row.id) && !other.is_queue_deleted()
+        };
+        members.filter(is_readable).map(|other| (other.row.id, other.row.state())).collect()
+    }
+
+    fn members(&self, first: u64) -> impl Iterator<Item = &Task> {
+        self.tasks.iter().filter(move |task| task.row.workflow == Some(first))
     }
 
     /// Records the final state of a task that is removed.
@@ -124,13 +181,20 @@ impl Reference {
     }
 
     fn view(&self, first_task: u64, workflow: &Workflow) -> WorkflowView {
-        let Workflow { tasks, submitted_at, cancelled, gone } = workflow;
+        let Workflow { tasks, submitted_at, cancelled, gone, options } = workflow;
         let in_workflow = |task: &&Task| task.row.workflow == Some(first_task);
         let there = self.tasks.iter().filter(in_workflow).map(|task| task.row.state());
         let states: Vec<StateName> =
             there.chain(gone.iter().copied().filter(|state| state.is_finished())).collect();
         let count = |state| states.iter().filter(|other| **other == state).count() as u64;
+        let has = |state| self.members(first_task).any(|task| task.is(state));
+        let is_active = |task: &Task| task.is_unfinished() && !task.is(StateName::Blocked);
         WorkflowView {
+            options: options.clone(),
+            stalled: options.as_ref().is_some_and(|options| options.wait_for_retry)
+                && has(StateName::Dead)
+                && has(StateName::Blocked)
+                && !self.members(first_task).any(is_active),
             first_task,
             tasks: *tasks,
             submitted_at_ms: *submitted_at,

@@ -25,7 +25,7 @@ pub(crate) fn commands() -> [(&'static str, Command); 2] {
     let task = NewTask { options, ..NewTask::default() };
     let (task_ref, queue) = ("a".into(), "q".into());
     let tasks = vec![WorkflowTask { task_ref, queue, task, after: vec![414, 415] }];
-    let submit = SubmitWorkflow { tasks, create_queues: true };
+    let submit = SubmitWorkflow { tasks, create_queues: true, options: None };
     let cancel = CancelWorkflow { workflow: 416, from: Some(SWEEP) };
     [
         ("command-submit-workflow", Command::SubmitWorkflow(submit)),
@@ -41,6 +41,8 @@ pub(crate) fn replies() -> [(&'static str, Reply); 2] {
         cancelled: true,
         counts: COUNTS,
         removed: 420,
+        options: None,
+        stalled: false,
     };
     let cancelled = WorkflowCancelled { workflow, next: Some(SWEEP) };
     let submitted = WorkflowSubmitted { first_task: 421, tasks: 422 };
@@ -85,7 +87,8 @@ pub(crate) fn rows() -> WorkflowRows {
             cancelled: true,
             gone: COUNTS,
             removed: 431,
+            options: None,
         },
-        wait: WaitRow { task: 432, dependency: 433 },
+        wait: WaitRow { task: 432, dependency: 433, waits_for_retry: false },
     }
 }

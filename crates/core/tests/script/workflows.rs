@@ -5,10 +5,13 @@
 //! ```
 //!
 //! A task consists of its queue, its name, and its dependencies after `<`. A task with `!` after
-//! its name runs even if a dependency fails. `f*3` stands for `f0,f1,f2`.
+//! its name runs even if a dependency fails. `f*3` stands for `f0,f1,f2`. The flags `keep_results`
+//! and `wait_for_retry` set these options.
 
 use bytes::Bytes;
-use ferry_core::command::{NewTask, SubmitWorkflow, Sweep, TaskOptions, Unique, WorkflowTask};
+use ferry_core::command::{
+    NewTask, SubmitWorkflow, Sweep, TaskOptions, Unique, WorkflowOptions, WorkflowTask,
+};
 use ferry_core::reply::{WorkflowCancelled, WorkflowSubmitted, WorkflowView};
 use ferry_core::{Machine, TaskView};
 use ferry_types::{TaskId, WorkflowId};
@@ -19,6 +22,12 @@ use super::words::Words;
 /// Parses tasks in the form shown above.
 pub(crate) fn submit(words: &mut Words) -> SubmitWorkflow {
     let create_queues = !words.flag("existing");
+    let options = WorkflowOptions {
+        name: String::new(),
+        keep_results: words.flag("keep_results"),
+        wait_for_retry: words.flag("wait_for_retry"),
+    };
+    let options = (options != WorkflowOptions::default()).then(|| Box::new(options));
     let unique = words.option("unique").map(|key| Box::new(Unique { key, ..Unique::default() }));
     let rest = words.rest();
     let mut tasks: Vec<(WorkflowTask, Vec<String>)> = Vec::new();
@@ -56,7 +65,11 @@ pub(crate) fn submit(words: &mut Words) -> SubmitWorkflow {
             }
         }
     }
-    SubmitWorkflow { tasks: tasks.into_iter().map(|(task, _)| task).collect(), create_queues }
+    SubmitWorkflow {
+        tasks: tasks.into_iter().map(|(task, _)| task).collect(),
+        create_queues,
+        options,
+    }
 }
 
 fn expanded(name: &str) -> Vec<String> {
@@ -89,8 +102,9 @@ fn progress(view: &WorkflowView) -> String {
     let WorkflowView { tasks, submitted_at_ms, cancelled, removed, .. } = *view;
     let removed = if removed > 0 { format!(", {removed} removed") } else { String::new() };
     let cancelled = if cancelled { "; cancelled" } else { "" };
+    let stalled = if view.stalled { "; stalled" } else { "" };
     let at = time(submitted_at_ms);
-    format!("{tasks} tasks at={at}: {}{removed}{cancelled}", counts(&view.counts))
+    format!("{tasks} tasks at={at}: {}{removed}{cancelled}{stalled}", counts(&view.counts))
 }
 
 /// Formats the existing tasks of a workflow.

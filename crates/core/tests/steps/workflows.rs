@@ -1,7 +1,8 @@
 use bytes::Bytes;
 use ferry_core::Command;
 use ferry_core::command::{
-    CancelWorkflow, NewTask, OnConflict, SubmitWorkflow, TaskOptions, Unique, WorkflowTask,
+    CancelWorkflow, NewTask, OnConflict, SubmitWorkflow, TaskOptions, Unique, WorkflowOptions,
+    WorkflowTask,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -32,15 +33,19 @@ pub(super) fn workflow_command() -> impl Strategy<Value = Command> {
         };
         WorkflowTask { task_ref: String::new(), queue, task, after }
     });
-    let tasks = (vec(task, 1..5), prop::bool::weighted(0.9), any::<bool>());
-    let submit = tasks.prop_map(|(mut tasks, is_acyclic, create_queues)| {
+    let options = any::<(bool, bool)>().prop_map(|(keep_results, wait_for_retry)| {
+        Box::new(WorkflowOptions { name: "n".into(), keep_results, wait_for_retry })
+    });
+    let options = option::weighted(0.7, options);
+    let tasks = (vec(task, 1..5), prop::bool::weighted(0.9), any::<bool>(), options);
+    let submit = tasks.prop_map(|(mut tasks, is_acyclic, create_queues, options)| {
         for (position, task) in (0..).zip(&mut tasks) {
             task.task_ref = format!("r{position}");
             if is_acyclic {
                 task.after.retain(|after| *after < position);
             }
         }
-        Command::SubmitWorkflow(SubmitWorkflow { tasks, create_queues })
+        Command::SubmitWorkflow(SubmitWorkflow { tasks, create_queues, options })
     });
     let cancel = (0..8_u64)
         .prop_map(|workflow| Command::CancelWorkflow(CancelWorkflow { workflow, from: None }));

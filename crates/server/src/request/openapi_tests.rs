@@ -287,7 +287,8 @@ fn worker(body: &str) -> Read {
 }
 
 fn workflow(body: &str) -> Read {
-    debug_text(parse::<api::WorkflowRequest>(body)?.check(Timestamp::from_millis(0)))
+    let (request, options) = parse::<api::NewWorkflow>(body)?.into_parts();
+    debug_text(options.check().and_then(|()| request.check(Timestamp::from_millis(0))))
 }
 
 fn import(body: &str) -> Read {

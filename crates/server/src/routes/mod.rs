@@ -67,6 +67,8 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::LIST_WORKFLOWS, workflows::list)
         .on(routes::SUBMIT_WORKFLOW, workflows::submit)
         .on(routes::GET_WORKFLOW, workflows::get)
+        .on(routes::GET_WORKFLOW_RESULTS, workflows::results::of_workflow)
+        .on(routes::GET_LEASE_RESULTS, workflows::results::of_lease)
         .on(routes::CANCEL_WORKFLOW, workflows::cancel)
         .on(routes::LIST_SCHEDULES, schedules::list)
         .on(routes::GET_SCHEDULE, schedules::get)

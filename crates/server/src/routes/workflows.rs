@@ -1,9 +1,12 @@
 //! Workflows: submit, read and cancel.
 
+pub(super) mod results;
+
 use axum::response::Response;
+use ferry_api::routes::Access;
 use ferry_api::{
-    CheckedWorkflowTask, SubmittedTask, SubmittedWorkflow, WorkflowDocument, WorkflowGraph,
-    WorkflowList, WorkflowRequest, WorkflowStatus,
+    CheckedWorkflowTask, NewWorkflow, SubmittedTask, SubmittedWorkflow, WorkflowDocument,
+    WorkflowGraph, WorkflowList, WorkflowStatus,
 };
 use ferry_core::Machine;
 use ferry_core::command::{CancelWorkflow, SubmitWorkflow, WorkflowTask};
@@ -23,13 +26,16 @@ use crate::translate;
 /// `POST /v1/workflows`: enqueues all tasks in one log entry, or none.
 pub(super) async fn submit(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let build = || {
-        let checked = request.json::<WorkflowRequest>()?.check(services.replica.real_now())?;
+        let (workflow, options) = request.json::<NewWorkflow>()?.into_parts();
+        options.check()?;
+        let options = translate::workflow_options(options);
+        let checked = workflow.check(services.replica.real_now())?;
         let refs: Vec<TaskRef> = checked.iter().map(|task| task.task_ref.clone()).collect();
         let traceparent = traceparent(&request);
         let task = |task| workflow_task(task, traceparent.clone(), services.replica.time_offset());
         let tasks = checked.into_iter().map(task).collect();
         let create_queues = services.config.auto_create_queues;
-        Ok((SubmitWorkflow { tasks, create_queues }, refs))
+        Ok((SubmitWorkflow { tasks, create_queues, options }, refs))
     };
     let (applied, submitted, refs) = propose_with(&services, &request, build).await?;
     let task = |(number, task_ref)| SubmittedTask { task_ref, id: TaskId::new(number) };
@@ -77,13 +83,10 @@ pub(super) async fn get(
     request: ApiRequest,
 ) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
-    let after = page.after.as_deref().map(str::parse::<TaskId>).transpose();
-    let after = after.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
+    let after = last_task(&page)?;
     let select = |machine: &Machine, grants: &Grants<'_>| {
-        for queue in machine.queues_of_workflow(id) {
-            if !grants.sees(Permission::Read, queue.as_str())? {
-                return Ok((None, Vec::new()));
-            }
+        if !is_visible(machine, grants, id)? {
+            return Ok((None, Vec::new()));
         }
         Ok((machine.workflow(id), machine.workflow_tasks(id, after, page.limit + 1)))
     };
@@ -101,6 +104,29 @@ pub(super) async fn get(
         })
     })
     .await
+}
+
+/// Returns the last task of the previous page.
+fn last_task(page: &Page) -> Result<Option<TaskId>, ApiError> {
+    let after = page.after.as_deref().map(str::parse).transpose();
+    after.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))
+}
+
+/// Returns false if the caller may not know that the workflow exists.
+///
+/// # Errors
+/// The caller may not read one of its queues, but has another permission for it.
+fn is_visible(machine: &Machine, grants: &Grants<'_>, id: WorkflowId) -> Result<bool, ApiError> {
+    // Finding the queues visits all tasks of the workflow.
+    if grants.check_route(Access::AllQueues(Permission::Read)).is_ok() {
+        return Ok(true);
+    }
+    for queue in machine.queues_of_workflow(id) {
+        if !grants.sees(Permission::Read, queue.as_str())? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// `DELETE /v1/workflows/{workflow}`: cancels the tasks that have not finished.

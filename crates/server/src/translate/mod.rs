@@ -47,7 +47,7 @@ pub(crate) use worker::{
     unregistered_worker, worker_document, worker_document_after_write, worker_lease,
     worker_settings,
 };
-pub(crate) use workflow::{graph_task, workflow_status};
+pub(crate) use workflow::{graph_task, workflow_options, workflow_result, workflow_status};
 
 pub(crate) fn queue_waits_for(
     machine: &Machine,

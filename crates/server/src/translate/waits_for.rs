@@ -65,6 +65,12 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
                 format!("It depends on {}.", list(&tasks, is_readable)),
             )
         },
+        Hold::DeadDependency(task) => {
+            let task = Some(task).filter(is_readable);
+            let name = task.map_or("a task of another queue".into(), |task| task.to_string());
+            let message = format!("It depends on {name}, which is dead and must be retried.");
+            WaitsFor { task, ..because(WaitReason::Dependencies, message) }
+        }
         Hold::Paused => because(WaitReason::Paused, "The queue is paused.".into()),
         Hold::Concurrency(max) => because(
             WaitReason::Concurrency,

@@ -125,6 +125,23 @@ async fn all_options_are_kept() {
     assert_eq!(target.queue("mail").await["settings"], source.queue("mail").await["settings"]);
 }
 
+#[tokio::test]
+async fn a_stalled_workflow_keeps_its_options() {
+    let ((_old, source), (_new, target)) = (start().await, start().await);
+    let first = json!({"ref": "a", "queue": "p", "payload": 1});
+    let second = json!({"ref": "b", "queue": "p", "payload": 2, "depends_on": ["a"]});
+    let workflow = json!({
+        "tasks": [first, second], "name": "two\nlines", "keep_results": true, "wait_for_retry": true
+    });
+    source.post("/v1/workflows", workflow).await.expect(201);
+    let lease = source.dequeue_one("p", 600_000).await;
+    source.settle(&lease.id, "nack", json!({"dead": true})).await.expect(200);
+    assert_eq!(import(&target, &export(&source, &[]), &[]), [2, 0, 0, 0]);
+    let status = target.get("/v1/workflows/w1").await.expect(200);
+    let fields = ["name", "keep_results", "wait_for_retry", "stalled"].map(|it| &status[it]);
+    assert_eq!(json!(fields), json!(["two\nlines", true, true, true]));
+}
+
 /// Never change the file. `FERRY_BLESS=1` only writes it if it is missing.
 #[tokio::test]
 async fn an_export_of_version_1_can_be_imported() {

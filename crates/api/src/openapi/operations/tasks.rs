@@ -248,7 +248,7 @@ pub(super) fn workflows() -> Vec<Operation> {
              enqueued or none.",
         )
         .headers::<EnqueueHeaders>()
-        .body::<WorkflowRequest, WorkflowRequest>(example)
+        .body::<NewWorkflow, NewWorkflow>(example)
         .returns::<SubmittedWorkflow>(201)
         .fails(OF_ENQUEUE)
         .fails(&[Code::DependencyCycle]),
@@ -256,6 +256,20 @@ pub(super) fn workflows() -> Vec<Operation> {
             .query::<PageQuery>()
             .returns::<WorkflowDocument>(200)
             .fails(&missing),
+        read(GET_WORKFLOW_RESULTS, "getWorkflowResults", "Get the results of a workflow's tasks.")
+            .query::<PageQuery>()
+            .returns::<WorkflowResults>(200)
+            .fails(&missing),
+        read(
+            GET_LEASE_RESULTS,
+            "getLeaseResults",
+            "Get the results of a leased task's dependencies. Returns only direct dependencies in \
+             the task's own workflow, and only if that has `keep_results`. The permission is needed \
+             only for the queue of the leased task.",
+        )
+        .query::<PageQuery>()
+        .returns::<WorkflowResults>(200)
+        .fails(&[Code::LeaseNotFound, Code::LeaseLost]),
         write(
             CANCEL_WORKFLOW,
             "cancelWorkflow",

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::LazyLock;
 
-use ferry_api::{QueueDocument, TaskDocument, TaskState, raw_json};
-use ferry_types::{QueueName, TaskId, Timestamp};
+use ferry_api::{QueueDocument, TaskDocument, TaskState, WorkflowOptions, raw_json};
+use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -23,6 +23,7 @@ const PAYLOAD_TEXT: &str = "payload_text";
 pub(in crate::recovery) enum Line {
     FerryExport(Head),
     Queue(Queue),
+    Workflow(Workflow),
     Task(Box<RawValue>),
     Dependency(Dependency),
     End(End),
@@ -42,6 +43,14 @@ pub(in crate::recovery) struct Queue {
     pub(super) settings: Box<RawValue>,
     #[serde(default)]
     pub(super) paused: bool,
+}
+
+/// The options of a workflow that has any.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::recovery) struct Workflow {
+    pub(in crate::recovery) id: WorkflowId,
+    pub(in crate::recovery) options: WorkflowOptions,
 }
 
 /// A task that an exported one depends on, and that is not exported itself. It has only an id if it

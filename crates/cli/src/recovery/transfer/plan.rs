@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferry_api::{QueueSettings, TaskDocument, TaskState};
+use ferry_api::{QueueSettings, TaskDocument, TaskState, WorkflowOptions};
 use ferry_server::offline::check_payload;
 use ferry_types::limits::{DEPENDENCIES_MAX, WORKFLOW_TASKS_MAX};
 use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
@@ -22,6 +22,7 @@ pub(super) struct Plan {
     /// Hash of all lines. It identifies the import when it is repeated.
     pub(super) hash: Sha256,
     pub(super) queues: Vec<Queue>,
+    pub(super) workflows: BTreeMap<WorkflowId, WorkflowOptions>,
     /// The queues that have tasks to import.
     pub(super) used_queues: BTreeSet<QueueName>,
     /// The tasks to import, by ascending id.
@@ -56,6 +57,10 @@ impl Plan {
             match file.next()?.ok_or_else(|| file.incomplete())? {
                 Line::FerryExport(_) => return Err(file.incomplete()),
                 Line::Queue(queue) => plan.add_queue(queue).map_err(|what| file.invalid(what))?,
+                Line::Workflow(workflow) => {
+                    workflow.options.check().map_err(|it| file.invalid(it.to_string()))?;
+                    plan.workflows.insert(workflow.id, workflow.options);
+                }
                 Line::Task(json) => {
                     let task = lines::read_task(&json).map_err(|what| file.invalid(what))?;
                     if last.replace(task.id) >= Some(task.id) {

@@ -56,6 +56,7 @@ impl<'a> Steps<'a> {
         let ids: Vec<TaskId> = tasks.iter().map(|task| task.id).collect();
         let mut request = ImportRequest::default();
         request.workflow = workflow.is_some();
+        request.workflow_options = workflow.and_then(|id| self.plan.workflows.get(&id).cloned());
         request.tasks = tasks.into_iter().map(|task| self.imported(task, &ids)).collect();
         Ok(Some(request))
     }

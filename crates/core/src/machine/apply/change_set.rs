@@ -8,7 +8,7 @@ use crate::machine::Machine;
 use crate::machine::queue::ScopePart;
 use crate::machine::tables::Failure;
 use crate::machine::task::TaskState;
-use crate::row::{AuditRow, CountersRow, EndedRow, ReportRow, WaitRow};
+use crate::row::{AuditRow, CountersRow, EndedRow, ReportRow};
 use crate::{Change, Effect};
 
 /// Records what an entry changes. At the end of the entry, each changed row is stored once, in its
@@ -212,14 +212,11 @@ impl ChangeSet {
         ));
         changes.extend(self.workflows.into_iter().map(|first| {
             let row = machine.tasks.workflows.row(first);
-            row.map_or(Change::DeleteWorkflow(first), |row| Change::PutWorkflow(*row))
+            row.map_or(Change::DeleteWorkflow(first), |row| Change::PutWorkflow(row.clone()))
         }));
         changes.extend(self.waits.into_iter().map(|(id, dependency)| {
-            if machine.tasks.waits.contains(id, dependency) {
-                Change::PutWait(WaitRow { task: id.get(), dependency: dependency.get() })
-            } else {
-                Change::DeleteWait(id, dependency)
-            }
+            let row = machine.tasks.waits.row(id, dependency);
+            row.map_or(Change::DeleteWait(id, dependency), Change::PutWait)
         }));
         changes.extend(self.schedules.into_iter().map(|name| match machine.schedules.row(&name) {
             Some(row) => Change::PutSchedule(Box::new(row)),

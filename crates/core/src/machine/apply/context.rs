@@ -58,6 +58,7 @@ impl<'a> ApplyContext<'a> {
         if !self.machine.counters.deadlines_held {
             self.begin_part();
             self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::resolve_next_dependent);
+            self.begin_retentions();
             self.update_all_keys();
             self.evict();
         }
@@ -158,7 +159,7 @@ impl<'a> ApplyContext<'a> {
         self.work.add_task(id, task.footprint());
         if let Some(waits) = task.waits() {
             self.work.add(TASK_STEPS * waits.len() as u64);
-            self.machine.tasks.waits.insert_task(id, &task);
+            self.machine.tasks.insert_waits(id, &task);
         }
         task.key().into_iter().for_each(|key| self.save_turn(task.queue, key));
         let transition = self.machine.tasks.insert(id, task, &mut self.machine.queues);

@@ -4,6 +4,9 @@
 //! wait for it is recorded in `Machine::ended` until all waiting tasks are updated. The same entry
 //! updates a limited number of them, and later entries update the rest (I11). The record may
 //! outlive the task.
+//!
+//! Tasks that wait for the retry of a dead task are not updated when it dies. They are updated when
+//! it finishes in another way, or is removed.
 
 use std::collections::BTreeSet;
 
@@ -43,8 +46,7 @@ impl ApplyContext<'_> {
 
     /// Records that a task has finished or was removed, if others wait for it.
     pub(crate) fn note_finished_dependency(&mut self, id: TaskId, failed: bool) {
-        if self.machine.tasks.waits.first_dependent(id).is_some()
-            && !self.machine.ended.contains_key(&id)
+        if self.machine.tasks.first_dependent(id).is_some() && !self.machine.ended.contains_key(&id)
         {
             self.machine.ended.insert(id, failed);
             self.changes.ended.insert(id);
@@ -73,7 +75,7 @@ impl ApplyContext<'_> {
 
     fn resolve_dependent(&mut self, dependency: TaskId, failed: bool) {
         self.work.add(TASK_STEPS);
-        match self.machine.tasks.waits.first_dependent(dependency) {
+        match self.machine.tasks.first_dependent(dependency) {
             Some(id) => self.dependency_ended(id, dependency, failed),
             None => {
                 self.machine.ended.remove(&dependency);

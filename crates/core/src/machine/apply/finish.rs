@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ferry_types::limits::DUE_PER_ENTRY_MAX;
 use ferry_types::{LeaseToken, TaskId, Timestamp};
 
 use super::context::ApplyContext;
@@ -76,7 +77,8 @@ impl ApplyContext<'_> {
         task.unique_until().map_or(kept_until, |until| until.max(kept_until))
     }
 
-    /// Finishes a task. If its retention is zero, it is removed at once.
+    /// Finishes a task. If its retention is zero, it is removed at once, unless its workflow keeps
+    /// results.
     fn finish(
         &mut self,
         id: TaskId,
@@ -85,11 +87,34 @@ impl ApplyContext<'_> {
     ) {
         let (finished_at, kept_until) = (self.machine.now(), self.kept_until(id));
         self.change_task(id, event, |task| task.set_state(state(finished_at, kept_until)));
-        if kept_until <= finished_at {
+        let is_kept = || self.machine.tasks.get(id).is_some_and(Task::is_kept_for_workflow);
+        if kept_until <= finished_at && !is_kept() {
             self.remove_task(id);
         } else {
             self.evict_oldest_tasks();
         }
+    }
+
+    /// Begins the retention of tasks that their workflows have kept until the end. Later entries
+    /// continue if there are many (I11). This happens once for each task, because a workflow without
+    /// unfinished or dead tasks cannot run again.
+    pub(super) fn begin_retentions(&mut self) {
+        self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), |context| {
+            let next = context.machine.tasks.next_to_retain();
+            next.inspect(|id| context.begin_retention(*id)).is_some()
+        });
+    }
+
+    fn begin_retention(&mut self, id: TaskId) {
+        let Some(task) = self.machine.known_task(id) else { return self.remove_task(id) };
+        let (now, kept_until) = (self.machine.now(), self.kept_until(id));
+        if kept_until <= now && !task.has_lease() {
+            return self.remove_task(id);
+        }
+        self.work.add_task(id, task.footprint());
+        let begin = |task: &mut Task| task.begin_retention(now, kept_until);
+        self.machine.tasks.change(id, &mut self.machine.queues, begin);
+        self.changes.tasks.push(id);
     }
 
     /// Records a failed attempt for the table of failures.

@@ -57,13 +57,13 @@ impl ApplyContext<'_> {
     /// Reverts all changes since [`begin`](Self::begin).
     pub(crate) fn roll_back(&mut self) {
         let Some(undo_log) = self.undo_log.take() else { return };
+        for row in undo_log.workflows.values().flatten() {
+            self.machine.tasks.workflows.put(row.clone());
+        }
         undo_log.tasks.iter().for_each(|(id, saved)| self.restore_waits(*id, saved.as_ref()));
         let (tasks, queues) = (&mut self.machine.tasks, &mut self.machine.queues);
         for (number, queue) in undo_log.drained_queues {
             queues.insert_deleted(number, queue);
-        }
-        for row in undo_log.workflows.values().copied().flatten() {
-            tasks.workflows.put(row);
         }
         for id in undo_log.tasks.keys().copied() {
             if tasks.get(id).is_some() {
@@ -99,7 +99,7 @@ impl ApplyContext<'_> {
             return waits.for_each(|dependency| self.machine.tasks.waits.remove(id, dependency));
         };
         if !saved.workflow_waits().is_some_and(|waits| self.abandons(waits)) {
-            self.machine.tasks.waits.insert_task(id, saved);
+            self.machine.tasks.insert_waits(id, saved);
         }
     }
 
@@ -125,7 +125,7 @@ impl ApplyContext<'_> {
     /// Saves a workflow before it changes.
     pub(crate) fn save_workflow(&mut self, first: TaskId) {
         if let Some(undo_log) = &mut self.undo_log {
-            let row = || self.machine.tasks.workflows.row(first).copied();
+            let row = || self.machine.tasks.workflows.row(first).cloned();
             undo_log.workflows.entry(first).or_insert_with(row);
         }
     }

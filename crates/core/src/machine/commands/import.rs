@@ -7,7 +7,8 @@ use ferry_types::limits::ERROR_BYTES_MAX;
 use super::workflow::require_acyclic;
 use crate::Rejection;
 use crate::command::{
-    DeadTask, Enqueue, Import, ImportedTask, SubmitWorkflow, TaskIdentity, WorkflowTask,
+    DeadTask, Enqueue, Import, ImportedTask, SubmitWorkflow, TaskIdentity, WorkflowOptions,
+    WorkflowTask,
 };
 use crate::event::EventName;
 use crate::machine::apply::ApplyContext;
@@ -21,11 +22,11 @@ type Substitutes = Vec<Option<TaskId>>;
 impl ApplyContext<'_> {
     /// Adds all tasks that the cluster lacks or none, within the bounds of their queues (I7).
     pub(crate) fn import(&mut self, command: Import) -> Result<Enqueued, Rejection> {
-        let Import { tasks, is_workflow, create_queues } = command;
+        let Import { tasks, is_workflow, create_queues, workflow_options } = command;
         let first_task = self.machine.counters.next_task;
         self.begin();
         let imported = match is_workflow {
-            true => self.import_workflow(tasks, create_queues),
+            true => self.import_workflow(tasks, create_queues, workflow_options),
             false => self.import_tasks(tasks, create_queues),
         };
         let substitutes = imported.inspect_err(|_| self.roll_back())?;
@@ -71,6 +72,7 @@ impl ApplyContext<'_> {
         &mut self,
         tasks: Vec<ImportedTask>,
         create_queues: bool,
+        options: Option<Box<WorkflowOptions>>,
     ) -> Result<Substitutes, Rejection> {
         let substitutes: Substitutes = tasks.iter().map(|task| self.substitute(task)).collect();
         let mut new_positions = 0..;
@@ -87,7 +89,7 @@ impl ApplyContext<'_> {
         };
         let (tasks, deaths): (Vec<_>, Vec<_>) = added.map(resolve).unzip();
         require_acyclic(&tasks)?;
-        let first = self.add_workflow(SubmitWorkflow { tasks, create_queues })?.first_task;
+        let first = self.add_workflow(SubmitWorkflow { tasks, create_queues, options })?.first_task;
         for (id, dead) in (first..).map(TaskId::new).zip(deaths) {
             dead.into_iter().for_each(|dead| self.import_death(id, &dead));
         }

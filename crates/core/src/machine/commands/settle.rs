@@ -6,6 +6,7 @@ use ferry_types::{LeaseId, LeaseToken, TaskId, Timestamp};
 use super::task::wrong_state;
 use crate::command::{Ack, Action, Extend, Nack, Release, Report, Settle, Settlement};
 use crate::event::EventName;
+use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
 use crate::machine::stats::Count;
 use crate::machine::task::{CancelledLease, Task, TaskState, backoff_ms, truncated};
@@ -39,7 +40,7 @@ impl ApplyContext<'_> {
         if let Some(outcome) = self.settle_cancelled(lease, action.as_ref()) {
             return outcome;
         }
-        let Some(action) = action else { return Err(self.lease_lost(lease)) };
+        let Some(action) = action else { return Err(self.machine.lease_lost(lease)) };
         if let Some(report) = report {
             self.store_report(lease, *report);
         }
@@ -54,37 +55,11 @@ impl ApplyContext<'_> {
     /// Replaces the report of a task, unless the lease is invalid. The settlement that follows
     /// stores the task itself.
     fn store_report(&mut self, lease: LeaseId, report: Report) {
-        let Ok(task) = self.leased_task(lease) else { return };
+        let Ok(task) = self.machine.leased_task(lease) else { return };
         let (task, attempt) = (lease.task.get(), task.attempt);
         let at_ms = self.machine.now().as_millis();
         self.changes.reports.push((lease.task, Some(ReportRow { task, attempt, at_ms, report })));
         self.machine.tasks.set_reported(lease.task);
-    }
-
-    /// Returns the task of a valid lease. An expired lease is rejected even if its deadline has not
-    /// been processed (I2, I4).
-    pub(crate) fn leased_task(&self, lease: LeaseId) -> Result<&Task, Rejection> {
-        let task = self.machine.known_task(lease.task);
-        let is_live = |task: &&Task| {
-            matches!(task.state(), TaskState::Leased(current)
-                if current.token == lease.token && current.expires_at > self.machine.now())
-        };
-        task.filter(is_live).ok_or_else(|| self.lease_lost(lease))
-    }
-
-    /// Returns the rejection for an invalid lease, with the task's current state if it still
-    /// exists. Tokens that never belonged to a lease are treated in the same way.
-    pub(crate) fn lease_lost(&self, lease: LeaseId) -> Rejection {
-        let LeaseId { task: id, token } = lease;
-        match self.machine.known_task(id) {
-            Some(task) => Rejection::LeaseLost(LeaseLost {
-                task: id.get(),
-                token: token.get(),
-                state: task.state().name().into(),
-                attempt: task.attempt,
-            }),
-            None => Rejection::LeaseNotFound(LeaseNotFound { task: id.get(), token: token.get() }),
-        }
     }
 
     /// Ends the lease of a cancelled task when its worker next uses the lease. The rejection, or
@@ -128,7 +103,7 @@ impl ApplyContext<'_> {
         {
             return Ok(accepted(id, StateName::Succeeded, task.attempt));
         }
-        let attempt = self.leased_task(lease)?.attempt;
+        let attempt = self.machine.leased_task(lease)?.attempt;
         self.succeed(id, lease.token);
         if !ack.result.is_empty() {
             self.changes.results.push((id, ack.result));
@@ -137,7 +112,7 @@ impl ApplyContext<'_> {
     }
 
     pub(crate) fn nack(&mut self, lease: LeaseId, nack: Nack) -> Result<Accepted, Rejection> {
-        let attempt = self.leased_task(lease)?.attempt;
+        let attempt = self.machine.leased_task(lease)?.attempt;
         let state = self.fail(lease.task, EventName::Nacked, &nack);
         Ok(accepted(lease.task, state, attempt))
     }
@@ -186,7 +161,7 @@ impl ApplyContext<'_> {
     /// starts now. Token and attempt stay the same.
     pub(crate) fn extend(&mut self, lease: LeaseId, extend: Extend) -> Result<Accepted, Rejection> {
         let id = lease.task;
-        let task = self.leased_task(lease)?;
+        let task = self.machine.leased_task(lease)?;
         let attempt = task.attempt;
         let limit = self.time_limit_end(task);
         let now = self.machine.now();
@@ -210,7 +185,7 @@ impl ApplyContext<'_> {
         lease: LeaseId,
         release: Release,
     ) -> Result<Accepted, Rejection> {
-        let attempt = self.leased_task(lease)?.attempt.saturating_sub(1);
+        let attempt = self.machine.leased_task(lease)?.attempt.saturating_sub(1);
         let now = self.machine.now();
         let delay = Duration::from_millis(release.delay_ms);
         self.change_task(lease.task, EventName::Released, |task| {
@@ -222,6 +197,34 @@ impl ApplyContext<'_> {
         });
         let state = if delay.is_zero() { StateName::Ready } else { StateName::Scheduled };
         Ok(accepted(lease.task, state, attempt))
+    }
+}
+
+impl Machine {
+    /// Returns the task of a valid lease. An expired lease is rejected even if its deadline has not
+    /// been processed (I2, I4).
+    pub(crate) fn leased_task(&self, lease: LeaseId) -> Result<&Task, Rejection> {
+        let task = self.known_task(lease.task);
+        let is_live = |task: &&Task| {
+            matches!(task.state(), TaskState::Leased(current)
+                if current.token == lease.token && current.expires_at > self.now())
+        };
+        task.filter(is_live).ok_or_else(|| self.lease_lost(lease))
+    }
+
+    /// Returns the rejection for an invalid lease, with the task's current state if it still
+    /// exists. Tokens that never belonged to a lease are treated in the same way.
+    pub(crate) fn lease_lost(&self, lease: LeaseId) -> Rejection {
+        let LeaseId { task: id, token } = lease;
+        match self.known_task(id) {
+            Some(task) => Rejection::LeaseLost(LeaseLost {
+                task: id.get(),
+                token: token.get(),
+                state: task.state().name().into(),
+                attempt: task.attempt,
+            }),
+            None => Rejection::LeaseNotFound(LeaseNotFound { task: id.get(), token: token.get() }),
+        }
     }
 }
 

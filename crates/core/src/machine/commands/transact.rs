@@ -63,7 +63,7 @@ impl ApplyContext<'_> {
         let state = self.machine.known_task(id).map(Task::state);
         match state {
             Some(TaskState::Succeeded { token: winner, .. }) if winner.get() == token => {
-                Err(self.lease_lost(LeaseId { task: id, token: LeaseToken::new(token) }))
+                Err(self.machine.lease_lost(LeaseId { task: id, token: LeaseToken::new(token) }))
             }
             _ => Ok(()),
         }

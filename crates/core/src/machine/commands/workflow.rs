@@ -13,7 +13,7 @@ use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, Dependencies, task_event};
 use crate::machine::queue::count_of;
 use crate::machine::stats::Count;
-use crate::machine::task::{Size, Task, TaskState, WorkflowMembership};
+use crate::machine::task::{Retention, Size, Task, TaskState, WorkflowMembership};
 use crate::rejection::{AlreadyExists, QueueNotFound, TaskNotFound, WorkflowNotFound};
 use crate::reply::{WorkflowCancelled, WorkflowSubmitted};
 use crate::row::WorkflowRow;
@@ -38,7 +38,7 @@ impl ApplyContext<'_> {
         &mut self,
         command: SubmitWorkflow,
     ) -> Result<WorkflowSubmitted, Rejection> {
-        let SubmitWorkflow { tasks, create_queues } = command;
+        let SubmitWorkflow { tasks, create_queues, options } = command;
         let first = self.machine.next_task();
         let count = u32::try_from(tasks.len()).expect("entries are smaller than 4 GiB");
         self.save_workflow(first);
@@ -48,6 +48,7 @@ impl ApplyContext<'_> {
                 first_task: first.get(),
                 tasks: count,
                 submitted_at_ms: self.machine.now().as_millis(),
+                options,
                 ..WorkflowRow::default()
             });
             self.changes.workflows.insert(first);
@@ -99,7 +100,13 @@ impl ApplyContext<'_> {
 
         let siblings = self.machine.next_task().get() - first.get();
         let after = after.into_iter().map(u64::from).filter(|position| *position < siblings);
-        let after: Vec<u64> = after.map(|position| first.get() + position).collect();
+        let mut after: Vec<u64> = after.map(|position| first.get() + position).collect();
+        let keeps_results = self.machine.tasks.workflows.keeps_results(first);
+        if keeps_results {
+            // A page of results finds its start with a binary search.
+            after.sort_unstable();
+            after.dedup();
+        }
         waits_for.extend(after.iter().copied().map(TaskId::new));
         new.options.depends_on.extend(after);
         set_default_ttl(&mut new, self.settings(queue).ttl_ms);
@@ -107,7 +114,9 @@ impl ApplyContext<'_> {
         let payload = new.payload.clone();
         self.changes.waits.extend(waits_for.iter().map(|dependency| (id, *dependency)));
         let mut task = Task::new(queue, new, waits_for, self.machine.now(), self.index);
-        task.join_workflow(WorkflowMembership { workflow: first, task_ref: task_ref.into() });
+        let retention = if keeps_results { Retention::Suspended } else { Retention::FromFinish };
+        let task_ref = task_ref.into();
+        task.join_workflow(WorkflowMembership { workflow: first, task_ref, retention });
         let ready = u64::from(!failed && matches!(task.state(), TaskState::Ready));
         self.record_event(task_event(id, EventName::Enqueued, &task));
         self.insert_task(id, task);
@@ -126,7 +135,7 @@ impl ApplyContext<'_> {
         let first = TaskId::new(command.workflow);
         let not_found = WorkflowNotFound { workflow: command.workflow };
         let not_found = || Rejection::WorkflowNotFound(not_found);
-        let row = *self.machine.tasks.workflows.row(first).ok_or_else(not_found)?;
+        let row = self.machine.tasks.workflows.row(first).ok_or_else(not_found)?.clone();
         let before = row.first_task + u64::from(row.tasks);
         let begin = Sweep { after: row.first_task - 1, before, done: 0 };
         let mut sweep = command.from.unwrap_or(begin);
@@ -141,6 +150,7 @@ impl ApplyContext<'_> {
         // Cancelling the last task may remove the workflow, so its counts are calculated before
         // that.
         let mut workflow = self.machine.tasks.workflows.view(first).ok_or_else(not_found)?;
+        workflow.stalled = false;
         for id in batch {
             if !self.has_steps_left() {
                 has_more = true;

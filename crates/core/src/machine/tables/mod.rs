@@ -21,3 +21,4 @@ pub(crate) use idempotency::{CachedReply, IdempotencyCache};
 pub(crate) use leaders::Leaders;
 pub(crate) use schedules::{Schedule, Schedules};
 pub(crate) use tasks::Tasks;
+pub(crate) use waits::Waits;

@@ -30,8 +30,10 @@ pub(crate) struct Tasks {
 struct TaskIndexes {
     /// The time at which each task changes by itself.
     deadlines: BTreeSet<(Timestamp, TaskId)>,
-    /// Finish times of tasks that are only kept for queries, by queue.
+    /// Tasks that are only kept for queries, with the start of their retention, by queue.
     finished: Shares<u32, (Timestamp, TaskId)>,
+    /// Tasks whose retention is suspended, in any state.
+    kept_for_workflows: BTreeSet<TaskId>,
 }
 
 impl Tasks {
@@ -50,6 +52,12 @@ impl Tasks {
 
     pub(crate) const fn finished(&self) -> &Shares<u32, (Timestamp, TaskId)> {
         &self.indexes.finished
+    }
+
+    /// Returns a task whose retention is still suspended, although its workflow has ended.
+    pub(crate) fn next_to_retain(&self) -> Option<TaskId> {
+        let first = self.workflows.next_ended()?;
+        self.indexes.kept_for_workflows.range(first..).next().copied()
     }
 
     pub(crate) const fn table(&self) -> &TaskPages {
@@ -166,6 +174,21 @@ impl Tasks {
         task.has_report = true;
     }
 
+    /// Adds the pairs of a blocked task. Its workflow must exist.
+    pub(crate) fn insert_waits(&mut self, id: TaskId, task: &Task) {
+        self.waits.insert_task(id, task, &self.workflows);
+    }
+
+    /// Returns the first task that must learn that `dependency` has finished or was removed.
+    pub(crate) fn first_dependent(&self, dependency: TaskId) -> Option<TaskId> {
+        // Most tasks have no dependants, and need not be looked up.
+        let first = self.waits.first_dependent(dependency, false)?;
+        match self.get(dependency).is_some_and(Task::is_dead) {
+            true => self.waits.first_dependent(dependency, true),
+            false => Some(first),
+        }
+    }
+
     /// Removes one of several dependencies that a workflow task waits for.
     pub(crate) fn remove_wait(&mut self, id: TaskId, dependency: TaskId) {
         let mut task = self.table.get_mut(id).expect("the index only contains existing tasks");
@@ -203,8 +226,11 @@ impl TaskIndexes {
         if let Some(deadline) = task.deadline() {
             self.deadlines.insert((deadline, id));
         }
-        if let Some(finished_at) = task.finished_at() {
-            self.finished.insert(&task.queue, (finished_at, id), task.footprint());
+        if let Some(since) = task.retained_since() {
+            self.finished.insert(&task.queue, (since, id), task.footprint());
+        }
+        if task.is_kept_for_workflow() {
+            self.kept_for_workflows.insert(id);
         }
     }
 
@@ -212,8 +238,11 @@ impl TaskIndexes {
         if let Some(deadline) = task.deadline() {
             self.deadlines.remove(&(deadline, id));
         }
-        if let Some(finished_at) = task.finished_at() {
-            self.finished.remove(&task.queue, (finished_at, id));
+        if let Some(since) = task.retained_since() {
+            self.finished.remove(&task.queue, (since, id));
+        }
+        if task.is_kept_for_workflow() {
+            self.kept_for_workflows.remove(&id);
         }
     }
 }

@@ -1,10 +1,11 @@
 //! Workflows: tasks that were submitted together and depend on each other. Existing tasks are
 //! counted in memory. The number of removed tasks in each final state is stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::TaskId;
 
+use crate::command::WorkflowOptions;
 use crate::machine::queue::count_of;
 use crate::machine::task::Task;
 use crate::rejection::StateCounts;
@@ -15,6 +16,8 @@ use crate::row::WorkflowRow;
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Workflows {
     all: BTreeMap<TaskId, Workflow>,
+    /// Workflows without unfinished or dead tasks that still have tasks with a suspended retention.
+    ended: BTreeSet<TaskId>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -22,6 +25,18 @@ struct Workflow {
     row: WorkflowRow,
     /// Number of existing tasks by state.
     counts: StateCounts,
+    /// Number of tasks whose retention is suspended.
+    kept: u32,
+}
+
+impl Workflow {
+    fn new(row: WorkflowRow) -> Self {
+        Self { row, counts: StateCounts::default(), kept: 0 }
+    }
+
+    fn keeps_results_needlessly(&self) -> bool {
+        self.kept > 0 && self.counts.unfinished() + self.counts.dead == 0
+    }
 }
 
 impl Workflows {
@@ -30,8 +45,13 @@ impl Workflows {
     }
 
     pub(crate) fn view(&self, first: TaskId) -> Option<WorkflowView> {
-        let Workflow { row, counts } = self.all.get(&first)?;
-        let WorkflowRow { first_task, tasks, submitted_at_ms, cancelled, gone, removed } = *row;
+        let Workflow { row, counts, .. } = self.all.get(&first)?;
+        let WorkflowRow { first_task, tasks, submitted_at_ms, cancelled, gone, removed, options } =
+            row.clone();
+        let stalled = self.waits_for_retry(first)
+            && counts.dead > 0
+            && counts.blocked > 0
+            && counts.blocked == counts.unfinished();
         let counts = StateCounts {
             succeeded: counts.succeeded + gone.succeeded,
             dead: counts.dead + gone.dead,
@@ -39,7 +59,16 @@ impl Workflows {
             expired: counts.expired + gone.expired,
             ..*counts
         };
-        Some(WorkflowView { first_task, tasks, submitted_at_ms, cancelled, counts, removed })
+        Some(WorkflowView {
+            first_task,
+            tasks,
+            submitted_at_ms,
+            cancelled,
+            counts,
+            removed,
+            options,
+            stalled,
+        })
     }
 
     /// Returns the ids of the first tasks of workflows, newest first, starting before `before`.
@@ -52,6 +81,23 @@ impl Workflows {
         self.row(first).is_some_and(|row| row.cancelled)
     }
 
+    pub(crate) fn keeps_results(&self, first: TaskId) -> bool {
+        self.options(first).is_some_and(|options| options.keep_results)
+    }
+
+    pub(crate) fn waits_for_retry(&self, first: TaskId) -> bool {
+        self.options(first).is_some_and(|options| options.wait_for_retry)
+    }
+
+    fn options(&self, first: TaskId) -> Option<&WorkflowOptions> {
+        self.row(first)?.options.as_deref()
+    }
+
+    /// Returns a workflow that has ended, and whose tasks must begin their retention.
+    pub(crate) fn next_ended(&self) -> Option<TaskId> {
+        self.ended.first().copied()
+    }
+
     /// Adds a workflow or updates its row. Returns true if the workflow is new.
     pub(crate) fn put(&mut self, row: WorkflowRow) -> bool {
         let first = TaskId::new(row.first_task);
@@ -59,7 +105,7 @@ impl Workflows {
             workflow.row = row;
             return false;
         }
-        self.all.insert(first, Workflow { row, counts: StateCounts::default() });
+        self.all.insert(first, Workflow::new(row));
         true
     }
 
@@ -85,29 +131,42 @@ impl Workflows {
 
     /// Counts a task in its current state, if it belongs to a workflow.
     pub(crate) fn count_task(&mut self, task: &Task) {
-        if let Some(workflow) = task.workflow().and_then(|first| self.all.get_mut(&first)) {
+        self.change_counts(task, |workflow| {
             *count_of(&mut workflow.counts, task.state()) += 1;
-        }
+            workflow.kept += u32::from(task.is_kept_for_workflow());
+        });
     }
 
     /// Reverts [`count_task`](Self::count_task) before the task changes.
     pub(crate) fn uncount_task(&mut self, task: &Task) {
-        if let Some(workflow) = task.workflow().and_then(|first| self.all.get_mut(&first)) {
+        self.change_counts(task, |workflow| {
             *count_of(&mut workflow.counts, task.state()) -= 1;
+            workflow.kept -= u32::from(task.is_kept_for_workflow());
+        });
+    }
+
+    fn change_counts(&mut self, task: &Task, change: impl FnOnce(&mut Workflow)) {
+        let Some(first) = task.workflow() else { return };
+        let Some(workflow) = self.all.get_mut(&first) else { return };
+        let before = workflow.keeps_results_needlessly();
+        change(workflow);
+        match (before, workflow.keeps_results_needlessly()) {
+            (false, true) => _ = self.ended.insert(first),
+            (true, false) => _ = self.ended.remove(&first),
+            (false, false) | (true, true) => {}
         }
     }
 
     /// Returns a copy without tasks; for tests.
     pub(crate) fn without_tasks(&self) -> Self {
-        let copy = |(first, workflow): (&TaskId, &Workflow)| {
-            (*first, Workflow { row: workflow.row, counts: StateCounts::default() })
-        };
-        Self { all: self.all.iter().map(copy).collect() }
+        let copy =
+            |(first, workflow): (&TaskId, &Workflow)| (*first, Workflow::new(workflow.row.clone()));
+        Self { all: self.all.iter().map(copy).collect(), ended: BTreeSet::new() }
     }
 
     /// Checks that no task is missing.
     pub(crate) fn check(&self) -> Result<(), String> {
-        for (first, Workflow { row, counts }) in &self.all {
+        for (first, Workflow { row, counts, .. }) in &self.all {
             let gone = row.gone.finished() + row.removed;
             let there = counts.unfinished() + counts.finished();
             if there == 0 || there + gone != u64::from(row.tasks) {

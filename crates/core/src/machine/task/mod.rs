@@ -23,7 +23,7 @@ use relations::TaskRelations;
 
 pub(crate) use backoff::backoff_ms;
 pub(crate) use history::{first_line, truncated};
-pub(crate) use relations::WorkflowMembership;
+pub(crate) use relations::{Retention, WorkflowMembership};
 pub(crate) use requirements::RequirementsPool;
 pub(crate) use size::Size;
 pub(crate) use state::{CancelledLease, DispatchState, LastLease, Lease, TaskState};

@@ -26,6 +26,18 @@ pub(crate) struct WorkflowMembership {
     pub(crate) workflow: TaskId,
     /// Name of the task within the workflow.
     pub(crate) task_ref: Box<str>,
+    pub(crate) retention: Retention,
+}
+
+/// The start of the retention of a workflow task that has succeeded, expired or been cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Retention {
+    /// The end of the task.
+    FromFinish,
+    /// Not known yet, because the workflow keeps its results.
+    Suspended,
+    /// The time at which the workflow stopped keeping its results.
+    From(Timestamp),
 }
 
 impl Task {
@@ -42,6 +54,29 @@ impl Task {
         let options =
             self.details_mut().options.get_or_insert_with(|| Box::new(ActiveOptions::default()));
         options.relations.get_or_insert_default().membership = Some(membership);
+    }
+
+    pub(crate) fn retention(&self) -> Retention {
+        self.membership().map_or(Retention::FromFinish, |membership| membership.retention)
+    }
+
+    pub(crate) fn is_kept_for_workflow(&self) -> bool {
+        self.retention() == Retention::Suspended
+    }
+
+    /// Begins the suspended retention of a finished task.
+    pub(crate) fn begin_retention(&mut self, now: Timestamp, until: Timestamp) {
+        let details = self.details_mut();
+        if let TaskState::Succeeded { kept_until, .. }
+        | TaskState::Cancelled { kept_until, .. }
+        | TaskState::Expired { kept_until, .. } = &mut details.state
+        {
+            *kept_until = until;
+        }
+        let relations = details.options.as_mut().and_then(|options| options.relations.as_mut());
+        if let Some(membership) = relations.and_then(|relations| relations.membership.as_mut()) {
+            membership.retention = Retention::From(now);
+        }
     }
 
     /// Returns the unfinished dependencies of a blocked task.

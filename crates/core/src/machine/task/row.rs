@@ -7,7 +7,7 @@ use ferry_types::{LeaseToken, LogIndex, Priority, TaskId, Timestamp};
 
 use super::history::History;
 use super::options::{ActiveOptions, PackedTime};
-use super::relations::{TaskRelations, WorkflowMembership};
+use super::relations::{Retention, TaskRelations, WorkflowMembership};
 use super::state::{CancelledLease, LastLease, Lease, TaskState};
 use super::{Task, TaskDetails};
 use crate::row::TaskRow;
@@ -51,9 +51,14 @@ impl Task {
         }
         if let Some(relations) = self.relations() {
             match &relations.membership {
-                Some(WorkflowMembership { workflow, task_ref }) => {
+                Some(WorkflowMembership { workflow, task_ref, retention }) => {
                     row.workflow = Some(workflow.get());
                     row.task_ref = task_ref.to_string();
+                    match retention {
+                        Retention::FromFinish => {}
+                        Retention::Suspended => row.kept_for_workflow = true,
+                        Retention::From(start) => row.kept_from_ms = Some(start.as_millis()),
+                    }
                 }
                 None => row.waits_for = relations.waits_for.iter().map(|id| id.get()).collect(),
             }
@@ -74,11 +79,17 @@ impl Task {
             let started_at = Timestamp::from_millis(started_at);
             LastLease::new(started_at, row.last_error.as_deref(), row.lost_leases)
         };
+        let retention = match (row.kept_for_workflow, row.kept_from_ms) {
+            (true, _) => Retention::Suspended,
+            (false, Some(start)) => Retention::From(Timestamp::from_millis(start)),
+            (false, None) => Retention::FromFinish,
+        };
         let relations = TaskRelations {
             waits_for: row.waits_for.into_iter().map(TaskId::new).collect(),
             membership: row.workflow.map(|workflow| WorkflowMembership {
                 workflow: TaskId::new(workflow),
                 task_ref: row.task_ref.into(),
+                retention,
             }),
         };
         let active = ActiveOptions {

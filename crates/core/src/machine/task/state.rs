@@ -2,7 +2,7 @@
 
 use ferry_types::{LeaseToken, Timestamp};
 
-use super::Task;
+use super::{Retention, Task};
 use crate::state::StateName;
 
 /// State of a task, with the data that only exists in this state.
@@ -98,13 +98,15 @@ impl Task {
             }
             TaskState::Succeeded { kept_until, .. }
             | TaskState::Cancelled { kept_until, .. }
-            | TaskState::Expired { kept_until, .. } => Some(*kept_until),
+            | TaskState::Expired { kept_until, .. } => {
+                (!self.is_kept_for_workflow()).then_some(*kept_until)
+            }
             TaskState::Dead { kept_until, .. } => *kept_until,
         }
     }
 
-    /// Returns the time at which the task finished, if it is only kept for queries.
-    pub(crate) fn finished_at(&self) -> Option<Timestamp> {
+    /// Returns the time at which the retention of the task began, if it is only kept for queries.
+    pub(crate) fn retained_since(&self) -> Option<Timestamp> {
         match self.state() {
             TaskState::Scheduled
             | TaskState::Blocked
@@ -115,7 +117,11 @@ impl Task {
             TaskState::Cancelled { .. } if self.has_lease() => None,
             TaskState::Succeeded { finished_at, .. }
             | TaskState::Cancelled { finished_at, .. }
-            | TaskState::Expired { finished_at, .. } => Some(*finished_at),
+            | TaskState::Expired { finished_at, .. } => match self.retention() {
+                Retention::FromFinish => Some(*finished_at),
+                Retention::Suspended => None,
+                Retention::From(start) => Some(start),
+            },
         }
     }
 
@@ -148,6 +154,10 @@ impl Task {
             | TaskState::Cancelled { .. }
             | TaskState::Expired { .. } => false,
         }
+    }
+
+    pub(crate) fn is_dead(&self) -> bool {
+        matches!(self.state(), TaskState::Dead { .. })
     }
 
     /// Returns true if the task is unfinished and no worker has it.

@@ -22,7 +22,8 @@ pub(in crate::routes) async fn post(
         let tasks: Result<_, _> =
             tasks.map(|(index, task)| imported(&services, index, task)).collect();
         let create_queues = services.config.auto_create_queues;
-        Ok(Import { tasks: tasks?, is_workflow: import.workflow, create_queues })
+        let workflow_options = import.workflow_options.and_then(translate::workflow_options);
+        Ok(Import { tasks: tasks?, is_workflow: import.workflow, create_queues, workflow_options })
     };
     let (applied, enqueued) = propose(&services, &request, build).await?;
     let mut response = ImportResponse::default();

@@ -1,0 +1,85 @@
+use ferry_types::limits::{WORKFLOW_NAME_BYTES_MAX, WORKFLOW_TASKS_MAX};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
+
+use super::{WorkflowRequest, WorkflowStatus, WorkflowTask};
+use crate::task::check_optional;
+use crate::{InvalidField, json};
+
+/// Tasks that depend on each other. Either all of them are enqueued or none. Together they may have
+/// up to 100,000 dependencies.
+// `WorkflowRequest` cannot get fields, because programs name all of them. Serde cannot flatten the
+// options next to raw payloads.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "WorkflowRequest")]
+#[non_exhaustive]
+pub struct NewWorkflow {
+    /// The tasks. Their ids increase in this order.
+    #[schemars(length(min = 1, max = WORKFLOW_TASKS_MAX))]
+    pub tasks: Vec<WorkflowTask>,
+    /// A name for people to read, of up to 256 bytes. It need not be unique.
+    #[schemars(length(min = 1, max = WORKFLOW_NAME_BYTES_MAX))]
+    pub name: Option<String>,
+    /// Keeps succeeded, cancelled and expired tasks while any task is unfinished or dead. Their
+    /// retention begins after that. Workers can read the results of their task's dependencies.
+    #[serde(default, deserialize_with = "json::or_default")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_results: bool,
+    /// Leaves the dependants of a dead task blocked, so that the workflow continues after a retry.
+    #[serde(default, deserialize_with = "json::or_default")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wait_for_retry: bool,
+}
+
+/// The options of a workflow, as in its submission.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct WorkflowOptions {
+    /// A name for people to read, of up to 256 bytes.
+    #[schemars(length(min = 1, max = WORKFLOW_NAME_BYTES_MAX))]
+    pub name: Option<String>,
+    /// Keeps finished tasks while any task is unfinished or dead.
+    #[serde(default, deserialize_with = "json::or_default")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_results: bool,
+    /// Leaves the dependants of a dead task blocked.
+    #[serde(default, deserialize_with = "json::or_default")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wait_for_retry: bool,
+}
+
+impl NewWorkflow {
+    /// Creates a workflow without options.
+    pub fn new(tasks: Vec<WorkflowTask>) -> Self {
+        Self { tasks, ..Self::default() }
+    }
+
+    /// Splits the workflow into its tasks and its options. Each part has a method `check`.
+    pub fn into_parts(self) -> (WorkflowRequest, WorkflowOptions) {
+        let Self { tasks, name, keep_results, wait_for_retry } = self;
+        (WorkflowRequest { tasks }, WorkflowOptions { name, keep_results, wait_for_retry })
+    }
+}
+
+impl WorkflowOptions {
+    /// Checks the options.
+    ///
+    /// # Errors
+    /// The name is empty or too long.
+    pub fn check(&self) -> Result<(), InvalidField> {
+        check_optional("name", self.name.as_deref(), WORKFLOW_NAME_BYTES_MAX)
+    }
+}
+
+impl WorkflowStatus {
+    /// Returns the options with which the workflow was submitted.
+    pub fn options(&self) -> WorkflowOptions {
+        let Self { name, keep_results, wait_for_retry, .. } = self.clone();
+        WorkflowOptions { name, keep_results, wait_for_retry }
+    }
+}
