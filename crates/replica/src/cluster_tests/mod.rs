@@ -112,8 +112,10 @@ impl Cluster {
         let id = tokio::time::timeout(TIMEOUT, leads)
             .await
             .expect("a leader is elected")
-            .expect("the node is running");
-        let id = id.as_ref().expect("`wait_for` returned a value").0;
+            .expect("the node is running")
+            .as_ref()
+            .expect("`wait_for` returned a value")
+            .0;
         // The leader may notice last, because it waits for the confirmation of a majority.
         let mut own = self.node(id).leader();
         let leads = own.wait_for(|leader| leader.as_ref().is_some_and(|(leader, _)| *leader == id));
