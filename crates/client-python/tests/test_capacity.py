@@ -9,8 +9,8 @@ import pytest
 
 from cluster import Cluster
 from ferry_queue import DistributedQueue
-from ferry_queue.aio.attempt import AttemptFailed
 from ferry_queue.aio.client import Client
+from ferry_queue.transport.attempt import AttemptFailed
 
 
 def test_maxsize_counts_items_of_all_producers(cluster: Cluster, name: str) -> None:

@@ -19,7 +19,8 @@ import pytest
 from cluster import binary
 from ferry_queue import ClusterUnavailable, OutcomeUnknown, RequestRejected, TaskFailed
 from ferry_queue.aio.client import Client, Servers
-from ferry_queue.aio.functions import ERROR_BYTES_MAX, Functions, decode_error, encode_error
+from ferry_queue.aio.functions import Functions
+from ferry_queue.running.exceptions import ERROR_BYTES_MAX, decode_error, encode_error
 from ferry_queue.threads import BackgroundLoop
 
 # Steps of a script for the fake node. All other steps are problem codes to return.
@@ -142,7 +143,7 @@ def test_server_urls_come_from_arguments_or_the_environment(
     monkeypatch.setenv("FERRY_SERVER", "http://c,http://d")
     assert Servers().urls == ["http://c", "http://d"]
     monkeypatch.delenv("FERRY_SERVER")
-    assert Servers().urls == ["http://127.0.0.1:7101"]
+    assert Servers().urls == [f"http://127.0.0.1:{port}" for port in (7101, 7102, 7103)]
     with pytest.raises(ValueError, match="at least one"):
         Servers([])
 

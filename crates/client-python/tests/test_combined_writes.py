@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-import httpx
-
 from cluster import Cluster
 from ferry_queue import LeaseLost, RequestRejected
 from ferry_queue.aio.client import Client
@@ -20,12 +18,15 @@ async def enqueue(client: Client, queue: str, payload: Any) -> Any:
 def test_concurrent_writes_share_a_request_and_fail_separately(cluster: Cluster, name: str) -> None:
     paths: list[str] = []
 
-    async def record(request: httpx.Request) -> None:
-        paths.append(request.url.path)
-
     async def run() -> list[Any]:
         client = Client(cluster.servers)
-        client.http.event_hooks["request"].append(record)
+        message = client.cluster.message
+
+        def record(url, request, limit):
+            paths.append(request.path)
+            return message(url, request, limit)
+
+        client.cluster.message = record
         await enqueue(client, name, "alone")
         results = await asyncio.gather(
             enqueue(client, name, "\ud800"),

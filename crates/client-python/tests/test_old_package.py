@@ -17,7 +17,7 @@ import pytest
 
 import ferry_queue
 from cluster import Cluster
-from ferry_queue.aio.functions import decode_error
+from ferry_queue.running.exceptions import decode_error
 
 with warnings.catch_warnings():
     warnings.simplefilter("ignore", DeprecationWarning)

@@ -1,6 +1,7 @@
-"""Deprecated names of the items in `ferry_queue.aio.functions`."""
+"""Deprecated names of the items that encode calls and exceptions."""
 
-from ferry_queue.aio.functions import ERROR_BYTES_MAX, Functions, decode_error, encode_error
+from ferry_queue.aio.functions import Functions
+from ferry_queue.running.exceptions import ERROR_BYTES_MAX, decode_error, encode_error
 
 __all__ = ["ERROR_BYTES_MAX", "Functions", "describe", "rebuild"]
 

@@ -1,4 +1,6 @@
-"""Distributed queues, executors and task schedulers on a Ferry cluster.
+"""Background tasks, distributed queues and executors on a Ferry cluster.
+
+`App` declares the tasks of an application, which the command `ferry-worker` runs.
 
 `DistributedQueue` and `Executor` have the interfaces of `queue.Queue` and
 `concurrent.futures.Executor`. `DistributedTaskScheduler` adds priorities, retries, dependencies and
@@ -6,38 +8,67 @@ resources. `ferry_queue.aio` contains the queue and the scheduler for asyncio.
 """
 
 from ferry_queue.aio.report import TaskLogHandler, report_progress
-from ferry_queue.aio.task import TaskOptions
+from ferry_queue.app import (
+    App,
+    Context,
+    Group,
+    GroupJob,
+    Job,
+    JobStatus,
+    Options,
+    Step,
+    TaskFunction,
+    group,
+)
 from ferry_queue.errors import (
     ClusterUnavailable,
     FerryError,
+    JobNotFound,
     LeaseLost,
     NonRetryableError,
     OutcomeUnknown,
+    PartlyEnqueued,
     RemoteTraceback,
     RequestRejected,
     Snooze,
+    TaskCancelled,
     TaskFailed,
 )
 from ferry_queue.executor import Executor
 from ferry_queue.future import TaskFuture
+from ferry_queue.options import Retry, TaskOptions
 from ferry_queue.queue import DistributedQueue
 from ferry_queue.scheduler import DistributedTaskScheduler
 
 __all__ = [
+    "App",
     "ClusterUnavailable",
+    "Context",
     "DistributedQueue",
     "DistributedTaskScheduler",
     "Executor",
     "FerryError",
+    "Group",
+    "GroupJob",
+    "Job",
+    "JobNotFound",
+    "JobStatus",
     "LeaseLost",
     "NonRetryableError",
+    "Options",
     "OutcomeUnknown",
+    "PartlyEnqueued",
     "RemoteTraceback",
     "RequestRejected",
+    "Retry",
     "Snooze",
+    "Step",
+    "TaskCancelled",
     "TaskFailed",
+    "TaskFunction",
     "TaskFuture",
     "TaskLogHandler",
     "TaskOptions",
+    "group",
     "report_progress",
 ]

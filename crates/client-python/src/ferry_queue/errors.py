@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 
-class FerryError(Exception):
+class Picklable(Exception):
+    """An exception that is unpickled without its constructor, which formats the message."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Exception.__new__, (type(self), *self.args), vars(self)
+
+
+class FerryError(Picklable):
     """Base class for errors that the cluster reports, and for failed connections to it."""
 
 
@@ -26,6 +34,10 @@ class LeaseLost(RequestRejected):
     """
 
 
+class JobNotFound(RequestRejected, LookupError):
+    """No task has this id, or the task has finished and is no longer kept."""
+
+
 class ClusterUnavailable(FerryError):
     """No node could handle the request within the timeout. Nothing was written."""
 
@@ -42,16 +54,28 @@ class TaskFailed(FerryError):
     """The task failed, and its original exception cannot be raised in this process."""
 
 
+class TaskCancelled(TaskFailed):
+    """The task was cancelled, so it has no result."""
+
+
+class PartlyEnqueued(FerryError):
+    """A bulk enqueue failed after its first `count` items. The error is its `__cause__`."""
+
+    def __init__(self, count: int, cause: Exception) -> None:
+        self.count = count
+        super().__init__(f"the first {count} items were enqueued, then: {cause}")
+
+
 class NonRetryableError(Exception):
     """Raise this exception, or a subclass, in a task that must not be retried."""
 
 
-class Snooze(Exception):
+class Snooze(Picklable):
     """Raise this exception in a task to run it again in `seconds`. The attempt does not count."""
 
-    def __init__(self, seconds: float) -> None:
-        self.seconds = seconds
-        super().__init__(f"run again in {seconds} seconds")
+    def __init__(self, seconds: float | timedelta) -> None:
+        self.seconds = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
+        super().__init__(f"run again in {self.seconds} seconds")
 
 
 class RemoteTraceback(Exception):

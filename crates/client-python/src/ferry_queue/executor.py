@@ -44,7 +44,7 @@ class Executor(concurrent.futures.Executor):
             queue: Name of the queue.
             max_workers: Number of threads in this process that run calls. With 0, only other
                 processes run them.
-            servers: URLs of the nodes. Default: `FERRY_SERVER`, or a local node if it is not set.
+            servers: URLs of the nodes. Default: `FERRY_SERVER`, or else the nodes of `ferry dev`.
             api_key: Secret of an API key. Default: `FERRY_API_KEY`, or the content of the file in
                 `FERRY_API_KEY_FILE`.
             authority: PEM file with the authority that signs the certificates of the nodes.
@@ -67,12 +67,8 @@ class Executor(concurrent.futures.Executor):
             modules=modules,
         )
         self._max_workers = max_workers
-        self._lock = threading.Lock()
-        # Unfinished calls, and a future for each `submit` that has not returned yet.
-        self._pending: set[concurrent.futures.Future[Any]] = set()
         self._is_shut_down = False
-        # Set by the first call, which starts the workers.
-        self._finalizer: Finalizer | None = None
+        self._begin_process()
 
     def register(self, function: F, name: str | None = None) -> F:
         """Registers a function under a name, by default its own name. Works as a decorator."""
@@ -83,6 +79,8 @@ class Executor(concurrent.futures.Executor):
 
         Raises TypeError if workers cannot import the function, or if an argument is not JSON.
         """
+        if self._process != os.getpid():
+            self._begin_process()
         submission: concurrent.futures.Future[None] = concurrent.futures.Future()
         with self._lock:
             if self._is_shut_down or (self._finalizer and self._finalizer.has_started()):
@@ -105,6 +103,8 @@ class Executor(concurrent.futures.Executor):
 
         With `cancel_futures`, calls that have not started are cancelled.
         """
+        if self._process != os.getpid():
+            self._begin_process()
         with self._lock:
             self._is_shut_down = True
             finalizer = self._finalizer
@@ -116,6 +116,15 @@ class Executor(concurrent.futures.Executor):
         finalizer.start()
         if wait:
             finalizer.wait()
+
+    def _begin_process(self) -> None:
+        """Creates the state that a forked child cannot share with its parent."""
+        self._lock = threading.Lock()
+        # Unfinished calls, and a future for each `submit` that has not returned yet.
+        self._pending: set[concurrent.futures.Future[Any]] = set()
+        # Set by the first call, which starts the workers.
+        self._finalizer: Finalizer | None = None
+        self._process = os.getpid()
 
     def _start_workers(self) -> None:
         if self._max_workers > 0:

@@ -8,9 +8,10 @@ import warnings
 from collections.abc import Callable
 from typing import Any
 
-from ferry_queue.aio.functions import decode_error
 from ferry_queue.aio.task import Task
+from ferry_queue.running.exceptions import decode_error
 from ferry_queue.threads import run
+from ferry_queue.transport.documents import result_of
 
 
 class TaskFuture(concurrent.futures.Future[Any]):
@@ -55,7 +56,10 @@ class TaskFuture(concurrent.futures.Future[Any]):
                 return
             elif document["state"] == "succeeded":
                 self.start()
-                self.set_result(document.get("result"))
+                try:
+                    self.set_result(result_of(document))
+                except ValueError as error:
+                    self.set_exception(error)
             else:
                 self.start()
                 self.set_exception(decode_error(document))

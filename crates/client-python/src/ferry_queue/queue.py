@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Any
 
 from ferry_queue import aio
-from ferry_queue.aio.leasing import Lease
+from ferry_queue.aio.lease import Lease
 from ferry_queue.threads import LazyObject, run
 
 
@@ -41,7 +41,7 @@ class DistributedQueue:
         Args:
             name: Name of the queue.
             maxsize: Number of waiting items at which `put` blocks; 0 means no limit.
-            servers: URLs of the nodes. Default: `FERRY_SERVER`, or a local node if it is not set.
+            servers: URLs of the nodes. Default: `FERRY_SERVER`, or else the nodes of `ferry dev`.
             api_key: Secret of an API key. Default: `FERRY_API_KEY`, or the content of the file in
                 `FERRY_API_KEY_FILE`.
             authority: PEM file with the authority that signs the certificates of the nodes.
@@ -60,8 +60,24 @@ class DistributedQueue:
 
         Once this returns, the item is on disk on a majority of nodes.
         """
+        inner, wait = self._inner(), wait_time(block, timeout)
         try:
-            run(self._inner().put(item, wait_time(block, timeout)))
+            if not self._put_directly(inner, item):
+                run(inner.put(item, wait))
+        except asyncio.QueueFull:
+            raise queue.Full from None
+
+    def put_many(self, items: Iterable[Any]) -> None:
+        """Adds items in order, up to 1,000 with each request. Does not work with `maxsize`.
+
+        Each request adds all of its items or none. Raises Full if the first one exceeds the queue's
+        `max_tasks`, and PartlyEnqueued if a later one fails.
+        """
+        inner = self._inner()
+        operation = inner._enqueue_many(items)
+        run(inner._state.ensure())
+        try:
+            inner._client.cluster.run(operation)
         except asyncio.QueueFull:
             raise queue.Full from None
 
@@ -83,7 +99,7 @@ class DistributedQueue:
 
         The item is done if the block succeeds. If it raises an Exception, the attempt has failed,
         and the settings of the queue decide whether and when the item is delivered again.
-        KeyboardInterrupt and SystemExit release the item, and the attempt does not count.
+        Snooze, KeyboardInterrupt and SystemExit release the item, and the attempt does not count.
 
         Raises Empty if there is no item within `timeout` seconds.
 
@@ -152,6 +168,19 @@ class DistributedQueue:
     def __setstate__(self, state: dict[str, Any]) -> None:
         self.__dict__.update(state)
         self._lazy = LazyObject(self._create)
+
+    def _put_directly(self, inner: aio.DistributedQueue, item: Any) -> bool:
+        """Adds an item without the event loop, which only combines the items of several threads."""
+        if self.maxsize > 0 or not inner._state.exists or inner._putting:
+            return False
+        inner._putting = True
+        try:
+            inner._client.cluster.run(inner._enqueue(item))
+        except asyncio.QueueFull:
+            return False
+        finally:
+            inner._putting = False
+        return True
 
     def _take(self, timeout: float | None) -> Lease:
         try:

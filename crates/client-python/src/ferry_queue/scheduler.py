@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import concurrent.futures
+import os
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
@@ -47,7 +48,7 @@ class DistributedTaskScheduler:
 
         Args:
             queue: Name of the queue.
-            servers: URLs of the nodes. Default: `FERRY_SERVER`, or a local node if it is not set.
+            servers: URLs of the nodes. Default: `FERRY_SERVER`, or else the nodes of `ferry dev`.
             api_key: Secret of an API key. Default: `FERRY_API_KEY`, or the content of the file in
                 `FERRY_API_KEY_FILE`.
             authority: PEM file with the authority that signs the certificates of the nodes.
@@ -60,11 +61,7 @@ class DistributedTaskScheduler:
         self._functions = Functions(modules)
         self._options = (servers, api_key, authority, lease, timeout)
         self._lazy = LazyObject(self._create)
-        # Callbacks run in threads, because they could not make blocking calls on the event loop.
-        self._callbacks = concurrent.futures.ThreadPoolExecutor(
-            CALLBACK_THREADS, thread_name_prefix="ferry-callback"
-        )
-        self._futures: weakref.WeakSet[TaskFuture] = weakref.WeakSet()
+        self._begin_process()
 
     def register(self, function: F, name: str | None = None) -> F:
         """Registers a function under a name, by default its own name. Works as a decorator."""
@@ -122,6 +119,8 @@ class DistributedTaskScheduler:
 
         With `retry=False`, the task is not retried after an exception, but only if its worker dies.
         """
+        if self._process != os.getpid():
+            self._begin_process()
         inner = self._lazy.get()
 
         async def schedule() -> TaskFuture:
@@ -185,6 +184,8 @@ class DistributedTaskScheduler:
 
         By default, waits for all tasks that this object has scheduled.
         """
+        if self._process != os.getpid():
+            self._begin_process()
         waited = list(self._futures) if futures is None else list(futures)
         return concurrent.futures.wait(waited, timeout)
 
@@ -220,6 +221,15 @@ class DistributedTaskScheduler:
         traceback: TracebackType | None,
     ) -> None:
         self.close()
+
+    def _begin_process(self) -> None:
+        """Creates the state that a forked child cannot share with its parent."""
+        # Callbacks run in threads, because they could not make blocking calls on the event loop.
+        self._callbacks = concurrent.futures.ThreadPoolExecutor(
+            CALLBACK_THREADS, thread_name_prefix="ferry-callback"
+        )
+        self._futures: weakref.WeakSet[TaskFuture] = weakref.WeakSet()
+        self._process = os.getpid()
 
     def _create(self) -> aio.DistributedTaskScheduler:
         servers, api_key, authority, lease, timeout = self._options

@@ -48,7 +48,11 @@ class Finalizer:
     def start(self) -> None:
         """Calls the function, unless it was called before."""
         if self in self.pending and self._started.acquire(blocking=False):
-            threading.Thread(target=self._run, name="ferry-shutdown").start()
+            try:
+                threading.Thread(target=self._run, name="ferry-shutdown").start()
+            except RuntimeError:
+                # Python 3.12.0 to 3.12.2 start no threads while they exit.
+                self._run()
 
     def has_started(self) -> bool:
         """Returns True after the first call of `start`."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import os
 import queue
 import threading
@@ -22,9 +23,10 @@ class BackgroundLoop:
     _shared: ClassVar[BackgroundLoop | None] = None
     _lock: ClassVar[threading.Lock] = threading.Lock()
 
-    def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="ferry", daemon=True)
+    def __init__(self, name: str = "ferry") -> None:
+        self.loop = asyncio.new_event_loop()
+        self._is_closed = False
+        self._thread = threading.Thread(target=self._run_forever, name=name, daemon=True)
         self._thread.start()
 
     @classmethod
@@ -43,7 +45,7 @@ class BackgroundLoop:
 
     def start(self, coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
         """Starts a coroutine on the loop."""
-        return asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+        return asyncio.run_coroutine_threadsafe(coroutine, self.loop)
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Runs a coroutine on the loop and returns its result."""
@@ -59,6 +61,20 @@ class BackgroundLoop:
         except BaseException:
             future.cancel()
             raise
+
+    def close(self) -> None:
+        """Ends the thread as soon as the loop is not blocked."""
+        self._is_closed = True
+        with contextlib.suppress(RuntimeError):
+            self.loop.call_soon_threadsafe(self.loop.stop)
+
+    def _run_forever(self) -> None:
+        while not self._is_closed:
+            # asyncio passes these on if any task raises them, such as one that a function started.
+            with contextlib.suppress(KeyboardInterrupt, SystemExit):
+                self.loop.run_forever()
+        self.loop.run_until_complete(self.loop.shutdown_asyncgens())
+        self.loop.close()
 
 
 if hasattr(os, "register_at_fork"):
@@ -107,30 +123,27 @@ class DaemonThreads:
         self._calls: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._idle = threading.Semaphore(0)
         self._started = 0
+        # Python 3.12.0 to 3.12.2 start no threads while they exit, when calls may still arrive.
+        self._start_thread()
+        self._idle.release()
 
-    def submit(self, function: Callable[[], Any]) -> concurrent.futures.Future[Any]:
+    def submit(self, function: Callable[[], None]) -> None:
         """Calls a function in an idle thread, or in a new one if there is none."""
-        future: concurrent.futures.Future[Any] = concurrent.futures.Future()
-
-        def call() -> None:
-            if not future.set_running_or_notify_cancel():
-                return
-            try:
-                future.set_result(function())
-            except BaseException as error:
-                future.set_exception(error)
-
-        self._calls.put(call)
+        self._calls.put(function)
         if not self._idle.acquire(blocking=False):
-            self._started += 1
-            name = f"{self._name}-{self._started}"
-            threading.Thread(target=self._run, name=name, daemon=True).start()
-        return future
+            # If the system allows no more threads, the call waits for a busy one.
+            with contextlib.suppress(RuntimeError):
+                self._start_thread()
 
     def shutdown(self) -> None:
         """Ends each thread once it is idle."""
         for _ in range(self._started):
             self._calls.put(None)
+
+    def _start_thread(self) -> None:
+        name = f"{self._name}-{self._started + 1}"
+        threading.Thread(target=self._run, name=name, daemon=True).start()
+        self._started += 1
 
     def _run(self) -> None:
         while (call := self._calls.get()) is not None:

@@ -6,6 +6,7 @@ from collections.abc import Hashable
 from typing import Any
 
 from ferry_queue import aio
+from ferry_queue.running.outcome import Outcome
 
 
 class DistributedQueue(aio.DistributedQueue):
@@ -16,7 +17,7 @@ class DistributedQueue(aio.DistributedQueue):
 
     async def _task_done(self, holder: Hashable, item: Any) -> None:
         if item is ...:
-            await self._held.pop_oldest(holder).ack()
+            await self._held.pop_oldest(holder).settle(Outcome("ack"))
         else:
             await super()._task_done(holder, item)
 

@@ -7,25 +7,24 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ferry.functions import describe
-from ferry_queue import NonRetryableError, TaskOptions, aio
-from ferry_queue.aio.functions import hide_own_frames
-from ferry_queue.aio.leasing import Lease
-from ferry_queue.aio.worker import Worker
+from ferry_queue import TaskOptions, aio
+from ferry_queue.aio.functions import FunctionHandler
 
 
-class SingleAttemptWorker(Worker):
-    """A worker that allows a retry only if the task has its own `max_attempts`."""
+class SingleAttemptHandler(FunctionHandler):
+    """A handler that allows a retry only if the task has its own `max_attempts`."""
 
-    async def _report_failure(self, lease: Lease, error: BaseException, retry: bool) -> None:
-        retry = retry and "max_attempts" in lease.task and not isinstance(error, NonRetryableError)
-        hide_own_frames(error)
-        await lease.nack(describe(error), dead=not retry)
+    describe = staticmethod(describe)
+
+    def may_retry(self, task: dict[str, Any]) -> bool:
+        """Returns False if the first exception of its function makes a task dead."""
+        return super().may_retry(task) and "max_attempts" in task
 
 
 class DistributedTaskScheduler(aio.DistributedTaskScheduler):
     """A scheduler whose tasks are retried after an exception only if they set `max_attempts`."""
 
-    _worker_class = SingleAttemptWorker
+    _handler_class = SingleAttemptHandler
 
     async def schedule_call(
         self,

@@ -7,16 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import json
 from typing import Any
-
-import httpx
 
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.events import Event, read_events
 from ferry_queue.aio.queue_state import WAITING, is_finished
 from ferry_queue.aio.task import Task
 from ferry_queue.errors import FerryError, RequestRejected
+from ferry_queue.transport.attempt import AttemptFailed, Request
 
 # Seconds without data after which a stream counts as lost. Nodes send a line every 15 seconds, even
 # without events.
@@ -67,37 +65,40 @@ class CompletionFeed:
 
     async def _read_stream(self, server: str) -> None:
         query = {"queue": self._queue, "after_index": str(self._position)}
-        timeout = httpx.Timeout(5.0, read=SILENCE_MAX)
-        url = server + "/v1/events"
-        async with self._client.http.stream("GET", url, params=query, timeout=timeout) as answer:
-            if answer.status_code == httpx.codes.GONE:
+        lines = self._client.stream(server, Request.read("events", query=query), SILENCE_MAX)
+        try:
+            async for event in read_events(lines):
+                self._process(event)
+        except RequestRejected as error:
+            if error.code == "events_expired":
                 # The cluster has deleted the events since `_position`: continue with new ones.
                 self._position = (await self._client.read("queues", self._queue)).index
                 for task in self._tasks:
                     self._start_fetch(task)
-            if answer.status_code == httpx.codes.FORBIDDEN:
-                detail = json.loads(await answer.aread())["detail"]
+            elif error.code == "forbidden":
                 for task_id in list(self._tasks):
+                    detail = error.problem["detail"]
                     document = {"id": task_id, "state": "unreadable", "last_error": detail}
                     self._tasks.pop(task_id).finish(document)
-            if answer.is_client_error and not self._fetches:
+            elif not self._fetches:
                 # The node may never accept the stream, for a reason that this release cannot know.
                 self._check_some()
-            if not answer.is_success:
-                return
-            async for event in read_events(answer.aiter_lines()):
-                self._process(event)
+        except AttemptFailed:
+            if not self._fetches:
+                self._check_some()
 
     def _process(self, event: Event) -> None:
         if event.index is not None:
             self._position = event.index
-        for task_id, state in event.states():
+        for task_id, state, is_removed in event.states():
             task = self._tasks.get(task_id)
-            if task is not None and state == "leased":
+            if task is not None and is_removed:
+                self._start_fetch(task_id, state)
+            elif task is not None and state == "leased":
                 task.on_started()
             elif task is not None and state not in WAITING:
                 # Only the document of the task shows if an unknown state is final.
-                self._start_fetch(task_id)
+                self._start_fetch(task_id, state)
         if event.is_keep_alive:
             self._check_some()
 
@@ -107,12 +108,12 @@ class CompletionFeed:
             self._tasks[task_id] = self._tasks.pop(task_id)
             self._start_fetch(task_id)
 
-    def _start_fetch(self, task_id: str) -> None:
-        fetch = asyncio.get_running_loop().create_task(self._fetch(task_id))
+    def _start_fetch(self, task_id: str, state: str | None = None) -> None:
+        fetch = asyncio.get_running_loop().create_task(self._fetch(task_id, state))
         self._fetches.add(fetch)
         fetch.add_done_callback(self._fetches.discard)
 
-    async def _fetch(self, task_id: str) -> None:
+    async def _fetch(self, task_id: str, state: str | None) -> None:
         document: dict[str, Any]
         async with self._fetch_slots:
             try:
@@ -120,7 +121,7 @@ class CompletionFeed:
             except RequestRejected as error:
                 if error.code != "task_not_found":
                     return
-                document = {"id": task_id, "state": "expired", "last_error": "it was deleted"}
+                document = deleted(task_id, state)
             except FerryError:
                 # The task is fetched again while the stream is idle.
                 return
@@ -130,3 +131,13 @@ class CompletionFeed:
         elif task is not None and is_finished(document):
             del self._tasks[task_id]
             task.finish(document)
+
+
+def deleted(task_id: str, last_state: str | None) -> dict[str, Any]:
+    """Returns a document for a task that is no longer kept."""
+    if last_state == "cancelled":
+        return {"id": task_id, "state": last_state}
+    advice = "the queue's `result_retention_ms` was too short to read the result"
+    reasons = {"succeeded": f"it succeeded, but {advice}", None: f"it was purged, or {advice}"}
+    reason = reasons.get(last_state, f"it was deleted while it was {last_state}")
+    return {"id": task_id, "state": "gone", "last_error": reason}

@@ -21,8 +21,8 @@ class Event:
     data: list[str] = field(default_factory=list)
     is_keep_alive: bool = False
 
-    def states(self) -> list[tuple[str, str]]:
-        """Returns the id and the new state of each changed task."""
+    def states(self) -> list[tuple[str, str, bool]]:
+        """Returns the id and the new state of each changed task, and whether it was deleted."""
         changes = None
         if self.name == "message":
             with contextlib.suppress(ValueError, KeyError, TypeError):
@@ -30,7 +30,7 @@ class Event:
         if not isinstance(changes, list):
             return []
         return [
-            (change["task"], change["state"])
+            (change["task"], change["state"], change.get("change") == "removed")
             for change in changes
             if isinstance(change, dict)
             and isinstance(change.get("task"), str)
@@ -38,10 +38,11 @@ class Event:
         ]
 
 
-async def read_events(lines: AsyncIterator[str]) -> AsyncIterator[Event]:
+async def read_events(lines: AsyncIterator[bytes]) -> AsyncIterator[Event]:
     """Yields each event once it is complete, so a lost connection cannot skip its changes."""
     event = Event()
-    async for line in lines:
+    async for encoded in lines:
+        line = encoded.decode(errors="replace")
         name, _, value = line.partition(":")
         value = value.removeprefix(" ")
         if not line:

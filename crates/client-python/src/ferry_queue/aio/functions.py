@@ -1,4 +1,4 @@
-"""Encodes function calls as tasks, and the exceptions of functions as errors of tasks.
+"""Encodes function calls as tasks, and calls the functions of such tasks.
 
 1. The `type` of a task names the function: `module:function`, which the worker imports, or the name
    under which the worker has registered it.
@@ -8,19 +8,17 @@
 from __future__ import annotations
 
 import importlib
-import json
+import inspect
 import sys
-import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from ferry_queue.errors import RemoteTraceback, TaskFailed
+from ferry_queue.running.attempt import Attempt, decode_payload
+from ferry_queue.running.exceptions import encode_error, find
+from ferry_queue.running.outcome import Outcome
 
 F = TypeVar("F", bound=Callable[..., Any])
-
-# Nodes truncate longer errors, which would make the JSON invalid.
-ERROR_BYTES_MAX = 4_096
 
 
 @dataclass(frozen=True)
@@ -40,10 +38,21 @@ class Arguments:
     @classmethod
     def from_payload(cls, payload: Any) -> Arguments:
         """Decodes the result of `payload`. Any other value becomes the only argument."""
-        required = {"args", "kwargs"}
-        if isinstance(payload, dict) and required <= payload.keys() <= {*required, "retry"}:
-            return cls(**payload)
+        if isinstance(payload, dict) and payload.keys() <= {"args", "kwargs", "retry"}:
+            args, kwargs = payload.get("args", []), payload.get("kwargs", {})
+            is_complete = "args" in payload and "kwargs" in payload
+            is_typed = isinstance(args, list) and isinstance(kwargs, dict)
+            if is_complete or (is_typed and payload.keys() - {"retry"}):
+                return cls(args, kwargs, bool(payload.get("retry", True)))
         return cls([payload], {})
+
+    @classmethod
+    def of_task(cls, task: dict[str, Any], function: Callable[..., Any]) -> Arguments:
+        """Decodes the payload of a task. `null` is an argument only if the function needs one."""
+        payload = decode_payload(task)
+        if payload is None and not needs_argument(function):
+            return cls([], {})
+        return cls.from_payload(payload)
 
 
 class Functions:
@@ -53,6 +62,15 @@ class Functions:
         """`modules` are the modules that may be imported; the default is any module."""
         self._registered: dict[str, Callable[..., Any]] = {}
         self._modules = None if modules is None else frozenset(modules)
+
+    @property
+    def is_restricted(self) -> bool:
+        """True if only some modules may be imported."""
+        return self._modules is not None
+
+    def loaded(self, name: str) -> object:
+        """Returns the function with a name if that needs no import, or else None."""
+        return self._registered.get(name) or find(name)
 
     def register(self, function: F, name: str | None = None) -> F:
         """Registers a function under a name, by default its own name."""
@@ -113,77 +131,47 @@ class Functions:
         return found
 
 
-def find(name: str) -> object:
-    """Returns the object `module:name` of an imported module, or None."""
-    module, _, qualified = name.partition(":")
-    found: object = sys.modules.get(module)
-    for part in qualified.split("."):
-        found = getattr(found, part, None)
-    return found
+class FunctionHandler:
+    """Calls the functions of the scheduler and the executor."""
+
+    describe = staticmethod(encode_error)
+
+    def __init__(self, functions: Functions) -> None:
+        self._functions = functions
+
+    def is_async(self, task: dict[str, Any]) -> bool:
+        """Returns True for a coroutine function that needs no import."""
+        try:
+            return inspect.iscoroutinefunction(self._functions.loaded(task.get("type", "")))
+        except Exception:
+            return False
+
+    def call(self, attempt: Attempt) -> Any:
+        """Calls the function of a task."""
+        function = self._functions.resolve(attempt.task.get("type", ""))
+        arguments = Arguments.of_task(attempt.task, function)
+        return function(*arguments.args, **arguments.kwargs)
+
+    def succeeded(self, task: dict[str, Any], result: Any) -> Outcome:
+        """Returns the outcome for a result."""
+        return Outcome.of_result(result, self.describe)
+
+    def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
+        """Returns the outcome for an exception."""
+        return Outcome.of_error(error, self.describe, retry=self.may_retry(task))
+
+    def may_retry(self, task: dict[str, Any]) -> bool:
+        """Returns False if the first exception of its function makes a task dead."""
+        return Arguments.from_payload(task.get("payload")).retry
 
 
-def hide_own_frames(error: BaseException) -> None:
-    """Removes the frames of this package from the top of a traceback."""
-    frames = error.__traceback__
-    while frames and frames.tb_frame.f_globals.get("__name__", "").startswith("ferry_queue."):
-        frames = frames.tb_next
-    error.__traceback__ = frames
-
-
-def encode_error(error: BaseException) -> str:
-    """Returns a line that describes an exception, then the exception as JSON.
-
-    The text is short enough for the error of a task.
-    """
-    kind = type(error)
-    message = truncate(str(error), ERROR_BYTES_MAX // 4)
-    args: list[Any] = list(error.args)
+def needs_argument(function: Callable[..., Any]) -> bool:
+    """Returns True if a function cannot be called without arguments."""
     try:
-        fits = len(json.dumps(args, allow_nan=False)) <= ERROR_BYTES_MAX // 4
-    except (TypeError, ValueError):
-        fits = False
-    fields = {
-        "exception": f"{kind.__module__}:{kind.__qualname__}",
-        "args": args if fits else [message],
-        "message": message,
-        "traceback": "",
-    }
-    summary = truncate(" ".join(f"{kind.__qualname__}: {message}".split()), 200)
-    bytes_left = ERROR_BYTES_MAX - len(json.dumps(fields)) - len(f"{summary}\n".encode())
-    frames = "".join(traceback.format_tb(error.__traceback__))
-    # The last frames are the most useful ones.
-    fields["traceback"] = truncate(frames[::-1], bytes_left)[::-1]
-    return f"{summary}\n{json.dumps(fields)}"
-
-
-def truncate(text: str, bytes_max: int) -> str:
-    """Shortens a string until its JSON encoding fits."""
-    while text and len(json.dumps(text)) > bytes_max:
-        text = text[: len(text) * 3 // 4]
-    return text
-
-
-def decode_error(task: dict[str, Any]) -> BaseException:
-    """Returns the exception of a dead or expired task.
-
-    The result is a TaskFailed if the task did not fail in a Python worker, or if this process has
-    not imported the type of the exception.
-    """
-    text = task.get("last_error", "")
-    try:
-        # Workers of release 0da5c6b0 write no line before the JSON.
-        fields = json.loads(text.split("\n", 1)[-1])
-        name, args, frames = str(fields["exception"]), list(fields["args"]), fields["traceback"]
-        message = fields["message"]
-    except (ValueError, KeyError, TypeError):
-        return TaskFailed(f"task {task['id']} is {task['state']}: {text}".removesuffix(": "))
-    error: BaseException
-    try:
-        kind = find(name)
-        if not (isinstance(kind, type) and issubclass(kind, Exception)):
-            raise TypeError(f"{name} is not an exception")
-        error = kind(*args)
-    except Exception:
-        error = TaskFailed(f"{name}: {message}")
-    error.__cause__ = RemoteTraceback(f"{frames}{name}: {message}")
-    return error
+        inspect.signature(function).bind()
+    except TypeError:
+        return True
+    except ValueError:
+        # Some functions of Python itself have no signature.
+        pass
+    return False

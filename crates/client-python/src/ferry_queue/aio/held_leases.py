@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Hashable
 from typing import Any
 
-from ferry_queue.aio.leasing import Lease
+from ferry_queue.aio.lease import Lease
 
 
 class HeldLeases:

@@ -14,7 +14,9 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from ferry_queue.aio.attempt import RESPONSE_DELAY, Answer, AttemptFailed, Request, error_from
+from ferry_queue.errors import RequestRejected
+from ferry_queue.transport.attempt import RESPONSE_DELAY, Answer, AttemptFailed, Request, error_from
+from ferry_queue.transport.documents import encode
 
 COMBINABLE = re.compile(r"/v1/(queues/[\w.-]{1,80}/tasks|leases/[\w./]+)")
 # Size above which a write is sent separately, so that it does not delay others.
@@ -31,8 +33,12 @@ def closed(*, maybe_written: bool) -> AttemptFailed:
 
 def is_combinable(request: Request) -> bool:
     """Returns True if a request may be sent together with others."""
-    is_small = len(request.content) <= WRITE_BYTES_MAX
-    return request.key is not None and is_small and bool(COMBINABLE.fullmatch(request.path))
+    is_plain = len(request.content) <= WRITE_BYTES_MAX and not request.headers
+    return request.key is not None and is_plain and bool(COMBINABLE.fullmatch(request.path))
+
+
+class SendAlone(Exception):
+    """The node has rejected a request with several writes, perhaps because of only one of them."""
 
 
 @dataclass(eq=False)
@@ -44,9 +50,10 @@ class Write:
     result: asyncio.Future[Answer | Exception]
 
     def encode(self) -> bytes:
-        """Returns the write as an item of `POST /v1/writes`. Paths and keys need no escaping."""
-        fields = f'"path":"{self.request.path}","idempotency_key":"{self.request.key}"'
-        return b'{%s,"body":%s}' % (fields.encode(), self.request.content or b"null")
+        """Returns the write as an item of `POST /v1/writes`. Paths need no escaping."""
+        request = self.request
+        fields = request.path.encode(), encode(request.key), request.content or b"null"
+        return b'{"path":"%s","idempotency_key":%s,"body":%s}' % fields
 
     def finish(self, result: Answer | Exception) -> None:
         """Passes the result to the caller, unless it has stopped waiting."""
@@ -130,7 +137,11 @@ class Outbox:
             writes[0].finish(await self._send(writes[0].request, limit))
             return
         content = b'{"writes":[%s]}' % b",".join(write.encode() for write in writes)
-        answer = await self._send(Request("POST", "/v1/writes", content), limit)
+        try:
+            answer = await self._send(Request("POST", "/v1/writes", content), limit)
+        except RequestRejected:
+            raise SendAlone from None
         for write, result in zip(writes, answer.document["results"], strict=True):
             status, body = result["status"], result.get("body")
-            write.finish(Answer(body, answer.index) if status < 300 else error_from(status, body))
+            own = Answer(body, answer.index, answer.node)
+            write.finish(own if status < 300 else error_from(status, body))

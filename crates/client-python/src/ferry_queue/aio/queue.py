@@ -3,29 +3,34 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import math
 import secrets
 import time
-import traceback
-from collections.abc import AsyncIterator, Hashable, Iterable
+from collections.abc import AsyncIterator, Hashable, Iterable, Iterator
 from os import PathLike
 from types import TracebackType
 from typing import Any
 
 from ferry_queue.aio.capacity import CapacityLimit
 from ferry_queue.aio.client import Client
+from ferry_queue.aio.consumer import Consumer
 from ferry_queue.aio.held_leases import HeldLeases
-from ferry_queue.aio.leasing import Consumer, Lease, encode_payload
+from ferry_queue.aio.lease import Lease
 from ferry_queue.aio.queue_state import QueueState
-from ferry_queue.errors import FerryError, NonRetryableError, RequestRejected
+from ferry_queue.errors import FerryError, RequestRejected
+from ferry_queue.running.attempt import unreadable_outcome
+from ferry_queue.running.outcome import Outcome
+from ferry_queue.transport.attempt import Request
+from ferry_queue.transport.batches import enqueue_all
+from ferry_queue.transport.cluster import Operation
+from ferry_queue.transport.documents import encode
 
 # Delays between checks of a full or missing queue, in seconds. Checks write nothing to the log of
 # the cluster.
 CHECK_DELAY_FIRST = 0.01
 CHECK_DELAY_MAX = 0.2
-# Number of innermost frames of a traceback that are kept with a failed item.
-FRAMES_MAX = 5
 
 
 class DistributedQueue:
@@ -52,7 +57,7 @@ class DistributedQueue:
         Args:
             name: Name of the queue.
             maxsize: Number of waiting items at which `put` blocks; 0 means no limit.
-            servers: URLs of the nodes. Default: `FERRY_SERVER`, or a local node if it is not set.
+            servers: URLs of the nodes. Default: `FERRY_SERVER`, or else the nodes of `ferry dev`.
             api_key: Secret of an API key. Default: `FERRY_API_KEY`, or the content of the file in
                 `FERRY_API_KEY_FILE`.
             authority: PEM file with the authority that signs the certificates of the nodes.
@@ -66,6 +71,8 @@ class DistributedQueue:
         self._state = QueueState(self._client, name, {"lease_ms": int(lease * 1000)})
         self._capacity = CapacityLimit(self._client, self._state)
         self._held = HeldLeases()
+        # True while a thread of the blocking queue sends an item itself.
+        self._putting = False
         self._consumer = Consumer(self._client, f"queue-{secrets.token_hex(8)}", lease)
 
     async def put(self, item: Any, timeout: float | None = None) -> None:
@@ -85,17 +92,22 @@ class DistributedQueue:
     async def put_nowait(self, item: Any) -> None:
         """Adds an item, or raises QueueFull."""
         await self._state.ensure()
-        body = encode_payload(item)
-        try:
-            if self.maxsize <= 0:
-                await self._client.write("POST", "queues", self.name, "tasks", body=body)
-            elif not await self._capacity.put(body, self.maxsize):
+        if self.maxsize <= 0:
+            await self._client.run(self._enqueue(item))
+            return
+        with raising_queue_full():
+            if not await self._capacity.put(encode_payload(item), self.maxsize):
                 raise asyncio.QueueFull
-        except RequestRejected as error:
-            # The cluster returns this code if the queue has reached its setting `max_tasks`.
-            if error.code == "queue_full":
-                raise asyncio.QueueFull from None
-            raise
+
+    async def put_many(self, items: Iterable[Any]) -> None:
+        """Adds items in order, up to 1,000 with each request. Does not work with `maxsize`.
+
+        Each request adds all of its items or none. Raises QueueFull if the first one exceeds the
+        queue's `max_tasks`, and PartlyEnqueued if a later one fails.
+        """
+        operation = self._enqueue_many(items)
+        await self._state.ensure()
+        await self._client.run(operation)
 
     async def get(self, timeout: float | None = None) -> Any:
         """Takes the next item. Waits up to `timeout` seconds for one, then raises QueueEmpty."""
@@ -111,7 +123,7 @@ class DistributedQueue:
 
         The item is done if the block succeeds. If it raises an Exception, the attempt has failed,
         and the settings of the queue decide whether and when the item is delivered again. If the
-        block is cancelled, the item is released, and the attempt does not count.
+        block raises Snooze or is cancelled, the item is released, and the attempt does not count.
 
         Raises QueueEmpty if there is no item within `timeout` seconds.
 
@@ -177,6 +189,22 @@ class DistributedQueue:
 
     # The blocking queue calls the methods below with its threads as holders.
 
+    def _enqueue(self, item: Any) -> Operation[None]:
+        with raising_queue_full():
+            yield Request.write("POST", "queues", self.name, "tasks", body=encode_payload(item))
+
+    def _enqueue_many(self, items: Iterable[Any]) -> Operation[None]:
+        """Encodes all items at once, so that none is added if one of them is not JSON."""
+        if self.maxsize > 0:
+            raise ValueError("put_many does not work with `maxsize`: set `max_tasks` on the queue")
+        tasks = [(self.name, encode(encode_payload(item))) for item in items]
+
+        def enqueue() -> Operation[None]:
+            with raising_queue_full():
+                yield from enqueue_all(tasks, {})
+
+        return enqueue()
+
     async def _take(self, holder: Hashable, timeout: float | None) -> Lease:
         self._held.require_settled(holder)
         await self._state.ensure()
@@ -191,6 +219,9 @@ class DistributedQueue:
                 # The queue was deleted, or this process may not create it. The next item does.
                 leases = []
                 await asyncio.sleep(min(wait, CHECK_DELAY_MAX))
+            if leases and (outcome := unreadable_outcome(leases[0].task)):
+                await leases[0].settle(outcome)
+                continue
             if leases:
                 self._held.add(holder, leases[0])
                 return leases[0]
@@ -198,21 +229,22 @@ class DistributedQueue:
                 raise asyncio.QueueEmpty
 
     async def _task_done(self, holder: Hashable, item: Any) -> None:
-        await self._held.pop(holder, item).ack()
+        await self._held.pop(holder, item).settle(Outcome("ack"))
 
     async def _task_failed(self, holder: Hashable, item: Any, error: BaseException | str) -> None:
-        await report_failure(self._held.pop(holder, item), error)
+        outcome = Outcome.failed(error) if isinstance(error, str) else failure(error)
+        await self._held.pop(holder, item).settle(outcome)
 
     async def _settle(self, lease: Lease, error: BaseException | None) -> None:
         """Settles an item at the end of its block, unless the block has settled it."""
         if not self._held.remove(lease):
             return
         if error is None:
-            await lease.ack()
+            await lease.settle(Outcome("ack"))
         elif isinstance(error, Exception):
             # A failed nack must not hide the exception of the block. The lease then expires.
             with contextlib.suppress(FerryError):
-                await report_failure(lease, error)
+                await lease.settle(failure(error))
         else:
             await self._consumer.release([lease])
 
@@ -233,11 +265,27 @@ class DistributedQueue:
             delay = min(delay * 2, CHECK_DELAY_MAX)
 
 
-async def report_failure(lease: Lease, error: BaseException | str) -> None:
-    """Reports a failed attempt, with the message and innermost frames of an exception."""
-    if isinstance(error, str):
-        text = error
-    else:
-        frames = traceback.format_tb(error.__traceback__, -FRAMES_MAX)
-        text = "".join([*traceback.format_exception_only(type(error), error), *frames])
-    await lease.nack(text, dead=isinstance(error, NonRetryableError))
+def failure(error: BaseException) -> Outcome:
+    """Returns the outcome for an exception that its owner may still raise."""
+    frames = error.__traceback__
+    outcome = Outcome.of_error(error)
+    error.with_traceback(frames)
+    return outcome
+
+
+@contextlib.contextmanager
+def raising_queue_full() -> Iterator[None]:
+    """Raises QueueFull if the queue has reached its setting `max_tasks`."""
+    try:
+        yield
+    except RequestRejected as error:
+        if error.code == "queue_full":
+            raise asyncio.QueueFull from None
+        raise
+
+
+def encode_payload(item: Any) -> dict[str, Any]:
+    """Returns the payload field of a new task."""
+    if isinstance(item, (bytes, bytearray, memoryview)):
+        return {"payload_base64": base64.b64encode(item).decode()}
+    return {"payload": item}

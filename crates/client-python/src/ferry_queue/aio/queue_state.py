@@ -23,16 +23,16 @@ class QueueState:
         self._client = client
         self._settings = settings
         self._lock = asyncio.Lock()
-        self._exists = False
+        self.exists = False
 
     async def ensure(self) -> None:
         """Creates the queue if it does not exist. Does nothing after the first success."""
-        if self._exists:
+        if self.exists:
             return
         async with self._lock:
-            if not self._exists:
+            if not self.exists:
                 await self._create()
-                self._exists = True
+                self.exists = True
 
     async def waiting(self) -> int:
         """Returns the number of tasks that are neither leased nor finished."""
@@ -87,9 +87,8 @@ class QueueState:
         return document
 
     async def _wait_for(self, task: str) -> None:
-        headers = {"prefer": f"wait={RESULT_WAIT_MAX}"}
         try:
-            await self._client.read("tasks", task, "result", headers=headers, wait=RESULT_WAIT_MAX)
+            await self._client.read("tasks", task, "result", wait=RESULT_WAIT_MAX)
         except RequestRejected as error:
             # The task was purged, or deleted with its queue.
             if error.code != "task_not_found":

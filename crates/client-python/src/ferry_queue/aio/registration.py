@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import json
+import contextlib
 import logging
 import time
 from collections.abc import Callable, Container
 from functools import partial
 from typing import Any
-from urllib.parse import quote
-
-import httpx
 
 from ferry_queue.aio.client import Client
-from ferry_queue.errors import FerryError, RequestRejected
+from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown, RequestRejected
+from ferry_queue.transport.attempt import Request
+from ferry_queue.transport.documents import decode
 
 # Fraction of the session duration after which a heartbeat is sent.
 HEARTBEAT_AFTER = 1 / 3
@@ -30,8 +29,14 @@ log = logging.getLogger("ferry_queue.worker")
 class Registration:
     """The registration of a worker. The cluster ends its session if heartbeats stop."""
 
-    def __init__(self, client: Client, name: str, settings: dict[str, Any]) -> None:
-        """`settings` is the body of `PUT /v1/workers/{worker}`."""
+    def __init__(
+        self, client: Client, name: str, settings: dict[str, Any], *, takes_turns: bool = False
+    ) -> None:
+        """`settings` is the body of `PUT /v1/workers/{worker}`.
+
+        With `takes_turns`, each dequeue begins with another queue, so that none of them starves.
+        """
+        self._takes_turns = takes_turns
         self._client = client
         self.name = name
         self.settings = settings
@@ -68,12 +73,11 @@ class Registration:
     async def pull_queues(self) -> list[str]:
         """Returns the queues of this worker whose tasks are not assigned but must be dequeued."""
         if time.monotonic() - self._settings_read_at >= SETTINGS_INTERVAL:
-            pull_queues = []
-            for queue in self.settings["queues"]:
-                document = (await self._client.read("queues", queue)).document
-                if document["settings"].get("assign", "pull") == "pull":
-                    pull_queues.append(queue)
+            queues = self.settings["queues"]
+            pull_queues = [queue for queue in queues if await self._policy(queue) == "pull"]
             self._pull_queues, self._settings_read_at = pull_queues, time.monotonic()
+        if self._takes_turns:
+            self._pull_queues = self._pull_queues[1:] + self._pull_queues[:1]
         return self._pull_queues
 
     async def send_heartbeats(self) -> None:
@@ -85,7 +89,8 @@ class Registration:
             except RequestRejected as error:
                 if error.code != "worker_not_found":
                     raise
-                await self._register_again()
+                with contextlib.suppress(ClusterUnavailable, OutcomeUnknown):
+                    await self._register_again()
             except FerryError as error:
                 log.warning("cannot send a heartbeat: %s", error)
 
@@ -96,28 +101,40 @@ class Registration:
     async def _read_stream(
         self, on_assigned: Callable[[dict[str, Any]], None], server: str
     ) -> None:
-        url = f"{server}/v1/workers/{quote(self.name, safe='')}/assignments"
-        headers = {"accept": "application/x-ndjson"}
-        timeout = httpx.Timeout(5.0, read=SILENCE_MAX)
-        async with self._client.http.stream("GET", url, headers=headers, timeout=timeout) as answer:
-            if answer.status_code == httpx.codes.NOT_FOUND:
-                await self._register_again()
-            if not answer.is_success:
-                return
-            async for line in answer.aiter_lines():
+        request = Request.read("workers", self.name, "assignments")
+        request.headers["accept"] = "application/x-ndjson"
+        try:
+            async for line in self._client.stream(server, request, SILENCE_MAX):
                 if (task := decode_assignment(line)) is not None:
                     on_assigned(task)
+        except RequestRejected as error:
+            if error.code != "worker_not_found":
+                raise
+            await self._register_again()
+
+    async def _policy(self, queue: str) -> Any:
+        try:
+            document = (await self._client.read("queues", queue)).document
+        except RequestRejected as error:
+            if error.code != "queue_not_found":
+                raise
+            # The first task creates the queue with the default settings.
+            return "pull"
+        return document["settings"].get("assign", "pull")
 
     async def _register_again(self) -> None:
         log.warning("the session of worker %s has ended: registering again", self.name)
         await self.register()
 
 
-def decode_assignment(line: str) -> dict[str, Any] | None:
+def decode_assignment(line: bytes) -> dict[str, Any] | None:
     """Returns the leased task in a line; None if it is empty or has an item of another kind."""
     try:
-        task: dict[str, Any] = json.loads(line)
+        task: dict[str, Any] = decode(line or b"{}")
         is_task = {"id", "queue", "attempt"} <= task.keys() and "id" in task["lease"]
-    except (ValueError, AttributeError, KeyError, TypeError):
+    except ValueError as error:
+        log.warning("skipping a line of the stream of assignments: %s", error)
+        return None
+    except (AttributeError, KeyError, TypeError):
         return None
     return task if is_task else None

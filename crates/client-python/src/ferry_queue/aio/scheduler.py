@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import secrets
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -12,13 +13,18 @@ from typing import Any, TypeVar
 
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.completion_feed import CompletionFeed
-from ferry_queue.aio.functions import Arguments, Functions
+from ferry_queue.aio.consumer import Consumer
+from ferry_queue.aio.functions import Arguments, FunctionHandler, Functions
+from ferry_queue.aio.journal import Journal
 from ferry_queue.aio.queue_state import QueueState
 from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.task import Task, TaskOptions
 from ferry_queue.aio.worker import Worker, cancel_all
+from ferry_queue.running.threads import ThreadRunner
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+log = logging.getLogger("ferry_queue.worker")
 
 
 class DistributedTaskScheduler:
@@ -28,7 +34,7 @@ class DistributedTaskScheduler:
     of the queue decide whether and when the task is retried.
     """
 
-    _worker_class = Worker
+    _handler_class = FunctionHandler
 
     def __init__(
         self,
@@ -45,7 +51,7 @@ class DistributedTaskScheduler:
 
         Args:
             queue: Name of the queue.
-            servers: URLs of the nodes. Default: `FERRY_SERVER`, or a local node if it is not set.
+            servers: URLs of the nodes. Default: `FERRY_SERVER`, or else the nodes of `ferry dev`.
             api_key: Secret of an API key. Default: `FERRY_API_KEY`, or the content of the file in
                 `FERRY_API_KEY_FILE`.
             authority: PEM file with the authority that signs the certificates of the nodes.
@@ -155,8 +161,18 @@ class DistributedTaskScheduler:
         queues = [self.queue]
         if registration is not None:
             slots, queues = registration.settings["slots"], registration.settings["queues"]
-        worker = self._worker_class(
-            self._client, self.functions, queues, name, slots, self._lease, registration
+        if self._client.cluster.api_key.secret and not self.functions.is_restricted:
+            log.warning(
+                "whoever may enqueue to %s can make this worker import and call any function: "
+                "set `modules` to the allowed modules, or use ferry_queue.App",
+                ", ".join(queues),
+            )
+        worker = Worker(
+            Consumer(self._client, name, self._lease),
+            ThreadRunner(self._handler_class(self.functions), slots),
+            Journal(self._client),
+            queues,
+            registration,
         )
         run = asyncio.ensure_future(worker.run(self._state.ensure))
         self._workers[worker] = run

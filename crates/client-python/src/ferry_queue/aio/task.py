@@ -1,73 +1,21 @@
-"""The options and the result of a scheduled task, as seen by its producer."""
+"""The result of a scheduled task, as seen by its producer."""
 
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import warnings
 from collections.abc import Callable, Generator, Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 from ferry_queue.aio.client import Client
-from ferry_queue.aio.functions import Arguments, decode_error
+from ferry_queue.aio.functions import Arguments
 from ferry_queue.aio.queue_state import WAITING
 from ferry_queue.errors import RequestRejected
-
-
-@dataclasses.dataclass(frozen=True)
-class TaskOptions:
-    """Options of a task. None stands for the default, which can be a setting of the queue."""
-
-    priority: int | None = None
-    """From 0 (lowest) to 9 (highest)."""
-    delay: float | None = None
-    """Seconds until the task may run."""
-    run_at: str | None = None
-    """Earliest start, in RFC 3339 format."""
-    ttl: float | None = None
-    """Seconds after its due time at which the task expires if no worker has started it."""
-    max_attempts: int | None = None
-    """Number of failed attempts before the task is dead; 0 means no limit."""
-    max_lost_leases: int | None = None
-    """Number of lost workers before the task is dead; 0 means no limit."""
-    time_limit: float | None = None
-    """Seconds after which an attempt fails if its function still runs."""
-    key: str | None = None
-    """Tasks with the same key run one at a time, in order."""
-    unique: str | None = None
-    """Unique key. While an unfinished task of the queue has the same one, `on_conflict` applies."""
-    on_conflict: str | None = None
-    """`reject` (default) raises RequestRejected, `return` returns the existing task, and `replace`
-    also replaces its arguments, priority and time, unless a worker has started it."""
-    max_delay: float | None = None
-    """With `replace`: seconds since its first enqueue by which the task can be postponed."""
-    labels: dict[str, str] | None = None
-    """Labels for searching and filtering."""
-    locks: Sequence[str] | None = None
-    """Names of locks. Only one running task can hold each lock, across all queues."""
-    depends_on: Sequence[Any] | None = None
-    """Tasks, futures or task ids that must succeed first."""
-    resources: dict[str, int] | None = None
-    """Resources that the task uses on its worker, such as `{"gpu": 1}`."""
-    selector: dict[str, str] | None = None
-    """Labels that the worker must have."""
-
-    def fields(self) -> dict[str, Any]:
-        """Returns the options as fields of the HTTP API."""
-        fields = {field.name: getattr(self, field.name) for field in dataclasses.fields(self)}
-        for name in ("delay", "ttl", "time_limit"):
-            seconds = fields.pop(name)
-            fields[f"{name}_ms"] = None if seconds is None else int(seconds * 1000)
-        on_conflict, max_delay = fields.pop("on_conflict"), fields.pop("max_delay")
-        if self.unique is not None:
-            max_delay_ms = None if max_delay is None else int(max_delay * 1000)
-            unique = {"key": self.unique, "on_conflict": on_conflict, "max_delay_ms": max_delay_ms}
-            fields["unique"] = unique
-        elif on_conflict is not None or max_delay is not None:
-            raise ValueError("`on_conflict` and `max_delay` need `unique`")
-        if self.depends_on is not None:
-            fields["depends_on"] = [getattr(task, "task_id", task) for task in self.depends_on]
-        return {name: value for name, value in fields.items() if value is not None}
+from ferry_queue.options import Duration
+from ferry_queue.options import TaskOptions as TaskOptions
+from ferry_queue.running.exceptions import decode_error
+from ferry_queue.transport.documents import result_of
 
 
 class Task:
@@ -95,7 +43,7 @@ class Task:
         except asyncio.TimeoutError:
             raise TimeoutError(f"task {self.task_id} has not finished in time") from None
         if document["state"] == "succeeded":
-            return document.get("result")
+            return result_of(document)
         if document["state"] == "cancelled":
             raise asyncio.CancelledError
         raise decode_error(document)
@@ -116,8 +64,8 @@ class Task:
         args: Sequence[Any] | None = None,
         kwargs: Mapping[str, Any] | None = None,
         priority: int | None = None,
-        delay: float | None = None,
-        run_at: str | None = None,
+        delay: Duration | None = None,
+        run_at: datetime | str | None = None,
     ) -> None:
         """Changes the arguments, priority or time; raises RequestRejected if the task has started.
 

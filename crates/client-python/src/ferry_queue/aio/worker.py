@@ -1,9 +1,9 @@
-"""Runs tasks: leases them, calls their functions, and settles them.
+"""Runs tasks: leases them, has a runner call their functions, and settles them.
 
-1. A worker never holds more tasks than it has slots. A registered worker also gets the tasks that
+1. A worker never leases more tasks than it has slots. A registered worker also gets the tasks that
    the cluster assigns to it.
 2. While a function runs, its lease is extended. If the lease is lost, another worker may run the
-   task, so the result is discarded, and a coroutine is cancelled.
+   task, so the function is interrupted and its outcome discarded. It keeps its slot until it ends.
 3. After `stop`, a worker takes no new tasks and finishes running ones. Tasks that are still running
    after the grace period are released.
 """
@@ -12,30 +12,33 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
-import inspect
 import logging
+import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import Any
 
-from ferry_queue.aio.client import Client, encode
-from ferry_queue.aio.functions import Arguments, Functions, encode_error, hide_own_frames
-from ferry_queue.aio.leasing import Consumer, Lease
-from ferry_queue.aio.queue_state import WAITING
-from ferry_queue.aio.registration import SETTINGS_INTERVAL, Registration
-from ferry_queue.aio.report import current as current_report
-from ferry_queue.errors import FerryError, LeaseLost, NonRetryableError, RequestRejected, Snooze
-from ferry_queue.threads import DaemonThreads
+from ferry_queue.aio.consumer import ANSWER_TIME, WAIT_MAX, Consumer
+from ferry_queue.aio.journal import Journal
+from ferry_queue.aio.lease import Lease
+from ferry_queue.aio.registration import Registration
+from ferry_queue.aio.settlements import Settlements
+from ferry_queue.errors import FerryError, RequestRejected
+from ferry_queue.running.attempt import Attempt, Runner, unreadable_outcome
+from ferry_queue.running.outcome import Outcome
 
 # Delay after a failed dequeue, in seconds.
 RETRY_DELAY = 0.5
 # Time for releasing tasks after the grace period, in seconds.
-RELEASE_MAX = 3.0
-# Number of settled leases to remember, so that a repeated assignment is not run again.
-SETTLED_MAX = 10_000
-# Text for the log, by the state of a task after a failed attempt.
-NACK_OUTCOMES = {"dead": "no attempts left", **dict.fromkeys(WAITING, "it will be retried")}
+RELEASE_MAX = WAIT_MAX + ANSWER_TIME
+# Number of leases to remember, so that a repeated assignment is not run again.
+SEEN_MAX = 10_000
+# Time for which a busy worker waits for more acks to share a dequeue, in seconds.
+GATHER_TIME = 0.001
+# Time for which a task waits for a slot that an interrupted function still uses, in seconds.
+SLOT_WAIT_MAX = 1.0
+# The cluster's limit on the tasks of one dequeue.
+DEQUEUE_MAX = 1_000
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -45,27 +48,29 @@ class Worker:
 
     def __init__(
         self,
-        client: Client,
-        functions: Functions,
+        consumer: Consumer,
+        runner: Runner,
+        journal: Journal,
         queues: Sequence[str],
-        name: str,
-        slots: int,
-        lease_seconds: float,
         registration: Registration | None = None,
     ) -> None:
-        self._client = client
-        self._functions = functions
-        self._slots = slots
-        self._consumer = Consumer(client, name, lease_seconds)
+        self._consumer = consumer
+        self._runner = runner
+        self._journal = journal
         self._queues = list(queues)
         self._registration = registration
-        self._threads = DaemonThreads(f"ferry-{name}")
         self._heartbeats: asyncio.Task[None] | None = None
-        # Running tasks with their leases, by lease id.
-        self._running: dict[str, tuple[Lease, asyncio.Task[None]]] = {}
-        self._settled: dict[str, None] = {}
-        self._has_free_slot = asyncio.Event()
-        self._has_free_slot.set()
+        # The attempts whose functions have not ended.
+        self._running: dict[Lease, Attempt] = {}
+        # The ids of recent leases, as an ordered set.
+        self._seen: dict[str, None] = {}
+        # Queues that do not exist, each with the time at which it is tried again.
+        self._missing: dict[str, float] = {}
+        # True while the queues have more tasks than the worker has slots.
+        self._is_busy = False
+        # Set when a slot may have become free.
+        self._changed = asyncio.Event()
+        self._settlements = Settlements(journal, self._changed.set)
         self._stopping = asyncio.Event()
         self._grace_is_over = asyncio.Event()
 
@@ -75,18 +80,20 @@ class Worker:
         if grace is not None:
             asyncio.get_running_loop().call_later(grace, self._grace_is_over.set)
 
-    async def run(self, create_queue: Callable[[], Awaitable[None]]) -> None:
-        """Calls `create_queue`, then runs tasks until `stop` is called.
+    async def run(self, prepare: Callable[[], Awaitable[None]]) -> None:
+        """Awaits `prepare`, then runs tasks until `stop` is called.
 
-        Raises RequestRejected if the cluster rejects the worker. Other errors are retried.
+        Raises RequestRejected if the cluster rejects the worker. Once it has started, other errors
+        are retried.
         """
         try:
-            await first_of(self._receive_tasks(create_queue), self._stopping.wait())
+            await first_of(self._receive_tasks(prepare), self._stopping.wait())
         finally:
             await self._finish()
 
-    async def _receive_tasks(self, create_queue: Callable[[], Awaitable[None]]) -> None:
-        await create_queue()
+    async def _receive_tasks(self, prepare: Callable[[], Awaitable[None]]) -> None:
+        await self._runner.open(self._changed.set)
+        await prepare()
         if self._registration is None:
             await self._pull()
             return
@@ -98,158 +105,170 @@ class Worker:
 
     async def _pull(self) -> None:
         while True:
-            await self._has_free_slot.wait()
             try:
-                leases = await self._dequeue()
+                await self._dequeue()
+                continue
             except RequestRejected as error:
+                self._become_idle()
                 if error.code == "queue_not_found":
-                    # The queue was deleted. It is created again with its next task.
-                    await asyncio.sleep(RETRY_DELAY)
-                elif error.code == "worker_not_found" and self._registration is not None:
-                    await self._registration.register()
-                else:
+                    self._skip(error.problem.get("queue"))
+                    continue
+                if error.code != "worker_not_found" or self._registration is None:
                     raise
+                # The next heartbeat registers the worker again.
             except FerryError as error:
+                self._become_idle()
                 log.warning("cannot dequeue: %s", error)
-                await asyncio.sleep(RETRY_DELAY)
-            else:
-                for lease in leases:
-                    self._start(lease)
+            await asyncio.sleep(RETRY_DELAY)
 
-    async def _dequeue(self) -> list[Lease]:
-        queues = self._queues
+    async def _dequeue(self) -> None:
+        queues, now = self._queues, time.monotonic()
         if self._registration is not None:
             queues = await self._registration.pull_queues()
-            if not queues:
-                await asyncio.sleep(SETTINGS_INTERVAL)
-                return []
-        return await self._consumer.dequeue(queues, self._slots - len(self._running))
+        queues = [queue for queue in queues if self._missing.get(queue, now) <= now]
+        if not queues:
+            self._become_idle()
+            await asyncio.sleep(RETRY_DELAY)
+            return
+        await self._until(lambda: self._free_slots() > 0)
+        # A dequeue that waits would delay the log of the acks that it carries.
+        limit, wait = min(self._free_slots(), DEQUEUE_MAX), 0.0 if self._is_busy else WAIT_MAX
+        leases = await self._consumer.dequeue(queues, limit, wait, *self._settlements.take())
+        self._is_busy = len(leases) == limit
+        for lease in leases:
+            self._receive(lease)
+        if not self._is_busy:
+            self._become_idle()
+        elif len(leases) > 1:
+            await self._until(lambda: not any(map(self._running.get, leases)), GATHER_TIME)
+
+    def _free_slots(self) -> int:
+        # Acks that wait for the next dequeue do not count, because it settles them first.
+        return self._runner.slots - len(self._running) - len(self._settlements.requests)
+
+    def _become_idle(self) -> None:
+        self._is_busy = False
+        self._settlements.flush()
+
+    def _skip(self, queue: str | None) -> None:
+        """Leaves out a queue for a while. Its next task creates it."""
+        for name in [queue] if queue in self._queues else self._queues:
+            if name not in self._missing:
+                log.info("the queue %s does not exist yet", name)
+            self._missing[name] = time.monotonic() + RETRY_DELAY
+
+    async def _until(self, condition: Callable[[], bool], seconds: float | None = None) -> None:
+        """Waits until a condition on the slots is true, but at most for some seconds."""
+        loop = asyncio.get_running_loop()
+        deadline = None if seconds is None else loop.time() + seconds
+        timer = None if deadline is None else loop.call_at(deadline, self._changed.set)
+        try:
+            # A timer may be early by the resolution of the clock.
+            while not condition() and (deadline is None or loop.time() + 1e-4 < deadline):
+                self._changed.clear()
+                await self._changed.wait()
+        finally:
+            if timer is not None:
+                timer.cancel()
 
     def _on_assigned(self, task: dict[str, Any]) -> None:
-        # A new stream repeats the current assignments, perhaps with tasks that were just settled.
-        lease_id = task["lease"]["id"]
-        if lease_id not in self._running and lease_id not in self._settled:
-            self._start(self._consumer.hold(task))
+        self._receive(self._consumer.hold(task))
 
-    def _start(self, lease: Lease) -> None:
-        if lease.id in self._running:
+    def _receive(self, lease: Lease) -> None:
+        # A new stream repeats the current leases, perhaps with tasks that were just settled.
+        if lease.id in self._seen:
             lease.stop_extending()
             return
-        run = asyncio.get_running_loop().create_task(self._run_task(lease))
-        lease.on_lost = run.cancel
-        self._running[lease.id] = (lease, run)
-        run.add_done_callback(partial(self._on_finished, lease))
-        self._update_free_slot()
-
-    def _on_finished(self, lease: Lease, run: asyncio.Task[None]) -> None:
-        lease.stop_extending()
-        del self._running[lease.id]
-        self._settled[lease.id] = None
-        if len(self._settled) > SETTLED_MAX:
-            del self._settled[next(iter(self._settled))]
-        self._update_free_slot()
-        if not run.cancelled() and run.exception() is not None:
-            log.error("cannot settle task %s", lease.task["id"], exc_info=run.exception())
-
-    def _update_free_slot(self) -> None:
-        if len(self._running) < self._slots:
-            self._has_free_slot.set()
+        self._seen[lease.id] = None
+        if len(self._seen) > 2 * SEEN_MAX:
+            recent = [*list(self._seen)[-SEEN_MAX:], *(running.id for running in self._running)]
+            self._seen = dict.fromkeys(recent)
+        if (outcome := unreadable_outcome(lease.task)) is not None:
+            self._settlements.add(lease, outcome)
+        elif self._can_start():
+            self._start(lease)
         else:
-            self._has_free_slot.clear()
+            self._settlements.track(self._start_or_release(lease))
 
-    async def _run_task(self, lease: Lease) -> None:
-        """Calls the function of a task and settles its lease."""
-        task_id = lease.task["id"]
-        arguments = Arguments.from_payload(lease.payload)
-        current_report.set(lease.report)
-        try:
-            try:
-                result = await self._call(lease.task.get("type", ""), arguments)
-                encode(result)
-            except (Exception, SystemExit, asyncio.CancelledError) as error:
-                if not lease.is_held:
-                    log.warning("task %s was cancelled, or its lease or time limit ended", task_id)
-                elif self._grace_is_over.is_set():
-                    await lease.release()
-                    log.warning("released task %s before it finished", task_id)
-                elif isinstance(error, Snooze):
-                    await lease.release(error.seconds)
-                    log.info("task %s runs again in %s seconds", task_id, error.seconds)
-                else:
-                    await self._report_failure(lease, error, arguments.retry)
-            else:
-                await lease.ack(result)
-        except LeaseLost:
-            log.warning("task %s was cancelled, or its lease or time limit ended", task_id)
-        except FerryError as error:
-            log.warning("cannot settle task %s: %s", task_id, error)
+    def _can_start(self) -> bool:
+        return len(self._running) < self._runner.slots
 
-    async def _call(self, name: str, arguments: Arguments) -> Any:
-        function = self._functions.resolve(name)
-        call = partial(function, *arguments.args, **arguments.kwargs)
-        if inspect.iscoroutinefunction(function):
-            return await call()
-        in_context = partial(contextvars.copy_context().run, call)
-        return await asyncio.wrap_future(self._threads.submit(in_context))
+    async def _start_or_release(self, lease: Lease) -> None:
+        """Handles a task that was assigned because the cluster counts leases, not functions."""
+        await self._until(self._can_start, min(SLOT_WAIT_MAX, lease.seconds / 2))
+        if lease.is_held and self._can_start() and not self._stopping.is_set():
+            self._start(lease)
+        else:
+            await self._consumer.release([lease])
 
-    async def _report_failure(self, lease: Lease, error: BaseException, retry: bool) -> None:
-        """Reports a failed attempt to the cluster and logs it."""
-        task, limit = lease.task, await self._max_attempts(lease.task)
-        is_final = not retry or isinstance(error, NonRetryableError)
-        hide_own_frames(error)
-        try:
-            state = await lease.nack(encode_error(error), dead=is_final)
-            outcome = NACK_OUTCOMES.get(state, f"its state is {state}")
-        except FerryError as nack_error:
-            state, outcome = "unknown", f"cannot report this to the cluster: {nack_error}"
-        level = logging.ERROR if state == "dead" else logging.WARNING
-        if not retry:
-            # The caller gets the exception, so the log needs no warning.
-            level = logging.INFO
-        number = task["attempt"] - task.get("lost_leases", 0)
-        attempt = f"attempt {number}" + (f" of {limit}" if limit else "")
-        name = task.get("type", "no type")
-        message = "task %s (%s) failed, %s; %s"
-        log.log(level, message, task["id"], name, attempt, outcome, exc_info=error)
+    def _start(self, lease: Lease) -> None:
+        attempt = self._running[lease] = Attempt(lease.task, lease.report)
+        lease.on_lost = partial(self._on_lost, lease, attempt)
+        # The cluster enforces the limit too, but it may be unreachable.
+        limit, loop = lease.task.get("time_limit_ms"), asyncio.get_running_loop()
+        timer = loop.call_later(limit / 1000, lease.lose) if limit else None
+        self._runner.start(attempt, partial(self._on_ended, lease, timer))
 
-    async def _max_attempts(self, task: dict[str, Any]) -> int | None:
-        """Returns the maximum number of attempts: 0 if unlimited, None if it cannot be read."""
-        limit: int | None = task.get("max_attempts")
-        if limit is None:
-            with contextlib.suppress(FerryError):
-                answer = await self._client.read("queues", task["queue"])
-                limit = answer.document["settings"]["max_attempts"]
-        return limit
+    def _on_lost(self, lease: Lease, attempt: Attempt) -> None:
+        self._journal.lost(lease)
+        attempt.interrupt()
+        self._changed.set()
+
+    def _on_ended(self, lease: Lease, timer: asyncio.Handle | None, outcome: Outcome) -> None:
+        attempt = self._running.pop(lease)
+        lease.on_lost = bool
+        if timer is not None:
+            timer.cancel()
+        if lease.is_held:
+            if attempt.is_interrupted and outcome.action == "nack":
+                outcome = Outcome.released()
+            self._settlements.add(lease, outcome, may_wait=self._is_busy and self._free_slots() > 0)
+        if self._free_slots() <= 0:
+            self._settlements.flush()
+        self._changed.set()
 
     async def _finish(self) -> None:
         """Finishes running tasks, or releases them when the grace period ends."""
+        self._stopping.set()
+        self._settlements.keeps_trying = False
+        self._become_idle()
         try:
             await first_of(self._leave(), self._grace_is_over.wait())
         except asyncio.CancelledError:
             self._grace_is_over.set()
             raise
         finally:
-            if self._grace_is_over.is_set():
-                await self._release_running()
-            self._threads.shutdown()
+            try:
+                if self._grace_is_over.is_set():
+                    await self._release_running()
+            finally:
+                await self._stop_heartbeats()
+                await self._runner.aclose()
 
     async def _leave(self) -> None:
         """Waits for running tasks, then ends the session of a registered worker."""
-        if self._registration is not None:
-            await self._registration.drain(self._running.keys() | self._settled.keys())
-        while self._running:
-            await asyncio.wait([run for _, run in self._running.values()])
+        registration = self._registration if self._heartbeats is not None else None
+        if registration is not None:
+            await registration.drain(self._seen)
+        await self._until(lambda: not any(lease.is_held for lease in self._running))
         await self._consumer.aclose()
-        if self._heartbeats is not None:
-            # A later heartbeat would register the worker again.
-            await cancel_all({self._heartbeats})
+        await self._until(lambda: not self._settlements.requests)
+        # A later heartbeat would register the worker again.
+        await self._stop_heartbeats()
         if self._registration is not None:
             await self._registration.deregister()
 
+    async def _stop_heartbeats(self) -> None:
+        if self._heartbeats is not None:
+            await cancel_all({self._heartbeats})
+
     async def _release_running(self) -> None:
-        for lease, run in self._running.values():
+        for attempt in list(self._running.values()):
+            attempt.interrupt()
+        await self._until(lambda: not self._running, self._runner.stop_time)
+        for lease in self._running:
             if lease.is_held:
-                run.cancel()
+                self._settlements.add(lease, Outcome.released())
         with contextlib.suppress(asyncio.TimeoutError):
             await asyncio.wait_for(self._leave(), RELEASE_MAX)
 

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+import itertools
+import os
+import secrets
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import quote, urlencode
 
 from ferry_queue.errors import LeaseLost, RequestRejected
+from ferry_queue.transport.documents import decode, encode
+from ferry_queue.transport.http import NotConnected, Response
 
 # Extra time for the response to arrive after the node has timed out, in seconds.
 RESPONSE_DELAY = 0.5
@@ -53,6 +60,40 @@ class Request:
     wait: float = 0.0
     headers: dict[str, str] = field(default_factory=dict)
 
+    @classmethod
+    def read(cls, *path: str, query: dict[str, Any] | None = None, wait: int = 0) -> Request:
+        """Returns a GET request. The node may delay its answer by `wait` seconds."""
+        headers = {"prefer": f"wait={wait}"} if wait else {}
+        return cls("GET", api_path(path, query), wait=wait, headers=headers)
+
+    @classmethod
+    def write(cls, method: str, *path: str, body: Any = None, wait: float = 0.0) -> Request:
+        """Returns a request with a new idempotency key. `body` may be JSON in bytes."""
+        content = b"" if body is None else body if isinstance(body, bytes) else encode(body)
+        return cls(method, api_path(path), content, next(keys), wait)
+
+
+def new_keys() -> Iterator[str]:
+    """Returns idempotency keys that no other process uses. The iterator is thread-safe."""
+    return map(f"p{secrets.token_hex(16)}.{{}}".format, itertools.count(1))
+
+
+def renew_keys() -> None:
+    """Keeps a forked child from repeating the keys of its parent."""
+    global keys
+    keys = new_keys()
+
+
+keys = new_keys()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=renew_keys)
+
+
+def api_path(segments: Iterable[str], query: dict[str, Any] | None = None) -> str:
+    """Returns the path and query string of a request, escaped."""
+    path = "/v1/" + "/".join([quote(segment, safe="") for segment in segments])
+    return f"{path}?{urlencode(query, doseq=True)}" if query else path
+
 
 @dataclass
 class Answer:
@@ -60,6 +101,8 @@ class Answer:
 
     document: Any
     index: int
+    # The id of the node that processed the request.
+    node: bytes | None = None
 
 
 class AttemptFailed(Exception):
@@ -70,6 +113,27 @@ class AttemptFailed(Exception):
         # Seconds after which the node accepts requests of this client again.
         self.retry_after = retry_after
         super().__init__(cause)
+
+
+def answer_from(response: Response) -> Answer:
+    """Returns the answer in a complete response, or raises the exception for its error."""
+    status, content = response.status, response.take_body()
+    try:
+        document = decode(content) if content else None
+        index = int(response.headers.get(b"ferry-index", 0))
+    except ValueError:
+        raise AttemptFailed(f"status {status} without JSON", maybe_written=True) from None
+    if status >= 300:
+        raise error_from(status, document)
+    return Answer(document, index, response.headers.get(b"ferry-node"))
+
+
+def failure_from(error: OSError) -> AttemptFailed:
+    """Returns the exception for a failed connection."""
+    cause = str(error) or type(error).__name__
+    if "CERTIFICATE_VERIFY_FAILED" in cause:
+        cause += "; check FERRY_AUTHORITY or the argument `authority`"
+    return AttemptFailed(cause, maybe_written=not isinstance(error, NotConnected))
 
 
 def error_from(status: int, problem: Any) -> AttemptFailed | RequestRejected:

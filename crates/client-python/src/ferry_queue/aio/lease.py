@@ -1,0 +1,157 @@
+"""The lease on a task. Queues, executors and workers all settle their tasks here.
+
+If a process dies, its leases are no longer extended. They expire, and other workers get the tasks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Callable
+from datetime import datetime
+from typing import Any
+
+from ferry_queue.aio.client import Client
+from ferry_queue.errors import FerryError, LeaseLost, RequestRejected
+from ferry_queue.running.attempt import decode_payload
+from ferry_queue.running.outcome import Outcome
+from ferry_queue.running.report import Report
+from ferry_queue.transport.documents import encode
+
+# Fraction of the lease duration after which a lease is extended.
+EXTEND_AFTER = 1 / 3
+# Longest time until a new report is sent, in seconds. Longer leases are extended early for it.
+REPORT_INTERVAL = 10.0
+# Shortest time between the early extensions of a watched lease, in seconds.
+WATCH_INTERVAL = 1.0
+# Time after the expected end of a lease at which the cluster is asked about it, in seconds.
+EXPIRY_MARGIN = 0.05
+# Statuses of a settlement that the cluster can never accept.
+UNACCEPTABLE = (400, 413)
+
+
+class Lease:
+    """The lease on one task, extended in the background until it is settled or lost."""
+
+    def __init__(
+        self, client: Client, task: dict[str, Any], seconds: float, *, is_watched: bool = False
+    ) -> None:
+        """A lease that `is_watched` sends reports sooner, and notices a cancellation sooner."""
+        self.task = task
+        self.id: str = task["lease"]["id"]
+        # Decoded once, so that `task_done(item)` can find the item by identity.
+        self.payload: Any = decode_payload(task)
+        self.report = Report()
+        # Called if the lease expires or the task is cancelled.
+        self.on_lost: Callable[[], object] = lambda: None
+        # False once the lease is being settled or is lost.
+        self.is_held = True
+        self.received_at = time.monotonic()
+        # The duration that the cluster has granted, which a time limit may have shortened.
+        self.seconds = self._duration_until(task["lease"].get("expires_at")) or seconds
+        self._client = client
+        self._is_watched = is_watched
+        loop = asyncio.get_running_loop()
+        # Most leases are settled before this timer, and need no asyncio task.
+        first = min(self.seconds * EXTEND_AFTER, WATCH_INTERVAL)
+        self._extending: asyncio.Handle | asyncio.Task[None] = loop.call_later(first, self._begin)
+
+    async def settle(self, outcome: Outcome) -> tuple[Outcome, str]:
+        """Settles the lease. Returns the outcome that was stored, and the state of the task.
+
+        If the cluster cannot accept the outcome, the task is dead with this reason, because another
+        attempt would end the same way. Raises LeaseLost if the task is no longer ours.
+        """
+        try:
+            return outcome, await self._send(outcome)
+        except RequestRejected as error:
+            if error.status not in UNACCEPTABLE:
+                raise
+            subject = "result" if outcome.action == "ack" else "outcome"
+            reason = f"the {subject} cannot be stored: {error.problem.get('detail', error.code)}"
+        self.report = Report()
+        outcome = Outcome.failed(reason, dead=True)
+        return outcome, await self._send(outcome)
+
+    def settlement(self, outcome: Outcome, **fields: str) -> bytes:
+        """Ends the extension, and returns the JSON that settles the lease, with more fields."""
+        self.is_held = False
+        self.stop_extending()
+        report = {} if outcome.action == "release" else self.report.fields()
+        body = encode({**fields, **outcome.fields, **report})
+        if not outcome.result:
+            return body
+        return b'%s%s"result":%s}' % (body[:-1], b"," * (body != b"{}"), outcome.result)
+
+    def stop_extending(self) -> None:
+        """Stops the background extension. The lease then expires unless it is settled first."""
+        self._extending.cancel()
+
+    def lose(self) -> None:
+        """Gives up a lease that has ended."""
+        if self.is_held:
+            self.is_held = False
+            self.stop_extending()
+            self.on_lost()
+
+    async def _send(self, outcome: Outcome) -> str:
+        body = self.settlement(outcome)
+        try:
+            answer = await self._client.write("POST", "leases", self.id, outcome.action, body=body)
+        except RequestRejected as error:
+            # The cluster returns this code if the task was cancelled.
+            if error.code == "wrong_state":
+                raise LeaseLost(error.problem) from error
+            raise
+        state: str = (answer.document or {}).get("state", "unknown")
+        return state
+
+    def _begin(self) -> None:
+        self._extending = asyncio.get_running_loop().create_task(self._extend())
+
+    async def _extend(self) -> None:
+        extended_at, expires_at = self.received_at, math.inf
+        while True:
+            await self._wait_until_due(extended_at, expires_at)
+            is_new, self.report.is_new = self.report.is_new, False
+            body = self.report.fields() if is_new else {}
+            extended_at, expires_at = time.monotonic(), math.inf
+            try:
+                answer = await self._client.write("POST", "leases", self.id, "extend", body=body)
+            except LeaseLost:
+                break
+            except FerryError:
+                # The cluster is unreachable, but the lease may still be valid.
+                self.report.is_new |= is_new
+                continue
+            extended = answer.document or {}
+            if extended.get("cancelled"):
+                break
+            end = self.received_at + self._duration_until(extended.get("expires_at"))
+            # The clock of the cluster stands still while it has no leader.
+            if end > time.monotonic():
+                expires_at = end + EXPIRY_MARGIN
+        self.lose()
+
+    async def _wait_until_due(self, extended_at: float, expires_at: float) -> None:
+        interval, step = self.seconds * EXTEND_AFTER, REPORT_INTERVAL
+        if self._is_watched:
+            # Asks less often as the attempt gets older.
+            age = extended_at - self.received_at
+            interval = min(interval, max(age / 4, WATCH_INTERVAL), REPORT_INTERVAL)
+            step = WATCH_INTERVAL
+        due = min(extended_at + interval, expires_at)
+        while (left := due - time.monotonic()) > 0:
+            await asyncio.sleep(min(left, step))
+            if self.report.is_new:
+                return
+
+    def _duration_until(self, end: str | None) -> float:
+        """Returns the seconds from the start of the attempt until a time, or 0 if unknown."""
+        start = self.task.get("started_at")
+        if not start or not end:
+            return 0.0
+        # Python 3.10 does not accept the final Z.
+        duration = datetime.fromisoformat(end[:-1]) - datetime.fromisoformat(start[:-1])
+        return max(duration.total_seconds(), 0.0)

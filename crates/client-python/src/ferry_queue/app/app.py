@@ -1,0 +1,198 @@
+"""The tasks, queues and schedules of an application."""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import json
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
+from functools import partial
+from os import PathLike
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from ferry_queue.app.context import Context
+from ferry_queue.app.job import Job
+from ferry_queue.app.options import (
+    Options,
+    QueueOptions,
+    ScheduleOptions,
+    queue_fields,
+    schedule_fields,
+    task_fields,
+)
+from ferry_queue.app.producer import Producer
+from ferry_queue.app.steps import Step, group, safe_name
+from ferry_queue.app.task import Decorator, TaskFunction
+from ferry_queue.options import Duration
+from ferry_queue.transport.cluster import Cluster, Operation
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+R = TypeVar("R")
+Hook = TypeVar("Hook", bound=Callable[[Context], AbstractContextManager[Any]])
+
+
+class App:
+    """Declares the tasks that producers enqueue and workers run.
+
+    It connects at first use, and works in any thread, event loop and forked process.
+    """
+
+    def __init__(
+        self,
+        queue: str = "default",
+        *,
+        include: Iterable[str] = (),
+        defaults: Options | None = None,
+        servers: str | Iterable[str] | None = None,
+        api_key: str | None = None,
+        authority: str | PathLike[str] | None = None,
+        timeout: float = 30.0,
+    ) -> None:
+        """Creates an application without tasks.
+
+        Args:
+            queue: The queue of tasks that name no other.
+            include: Modules with more tasks, which a worker imports.
+            defaults: Options of all tasks.
+            servers: URLs of the nodes. Default: `FERRY_SERVER`, or else the nodes of `ferry dev`.
+            api_key: Secret of an API key. Default: `FERRY_API_KEY`, or the content of the file in
+                `FERRY_API_KEY_FILE`.
+            authority: PEM file with the authority that signs the certificates of the nodes.
+                Default: `FERRY_AUTHORITY`, or the authorities of the system.
+            timeout: Seconds for which a call tries to reach the cluster.
+        """
+        self.queue = queue
+        self.tasks: dict[str, TaskFunction[Any, Any]] = {}
+        """The declared tasks by name."""
+        self.task = Decorator(self._declare)
+        """Declares a function as a task: `@app.task`, or with options `@app.task(priority=9)`."""
+        self._include = [include] if isinstance(include, str) else list(include)
+        self._defaults: Options = defaults or {}
+        task_fields(self._defaults)
+        self._queues: dict[str, dict[str, Any]] = {}
+        # Each with its step, which is made when the annotations of the function can be read.
+        self._schedules: dict[str, tuple[dict[str, Any], Callable[[], Step[Any]]]] = {}
+        self._hooks: list[Callable[[Context], AbstractContextManager[Any]]] = []
+        connect = partial(Cluster, servers, api_key=api_key, authority=authority, timeout=timeout)
+        self._producer = Producer(self.tasks, connect)
+
+    def cron(self, when: str | Duration, **settings: Unpack[ScheduleOptions]) -> Decorator:
+        """Declares a function without arguments as a task with a schedule. See `schedule`.
+
+        For options of the task, put `@app.task(...)` below this decorator.
+        """
+
+        def declare(function: Any) -> TaskFunction[Any, Any]:
+            task = function if isinstance(function, TaskFunction) else self._declare(function)
+            self._add_schedule(task.name, schedule_fields(when, settings), task.step)
+            return task
+
+        return Decorator(declare)
+
+    def schedule(
+        self, name: str, when: str | Duration, step: Step[Any], **settings: Unpack[ScheduleOptions]
+    ) -> None:
+        """Makes the cluster enqueue a step by a cron expression, or at an interval.
+
+        A worker creates the schedule when it starts, and names it `QUEUE.NAME` after the queue of
+        the application. Each firing enqueues one job, however many workers there are.
+        """
+        if step.dependencies:
+            raise ValueError("a schedule cannot start a workflow: schedule a task that enqueues it")
+        self._add_schedule(name, schedule_fields(when, settings), lambda: step)
+
+    def declare_queue(self, name: str, **settings: Unpack[QueueOptions]) -> None:
+        """Makes workers serve a queue, and give it these settings when they start."""
+        self._queues[name] = queue_fields(settings)
+
+    def around(self, hook: Hook) -> Hook:
+        """Runs each attempt inside the context manager that `hook` returns. Is a decorator."""
+        self._hooks.append(hook)
+        return hook
+
+    def job(self, job_id: str) -> Job[Any]:
+        """Returns the job with an id, whichever process has enqueued it."""
+        return Job(self._producer, job_id)
+
+    def enqueue_many(self, steps: Iterable[Step[R]]) -> list[Job[R]]:
+        """Enqueues calls in order, up to 1,000 of one queue with each request.
+
+        Each request enqueues all of its calls or none. If a later one fails, raises PartlyEnqueued.
+        """
+        return self._producer.run(self._enqueue_many(steps))
+
+    async def aenqueue_many(self, steps: Iterable[Step[R]]) -> list[Job[R]]:
+        """Enqueues calls like `enqueue_many`, from asyncio."""
+        return await self._producer.arun(self._enqueue_many(steps))
+
+    def _enqueue_many(self, steps: Iterable[Step[R]]) -> Operation[list[Job[R]]]:
+        calls, producer = group(steps).steps, self._producer
+        for step in calls:
+            if step.dependencies or step.task.settings.get("idempotency_key"):
+                raise ValueError(f"{step} needs its own request: call its enqueue()")
+        ids = (yield from producer.enqueue_many(calls)) if calls else []
+        return [Job(producer, id_, step.task) for id_, step in zip(ids, calls, strict=True)]
+
+    def _declare(
+        self, function: Callable[..., Any], name: str | None = None, **options: Any
+    ) -> TaskFunction[Any, Any]:
+        if isinstance(function, TaskFunction):
+            raise TypeError(f"{function.name} is a task already: put @app.task below @app.cron")
+        if not callable(function):
+            raise TypeError(f"expected a function, not {function!r}; options need their names")
+        name = name or function.__name__
+        earlier = self.tasks.get(name)
+        # A module runs twice if it is reloaded, or both run as a script and imported.
+        if earlier is not None and place_of(earlier.function) != place_of(function):
+            raise ValueError(
+                f"{earlier.function.__module__} has declared a task named {name} already: "
+                'give one of them another name, as in @app.task(name="...")'
+            )
+        task = self.tasks[name] = TaskFunction[Any, Any](
+            self, function, name, self._defaults
+        ).options(**options)
+        return task
+
+    def _add_schedule(
+        self, name: str, settings: dict[str, Any], step: Callable[[], Step[Any]]
+    ) -> None:
+        full_name = safe_name(f"{self.queue}.{name}")
+        if self._schedules.get(full_name, (settings,))[0] != settings:
+            raise ValueError(f"there is a schedule {name} already: name this one with app.schedule")
+        self._schedules[full_name] = settings, step
+
+    def _load(self) -> None:
+        """Imports the included modules. Raises TypeError if a task or a schedule cannot work."""
+        for module in self._include:
+            importlib.import_module(module)
+        for task in self.tasks.values():
+            task.signature()
+        self._schedule_documents()
+
+    def _queue_documents(self) -> dict[str, dict[str, Any]]:
+        """Returns the declared settings of all queues that tasks or schedules use."""
+        names = [task.queue for task in self.tasks.values()]
+        names += [schedule["queue"] for schedule in self._schedule_documents().values()]
+        return {name: self._queues.get(name, {}) for name in [self.queue, *names, *self._queues]}
+
+    def _schedule_documents(self) -> dict[str, dict[str, Any]]:
+        """Returns the schedules as the HTTP API expects them."""
+        documents = {}
+        for name, (settings, make_step) in self._schedules.items():
+            step = make_step()
+            documents[name] = {
+                **settings,
+                "queue": step.task.queue,
+                "task": json.loads(step.encode()),
+            }
+        return documents
+
+
+def place_of(function: Callable[..., Any]) -> tuple[object, object]:
+    """Returns the file and the name of a function."""
+    original = inspect.unwrap(function)
+    code = getattr(original, "__code__", None)
+    return getattr(code, "co_filename", None), getattr(original, "__qualname__", None)

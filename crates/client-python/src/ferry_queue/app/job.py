@@ -1,0 +1,176 @@
+"""Enqueued calls, whose results any process can fetch."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import operator
+from collections.abc import Iterator
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from ferry_queue.aio.queue_state import is_finished
+from ferry_queue.app.context import parse_time
+from ferry_queue.app.results import select
+from ferry_queue.errors import TaskCancelled
+from ferry_queue.options import Duration
+from ferry_queue.running.exceptions import decode_error
+from ferry_queue.transport.cluster import Operation
+from ferry_queue.transport.documents import result_of
+
+if TYPE_CHECKING:
+    from ferry_queue.app.producer import Producer
+    from ferry_queue.app.task import TaskFunction
+
+R = TypeVar("R")
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class JobStatus(Generic[R]):
+    """A job at one moment."""
+
+    id: str
+    name: str
+    """The name of its task."""
+    state: str
+    """`scheduled`, `blocked`, `ready`, `leased` or `retrying`; and once it has finished,
+    `succeeded`, `dead`, `cancelled` or `expired`."""
+    finished: bool
+    attempt: int
+    progress: Any
+    """The last value that the function has reported."""
+    result: R | None
+    error: str | None
+    """The first line of the error of the last failed attempt, unless the job has succeeded."""
+    workflow: str | None
+    """The id of its workflow."""
+    enqueued_at: datetime
+    started_at: datetime | None
+    finished_at: datetime | None
+
+
+class Job(Generic[R]):
+    """An enqueued call. Its methods raise JobNotFound if the cluster does not have it (any more).
+
+    Each method has a form for asyncio whose name begins with `a`.
+    """
+
+    def __init__(
+        self, producer: Producer, task_id: str, task: TaskFunction[Any, R] | None = None
+    ) -> None:
+        self.id = task_id
+        self._producer = producer
+        self._task = task
+
+    def __repr__(self) -> str:
+        return f"<job {self.id}>"
+
+    @property
+    def task_id(self) -> str:
+        """The same as `id`. It lets a job appear in `depends_on`."""
+        return self.id
+
+    def result(self, timeout: Duration | None = None) -> R:
+        """Waits until the job has finished. Returns its result, or raises its exception.
+
+        A failed attempt that is retried does not end the wait. Raises TimeoutError after `timeout`,
+        TaskCancelled, or the exception of the dead step that holds up the job's workflow.
+        """
+        return self._unwrap(self._producer.run(self._producer.wait(self.id, timeout)))
+
+    async def aresult(self, timeout: Duration | None = None) -> R:
+        """See `result`."""
+        return self._unwrap(await self._producer.arun(self._producer.wait(self.id, timeout)))
+
+    def status(self) -> JobStatus[R]:
+        """Returns the state, progress and result without waiting."""
+        return self._producer.run(self._status())
+
+    async def astatus(self) -> JobStatus[R]:
+        """See `status`."""
+        return await self._producer.arun(self._status())
+
+    def cancel(self) -> bool:
+        """Cancels the job, even if it is running, and the rest of its workflow.
+
+        Returns False if the job has finished already.
+        """
+        return self._producer.run(self._producer.cancel(self.id))
+
+    async def acancel(self) -> bool:
+        """See `cancel`."""
+        return await self._producer.arun(self._producer.cancel(self.id))
+
+    def retry(self) -> bool:
+        """Runs the job again if it is dead, or else the dead steps of its workflow.
+
+        Returns False if nothing was dead.
+        """
+        return self._producer.run(self._producer.retry(self.id))
+
+    async def aretry(self) -> bool:
+        """See `retry`."""
+        return await self._producer.arun(self._producer.retry(self.id))
+
+    def _unwrap(self, document: dict[str, Any]) -> R:
+        if document["state"] == "cancelled":
+            raise TaskCancelled(f"job {self.id} was cancelled")
+        if document["state"] != "succeeded":
+            raise decode_error(document)
+        # A process that does not know the task gets JSON values.
+        task = self._task or self._producer.tasks.get(document.get("type", ""))
+        value = result_of(document)
+        result: R = value if task is None else task.signature().result.load(value)
+        return result
+
+    def _status(self) -> Operation[JobStatus[R]]:
+        document = yield from self._producer.document(self.id)
+        has_succeeded = document["state"] == "succeeded"
+        error = None if has_succeeded else document.get("last_error")
+        started_at, finished_at = document.get("started_at"), document.get("finished_at")
+        return JobStatus(
+            id=self.id,
+            name=document.get("type", ""),
+            state=document["state"],
+            finished=is_finished(document),
+            attempt=document["attempt"],
+            progress=document.get("report", {}).get("progress"),
+            result=self._unwrap(document) if has_succeeded else None,
+            error=error and error.partition("\n")[0],
+            workflow=document.get("workflow"),
+            enqueued_at=parse_time(document["enqueued_at"]),
+            started_at=started_at and parse_time(started_at),
+            finished_at=finished_at and parse_time(finished_at),
+        )
+
+
+class GroupJob(Generic[R]):
+    """An enqueued group. `id` is that of its workflow, and `jobs` has a job for each step."""
+
+    def __init__(self, producer: Producer, workflow: str, jobs: list[Job[R]]) -> None:
+        self.id = workflow
+        self.jobs = jobs
+        self._producer = producer
+
+    def results(self, timeout: Duration | None = None) -> Iterator[R]:
+        """Waits until no step can run, then yields the results in order, reading them in pages.
+
+        Raises like `Job.result` when it comes to a job that has not succeeded.
+        """
+        self._producer.run(self._producer.wait_for_workflow(self.id, timeout))
+        return self._read()
+
+    def result(self, timeout: Duration | None = None) -> list[R]:
+        """Returns `results` as a list."""
+        return list(self.results(timeout))
+
+    async def aresult(self, timeout: Duration | None = None) -> list[R]:
+        """Returns the results like `result`, from asyncio."""
+        await self._producer.arun(self._producer.wait_for_workflow(self.id, timeout))
+        return await asyncio.to_thread(list, self._read())
+
+    def _read(self) -> Iterator[R]:
+        items = self._producer.results("workflows", self.id)
+        found = select(items, [job.id for job in self.jobs], operator.itemgetter("id"))
+        for job, item in zip(self.jobs, found, strict=True):
+            yield job._unwrap(item) if item and item["state"] == "succeeded" else job.result(0)

@@ -1,0 +1,209 @@
+"""The requests of an application: each is written once, for blocking calls and for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import re
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from ferry_queue.aio.client import Client
+from ferry_queue.aio.queue_state import RESULT_WAIT_MAX, is_finished
+from ferry_queue.app import tracing
+from ferry_queue.app.results import PAGE_ITEMS, read_pages
+from ferry_queue.errors import JobNotFound, RequestRejected
+from ferry_queue.options import Duration, milliseconds
+from ferry_queue.transport.attempt import Request
+from ferry_queue.transport.batches import enqueue_all
+from ferry_queue.transport.cluster import Cluster, Operation
+from ferry_queue.transport.documents import encode
+
+if TYPE_CHECKING:
+    from ferry_queue.app.steps import Plan, Step
+    from ferry_queue.app.task import TaskFunction
+
+T = TypeVar("T")
+
+# Delays between checks for which the cluster cannot wait, in seconds.
+CHECK_DELAY_FIRST = 0.01
+CHECK_DELAY_MAX = 0.5
+
+
+class Producer:
+    """Enqueues steps and follows their tasks. It connects at first use."""
+
+    def __init__(
+        self, tasks: Mapping[str, TaskFunction[Any, Any]], connect: Callable[[], Cluster]
+    ) -> None:
+        self.tasks = tasks
+        self._connect = connect
+        self._cluster: Cluster | None = None
+        # By process and event loop.
+        self._clients: dict[tuple[int, asyncio.AbstractEventLoop], Client] = {}
+
+    @property
+    def cluster(self) -> Cluster:
+        """The cluster. The environment is read now, so an application can change it before."""
+        if self._cluster is None:
+            self._cluster = self._connect()
+        return self._cluster
+
+    def run(self, operation: Operation[T]) -> T:
+        """Runs an operation in this thread."""
+        return self.cluster.run(operation)
+
+    async def arun(self, operation: Operation[T]) -> T:
+        """Runs an operation on the current event loop."""
+        key = os.getpid(), asyncio.get_running_loop()
+        client = self._clients.get(key)
+        if client is None:
+            for other in list(self._clients):
+                if other[1].is_closed():
+                    self._clients.pop(other, None)
+            client = self._clients[key] = Client(self.cluster)
+        return await client.run(operation)
+
+    def enqueue(self, step: Step[Any]) -> Operation[str]:
+        """Enqueues a step that waits for no other, and returns the id of its task."""
+        task = step.task
+        request = Request.write("POST", "queues", task.queue, "tasks", body=step.encode())
+        request.key = task.settings.get("idempotency_key") or request.key
+        with tracing.sending(task.name, task.queue) as request.headers:
+            task_id: str = (yield request).document["id"]
+        return task_id
+
+    def enqueue_many(self, steps: Sequence[Step[Any]]) -> Operation[list[str]]:
+        """Enqueues steps that wait for no others, and returns the ids of their tasks."""
+        tasks = [(step.task.queue, step.encode()) for step in steps]
+        with tracing.sending(steps[0].task.name, steps[0].task.queue) as headers:
+            return (yield from enqueue_all(tasks, headers))
+
+    def submit(self, plan: Plan) -> Operation[tuple[str, list[str]]]:
+        """Submits a workflow. Returns its id, and those of the tasks of its last steps."""
+        head = encode({"name": plan.name, "keep_results": True, "wait_for_retry": True})
+        body = b'%s,"tasks":[%s]}' % (head[:-1], b",".join(plan.tasks()))
+        request = Request.write("POST", "workflows", body=body)
+        request.key = plan.idempotency_key or request.key
+        with tracing.sending(plan.name, plan.steps[0].task.queue) as request.headers:
+            document = (yield request).document
+        return document["id"], [document["tasks"][position]["id"] for position in plan.last]
+
+    def document(self, task_id: str, wait: int = 0) -> Operation[dict[str, Any]]:
+        """Returns the document of a task, after waiting up to `wait` seconds for its end."""
+        detail = f"there is no job {task_id!r}; a finished job is deleted after `result_retention`"
+        missing = JobNotFound({"status": 404, "code": "task_not_found", "detail": detail})
+        # The id often comes from a URL of the application.
+        if not re.fullmatch(r"[\w-]{1,100}", task_id):
+            raise missing
+        try:
+            answer = yield Request.read("tasks", task_id, "result", wait=wait)
+        except RequestRejected as error:
+            if error.code in ("task_not_found", "invalid_argument"):
+                raise missing from None
+            raise
+        document: dict[str, Any] = answer.document
+        return document
+
+    def wait(self, task_id: str, timeout: Duration | None) -> Operation[dict[str, Any]]:
+        """Returns the document of a task once it has finished, or that of a step that stalls it."""
+        clock, wait = Clock(timeout, f"job {task_id}"), 1
+        while True:
+            # The cluster waits only for whole seconds.
+            seconds = int(min(wait, clock.left()))
+            try:
+                document = yield from self.document(task_id, seconds)
+            except RequestRejected as error:
+                if error.code != "too_many_waiters":
+                    raise
+                document, seconds = (yield from self.document(task_id)), 0
+            if is_finished(document):
+                return document
+            may_stall = document["state"] == "blocked" and "workflow" in document
+            if may_stall and (yield from self._state_of(document["workflow"])) == "stalled":
+                for dead in (yield from self._dead_steps(document["workflow"]))[:1]:
+                    step = yield from self.document(dead)
+                    if step["state"] == "dead":
+                        return step
+            wait = 1 if may_stall else RESULT_WAIT_MAX
+            pause = clock.next_pause(document["state"])
+            if not seconds:
+                yield pause
+
+    def wait_for_workflow(self, workflow: str, timeout: Duration | None) -> Operation[None]:
+        """Waits until no task of a workflow can run."""
+        clock = Clock(timeout, f"workflow {workflow}")
+        while (yield from self._state_of(workflow)) == "running":
+            yield clock.next_pause("running")
+
+    def results(self, *path: str) -> Iterator[dict[str, Any]]:
+        """Yields the results of a workflow, or those of the dependencies of a lease."""
+        return read_pages(self.cluster, *path)
+
+    def cancel(self, task_id: str) -> Operation[bool]:
+        """Cancels an unfinished task, or its workflow."""
+        document = yield from self.document(task_id)
+        if is_finished(document):
+            return False
+        path = ("workflows", document["workflow"]) if "workflow" in document else ("tasks", task_id)
+        return (yield from unless_wrong_state(Request.write("DELETE", *path)))
+
+    def retry(self, task_id: str) -> Operation[bool]:
+        """Retries a dead task, or else the dead tasks of its workflow."""
+        document = yield from self.document(task_id)
+        dead = [task_id]
+        if document["state"] != "dead" and "workflow" in document:
+            dead = yield from self._dead_steps(document["workflow"])
+        was_dead = False
+        for each in dead:
+            was_dead |= yield from unless_wrong_state(Request.write("POST", "tasks", each, "retry"))
+        return was_dead
+
+    def _state_of(self, workflow: str) -> Operation[str]:
+        answer = yield Request.read("workflows", workflow, query={"limit": 1})
+        state: str = answer.document["state"]
+        return state
+
+    def _dead_steps(self, workflow: str) -> Operation[list[str]]:
+        dead: list[str] = []
+        query: dict[str, Any] = {"limit": PAGE_ITEMS}
+        while True:
+            page = (yield Request.read("workflows", workflow, query=query)).document
+            dead += [task["id"] for task in page["graph"]["tasks"] if task["state"] == "dead"]
+            if not page.get("next_page_token"):
+                return dead
+            query["page_token"] = page["next_page_token"]
+
+
+class Clock:
+    """The time that is left for a wait."""
+
+    def __init__(self, timeout: Duration | None, subject: str) -> None:
+        limit = None if timeout == math.inf else milliseconds(timeout)
+        self._deadline = math.inf if limit is None else time.monotonic() + limit / 1000
+        self._subject = subject
+        self._delay = CHECK_DELAY_FIRST
+
+    def left(self) -> float:
+        """Returns the seconds until the timeout, rounded so that a whole second stays whole."""
+        return max(round(self._deadline - time.monotonic(), 2), 0.0)
+
+    def next_pause(self, state: str) -> float:
+        """Returns the seconds until the next check, or raises TimeoutError."""
+        if time.monotonic() >= self._deadline:
+            raise TimeoutError(f"{self._subject} has not finished in time: it is {state}")
+        pause, self._delay = self._delay, min(self._delay * 2, CHECK_DELAY_MAX)
+        return min(pause, self.left() + 0.005)
+
+
+def unless_wrong_state(request: Request) -> Operation[bool]:
+    """Sends a write. Returns False if the state of its task does not allow it."""
+    try:
+        yield request
+    except RequestRejected as error:
+        if error.code != "wrong_state":
+            raise
+        return False
+    return True

@@ -1,0 +1,112 @@
+"""A declared function, and the decorator that declares it."""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+
+from ferry_queue.app.context import Context
+from ferry_queue.app.conversion import Signature
+from ferry_queue.app.job import Job
+from ferry_queue.app.options import Options, task_fields
+from ferry_queue.app.steps import Step
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack
+
+    from ferry_queue.app.app import App
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class TaskFunction(Generic[P, R]):
+    """A function that workers run. `P` are its parameters without the Context; `R` its result."""
+
+    def __init__(self, app: App, function: Callable[..., Any], name: str, options: Options) -> None:
+        functools.update_wrapper(self, function, updated=())
+        self.app = app
+        self.function = function
+        self.name = name
+        self.is_async = inspect.iscoroutinefunction(function)
+        # Read at first use, when the module has defined the classes that annotations name.
+        self.signature = functools.cache(lambda: Signature(name, function))
+        self._set_options(options)
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Calls the function here and now, without a queue."""
+        context = [Context.without_worker(self.name, self.queue)] * self.signature().has_context
+        result: R = self.function(*context, *args, **kwargs)
+        return result
+
+    def __repr__(self) -> str:
+        return f"<task {self.name}>"
+
+    def options(self, **options: Unpack[Options]) -> Self:
+        """Returns this task with other options, for the calls that are made through the copy."""
+        changed, earlier = copy.copy(self), self.settings.copy()
+        # Each of these pairs says one thing in two ways.
+        if "delay" in options or "run_at" in options:
+            earlier["delay"] = earlier["run_at"] = None
+        if (retry := options.get("retry")) and retry.attempts is not None:
+            earlier["max_attempts"] = None
+        changed._set_options({**earlier, **options})
+        return changed
+
+    def enqueue(self, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """Enqueues a call. Once this returns, the call is on disk on a majority of nodes.
+
+        Raises TypeError if the arguments do not match the function.
+        """
+        return self.step(*args, **kwargs).enqueue()
+
+    async def aenqueue(self, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """Enqueues a call like `enqueue`, from asyncio."""
+        return await self.step(*args, **kwargs).aenqueue()
+
+    def step(self, *args: P.args, **kwargs: P.kwargs) -> Step[R]:
+        """Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule."""
+        return Step(self, args, kwargs)
+
+    def _set_options(self, options: Options) -> None:
+        self.settings = options
+        self.queue = options.get("queue") or self.app.queue
+        self.fields = task_fields(options)
+
+
+class AsyncTaskFunction(TaskFunction[P, R]):
+    """A task whose function is a coroutine function. Only type checkers see this class."""
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:  # type: ignore[override]
+        """Calls the function here and now, without a queue."""
+        raise NotImplementedError
+
+
+class Decorator:
+    """Declares functions as tasks. With only options, it returns a decorator that has them."""
+
+    def __init__(self, declare: Callable[..., Any]) -> None:
+        self._declare = declare
+
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[Context, P], Coroutine[Any, Any, R]], /
+    ) -> AsyncTaskFunction[P, R]: ...
+    @overload
+    def __call__(self, function: Callable[Concatenate[Context, P], R], /) -> TaskFunction[P, R]: ...
+    @overload
+    def __call__(
+        self, function: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> AsyncTaskFunction[P, R]: ...
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> TaskFunction[P, R]: ...
+    @overload
+    def __call__(self, /, *, name: str | None = None, **options: Unpack[Options]) -> Decorator: ...
+    def __call__(self, function: Any = None, /, **options: Any) -> Any:
+        """Declares a function. Its name is `name`, by default that of the function."""
+        if function is None:
+            return Decorator(functools.partial(self._declare, **options))
+        return self._declare(function, **options)

@@ -1,0 +1,1 @@
+"""The command `ferry-worker`, which runs the tasks of an application."""

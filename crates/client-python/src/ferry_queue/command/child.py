@@ -1,0 +1,12 @@
+"""The program of a process that runs tasks for `ferry-worker --mode processes`."""
+
+import sys
+
+from ferry_queue.app.handler import AppHandler
+from ferry_queue.command.loading import load
+from ferry_queue.running.child import end_with_parent, serve
+
+if __name__ == "__main__":
+    path, log_level, connection, lifeline = sys.argv[1:]
+    end_with_parent(int(lifeline))
+    serve(AppHandler(load(path, log_level)), int(connection))

@@ -1,0 +1,173 @@
+"""Reads the arguments of `ferry-worker`, and runs its worker until a signal stops it."""
+
+from __future__ import annotations
+
+import argparse
+import dataclasses
+import logging
+import math
+import os
+import sys
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from ferry_queue.command.loading import AppNotFound, load, set_up_log
+from ferry_queue.command.reload import IS_WATCHED, run_and_reload
+from ferry_queue.command.service import Service, Settings
+from ferry_queue.errors import FerryError
+from ferry_queue.running.processes import ChildFailed
+from ferry_queue.shutdown import stop_on_signals
+
+SLOTS_MAX = 1_000
+# Seconds that running tasks have to finish, without and with `--reload`.
+GRACE = 25.0
+RELOAD_GRACE = 1.0
+EPILOG = """\
+examples:
+  ferry-worker tasks                       serve all queues of `app` in tasks.py
+  ferry-worker shop.tasks:jobs --reload    restart when the code changes
+  ferry-worker tasks --mode processes --queue images --resource gpu=2
+
+FERRY_SERVER names the nodes of the cluster; the default is those of `ferry dev`.
+The first Ctrl-C or SIGTERM finishes the running tasks; the second returns them to their queues."""
+
+log = logging.getLogger("ferry_queue.worker")
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Runs the command, and returns its exit code."""
+    arguments = sys.argv[1:] if arguments is None else arguments
+    options = parser().parse_args(arguments)
+    if options.reload and not os.environ.pop(IS_WATCHED, None):
+        set_up_log(options.log_level)
+        run_and_reload([sys.executable, "-m", "ferry_queue", *arguments])
+        return 0
+    grace = options.grace
+    if grace is None:
+        grace = RELOAD_GRACE if options.reload else GRACE
+    try:
+        app = load(options.path, options.log_level)
+    except AppNotFound as error:
+        return fail(error)
+    try:
+        service = Service(app, settings_from(options))
+        stop_on_signals(service.ended, service.stop, grace)
+        service.ended.result()
+    except (FerryError, ChildFailed, OSError, ValueError) as error:
+        return fail(error)
+    log.info("the worker has stopped")
+    return 0
+
+
+def fail(error: Exception) -> int:
+    """Prints an error that needs no traceback, and returns the exit code."""
+    print(f"ferry-worker: {error}", file=sys.stderr)
+    return 1
+
+
+def settings_from(options: argparse.Namespace) -> Settings:
+    """Returns the settings of the worker."""
+    cores = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
+    slots = options.slots or {"threads": 10, "asyncio": 100, "processes": cores}[options.mode]
+    given = {**vars(options), "slots": slots}
+    given.update(resources=dict(options.resources), labels=dict(options.labels))
+    names = (field.name for field in dataclasses.fields(Settings))
+    return Settings(**{name: given[name] for name in names if given[name] is not None})
+
+
+def parser() -> argparse.ArgumentParser:
+    """Returns the parser of the arguments."""
+    result = argparse.ArgumentParser(
+        prog="ferry-worker",
+        usage="%(prog)s APP [OPTIONS]",
+        description="Run the tasks of a ferry_queue.App.",
+        epilog=EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        # A later flag could make an abbreviation ambiguous.
+        allow_abbrev=False,
+    )
+    add = result.add_argument
+    add("path", metavar="APP", help="MODULE:ATTRIBUTE, or MODULE if the attribute is `app`")
+    add(
+        "--mode",
+        choices=["threads", "asyncio", "processes"],
+        default="threads",
+        help="where functions run; only processes can be stopped (default: threads)",
+    )
+    add(
+        "--slots",
+        type=number(int, 1, SLOTS_MAX),
+        metavar="N",
+        help="tasks at a time (default: 10 threads, 100 with asyncio, or a process per core)",
+    )
+    add(
+        "--queue",
+        dest="queues",
+        action="extend",
+        type=lambda text: text.split(","),
+        metavar="NAME",
+        help="serve only this queue; can be repeated (default: all of the application)",
+    )
+    add("--reload", action="store_true", help="restart when a Python file in this folder changes")
+    add("--drain", action="store_true", help="stop when no task is ready or running")
+    add("--name", help="a name that no other running worker has (default: host and process)")
+    for flag, kind, form, text in (
+        ("resource", int, "NAME=N", "a resource that tasks share, such as gpu=2"),
+        ("label", str, "NAME=VALUE", "a label that tasks can select, such as zone=a"),
+    ):
+        many: dict[str, Any] = {"dest": f"{flag}s", "action": "append", "default": []}
+        add(
+            f"--{flag}",
+            type=pair(kind, form),
+            metavar=form,
+            help=f"{text}; can be repeated",
+            **many,
+        )
+    add(
+        "--grace",
+        type=number(float, 0, math.inf),
+        metavar="SECONDS",
+        help=f"time for running tasks after a signal (default: {GRACE:g})",
+    )
+    add(
+        "--session",
+        type=number(float, 1, 600),
+        metavar="SECONDS",
+        help=f"time until others get the tasks if this worker dies (default: {Settings.session:g})",
+    )
+    add(
+        "--log-level",
+        type=str.lower,
+        choices=["debug", "info", "warning", "error"],
+        default="info",
+        help="info has a line for each task (default: info)",
+    )
+    return result
+
+
+def number(kind: Callable[[str], float], low: float, high: float) -> Callable[[str], float]:
+    """Returns the parser of a number in a range."""
+
+    def parse(text: str) -> float:
+        try:
+            if low <= kind(text) <= high:
+                return kind(text)
+        except ValueError:
+            pass
+        limits = f"from {low} to {high}" if high < math.inf else f"of at least {low}"
+        raise argparse.ArgumentTypeError(f"must be a number {limits}, not {text!r}")
+
+    return parse
+
+
+def pair(kind: Callable[[str], Any], form: str) -> Callable[[str], tuple[str, Any]]:
+    """Returns the parser of a name with a value."""
+
+    def parse(text: str) -> tuple[str, Any]:
+        try:
+            name, value = text.split("=", 1)
+            return name, kind(value)
+        except ValueError:
+            raise argparse.ArgumentTypeError(f"must be {form}, not {text!r}") from None
+
+    return parse

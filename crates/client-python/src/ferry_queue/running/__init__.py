@@ -1,0 +1,1 @@
+"""Calls the functions of tasks, in threads, coroutines or processes, and finds their outcomes."""

@@ -1,0 +1,82 @@
+"""An attempt at a task, and the interfaces of the code that runs it."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any, Protocol
+
+from ferry_queue.running.outcome import Outcome
+from ferry_queue.running.report import Report
+from ferry_queue.transport.documents import UNREADABLE, UNREADABLE_REASON
+
+
+class Attempt:
+    """A leased task, as its function and its worker share it."""
+
+    def __init__(self, task: dict[str, Any], report: Report) -> None:
+        self.task = task
+        self.report = report
+        # True once the outcome is no longer wanted.
+        self.is_interrupted = False
+        # Stops the function, if that is possible.
+        self.on_interrupt: Callable[[], object] | None = None
+
+    def interrupt(self) -> None:
+        """Asks the function to stop."""
+        was_interrupted, self.is_interrupted = self.is_interrupted, True
+        if self.on_interrupt is not None and not was_interrupted:
+            self.on_interrupt()
+
+
+# The attempt whose function is running.
+current: ContextVar[Attempt | None] = ContextVar("ferry_attempt", default=None)
+
+
+class Handler(Protocol):
+    """Knows the functions of tasks."""
+
+    def is_async(self, task: dict[str, Any]) -> bool:
+        """Returns True if `call` is known not to block."""
+
+    def call(self, attempt: Attempt) -> Any:
+        """Calls the function of a task. Returns its result, or an awaitable for it."""
+
+    def succeeded(self, task: dict[str, Any], result: Any) -> Outcome:
+        """Returns the outcome for a result. Does not raise."""
+
+    def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
+        """Returns the outcome for an exception. Does not raise."""
+
+
+class Runner(Protocol):
+    """Runs attempts at the same time, for a worker on an event loop."""
+
+    # The number of attempts that can run at the moment.
+    slots: int
+    # Seconds that an interrupted function may need to end, if it can be stopped at all.
+    stop_time: float
+
+    async def open(self, on_more_slots: Callable[[], None]) -> None:
+        """Prepares the slots."""
+
+    def start(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
+        """Starts an attempt. Calls `done` once, on the loop, when its function has ended."""
+
+    async def aclose(self) -> None:
+        """Frees the slots, without waiting for functions."""
+
+
+def decode_payload(task: dict[str, Any]) -> Any:
+    """Returns the payload of a task: a JSON value, bytes or `UNREADABLE`."""
+    if "payload_base64" in task:
+        return base64.b64decode(task["payload_base64"])
+    return task.get("payload")
+
+
+def unreadable_outcome(task: dict[str, Any]) -> Outcome | None:
+    """Returns the outcome of a task whose payload Python cannot decode, or else None."""
+    if task.get("payload") is not UNREADABLE:
+        return None
+    return Outcome.failed(f"cannot read the payload: {UNREADABLE_REASON}", dead=True)

@@ -1,0 +1,103 @@
+"""The loop of a child process of `processes.py`. Functions run in its main thread."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import fcntl
+import json
+import os
+import signal
+import socket
+import sys
+import threading
+from typing import Any
+
+from ferry_queue.running.attempt import Attempt, Handler, current
+from ferry_queue.running.outcome import Outcome
+from ferry_queue.running.report import Report
+from ferry_queue.running.threads import call, complete
+
+
+class Parent(Report):
+    """The connection to the parent, which also receives the reports of functions."""
+
+    def __init__(self, descriptor: int) -> None:
+        os.set_inheritable(descriptor, False)
+        self._socket = socket.socket(fileno=descriptor)
+        self._lock = threading.Lock()
+        self._process = os.getpid()
+        self.tasks = map(json.loads, self._socket.makefile("rb"))
+
+    def send(self, message: dict[str, Any]) -> None:
+        """Sends a message, unless a function has forked this process."""
+        if os.getpid() == self._process:
+            with self._lock:
+                self._socket.sendall(json.dumps(message).encode() + b"\n")
+
+    def set_progress(self, progress: Any) -> None:
+        """Passes the progress on."""
+        self.send({"progress": progress})
+
+    def add_line(self, line: str) -> None:
+        """Passes a line of the log on."""
+        self.send({"line": line[:10_000]})
+
+
+def end_with_parent(lifeline: int) -> None:
+    """Makes Linux kill this process group when the other end of a pipe is closed."""
+    os.set_inheritable(lifeline, False)
+    if sys.platform == "linux":
+        fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpgrp())
+        fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
+    # systemd sends this signal to all processes of a service. The parent decides when tasks end.
+    signal.signal(signal.SIGTERM, lambda *_: None)
+    # Children of functions must obey it, for example those of a `multiprocessing.Pool`.
+    os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
+
+
+def serve(handler: Handler, descriptor: int) -> None:
+    """Runs the tasks that the parent sends, until one of them is interrupted."""
+    parent, process = Parent(descriptor), os.getpid()
+    loop = asyncio.new_event_loop()
+    parent.send({})
+    for task in parent.tasks:
+        attempt = Attempt(task, parent)
+        outcome = contextvars.copy_context().run(run, handler, attempt, loop)
+        # The parent kills this process without warning once it is idle.
+        for stream in (sys.stdout, sys.stderr):
+            with contextlib.suppress(Exception):
+                stream.flush()
+        if attempt.is_interrupted or os.getpid() != process:
+            os._exit(1)
+        result = outcome.result.decode()
+        parent.send({"action": outcome.action, "fields": outcome.fields, "result": result})
+
+
+def run(handler: Handler, attempt: Attempt, loop: asyncio.AbstractEventLoop) -> Outcome:
+    """Runs an attempt. SIGINT cancels its coroutine, or else raises KeyboardInterrupt."""
+
+    def interrupt(*_: object) -> None:
+        attempt.interrupt()
+        if attempt.on_interrupt is None:
+            raise KeyboardInterrupt
+
+    current.set(attempt)
+    signal.signal(signal.SIGINT, interrupt)
+    ended = call(handler, attempt)
+    if type(ended) is Outcome:
+        return ended
+    outcomes: list[Outcome] = []
+
+    async def finish(pending: Any) -> None:
+        outcomes.append(await complete(handler, attempt, pending))
+
+    asyncio.set_event_loop(loop)
+    finishing = loop.create_task(finish(ended))
+    while not finishing.done():
+        # Tasks that the function has started pass these exceptions to the loop as well.
+        with contextlib.suppress(asyncio.CancelledError, KeyboardInterrupt, SystemExit):
+            loop.run_until_complete(finishing)
+    return outcomes[0]

@@ -1,0 +1,201 @@
+"""Turns an exception into the error of a task, and back. Neither direction can fail.
+
+An error is a line that describes the exception, its traceback, and a line of JSON from which the
+producer rebuilds it. `encode_error` has the traceback inside the JSON, where earlier releases of
+the scheduler and the executor expect it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import sys
+import traceback
+from collections.abc import Iterator
+from typing import Any
+
+from ferry_queue.errors import RemoteTraceback, TaskFailed
+from ferry_queue.transport.documents import encode, encode_strictly, repair
+
+# Nodes truncate longer errors, which would make the JSON invalid.
+ERROR_BYTES_MAX = 4_096
+# Limit for each of the message, the arguments and the attributes of an exception.
+PART_BYTES_MAX = 800
+SUMMARY_BYTES_MAX = 200
+
+
+def format_error(error: BaseException) -> str:
+    """Returns an exception as a line, an ordinary traceback, and a line of JSON."""
+    fields = fields_of(error)
+    if fields["args"] == [fields["message"]]:
+        del fields["message"]
+    first, last = summary_of(error), encode(fields).decode()
+    # The last frames are the most useful ones.
+    text = traceback_of(error)
+    shortened = keep_end(text, ERROR_BYTES_MAX - len(f"{first}\n...\n{last}".encode()))
+    if shortened != text:
+        shortened = "...\n" + (shortened.partition("\n")[2] or shortened)
+    return f"{first}\n{shortened}{last}"
+
+
+def encode_error(error: BaseException) -> str:
+    """Returns a line that describes an exception, then the exception as JSON."""
+    first, fields = summary_of(error), {**fields_of(error), "traceback": ""}
+    bytes_left = ERROR_BYTES_MAX - len(encode(fields)) - len(f"{first}\n".encode())
+    fields["traceback"] = keep_end(frames_of(error), bytes_left)
+    return f"{first}\n{encode(fields).decode()}"
+
+
+def summary_of(error: BaseException) -> str:
+    """Returns the type and the message of an exception on one line."""
+    line = f"{repair(type(error).__qualname__)}: {message_of(error)}"
+    return keep_start(" ".join(line.split()), SUMMARY_BYTES_MAX).removesuffix(":")
+
+
+def message_of(error: BaseException) -> str:
+    """Returns the text of an exception, shortened."""
+    try:
+        return keep_start(repair(str(error)[:PART_BYTES_MAX]), PART_BYTES_MAX)
+    except BaseException:
+        return "<exception str() failed>"
+
+
+def traceback_of(error: BaseException) -> str:
+    """Returns the traceback as Python prints it, with the causes, but with short lines."""
+    try:
+        parts = traceback.format_exception(error)
+    except BaseException:
+        parts = [frames_of(error), f"{summary_of(error)}\n"]
+    shortened = (part if len(part) < 1_000 else f"{part[:PART_BYTES_MAX]}...\n" for part in parts)
+    return repair("".join(shortened))
+
+
+def frames_of(error: BaseException) -> str:
+    """Returns the frames of a traceback."""
+    try:
+        return repair("".join(traceback.format_tb(error.__traceback__)))
+    except BaseException:
+        return ""
+
+
+def hide_own_frames(error: BaseException) -> None:
+    """Removes the frames of this package from the top of a traceback."""
+    with contextlib.suppress(BaseException):
+        frames = error.__traceback__
+        while frames and frames.tb_frame.f_globals.get("__name__", "").startswith("ferry_queue."):
+            frames = frames.tb_next
+        BaseException.with_traceback(error, frames)
+
+
+def fields_of(error: BaseException) -> dict[str, Any]:
+    """Returns the type and the message of an exception, and those of its values that are JSON."""
+    kind, message = type(error), message_of(error)
+    name = keep_start(repair(f"{kind.__module__}:{kind.__qualname__}"), SUMMARY_BYTES_MAX)
+    fields: dict[str, Any] = {"exception": name, "args": [message], "message": message}
+    with contextlib.suppress(BaseException):
+        # Unlike `args`, this includes the file name of an OSError.
+        _, args, *state = builtin_base(kind).__reduce__(error)
+        if fits(args):
+            fields["args"] = list(args)
+        attributes: dict[str, Any] = {}
+        for key, value in (state[0] if state else {}).items():
+            if not key.startswith("__") and fits({**attributes, key: value}):
+                attributes[key] = value
+        if attributes:
+            fields["attributes"] = attributes
+    # A copy, because another thread may change the values.
+    try:
+        copy: dict[str, Any] = json.loads(encode(fields))
+    except BaseException:
+        copy = {"exception": name, "args": [message], "message": message}
+    return copy
+
+
+def fits(value: Any) -> bool:
+    """Returns True for a JSON value that is small enough for a part of an error."""
+    try:
+        return len(encode_strictly(value)) <= PART_BYTES_MAX
+    except Exception:
+        return False
+
+
+def keep_start(text: str, bytes_max: int) -> str:
+    """Shortens a string until its JSON encoding fits."""
+    text = text[: max(bytes_max, 0)]
+    while text and len(encode(text)) > bytes_max:
+        text = text[: len(text) * 9 // 10]
+    return text
+
+
+def keep_end(text: str, bytes_max: int) -> str:
+    """Shortens a string like `keep_start`, but from its start."""
+    return keep_start(text[::-1], bytes_max)[::-1]
+
+
+def builtin_base(kind: type[BaseException]) -> Any:
+    """Returns the nearest base class that is an exception of Python itself."""
+    bases = (base for base in kind.__mro__ if issubclass(base, BaseException))
+    return next(base for base in bases if base.__module__ == "builtins")
+
+
+def decode_error(task: dict[str, Any]) -> BaseException:
+    """Returns the exception of a dead or expired task.
+
+    The result is a TaskFailed if the task did not fail in a Python worker, or if this process has
+    not imported the type of the exception.
+    """
+    text = task.get("last_error", "")
+    # Workers of release 0da5c6b0 write no line before the JSON.
+    readable, _, last = text.rpartition("\n")
+    try:
+        fields = json.loads(last)
+        name, args = str(fields["exception"]), list(fields["args"])
+        message = str(fields["message"] if "message" in fields else args[0])
+    except (ValueError, LookupError, TypeError, RecursionError):
+        return TaskFailed(f"task {task['id']} is {task['state']}: {text}".removesuffix(": "))
+    error = rebuild(find(name), args, fields.get("attributes"), message)
+    if error is None:
+        error = TaskFailed(f"{name}: {message}")
+    if "traceback" in fields:
+        remote = f"{fields['traceback']}{name}: {message}"
+    else:
+        remote = readable.partition("\n")[2] + "\n"
+    # The class may forbid assignments, as a frozen dataclass does.
+    BaseException.__setattr__(error, "__cause__", RemoteTraceback(remote))
+    return error
+
+
+def rebuild(kind: object, args: list[Any], attributes: Any, message: str) -> Exception | None:
+    """Returns an exception of a class, if possible with exactly the given message."""
+    if not (isinstance(kind, type) and issubclass(kind, Exception)):
+        return None
+    found = [(error, message_of(error)) for error in candidates(kind, args, attributes, message)]
+    same = (error for error, text in found if text == message)
+    similar = (error for error, text in found if message.strip("'")[:40] in text)
+    return next(same, next(similar, None))
+
+
+def candidates(
+    kind: type[Exception], args: list[Any], attributes: Any, message: str
+) -> Iterator[Exception]:
+    """Yields instances of a class. Its constructor may expect other arguments than `args`."""
+    for values in (args, [message]):
+        with contextlib.suppress(Exception):
+            base = builtin_base(kind)
+            error = base.__new__(kind, *values)
+            base.__init__(error, *values)
+            for key, value in (attributes or {}).items():
+                if not key.startswith("__"):
+                    BaseException.__setattr__(error, key, value)
+            yield error
+        with contextlib.suppress(Exception):
+            yield kind(*values)
+
+
+def find(name: str) -> object:
+    """Returns the object `module:name` of an imported module, or None."""
+    module, _, qualified = name.partition(":")
+    found: object = sys.modules.get(module)
+    for part in qualified.split("."):
+        found = getattr(found, part, None)
+    return found

@@ -1,0 +1,70 @@
+"""Decides how a lease is settled, whatever its function or block has returned or raised."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from ferry_queue.errors import NonRetryableError, Snooze
+from ferry_queue.running.exceptions import format_error, hide_own_frames, message_of
+from ferry_queue.transport.documents import encode_strictly, repair
+
+RESULT_BYTES_MAX = 1 << 20
+
+# Returns the error of a task for an exception.
+Describe = Callable[[BaseException], str]
+
+
+@dataclass
+class Outcome:
+    """The end of an attempt, as the HTTP API expects it."""
+
+    # `ack`, `nack` or `release`.
+    action: str
+    fields: dict[str, Any] = field(default_factory=dict)
+    # The JSON of the result, if there is one.
+    result: bytes = b""
+    # The exception of a failed attempt, if it was raised in this process.
+    error: BaseException | None = None
+
+    @classmethod
+    def of_result(cls, result: Any, describe: Describe = format_error) -> Outcome:
+        """Returns an ack. If the result cannot be stored, the task is dead instead."""
+        try:
+            encoded = b"" if result is None else encode_strictly(result)
+            if len(encoded) > RESULT_BYTES_MAX:
+                raise ValueError(f"it has {len(encoded):,} bytes as JSON, and the limit is 1 MiB")
+        except BaseException as error:
+            return cls.of_error(unusable_result(error), describe, retry=False)
+        return cls("ack", result=encoded)
+
+    @classmethod
+    def of_error(
+        cls, error: BaseException, describe: Describe = format_error, *, retry: bool = True
+    ) -> Outcome:
+        """Returns a nack, or a release for `Snooze`."""
+        hide_own_frames(error)
+        if issubclass(type(error), Snooze):
+            try:
+                return cls.released(error.seconds)  # type: ignore[attr-defined]
+            except Exception:
+                error, retry = ValueError(f"Snooze needs seconds: {message_of(error)}"), False
+        is_final = not retry or issubclass(type(error), NonRetryableError)
+        return cls("nack", {"error": describe(error), "dead": is_final}, error=error)
+
+    @classmethod
+    def failed(cls, text: str, *, dead: bool = False) -> Outcome:
+        """Returns a nack with a text."""
+        return cls("nack", {"error": repair(text), "dead": dead})
+
+    @classmethod
+    def released(cls, delay: float = 0) -> Outcome:
+        """Returns the task to its queue after `delay` seconds; the attempt does not count."""
+        return cls("release", {"delay_ms": round(max(delay, 0) * 1000)})
+
+
+def unusable_result(error: BaseException) -> Exception:
+    """Returns the exception for a result that could not be encoded."""
+    kind = TypeError if issubclass(type(error), TypeError) else ValueError
+    return kind(f"the result cannot be stored: {message_of(error)}")

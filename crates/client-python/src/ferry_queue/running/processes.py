@@ -1,0 +1,202 @@
+"""Runs each function in a child process, which can be stopped and whose crash harms no other task.
+
+A child runs one task after another. It is started like a new program, not forked, so it shares no
+connections or locks with its parent. They exchange lines of JSON; `child.py` is the other end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import logging
+import os
+import signal
+import socket
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from ferry_queue.running.attempt import Attempt
+from ferry_queue.running.outcome import Outcome
+from ferry_queue.transport.documents import repair
+
+# Seconds between the request to stop a function and SIGKILL.
+KILL_AFTER = 2.0
+# Seconds until another child is started after one has failed to start.
+RESTART_DELAY = 1.0
+LINE_BYTES_MAX = 16 << 20
+
+log = logging.getLogger("ferry_queue.worker")
+
+
+class ChildFailed(Exception):
+    """A child has ended before it was ready for tasks."""
+
+
+class Child(asyncio.Protocol):
+    """One child process, which leads its own process group."""
+
+    def __init__(self, on_idle: Callable[[Child], None]) -> None:
+        self.is_ready = False
+        self._on_idle = on_idle
+        self._running: tuple[Attempt, Callable[[Outcome], None]] | None = None
+        self._received = bytearray()
+        self._transport: asyncio.Transport
+        self._process: asyncio.subprocess.Process
+
+    async def run(self, command: Sequence[str], on_exit: Callable[[Child], None]) -> str:
+        """Starts the process, and waits until it has ended. Returns how it ended."""
+        loop = asyncio.get_running_loop()
+        own, other = socket.socketpair()
+        # The child ends when the kernel closes this pipe, however its parent has died.
+        lifeline, kept = os.pipe()
+        with own, other, os.fdopen(lifeline), os.fdopen(kept, "w"):
+            inherited = (other.fileno(), lifeline)
+            self._process = await asyncio.create_subprocess_exec(
+                *command,
+                *map(str, inherited),
+                stdin=asyncio.subprocess.DEVNULL,
+                pass_fds=inherited,
+                start_new_session=True,
+            )
+            try:
+                self._transport, _ = await loop.create_unix_connection(lambda: self, sock=own)
+                await self._process.wait()
+            finally:
+                on_exit(self)
+                self._signal(signal.SIGKILL)
+                with contextlib.suppress(AttributeError):
+                    self._transport.abort()
+                ending = describe_exit(await self._process.wait())
+        if self._running is not None:
+            self._finish(Outcome.failed(f"the process of the task {ending}"))
+        return ending
+
+    def start(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
+        """Sends a task to the idle child."""
+        self._running = attempt, done
+        attempt.on_interrupt = self._stop
+        self._transport.write(json.dumps(attempt.task).encode() + b"\n")
+
+    def data_received(self, data: bytes) -> None:
+        """Called by the event loop."""
+        self._received += data
+        if b"\n" not in data and len(self._received) < LINE_BYTES_MAX:
+            return
+        *lines, self._received = self._received.split(b"\n")
+        try:
+            for line in lines:
+                self._process_message(json.loads(line))
+            if not lines:
+                raise ValueError("the line is too long")
+        except (ValueError, LookupError, TypeError):
+            # The function has written to the connection.
+            self._signal(signal.SIGKILL)
+
+    def _process_message(self, message: dict[str, Any]) -> None:
+        if not self.is_ready:
+            self.is_ready = True
+            self._on_idle(self)
+        elif self._running is None or self._running[0].is_interrupted:
+            # An interrupted attempt ends with its process.
+            return
+        elif "progress" in message:
+            self._running[0].report.set_progress(message["progress"])
+        elif "line" in message:
+            self._running[0].report.add_line(message["line"])
+        else:
+            outcome = Outcome(message["action"], message["fields"], message["result"].encode())
+            self._on_idle(self)
+            self._finish(outcome)
+
+    def _finish(self, outcome: Outcome) -> None:
+        assert self._running is not None
+        (attempt, done), self._running = self._running, None
+        attempt.on_interrupt = None
+        done(outcome)
+
+    def _stop(self) -> None:
+        self._signal(signal.SIGINT)
+        asyncio.get_running_loop().call_later(KILL_AFTER, self._kill_if_running)
+
+    def _kill_if_running(self) -> None:
+        if self._process.returncode is None:
+            self._signal(signal.SIGKILL)
+
+    def _signal(self, number: int) -> None:
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._process.pid, number)
+
+
+class ProcessRunner:
+    """A runner with one child for each slot. A child that has ended is replaced."""
+
+    stop_time = KILL_AFTER + 0.5
+
+    def __init__(self, command: Sequence[str], slots: int) -> None:
+        """`command` calls `child.serve` with two more arguments."""
+        # The number of children that are ready for tasks, whether idle or busy.
+        self.slots = 0
+        self._command = command
+        self._size = slots
+        self._ready: set[Child] = set()
+        self._idle: list[Child] = []
+        self._keepers: list[asyncio.Task[None]] = []
+        self._opened = asyncio.get_running_loop().create_future()
+        self._on_more_slots: Callable[[], None] = lambda: None
+
+    async def open(self, on_more_slots: Callable[[], None]) -> None:
+        """Starts the children. Raises ChildFailed if one of them cannot start."""
+        self._on_more_slots = on_more_slots
+        self._keepers = [asyncio.create_task(self._keep_child()) for _ in range(self._size)]
+        await self._opened
+
+    def start(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
+        """Starts an attempt. Calls `done` once, when its function or its process has ended."""
+        self._idle.pop().start(attempt, done)
+
+    async def aclose(self) -> None:
+        """Kills the children."""
+        for keeper in self._keepers:
+            keeper.cancel()
+        await asyncio.gather(*self._keepers, return_exceptions=True)
+
+    async def _keep_child(self) -> None:
+        while True:
+            child = Child(self._on_idle)
+            try:
+                ending = await child.run(self._command, self._on_exit)
+            except OSError as error:
+                ending = f"could not be started: {repair(str(error))}"
+            if child.is_ready:
+                continue
+            if not self._opened.done():
+                self._opened.set_exception(ChildFailed(f"a process for tasks {ending}"))
+                return
+            log.error("a new process for tasks %s", ending)
+            await asyncio.sleep(RESTART_DELAY)
+
+    def _on_idle(self, child: Child) -> None:
+        self._idle.append(child)
+        if child not in self._ready:
+            self._ready.add(child)
+            self.slots = len(self._ready)
+            if self.slots == self._size and not self._opened.done():
+                self._opened.set_result(None)
+            self._on_more_slots()
+
+    def _on_exit(self, child: Child) -> None:
+        self._ready.discard(child)
+        self._idle = [other for other in self._idle if other is not child]
+        self.slots = len(self._ready)
+
+
+def describe_exit(status: int) -> str:
+    """Returns the end of a sentence about a process with an exit status."""
+    if status >= 0:
+        return f"exited with code {status}"
+    try:
+        name = signal.Signals(-status).name
+    except ValueError:
+        name = f"signal {-status}"
+    return f"was killed by {name}" + ", perhaps for lack of memory" * (name == "SIGKILL")

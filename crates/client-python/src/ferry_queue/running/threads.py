@@ -1,0 +1,108 @@
+"""Runs functions in threads, and coroutines on an event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+from ferry_queue.running.attempt import Attempt, Handler, current
+from ferry_queue.running.outcome import Outcome
+from ferry_queue.threads import BackgroundLoop, DaemonThreads
+
+
+class ThreadRunner:
+    """A runner within the process. It cancels coroutines, but cannot stop other functions."""
+
+    stop_time = 0.2
+
+    def __init__(self, handler: Handler, slots: int, *, own_loop: bool = False) -> None:
+        """With `own_loop`, a coroutine that blocks cannot keep the worker from extending leases."""
+        self.slots = slots
+        self._handler = handler
+        self._loop = asyncio.get_running_loop()
+        self._background = BackgroundLoop("ferry-coroutines") if own_loop else None
+        self._coroutine_loop = self._background.loop if self._background else self._loop
+        self._threads = DaemonThreads("ferry-task")
+        # Event loops keep only weak references to their tasks.
+        self._coroutines: set[asyncio.Task[None]] = set()
+
+    async def open(self, on_more_slots: Callable[[], None]) -> None:
+        """Does nothing: threads start when they are needed."""
+
+    def start(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
+        """Starts an attempt. Calls `done` once, on the loop, when its function has ended."""
+        context = contextvars.copy_context()
+        context.run(current.set, attempt)
+        if not self._handler.is_async(attempt.task):
+            self._threads.submit(partial(context.run, self._call, attempt, done))
+        elif self._background is None:
+            context.run(self._start_coroutine, attempt, None, done)
+        else:
+            context.run(self._move_to_loop, attempt, None, done)
+
+    async def aclose(self) -> None:
+        """Ends the threads once they are idle."""
+        self._threads.shutdown()
+        if self._background is not None:
+            self._background.close()
+
+    def _call(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
+        ended = call(self._handler, attempt)
+        if type(ended) is Outcome:
+            self._deliver(done, ended)
+        else:
+            self._move_to_loop(attempt, ended, done)
+
+    def _deliver(self, done: Callable[[Outcome], None], outcome: Outcome) -> None:
+        # The worker and its loop may have ended before the function.
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(done, outcome, context=contextvars.Context())
+
+    def _move_to_loop(self, *arguments: Any) -> None:
+        with contextlib.suppress(RuntimeError):
+            self._coroutine_loop.call_soon_threadsafe(self._start_coroutine, *arguments)
+
+    def _start_coroutine(
+        self, attempt: Attempt, pending: Awaitable[Any] | None, done: Callable[[Outcome], None]
+    ) -> None:
+        async def run() -> None:
+            # Not the result of this task, which is lost if the function cancels itself.
+            self._deliver(done, await complete(self._handler, attempt, pending))
+
+        task = self._coroutine_loop.create_task(run())
+        self._coroutines.add(task)
+        task.add_done_callback(self._coroutines.discard)
+
+
+def call(handler: Handler, attempt: Attempt) -> Outcome | Awaitable[Any]:
+    """Calls the function of an attempt. Returns its outcome, or an awaitable for `complete`."""
+    try:
+        result = handler.call(attempt)
+        if inspect.isawaitable(result):
+            return result
+    except BaseException as error:
+        return handler.failed(attempt.task, error)
+    return handler.succeeded(attempt.task, result)
+
+
+async def complete(handler: Handler, attempt: Attempt, pending: Awaitable[Any] | None) -> Outcome:
+    """Awaits `pending`, or else calls the function of an attempt, and returns the outcome."""
+    task, loop = asyncio.current_task(), asyncio.get_running_loop()
+    assert task is not None
+    attempt.on_interrupt = partial(loop.call_soon_threadsafe, task.cancel)
+    if attempt.is_interrupted:
+        task.cancel()
+    try:
+        result = handler.call(attempt) if pending is None else pending
+        while inspect.isawaitable(result):
+            result = await result
+    except BaseException as error:
+        return handler.failed(attempt.task, error)
+    finally:
+        attempt.on_interrupt = None
+    return handler.succeeded(attempt.task, result)

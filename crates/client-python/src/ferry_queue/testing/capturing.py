@@ -1,0 +1,175 @@
+"""Records what an application enqueues, and runs it inline.
+
+It converts arguments and results as a worker does, and passes results on. It knows none of the
+cluster's rules: no delays, retries, priorities, keys or limits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import contextvars
+import inspect
+import json
+from collections import deque
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timezone
+from typing import Any, TypeVar
+
+from ferry_queue.app import App, Step
+from ferry_queue.app.handler import AppHandler
+from ferry_queue.app.producer import Producer
+from ferry_queue.app.steps import Plan
+from ferry_queue.errors import JobNotFound
+from ferry_queue.options import Duration
+from ferry_queue.running.attempt import Attempt, current
+from ferry_queue.running.exceptions import format_error
+from ferry_queue.running.report import Report
+from ferry_queue.transport.cluster import Cluster, Operation
+
+T = TypeVar("T")
+
+# More jobs in one `run` are taken for a task that enqueues itself forever.
+JOBS_MAX = 100_000
+
+
+class Captured(list[Step[Any]]):
+    """The steps that were enqueued, in order. Each has a `task`, `args` and `kwargs`."""
+
+    def __init__(self, app: App) -> None:
+        self._app = app
+        self._handler = AppHandler(app)
+        self._tasks: dict[str, dict[str, Any]] = {}
+        self._waiting: deque[dict[str, Any]] = deque()
+
+    def run(self) -> None:
+        """Runs the jobs that have not run yet, and those that they enqueue, in order.
+
+        Functions run in this thread, so they see the test's transaction and mocks. An exception of
+        a function is raised here.
+        """
+        app, recorder = self._app, Recorder(self._app, self)
+        # Also after the block, so that no job of a test reaches a cluster.
+        earlier, app._producer = app._producer, recorder
+        try:
+            for _ in range(JOBS_MAX):
+                if not self._waiting:
+                    return
+                contextvars.copy_context().run(self._run, self._waiting.popleft())
+        finally:
+            app._producer = earlier
+        raise RuntimeError(f"{JOBS_MAX:,} jobs have run, and they still enqueue more")
+
+    def _add(self, step: Step[Any], encoded: bytes, **fields: Any) -> dict[str, Any]:
+        number = len(self._tasks) + 1
+        task: dict[str, Any] = {"queue": step.task.queue, **json.loads(encoded), **fields}
+        task.update(id=f"captured-{number}", state="ready", attempt=0)
+        task["lease"] = {"id": task["id"], "token": number}
+        task["enqueued_at"] = datetime.now(timezone.utc).isoformat()
+        self._tasks[task["id"]] = task
+        self._waiting.append(task)
+        self.append(step)
+        return task
+
+    def _run(self, task: dict[str, Any]) -> None:
+        attempt = Attempt(task, Report())
+        current.set(attempt)
+        task.update(attempt=1, state="dead")
+        try:
+            result = self._handler.call(attempt)
+            if inspect.isawaitable(result):
+                result = wait_for(result)
+            outcome = self._handler.succeeded(task, result)
+            if outcome.error is not None:
+                raise outcome.error
+        except BaseException as error:
+            task["last_error"] = format_error(error)
+            raise
+        finally:
+            task.update(attempt.report.fields())
+        task.update(state="succeeded", result=json.loads(outcome.result or b"null"))
+
+
+class Recorder(Producer):
+    """A producer that sends no requests."""
+
+    def __init__(self, app: App, captured: Captured) -> None:
+        super().__init__(app.tasks, lambda: Cluster("http://captured.invalid"))
+        self._captured = captured
+
+    def enqueue(self, step: Step[Any]) -> Operation[str]:
+        """Records a step."""
+        return done(self._captured._add(step, step.encode())["id"])
+
+    def enqueue_many(self, steps: Sequence[Step[Any]]) -> Operation[list[str]]:
+        """Records steps."""
+        return done([self._captured._add(step, step.encode())["id"] for step in steps])
+
+    def submit(self, plan: Plan) -> Operation[tuple[str, list[str]]]:
+        """Records the steps of a workflow."""
+        workflow = f"captured-workflow-{len(self._captured._tasks) + 1}"
+        steps = zip(plan.steps, plan.tasks(), strict=True)
+        tasks = [self._captured._add(step, task, workflow=workflow) for step, task in steps]
+        return done((workflow, [tasks[position]["id"] for position in plan.last]))
+
+    def document(self, task_id: str, wait: int = 0) -> Operation[dict[str, Any]]:
+        """Returns a recorded task."""
+        if task_id not in self._captured._tasks:
+            detail = f"no job {task_id!r} was captured"
+            raise JobNotFound({"status": 404, "code": "task_not_found", "detail": detail})
+        return done(self._captured._tasks[task_id])
+
+    def wait(self, task_id: str, timeout: Duration | None) -> Operation[dict[str, Any]]:
+        """Returns a task that has run. Waiting would never end."""
+        task = yield from self.document(task_id)
+        if task["state"] == "ready":
+            raise TimeoutError(f"job {task_id} has not run: call run() of the capture first")
+        return task
+
+    def wait_for_workflow(self, workflow: str, timeout: Duration | None) -> Operation[None]:
+        """Does not wait. A job that has not run raises when its result is read."""
+        return done(None)
+
+    def results(self, *path: str) -> Iterator[dict[str, Any]]:
+        """Yields the tasks of a workflow, or of the workflow of a lease."""
+        tasks = self._captured._tasks
+        workflow = tasks[path[1]]["workflow"] if path[0] == "leases" else path[1]
+        return iter([task for task in tasks.values() if task.get("workflow") == workflow])
+
+    def cancel(self, task_id: str) -> Operation[bool]:
+        """Raises RuntimeError."""
+        raise RuntimeError("a captured job cannot be cancelled: test this with `ferry_node`")
+
+    def retry(self, task_id: str) -> Operation[bool]:
+        """Raises RuntimeError."""
+        raise RuntimeError("a captured job cannot be retried: test this with `ferry_node`")
+
+
+@contextlib.contextmanager
+def capture(app: App) -> Iterator[Captured]:
+    """Records what any thread enqueues during the block, instead of sending it to a cluster."""
+    captured = Captured(app)
+    real, app._producer = app._producer, Recorder(app, captured)
+    try:
+        yield captured
+    finally:
+        app._producer = real
+
+
+def done(result: T) -> Operation[T]:
+    """Returns an operation without requests."""
+    yield from ()
+    return result
+
+
+def wait_for(awaitable: Any) -> Any:
+    """Awaits on a new event loop: in this thread, unless the test runs a loop in it."""
+
+    async def complete() -> Any:
+        return await awaitable
+
+    if asyncio._get_running_loop() is None:
+        return asyncio.run(complete())
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        return thread.submit(contextvars.copy_context().run, asyncio.run, complete()).result()

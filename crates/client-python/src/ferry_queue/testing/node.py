@@ -1,0 +1,117 @@
+"""Starts a real node for a test, and a worker for its application."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import contextlib
+import os
+import random
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+from ferry_queue.app import App
+from ferry_queue.app.producer import Producer
+from ferry_queue.command.service import Service, Settings
+from ferry_queue.transport.cluster import Cluster
+
+# Below the range that the kernel uses for outgoing connections.
+PORTS = range(20_000, 29_000)
+# `ferry dev` also uses the port that is this much above its first one.
+PEER_PORT_OFFSET = 100
+# Number of starts, because another test process may take a port first.
+STARTS_MAX = 5
+TIMEOUT = 30.0
+
+
+class Node:
+    """A cluster of one node with a temporary data directory, until the end of its `with` block.
+
+    The program is `FERRY_BIN`, or else `ferry` on the PATH.
+    """
+
+    def __init__(self) -> None:
+        binary = shutil.which(os.environ.get("FERRY_BIN") or "ferry")
+        if binary is None:
+            raise FileNotFoundError("cannot find `ferry`: add it to the PATH, or set FERRY_BIN")
+        self.url = ""
+        self._cleanup = contextlib.ExitStack()
+        try:
+            folder = Path(self._cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ferry-")))
+            if not any(self._start(binary, folder / str(start)) for start in range(STARTS_MAX)):
+                raise RuntimeError(f"the node does not start:\n{(folder / '0.log').read_text()}")
+        except BaseException:
+            self.close()
+            raise
+
+    def connect(self, app: App) -> None:
+        """Makes an application use this node until it is closed."""
+        self._cleanup.callback(setattr, app, "_producer", app._producer)
+        cluster = Cluster(self.url)
+        # The node would reject a key in the environment, which belongs to another cluster.
+        cluster.api_key.secret = ""
+        app._producer = Producer(app.tasks, lambda: cluster)
+
+    def serve(self, app: App, *, slots: int = 10) -> None:
+        """Connects an application, and runs its tasks and schedules in threads of this process."""
+        self.connect(app)
+        app._load()
+        service = Service(app, Settings(slots=slots))
+        self._cleanup.callback(concurrent.futures.wait, [service.ended], TIMEOUT)
+        self._cleanup.callback(service.stop, 0)
+        events = [service.started, service.ended]
+        concurrent.futures.wait(events, TIMEOUT, concurrent.futures.FIRST_COMPLETED)
+        (service.ended if service.ended.done() else service.started).result(0)
+
+    def close(self) -> None:
+        """Stops the workers and the node, and deletes its data."""
+        self._cleanup.close()
+
+    def __enter__(self) -> Node:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _start(self, binary: str, folder: Path) -> bool:
+        """Returns True once the node is the leader, or False if it ends."""
+        port, log = free_port(), folder.with_suffix(".log")
+        command = [binary, "dev", "--nodes=1", f"--http-port={port}", f"--data-dir={folder}"]
+        # Variables such as FERRY_API_KEY are meant for another cluster.
+        environment = {key: it for key, it in os.environ.items() if not key.startswith("FERRY_")}
+        with log.open("wb") as output:
+            process = subprocess.Popen(command, stdout=output, stderr=output, env=environment)
+        self._cleanup.callback(stop, process)
+        deadline = time.monotonic() + TIMEOUT
+        while b"is the leader" not in log.read_bytes():
+            if process.poll() is not None or b"exited" in log.read_bytes():
+                return False
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"the node does not start:\n{log.read_text()}")
+            time.sleep(0.005)
+        self.url = f"http://127.0.0.1:{port}"
+        return True
+
+
+def stop(process: subprocess.Popen[bytes]) -> None:
+    """Stops `ferry dev` and its node."""
+    process.send_signal(signal.SIGINT)
+    try:
+        process.wait(TIMEOUT)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()
+
+
+def free_port() -> int:
+    """Returns a port for `ferry dev`. Tests may have seeded the module `random`."""
+    while True:
+        port = random.SystemRandom().choice(PORTS)
+        with contextlib.suppress(OSError), socket.socket() as http, socket.socket() as peer:
+            http.bind(("127.0.0.1", port))
+            peer.bind(("127.0.0.1", port + PEER_PORT_OFFSET))
+            return port

@@ -1,0 +1,212 @@
+"""Sends requests to a cluster and retries them on other nodes.
+
+1. Every write has an idempotency key, which its retries share, so it takes effect only once.
+2. If the cluster rejects a request, the error is raised at once. Other failures are retried on the
+   next node until the timeout, with a growing delay after each round.
+3. Requests go to the leader if it is among the known nodes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Generator, Iterable
+from os import PathLike
+from typing import Any, TypeVar
+
+from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown, RequestRejected
+from ferry_queue.transport.attempt import (
+    CONCLUSIVE,
+    RESPONSE_DELAY,
+    Answer,
+    AttemptFailed,
+    Request,
+    answer_from,
+    failure_from,
+)
+from ferry_queue.transport.credentials import ApiKey, Authority
+from ferry_queue.transport.http import Endpoint, Response
+from ferry_queue.transport.servers import Servers
+from ferry_queue.transport.sockets import Sockets
+
+T = TypeVar("T")
+
+# An operation that is written once for blocking calls and for asyncio. It yields requests, whose
+# answers or errors it receives, and seconds to sleep.
+Operation = Generator[Request | float, Any, T]
+
+# Delays between rounds of retries, in seconds.
+DELAY_FIRST = 0.05
+DELAY_MAX = 0.5
+# Time that one node has to answer before the next one is tried, in seconds.
+NODE_TIMEOUT = 5.0
+# Time that a node has to tell its id, in seconds.
+PROBE_TIMEOUT = 1.0
+
+
+class Cluster:
+    """The nodes of a cluster and the credentials for them. Its calls block, and are thread-safe."""
+
+    def __init__(
+        self,
+        servers: str | Iterable[str] | None = None,
+        *,
+        api_key: str | None = None,
+        authority: str | PathLike[str] | None = None,
+        timeout: float = 30.0,
+    ) -> None:
+        """`timeout` limits all attempts of a request together, in seconds."""
+        self.servers = Servers(servers)
+        self.timeout = timeout
+        self.api_key = ApiKey(api_key)
+        self.authority = Authority(authority)
+        self.endpoints = {url: Endpoint(url) for url in self.servers.urls}
+        self._sockets = {url: Sockets(at, self.authority) for url, at in self.endpoints.items()}
+        # The id of the node that processed the last write.
+        self._leader: bytes | None = None
+
+    def send(self, request: Request) -> Answer:
+        """Sends a request until a node answers it."""
+        retries = Retries(self, request)
+        while True:
+            try:
+                return retries.answered(self._attempt(retries.url, request, retries.limit()))
+            except (AttemptFailed, RequestRejected) as error:
+                pause = retries.failed(error)
+            time.sleep(pause)
+
+    def run(self, operation: Operation[T]) -> T:
+        """Runs an operation and returns its result."""
+        try:
+            step = next(operation)
+            while True:
+                if not isinstance(step, Request):
+                    time.sleep(step)
+                    step = next(operation)
+                    continue
+                try:
+                    answer = self.send(step)
+                except FerryError as error:
+                    step = operation.throw(error)
+                else:
+                    step = operation.send(answer)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+
+    def message(self, url: str, request: Request, limit: float) -> bytes:
+        """Returns the bytes of an attempt with a time limit in seconds."""
+        headers = {**request.headers, "ferry-timeout-ms": str(max(int(limit * 1000), 1))}
+        if self.api_key.secret:
+            headers["authorization"] = f"Bearer {self.api_key.secret}"
+        if request.key is not None:
+            headers["idempotency-key"] = request.key
+        if request.content:
+            headers["content-type"] = "application/json"
+        return self.endpoints[url].message(request.method, request.path, headers, request.content)
+
+    def has_new_key(self, response: Response, sent: str) -> bool:
+        """Returns True if a node has rejected the API key `sent`, and there is a new one."""
+        return response.status in (401, 403) and self.api_key.was_replaced(sent)
+
+    def fail_over(self, index: int) -> None:
+        """Makes later requests try this node first, until the leader is found again."""
+        self.servers.prefer(index)
+        self._leader = None
+
+    def follow(self, leader: bytes | None) -> None:
+        """Looks for the URL of a new leader, in a thread, so that no call waits for a dead node."""
+        if leader is None or leader == self._leader or len(self.endpoints) == 1:
+            return
+        self._leader = leader
+        search = threading.Thread(
+            target=self._find, args=[leader], name="ferry-leader", daemon=True
+        )
+        # Python starts no threads while it exits.
+        with contextlib.suppress(RuntimeError):
+            search.start()
+
+    def close(self) -> None:
+        """Closes the idle connections of blocking calls."""
+        for sockets in self._sockets.values():
+            sockets.close()
+
+    def _find(self, leader: bytes) -> None:
+        first = self.servers.preferred
+        for index in range(first, first + len(self.servers.urls)):
+            url = self.servers.url(index)
+            probe = self.endpoints[url].message("GET", "/readyz", {"connection": "close"}, b"")
+            with contextlib.suppress(OSError):
+                sockets = Sockets(self.endpoints[url], self.authority)
+                response = sockets.exchange(probe, PROBE_TIMEOUT, PROBE_TIMEOUT)
+                if response.headers.get(b"ferry-node") == leader == self._leader:
+                    self.servers.prefer(index)
+                    return
+
+    def _attempt(self, url: str, request: Request, limit: float) -> Answer:
+        while True:
+            sent, message = self.api_key.secret, self.message(url, request, limit)
+            time_max = limit + RESPONSE_DELAY
+            try:
+                response = self._sockets[url].exchange(message, time_max, time_max + request.wait)
+            except OSError as error:
+                raise failure_from(error) from error
+            if not self.has_new_key(response, sent):
+                return answer_from(response)
+
+
+class Retries:
+    """Chooses the node and the time for each attempt of a request."""
+
+    def __init__(self, cluster: Cluster, request: Request) -> None:
+        self._cluster = cluster
+        self._request = request
+        self._deadline = time.monotonic() + cluster.timeout
+        self._delay = DELAY_FIRST
+        self._first = self._index = cluster.servers.preferred
+        self._maybe_written = False
+        # The last failure of each node.
+        self._causes: dict[str, str] = {}
+
+    @property
+    def url(self) -> str:
+        """The node for the next attempt."""
+        return self._cluster.servers.url(self._index)
+
+    def limit(self) -> float:
+        """Returns the time limit of the next attempt, in seconds."""
+        return min(max(self._deadline - time.monotonic(), 0.001), NODE_TIMEOUT)
+
+    def answered(self, answer: Answer) -> Answer:
+        """Remembers the node that has answered, and returns its answer."""
+        self._stay()
+        if self._request.key is not None:
+            self._cluster.follow(answer.node)
+        return answer
+
+    def failed(self, error: AttemptFailed | RequestRejected) -> float:
+        """Returns the seconds until the next attempt, or raises the error of the request."""
+        key, servers = self._request.key, self._cluster.servers
+        if isinstance(error, RequestRejected):
+            self._stay()
+            if key is not None and self._maybe_written and error.code not in CONCLUSIVE:
+                raise OutcomeUnknown(f"{self.url}: {error}", key) from error
+            raise error
+        self._maybe_written |= error.maybe_written
+        self._causes[self.url] = f"{self.url}: {error}"
+        self._index += 1
+        pause = error.retry_after
+        if (self._index - self._first) % len(servers.urls) == 0:
+            pause, self._delay = max(pause, self._delay), min(self._delay * 2, DELAY_MAX)
+        if time.monotonic() + pause < self._deadline:
+            return pause
+        cause = "; ".join(self._causes.values())
+        if key is not None and self._maybe_written:
+            raise OutcomeUnknown(cause, key) from None
+        hint = "; start a cluster with `ferry dev`, or set FERRY_SERVER"
+        raise ClusterUnavailable(cause + hint * servers.are_default) from None
+
+    def _stay(self) -> None:
+        if self._index != self._first:
+            self._cluster.fail_over(self._index)

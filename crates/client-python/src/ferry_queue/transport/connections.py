@@ -1,0 +1,162 @@
+"""Connections to one node for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncGenerator, AsyncIterator
+
+from ferry_queue.transport.credentials import Authority
+from ferry_queue.transport.http import (
+    IDLE_CONNECTIONS_MAX,
+    IDLE_TIME_MAX,
+    Endpoint,
+    NotConnected,
+    Response,
+)
+
+
+class Connection(asyncio.Protocol):
+    """A connection that sends one request at a time."""
+
+    def __init__(self) -> None:
+        self.response = Response()
+        self.used_at = 0.0
+        # Set once the connection is unusable.
+        self.error: OSError | None = None
+        self._transport: asyncio.Transport
+        self._changed = asyncio.Event()
+
+    def send(self, message: bytes) -> None:
+        """Sends a request, and starts a new response."""
+        self.response = Response()
+        self._transport.write(message)
+
+    async def receive(self, limit: float) -> None:
+        """Waits up to `limit` seconds for more of the response; raises OSError."""
+        if self.error is not None:
+            raise self.error
+        self._changed.clear()
+        timer = asyncio.get_running_loop().call_later(limit, self.close, TimeoutError("timed out"))
+        try:
+            await self._changed.wait()
+        finally:
+            timer.cancel()
+
+    async def lines(self, silence_max: float) -> AsyncIterator[bytes]:
+        """Yields the complete lines of the body. Only a line feed ends a line."""
+        rest = b""
+        while True:
+            *lines, rest = (rest + self.response.take_body()).split(b"\n")
+            for line in lines:
+                yield line.removesuffix(b"\r")
+            if lines:
+                # More may have arrived while the caller processed them.
+                continue
+            if self.response.is_complete:
+                return
+            await self.receive(silence_max)
+
+    def close(self, error: OSError | None = None) -> None:
+        """Closes the connection at once."""
+        self.error = self.error or error or ConnectionError("the connection was closed")
+        self._transport.abort()
+        self._changed.set()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Called by the event loop."""
+        self._transport = transport  # type: ignore[assignment]
+
+    def data_received(self, data: bytes) -> None:
+        """Called by the event loop."""
+        try:
+            if self.response.is_complete:
+                raise ConnectionError("the node wrote to an idle connection")
+            self.response.feed(data)
+        except ConnectionError as error:
+            self.close(error)
+        self._changed.set()
+
+    def connection_lost(self, error: Exception | None) -> None:
+        """Called by the event loop."""
+        if error is None and self.error is None and not self.response.is_complete:
+            with contextlib.suppress(ConnectionError):
+                self.response.feed(b"")
+        self.error = self.error or ConnectionError(str(error or "the node closed the connection"))
+        self._changed.set()
+
+
+class Connections:
+    """A pool of connections. They are closed with their event loop, so another can follow it."""
+
+    def __init__(self, endpoint: Endpoint, authority: Authority) -> None:
+        self._endpoint = endpoint
+        self._authority = authority
+        self._idle: list[Connection] = []
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._guard: AsyncGenerator[None, None] | None = None
+
+    async def exchange(self, message: bytes, connect_limit: float, limit: float) -> Response:
+        """Sends a request and returns its response; raises OSError. Limits are in seconds."""
+        connection = self._take_idle() or await self.connect(connect_limit)
+        deadline = time.monotonic() + limit
+        connection.send(message)
+        response = connection.response
+        try:
+            while not response.is_complete:
+                await connection.receive(deadline - time.monotonic())
+        finally:
+            if response.keeps_alive and len(self._idle) < IDLE_CONNECTIONS_MAX:
+                connection.used_at = time.monotonic()
+                self._idle.append(connection)
+            else:
+                connection.close()
+        return response
+
+    async def connect(self, limit: float) -> Connection:
+        """Opens a connection; raises NotConnected."""
+        loop = asyncio.get_running_loop()
+        if loop is not self._loop:
+            self._loop, self._idle = loop, []
+            self._guard = close_with_loop(self._idle)
+            await anext(self._guard)
+        tls = self._authority.context() if self._endpoint.is_tls else None
+        host, port = self._endpoint.host, self._endpoint.port
+        opening = loop.create_task(loop.create_connection(Connection, host, port, ssl=tls))
+        try:
+            # Before Python 3.12, `wait_for` can lose a cancellation.
+            if not (await asyncio.wait([opening], timeout=limit))[0]:
+                raise TimeoutError("timed out")
+            return opening.result()[1]
+        except BaseException as error:
+            if not (opening.cancel() or opening.cancelled() or opening.exception()):
+                opening.result()[1].close()
+            if isinstance(error, OSError):
+                raise NotConnected(str(error) or type(error).__name__) from error
+            raise
+
+    async def aclose(self) -> None:
+        """Closes the idle connections."""
+        if self._guard is not None and self._loop is asyncio.get_running_loop():
+            self._loop = None
+            await self._guard.aclose()
+
+    def _take_idle(self) -> Connection | None:
+        while self._idle and self._loop is asyncio.get_running_loop():
+            connection = self._idle.pop()
+            if connection.error is None and time.monotonic() - connection.used_at < IDLE_TIME_MAX:
+                return connection
+            connection.close()
+        return None
+
+
+async def close_with_loop(idle: list[Connection]) -> AsyncGenerator[None, None]:
+    """Closes connections at its end. `asyncio.run` ends all such generators before it returns."""
+    try:
+        yield
+    finally:
+        while idle:
+            idle.pop().close()
+        # Lets the event loop close the sockets.
+        await asyncio.sleep(0)

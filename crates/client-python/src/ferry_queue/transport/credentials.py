@@ -1,0 +1,71 @@
+"""The API key and the trusted authorities. Their files can be replaced while a program runs."""
+
+from __future__ import annotations
+
+import codecs
+import contextlib
+import os
+import re
+import ssl
+from os import PathLike
+from pathlib import Path
+
+
+class ApiKey:
+    """The secret that requests contain, by default the one in the environment."""
+
+    def __init__(self, api_key: str | None) -> None:
+        given = (api_key or os.environ.get("FERRY_API_KEY") or "").strip()
+        self._file = None if given else os.environ.get("FERRY_API_KEY_FILE")
+        # Empty if there is no key.
+        self.secret = given and checked(given, "`api_key`" if api_key else "FERRY_API_KEY")
+        if self._file:
+            self.secret = read_key(self._file)
+
+    def was_replaced(self, sent: str) -> bool:
+        """Reads the file again after a node has rejected `sent`. Returns True for a new key."""
+        if self._file:
+            # The file is empty for a moment while a command writes it.
+            with contextlib.suppress(OSError, ValueError):
+                self.secret = read_key(self._file)
+        return self.secret != sent
+
+
+def read_key(file: str) -> str:
+    """Returns the key in a file, which may begin with a byte order mark."""
+    content = Path(file).read_bytes()
+    is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    secret = content.decode("utf-16" if is_utf_16 else "utf-8-sig", errors="replace").strip()
+    if not secret:
+        raise ValueError(f"{file} contains no API key")
+    return checked(secret, file)
+
+
+def checked(secret: str, source: str) -> str:
+    """Returns a secret that fits into a header. The error does not contain the secret."""
+    secret = secret.removeprefix("\ufeff")
+    if not re.fullmatch(r"[ -~]+", secret):
+        raise ValueError(f"{source} must contain only the API key: one line, without comments")
+    return secret
+
+
+class Authority:
+    """The authorities that sign the certificates of nodes, by default those of the system."""
+
+    def __init__(self, path: str | PathLike[str] | None) -> None:
+        self._path = path or os.environ.get("FERRY_AUTHORITY") or None
+        self._context: ssl.SSLContext | None = None
+        if self._path:
+            try:
+                self._context = ssl.create_default_context(cafile=self._path)
+            except OSError as error:
+                raise ValueError(f"cannot load the authority in {self._path}: {error}") from error
+
+    def context(self) -> ssl.SSLContext:
+        """Returns the context for a new connection: the last one while the file is unusable."""
+        if self._path:
+            with contextlib.suppress(OSError):
+                self._context = ssl.create_default_context(cafile=self._path)
+        if self._context is None:
+            self._context = ssl.create_default_context()
+        return self._context

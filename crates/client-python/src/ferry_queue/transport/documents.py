@@ -1,0 +1,86 @@
+"""Encodes and decodes JSON. The cluster and Python each accept values that the other rejects."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+# Replaces a payload or a result that Python cannot decode.
+UNREADABLE = object()
+UNREADABLE_REASON = "it contains an integer with more digits than Python accepts"
+
+
+def encode(value: Any) -> bytes:
+    """Returns a value as JSON; raises TypeError or ValueError if it is not JSON-serializable.
+
+    Lone surrogates become escapes, which the cluster rejects.
+    """
+    return ENCODER.encode(value).encode(errors="backslashreplace")
+
+
+def encode_strictly(value: Any) -> bytes:
+    """Returns a value as JSON like `encode`, but raises ValueError for a lone surrogate."""
+    try:
+        return ENCODER.encode(value).encode()
+    except UnicodeEncodeError as error:
+        character = error.object[error.start]
+        raise ValueError(f"it contains {character!a}, which is not a Unicode character") from None
+
+
+def repair(text: str) -> str:
+    """Replaces lone surrogates, as in the names of some files, with their escapes."""
+    return str.encode(text, errors="backslashreplace").decode()
+
+
+def depth(value: Any) -> int:
+    """Returns the number of lists and dicts that are nested in each other."""
+    levels, values = 0, [value]
+    while containers := [item for item in values if isinstance(item, (dict, list))]:
+        levels += 1
+        values = [item for outer in containers for item in items_of(outer)]
+    return levels
+
+
+def decode(content: bytes) -> Any:
+    """Decodes a response. A payload or result that Python rejects becomes `UNREADABLE`."""
+    try:
+        return json.loads(content.decode())
+    except ValueError:
+        return json.loads(content.decode(), parse_int=parse_int, object_hook=mark_unreadable)
+
+
+def result_of(task: dict[str, Any]) -> Any:
+    """Returns the result in the document of a task; raises ValueError if it is unreadable."""
+    result = task.get("result")
+    if result is UNREADABLE:
+        raise ValueError(f"cannot read the result of task {task['id']}: {UNREADABLE_REASON}")
+    return result
+
+
+def parse_int(digits: str) -> object:
+    """Returns an integer, or `UNREADABLE` if it exceeds `sys.get_int_max_str_digits()`."""
+    try:
+        return int(digits)
+    except ValueError:
+        return UNREADABLE
+
+
+def mark_unreadable(document: dict[str, Any]) -> dict[str, Any]:
+    """Replaces the whole payload or result of a document if a part of it is unreadable."""
+    for name in ("payload", "result"):
+        if has_unreadable(document.get(name)):
+            document[name] = UNREADABLE
+    return document
+
+
+def has_unreadable(value: Any) -> bool:
+    """Returns True if a value is or contains `UNREADABLE`."""
+    return value is UNREADABLE or any(map(has_unreadable, items_of(value)))
+
+
+def items_of(value: Any) -> list[Any]:
+    """Returns the items of a list or the values of a dict, and nothing for other values."""
+    if isinstance(value, dict):
+        return list(value.values())
+    return value if isinstance(value, list) else []
