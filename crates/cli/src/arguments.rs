@@ -297,11 +297,20 @@ pub(crate) fn label(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Parses a duration such as `30s` or `5m`. Returns it in milliseconds.
+/// Parses a duration such as `30s` or `2d`. Returns it in milliseconds. A day has 24 hours.
 pub(crate) fn duration(text: &str) -> Result<u64, String> {
-    let duration: Option<jiff::SignedDuration> = text.parse().ok();
+    let with_days = || {
+        let span: jiff::Span = text.parse().ok()?;
+        span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()
+    };
+    // Spans allow fractions only of hours and smaller units.
+    let fraction_of_days = || {
+        let hours: jiff::SignedDuration = format!("{}h", text.strip_suffix('d')?).parse().ok()?;
+        hours.checked_mul(24).filter(|_| text.matches(char::is_alphabetic).count() == 1)
+    };
+    let duration = text.parse().ok().or_else(with_days).or_else(fraction_of_days);
     let millis = duration.and_then(|duration| u64::try_from(duration.as_millis()).ok());
-    millis.ok_or_else(|| "must be a duration, such as 30s, 5m or 2h".to_owned())
+    millis.ok_or_else(|| "must be a duration, such as 30s, 5m, 2h or 7d".to_owned())
 }
 
 /// Parses a duration, or a number of milliseconds. For options whose name ends with the unit.

@@ -2,6 +2,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use ferry_api::Secret;
+use ferry_types::encoding;
 use reqwest::header::HeaderValue;
 
 use crate::Error;
@@ -47,13 +48,16 @@ fn header(secret: &Secret) -> HeaderValue {
     value
 }
 
-/// Reads the secret of an API key from a file.
+/// Reads the secret of an API key from a file in UTF-8 or UTF-16.
 ///
 /// # Errors
 /// [`Error::Invalid`] if the file cannot be read or contains no API key.
 pub fn read_api_key(path: &Path) -> Result<Secret, Error> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
+    let text = std::fs::read(path).and_then(encoding::decode).map_err(|error| {
         Error::Invalid(format!("cannot read the API key in {}: {error}", path.display()))
     })?;
-    text.parse().map_err(|_| Error::Invalid(format!("{} contains no API key", path.display())))
+    text.parse().map_err(|rule| {
+        let advice = "the file must contain nothing else";
+        Error::Invalid(format!("{} contains no API key: {rule}, and {advice}", path.display()))
+    })
 }

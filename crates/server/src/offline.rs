@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use ferry_api::{
-    InvalidField, QueueDocument, StateCounts, TaskDocument, TaskFilter, WorkflowStatus,
+    InvalidField, NewWorkflow, QueueDocument, StateCounts, TaskDocument, TaskFilter, WorkflowStatus,
 };
 use ferry_core::{Direction, Feature, StateName, TaskView};
 use ferry_replica::Bootstrap;
@@ -14,6 +14,7 @@ use ferry_types::limits::{PAGE_DEFAULT, QUEUES_MAX};
 use ferry_types::{TaskId, Timestamp, WorkflowId};
 
 use crate::config::Config;
+use crate::response::ApiError;
 use crate::{request, translate};
 
 /// The format level that a cluster needs for an import.
@@ -37,6 +38,14 @@ impl Config {
 /// The payload is nested too deeply, or has an unpaired surrogate.
 pub fn check_payload(task: &TaskDocument) -> Result<(), InvalidField> {
     task.payload.as_deref().map_or(Ok(()), request::check_payload)
+}
+
+/// Parses a workflow as a node would.
+///
+/// # Errors
+/// The text is not a workflow. The message names the field and the position.
+pub fn parse_workflow(text: &str) -> Result<NewWorkflow, String> {
+    request::parse_json(text.as_bytes()).map_err(ApiError::into_detail)
 }
 
 /// Returns the number of tasks of a queue in each state.

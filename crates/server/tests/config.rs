@@ -110,6 +110,42 @@ fn a_missing_or_malformed_file_is_reported() {
     assert!(problems[0].detail.starts_with("line 2:"), "{problems:?}");
 }
 
+/// Loads a configuration that comes only from a file.
+fn load_file(bytes: impl AsRef<[u8]>) -> Result<Config, Vec<ConfigProblem>> {
+    let directory = tempfile::tempdir().expect("the directory can be created");
+    let file = directory.path().join("ferry.toml");
+    std::fs::write(&file, bytes).expect("the file can be written");
+    let source = ConfigSource { file: Some(file), flags: Vec::new() };
+    Config::load(&source, []).map_err(|problems| problems.0)
+}
+
+const WITH_TABLES: &str = "cluster = 'a'\nnode = 1\ndata_dir = '/dé'\n\
+                           [[members]]\nid = 1\nhttp = 'http://h:1'\npeer = 'p:2'\n";
+
+#[test]
+fn a_file_may_be_in_utf_16() {
+    let text = format!("\u{feff}{WITH_TABLES}");
+    let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(load_file(bytes).expect("the file is valid").data_dir, PathBuf::from("/dé"));
+}
+
+#[test]
+fn the_settings_of_an_unreadable_file_are_not_reported_as_missing() {
+    for bytes in [&b"cluster = '\xe9'"[..], b"cluster = = 1"] {
+        let problems = load_file(bytes).expect_err("the file is invalid");
+        assert!(problems.len() == 1 && problems[0].detail.contains("line 1"), "{problems:?}");
+    }
+}
+
+#[test]
+fn a_key_after_the_last_member_is_named() {
+    for (key, advice) in [("log", "move it above"), ("colour", "unknown key in members")] {
+        let problems = load_file(format!("{WITH_TABLES}{key} = 'x'")).expect_err("it is misplaced");
+        let [problem] = &problems[..] else { panic!("{problems:?}") };
+        assert!(problem.key == key && problem.detail.contains(advice), "{problem}");
+    }
+}
+
 #[test]
 fn a_node_needs_either_members_or_join() {
     let required = [("cluster", "a"), ("node", "4"), ("data_dir", "/d")];

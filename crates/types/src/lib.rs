@@ -7,6 +7,7 @@
 
 mod cluster;
 mod deprecated;
+pub mod encoding;
 pub mod limits;
 mod names;
 mod permission;

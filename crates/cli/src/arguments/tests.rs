@@ -28,7 +28,10 @@ fn times_have_a_unit_or_are_in_milliseconds() {
     {
         assert_eq!(millis(text), Ok(expected));
     }
-    assert!(["soon", "-5s", "5x", ""].iter().all(|text| millis(text).is_err()));
+    for (text, hours) in [("2d", 48), ("1d 12h", 36), ("1.5d", 36), ("1w", 168)] {
+        assert_eq!(millis(text), Ok(hours * 3_600_000), "{text}");
+    }
+    assert!(["soon", "-5s", "-2d", "1mo", "d", "5x", ""].iter().all(|text| millis(text).is_err()));
 }
 
 #[test]

@@ -50,18 +50,37 @@ struct NodeConfig<'a> {
     tls_key: &'a str,
     tls_authority: &'a str,
     operator_key_sha256: String,
-    #[serde(flatten)]
-    start: Start,
 }
 
-#[derive(Serialize)]
-#[serde(untagged)]
 enum Start {
     Found { members: Vec<Member> },
-    Join { http_advertise: String, peer_advertise: String, join: bool },
+    Join { http_advertise: String, peer_advertise: String },
 }
 
-#[derive(Serialize)]
+impl Start {
+    /// Returns the settings in TOML. The members are an inline list, because a setting that is
+    /// appended after a `[[members]]` table would belong to that table.
+    fn to_toml(&self) -> String {
+        let quoted = |text: &str| toml::Value::from(text).to_string();
+        match self {
+            Self::Found { members } => {
+                let line = |Member { id, http, peer }: &Member| {
+                    format!(
+                        "  {{ id = {id}, http = {}, peer = {} }},\n",
+                        quoted(http),
+                        quoted(peer)
+                    )
+                };
+                format!("members = [\n{}]\n", members.iter().map(line).collect::<String>())
+            }
+            Self::Join { http_advertise, peer_advertise } => {
+                let (http, peer) = (quoted(http_advertise), quoted(peer_advertise));
+                format!("http_advertise = {http}\npeer_advertise = {peer}\njoin = true\n")
+            }
+        }
+    }
+}
+
 struct Member {
     id: u32,
     http: String,
@@ -103,7 +122,7 @@ impl Cluster {
         cluster.create_authority(1)?;
         for node in &cluster.plan.nodes {
             let members = cluster.plan.nodes.iter().map(Node::member).collect();
-            cluster.create_node(node, Start::Found { members })?;
+            cluster.create_node(node, &Start::Found { members })?;
         }
         cluster.write_authorities()?;
         cluster.write_environment()?;
@@ -177,7 +196,7 @@ impl Cluster {
         }
         let node = Node { id: self.plan.last_id + 1, host };
         let (http_advertise, peer_advertise) = (node.host.url(), node.host.peer());
-        self.create_node(&node, Start::Join { http_advertise, peer_advertise, join: true })?;
+        self.create_node(&node, &Start::Join { http_advertise, peer_advertise })?;
         self.plan.last_id = node.id;
         self.plan.nodes.push(node.clone());
         self.write_authorities()?;
@@ -261,7 +280,7 @@ impl Cluster {
         self.save()
     }
 
-    fn create_node(&self, node: &Node, start: Start) -> Result<(), Failure> {
+    fn create_node(&self, node: &Node, start: &Start) -> Result<(), Failure> {
         let folder = self.node_folder(node);
         let (http_listen, peer_listen) = node.host.listen();
         // The files of a node on this machine need not be copied, so its data is next to them.
@@ -276,10 +295,10 @@ impl Cluster {
             tls_key: "key.pem",
             tls_authority: "authority.pem",
             operator_key_sha256: self.operator_keys(),
-            start,
         };
         let signed = self.sign(&node.host)?;
-        let text = format!("{CONFIG_HEAD}{}", toml::to_string(&config).expect(IS_TOML));
+        let settings = toml::to_string(&config).expect(IS_TOML);
+        let text = format!("{CONFIG_HEAD}{settings}{}", start.to_toml());
         create(&folder.join("ferry.toml"), Access::Public, &text)?;
         create(&folder.join("key.pem"), Access::Private, &signed.key)?;
         create(&folder.join("certificate.pem"), Access::Public, &signed.certificate)

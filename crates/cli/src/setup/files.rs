@@ -3,6 +3,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use ferry_types::encoding;
+
 use crate::failure::Failure;
 
 /// Patterns of a `.gitignore` for all private keys and secrets.
@@ -67,7 +69,7 @@ pub(super) fn hide_from_git(folder: &Path) -> Result<(), Failure> {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    fs::read_to_string(path).map_err(|error| cannot("read", path, &error))
+    fs::read(path).and_then(encoding::decode).map_err(|error| cannot("read", path, &error))
 }
 
 fn cannot(action: &str, path: &Path, error: &io::Error) -> Failure {

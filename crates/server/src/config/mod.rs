@@ -90,6 +90,10 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, ConfigProblems> {
         let mut values = Values::read(source, environment);
+        // Settings that seem to be missing may be in the file that cannot be read.
+        if let Some(problem) = values.problems.iter().find(|problem| problem.key == "file") {
+            return Err(ConfigProblems(vec![problem.clone()]));
+        }
         let cluster = values.cluster();
         values.check_times();
         let node = values.get_integer("node").map(NodeId::new);

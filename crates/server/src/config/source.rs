@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use ferry_types::{NodeAddress, NodeId};
+use ferry_types::{NodeAddress, NodeId, encoding};
 
 use super::keys::{ConfigKey, Fallback, KEYS, Kind};
 use super::protection::digests;
@@ -117,7 +117,7 @@ impl Values {
 
     fn file(&mut self, path: &Path) {
         let origin = path.display().to_string();
-        let text = match std::fs::read_to_string(path) {
+        let text = match std::fs::read(path).and_then(encoding::decode) {
             Ok(text) => text,
             Err(error) => return self.problem("file", &origin, format!("cannot be read: {error}")),
         };
@@ -129,14 +129,38 @@ impl Values {
                 return self.problem("file", &origin, detail);
             }
         };
-        for (name, value) in table {
+        for (name, mut value) in table {
             match ConfigKey::find(&name) {
                 None => self.unknown(&name, &origin),
                 Some(key) => {
+                    if matches!(key.kind, Kind::Members) {
+                        self.remove_stray_keys(&mut value, &origin);
+                    }
                     let value = from_toml(key, value).map(|value| value.relative_to(key, path));
                     self.set(key, value, &origin);
                 }
             }
+        }
+    }
+
+    /// Reports and removes the keys that members do not have. A setting at the end of a file belongs
+    /// to the last `[[members]]`.
+    fn remove_stray_keys(&mut self, members: &mut toml::Value, origin: &str) {
+        let members = members.as_array_mut().into_iter().flatten();
+        for member in members.filter_map(toml::Value::as_table_mut) {
+            member.retain(|name, _| {
+                if ["id", "http", "peer"].contains(&name) {
+                    return true;
+                }
+                let detail = match ConfigKey::find(name) {
+                    Some(_) => {
+                        "is inside a member; move it above `members` or the first [[members]]"
+                    }
+                    None => "unknown key in members; a member has id, http and peer",
+                };
+                self.problem(name, origin, detail);
+                false
+            });
         }
     }
 

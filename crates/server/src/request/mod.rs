@@ -38,6 +38,7 @@ use tokio::time::Instant;
 pub(crate) use body::{Body as ReceivedBody, BodyMemory, read as read_body};
 pub(crate) use caller::Caller;
 pub(crate) use forwarded_headers::{ForwardedByNode, ForwardedHeaders};
+pub(crate) use json::parse as parse_json;
 pub(crate) use key::{RequestKey, StoredKey};
 pub(crate) use page::Page;
 pub(crate) use path_param::PathParam;

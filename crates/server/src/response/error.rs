@@ -28,6 +28,10 @@ impl ApiError {
         InvalidField::new(field, detail).into()
     }
 
+    pub(crate) fn into_detail(self) -> String {
+        self.problem.detail
+    }
+
     /// A name or an id is not well-formed.
     pub(crate) fn invalid_name(field: &str, invalid: &Invalid) -> Self {
         Self::invalid(field, format!("must be {}", invalid.grammar))

@@ -1,10 +1,11 @@
 //! Reads the lines of an export, as editors and shells save it.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek};
 use std::path::Path;
 
 use ferry_server::offline::is_backup;
+use ferry_types::encoding::{Utf16, without_byte_order_mark};
 
 use super::lines::{self, Line};
 use crate::failure::Failure;
@@ -36,13 +37,9 @@ impl ExportFile {
             let advice = format!("make one with `ferry export --from {name}`");
             return Err(Failure::new(format!("{name} is a backup, not an export; {advice}")));
         }
-        let unit: Option<fn([u8; 2]) -> u16> = match first {
-            [0xff, 0xfe, ..] | [b'{', 0, ..] => Some(u16::from_le_bytes),
-            [0xfe, 0xff, ..] | [0, b'{', ..] => Some(u16::from_be_bytes),
-            _ => None,
-        };
-        if unit.is_some() || !is_file {
-            let copy = copy(input, unit).map_err(|error| {
+        let utf16 = Utf16::detect(first);
+        if utf16.is_some() || !is_file {
+            let copy = copy(input, utf16).map_err(|error| {
                 Failure::new(format!("cannot copy {name} to a temporary file: {error}"))
             });
             input = BufReader::new(copy?);
@@ -80,7 +77,7 @@ impl ExportFile {
 
     /// Returns the last line without a byte-order mark and surrounding white space.
     pub(super) fn text(&self) -> &[u8] {
-        self.text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.text).trim_ascii()
+        without_byte_order_mark(&self.text).trim_ascii()
     }
 
     /// Blames the last line.
@@ -116,20 +113,12 @@ impl ExportFile {
     }
 }
 
-/// Copies the input to a temporary file without a name. With `unit`, converts it from UTF-16.
-fn copy(mut input: BufReader<File>, unit: Option<fn([u8; 2]) -> u16>) -> io::Result<File> {
+/// Copies the input to a temporary file without a name, in UTF-8.
+fn copy(mut input: BufReader<File>, utf16: Option<Utf16>) -> io::Result<File> {
     let mut out = BufWriter::new(tempfile::tempfile()?);
-    match unit {
+    match utf16 {
         None => drop(io::copy(&mut input, &mut out)?),
-        Some(unit) => {
-            // After an error the copy ends early, and is rejected as incomplete.
-            let mut pair = [0; 2];
-            let units =
-                std::iter::from_fn(|| input.read_exact(&mut pair).ok().map(|()| unit(pair)));
-            for letter in char::decode_utf16(units) {
-                write!(out, "{}", letter.map_err(io::Error::other)?)?;
-            }
-        }
+        Some(order) => order.convert(input, &mut out)?,
     }
     let mut file = out.into_inner()?;
     file.rewind().map(|()| file)
