@@ -5,8 +5,8 @@ use ferry_api::PageQuery;
 use ferry_client::{Request, Response};
 use ferry_types::{Timestamp, limits};
 use schemars::JsonSchema;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use crate::document::{Document, fetch, indent};
 use crate::failure::Failure;
@@ -200,25 +200,6 @@ pub(crate) fn shorten(text: &str, characters_max: usize) -> String {
     text.chars().take(characters_max.saturating_sub(1)).chain(['…']).collect()
 }
 
-/// An exception in a Python worker, which is reported as JSON.
-#[derive(Deserialize)]
-struct Exception {
-    /// Module and name of the class: `builtins:ValueError`.
-    exception: String,
-    message: String,
-}
-
-/// Summarizes an error on one line: its last line, which is usually the most precise one. If that
-/// line is an exception in JSON, as Python workers report it, its name and message.
-pub(crate) fn error_summary(error: &str) -> String {
-    let last = error.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
-    if let Ok(Exception { exception, message }) = serde_json::from_str(last) {
-        let name = exception.rsplit([':', '.']).next().unwrap_or_default();
-        return format!("{name}: {}", message.split_whitespace().collect::<Vec<_>>().join(" "));
-    }
-    last.to_owned()
-}
-
 /// Formats an optional value as a cell, which is empty for `None`.
 pub(crate) fn cell(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
@@ -227,19 +208,6 @@ pub(crate) fn cell(value: Option<impl ToString>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn errors_are_summarized_on_one_line() {
-        let exception = r#"{"exception":"app.mail:Bounced","args":[],"message":"no\nmailbox"}"#;
-        for (error, expected) in [
-            (exception, "Bounced: no mailbox"),
-            (format!("Bounced: no mailbox\n{exception}").as_str(), "Bounced: no mailbox"),
-            ("exit code 1: Traceback\n  File x\nKeyError: 'to'\n\n", "KeyError: 'to'"),
-            ("", ""),
-        ] {
-            assert_eq!(error_summary(error), expected);
-        }
-    }
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {

@@ -44,6 +44,8 @@ pub enum Feature {
     Import,
     /// The state contains the time of the last backup.
     BackupTime,
+    /// The table of failures keeps status codes apart, and contains the latest error of each row.
+    FailureDetails,
     /// A workflow can have a name, keep its results, and wait for the retry of dead tasks.
     WorkflowOptions,
 }
@@ -65,6 +67,7 @@ impl Feature {
             | Self::WorkerOwners
             | Self::Import
             | Self::BackupTime
+            | Self::FailureDetails
             | Self::WorkflowOptions => 2,
         }
     }
@@ -87,6 +90,7 @@ impl fmt::Display for Feature {
             Self::WorkerOwners => "separating the workers of API keys",
             Self::Import => "importing tasks",
             Self::BackupTime => "recording the time of a backup",
+            Self::FailureDetails => "status codes and examples in the table of failures",
             Self::WorkflowOptions => "a workflow with options",
         })
     }

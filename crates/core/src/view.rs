@@ -42,8 +42,10 @@ impl Direction {
 pub struct FailureView {
     pub queue: QueueName,
     pub task_type: Option<String>,
-    /// First line of the errors. Words with digits are replaced by `#`.
+    /// First line of the errors. Words with digits, except status codes, are replaced by `#`.
     pub error: String,
+    /// First line of the latest error, if it is stored and differs from `error`.
+    pub last_error: Option<String>,
     pub count: u64,
     pub first_at: Timestamp,
     pub last_at: Timestamp,

@@ -18,7 +18,8 @@ use ferry_core::command::{
 use ferry_core::rejection::{Deferred, TableFull};
 use ferry_core::reply::{Refused, WorkflowView};
 use ferry_core::row::{
-    CountersRow, OldKeyRules, QueueRow, ReleasedLockRow, TaskRow, TimeOffset, WaitRow, WorkflowRow,
+    CountersRow, FailureRow, OldKeyRules, QueueRow, ReleasedLockRow, TaskRow, TimeOffset, WaitRow,
+    WorkflowRow,
 };
 use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal, Rejection};
 use prost::Message;
@@ -133,7 +134,9 @@ fn check_rows(golden: &mut Golden) {
     golden.check(("row-history", rows.events.history));
     golden.check(("row-events", rows.events.events));
     golden.check(("row-leaders", rows.events.leaders));
-    golden.check(("row-failure", rows.events.failure));
+    golden.check(("row-failure", rows.events.failure.clone()));
+    let failure = FailureRow { last_error: "l".into(), ..rows.events.failure };
+    golden.check(("row-failure-last-error", failure));
 }
 
 fn check_feature_rows(golden: &mut Golden) {

@@ -130,19 +130,9 @@ pub(crate) fn pretty(value: &Value) -> String {
     serde_json::to_string_pretty(value).unwrap_or_default()
 }
 
-/// Returns the most useful line of an error, shortened: the last one, or the exception that it
-/// describes.
+/// Returns the line that describes an error, shortened.
 pub(crate) fn error_line(error: &str) -> String {
-    let last = error.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
-    let exception = serde_json::from_str::<serde_json::Value>(last).ok();
-    let text = |field: &str| exception.as_ref()?[field].as_str().map(str::to_owned);
-    let line = match (text("exception"), text("message")) {
-        (Some(name), Some(message)) => {
-            format!("{}: {message}", name.rsplit([':', '.']).next().unwrap_or_default())
-        }
-        _ => last.to_owned(),
-    };
-    line.chars().take(ERROR_LENGTH_MAX).collect()
+    ferry_api::error_summary(error).chars().take(ERROR_LENGTH_MAX).collect()
 }
 
 #[cfg(test)]

@@ -52,6 +52,7 @@ impl Templates {
         environment.add_filter("duration", format::duration);
         environment.add_filter("encode", format::encode);
         environment.add_filter("error_line", format::error_line);
+        environment.add_filter("error_text", ferry_api::error_text);
         environment.add_filter("exact_duration", format::exact_duration);
         environment.add_filter("json", format::json);
         environment.add_filter("pretty", format::pretty);

@@ -41,9 +41,11 @@ pub struct FailureDocument {
     /// The type of the tasks, if they have one.
     #[serde(rename = "type")]
     pub task_type: Option<String>,
-    /// The first line of the errors, with `#` instead of numbers and ids. Empty if the workers
-    /// reported no error.
+    /// The first line of the errors, with `#` instead of numbers and ids. Status codes, as in
+    /// `HTTP 404` or `exit code 2`, are kept. Empty if the workers reported no error.
     pub error: String,
+    /// The first line of the latest error, if it differs from `error`.
+    pub last_error: Option<String>,
     /// The number of failed attempts.
     pub count: u64,
     /// The time of the first failure.

@@ -2,6 +2,7 @@
 //! events ([`TaskHistory`]).
 
 mod enqueue;
+mod error_text;
 mod failures;
 mod fields;
 mod filter;
@@ -21,6 +22,7 @@ use crate::InvalidField;
 use crate::json::Rfc3339;
 
 pub use enqueue::*;
+pub use error_text::*;
 pub use failures::*;
 pub use fields::*;
 pub use filter::*;

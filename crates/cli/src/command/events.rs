@@ -2,7 +2,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use clap::Args;
-use ferry_api::{EventChange, TaskChange};
+use ferry_api::{EventChange, TaskChange, error_summary};
 use ferry_client::Client;
 use ferry_types::QueueName;
 use serde::Deserialize;
@@ -80,7 +80,7 @@ async fn print(client: &Client, event: &RawValue, output: Output) -> Result<(), 
             // Fails if the task was deleted in the meantime.
             && let Ok(task) = client.task(change.task).timeout(ERROR_TIMEOUT).await
         {
-            error = output::error_summary(task.last_error.as_deref().unwrap_or_default());
+            error = error_summary(task.last_error.as_deref().unwrap_or_default());
         }
         let (task, attempt) = (change.task.to_string(), change.attempt.to_string());
         let (event, state) = (change.word("change"), change.word("state"));

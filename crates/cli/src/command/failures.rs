@@ -1,5 +1,5 @@
 use clap::Args;
-use ferry_api::{FailureDocument, FailuresQuery};
+use ferry_api::{FailureDocument, FailuresQuery, error_summary};
 use ferry_types::QueueName;
 
 use crate::arguments::Global;
@@ -41,7 +41,7 @@ fn table(failures: &[Document<FailureDocument>]) -> String {
             failure.count.to_string(),
             failure.queue.to_string(),
             cell(failure.task_type.as_ref()),
-            failure.error.clone(),
+            error_summary(failure.last_error.as_ref().unwrap_or(&failure.error)),
             failure.first_at.to_string(),
             failure.last_at.to_string(),
             failure.last_task.to_string(),

@@ -1,15 +1,17 @@
 mod tables;
 
+use std::io::{self, IsTerminal};
+
 use clap::{ArgGroup, Args, Subcommand};
 use ferry_api::{
     ChangeTaskRequest, ChangeTasksRequest, Code, TaskAction, TaskDocument, TaskFilter, TaskOrder,
-    TaskState, TasksQuery,
+    TaskState, TasksQuery, error_text,
 };
 use ferry_client::{Client, Request};
 use ferry_types::{QueueName, TaskId, Timestamp, WorkerName, limits};
 
 use crate::arguments::{self, Global};
-use crate::document::{Document, fetch};
+use crate::document::{Document, fetch, indent, to_json};
 use crate::failure::Failure;
 use crate::output;
 use crate::payload;
@@ -91,7 +93,7 @@ pub(crate) struct Filter {
 enum Action {
     /// List tasks (default)
     List(List),
-    /// Show a task
+    /// Show a task as JSON; on a terminal, its last error follows as text
     Show {
         /// Task id
         task: TaskId,
@@ -165,7 +167,12 @@ impl Tasks {
                 global.output().show_all(&events, "no history", history_table)
             }
             Some(Action::Show { task }) => {
-                global.output().show_indented(&fetch(client.task(task)).await?)
+                let task = fetch(client.task(task)).await?;
+                // Scripts read the output as JSON, also without `--json`.
+                match io::stdout().is_terminal() {
+                    true => global.output().show(&task, with_error_as_text),
+                    false => global.output().show_indented(&task),
+                }
             }
             Some(Action::Set(set)) => {
                 let request = ChangeTaskRequest {
@@ -278,6 +285,13 @@ impl Many {
             format!("{verb} {count}{stopped}{examples}")
         })
     }
+}
+
+/// Formats a task as JSON without its last error, followed by the lines of that error.
+fn with_error_as_text(task: &Document<TaskDocument>) -> String {
+    let Some(error) = &task.last_error else { return indent(task.json()) };
+    let fields = to_json(&task.fields().without(&["last_error"]));
+    format!("{}\n\nLast error:\n{}", indent(&fields), error_text(error))
 }
 
 /// Returns the next `count` tasks, or fewer at the end of the list. May send several requests,

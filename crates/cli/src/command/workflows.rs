@@ -97,14 +97,16 @@ impl Workflows {
 fn read(file: &Path) -> Result<NewWorkflow, Failure> {
     let name = file.display();
     let read = if file == Path::new("-") {
-        let mut text = String::new();
-        std::io::stdin().lock().read_to_string(&mut text).map(|_| text)
+        let mut bytes = Vec::new();
+        std::io::stdin().lock().read_to_end(&mut bytes).map(|_| bytes)
     } else {
-        std::fs::read_to_string(file)
+        std::fs::read(file)
     };
-    let text = read.map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
+    let text = read
+        .and_then(ferry_types::encoding::decode)
+        .map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
     let invalid = |error| Failure::new(format!("{name} is not a valid workflow: {error}"));
-    serde_json::from_str(&text).map_err(invalid)
+    ferry_server::offline::parse_workflow(&text).map_err(invalid)
 }
 
 /// Fetches a workflow with all pages of its graph.
@@ -193,7 +195,8 @@ fn results(outcomes: &[Document<WorkflowResult>]) -> String {
     let mut table = Table::new(&["REF", "TASK", "STATE", "RESULT OR ERROR"]);
     for outcome in outcomes {
         let result = outcome.result.as_ref().map(|json| json.get());
-        let text = result.or(outcome.last_error.as_deref()).unwrap_or_default();
+        let error = outcome.last_error.as_deref().map(ferry_api::error_summary);
+        let text = result.or(error.as_deref()).unwrap_or_default();
         table.row(vec![
             outcome.task_ref.to_string(),
             outcome.id.to_string(),

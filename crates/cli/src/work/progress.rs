@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use ferry_api::TaskDocument;
+use ferry_api::{TaskDocument, error_summary};
 use ferry_client::worker::{Event, Outcome};
 use ferry_types::LeaseId;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -61,7 +61,7 @@ impl Progress {
             Event::Handled(task, Outcome::Done(_)) => self.finished(task, true, None),
             Event::Handled(task, Outcome::Failed(nack)) => {
                 let error = nack.error.as_deref().unwrap_or_default();
-                self.message(&format!("{} failed: {}", task.id, output::error_summary(error)));
+                self.message(&format!("{} failed: {}", task.id, error_summary(error)));
                 self.finished(task, false, Some(error));
             }
             Event::Handled(task, Outcome::Released) => {

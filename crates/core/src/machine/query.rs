@@ -73,6 +73,11 @@ impl Machine {
         queue.is_some_and(|queue| queue.paused)
     }
 
+    /// Returns true if a queue exists.
+    pub fn has_queue(&self, name: &str) -> bool {
+        self.queues.number(name).is_some()
+    }
+
     /// Returns true if a reply is cached under an idempotency key. `forwarded` is true for keys
     /// that a forwarding node generated, and false for keys of clients.
     pub fn has_cached_reply(&self, key: &str, forwarded: bool) -> bool {
@@ -315,6 +320,7 @@ fn failure_view((queue, row): (&QueueName, &FailureRow)) -> FailureView {
         queue: queue.clone(),
         task_type: Some(row.task_type.clone()).filter(|task_type| !task_type.is_empty()),
         error: row.error.clone(),
+        last_error: Some(row.last_error.clone()).filter(|error| !error.is_empty()),
         count: row.count,
         first_at: Timestamp::from_millis(row.first_at_ms),
         last_at: Timestamp::from_millis(row.last_at_ms),

@@ -48,7 +48,8 @@ pub struct FailureRow {
     /// Type of the tasks, or empty if they have none.
     #[prost(string, tag = "3")]
     pub task_type: String,
-    /// First line of the errors. Words with digits are replaced by `#`.
+    /// First line of the errors. Words with digits are replaced by `#`, except status codes from
+    /// level 2 on.
     #[prost(string, tag = "4")]
     pub error: String,
     /// Number of failures.
@@ -63,6 +64,9 @@ pub struct FailureRow {
     /// Id of the task that failed last. It may already be removed.
     #[prost(uint64, tag = "8")]
     pub last_task: u64,
+    /// First line of the latest error. Empty at level 1, and if it equals `error`.
+    #[prost(string, tag = "9")]
+    pub last_error: String,
 }
 
 /// Events of one log entry.

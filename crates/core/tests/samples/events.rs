@@ -61,6 +61,7 @@ pub(crate) fn rows(counters: CountersRow, task: TaskRow) -> EventRows {
             first_at_ms: 217,
             last_at_ms: 218,
             last_task: 219,
+            last_error: String::new(),
         },
     }
 }

@@ -316,7 +316,7 @@ pub(crate) fn history(machine: &Machine, id: TaskId) -> String {
 
 pub(crate) fn failures(machine: &Machine, task_type: Option<String>) -> String {
     let failure = |view: FailureView| {
-        let FailureView { queue, task_type, error, count, first_at, last_at, last_task } = view;
+        let FailureView { queue, task_type, error, count, first_at, last_at, last_task, .. } = view;
         let times = format!("{}..{}", time(first_at.as_millis()), time(last_at.as_millis()));
         let task_type = task_type.unwrap_or_default();
         format!("{count} of {task_type:?} in {queue} {error:?} {times} {last_task}")

@@ -52,6 +52,7 @@ pub(crate) fn failure_document(view: FailureView, offset: TimeOffset) -> api::Fa
         queue: view.queue,
         task_type: view.task_type,
         error: view.error,
+        last_error: view.last_error,
         count: view.count,
         first_at: offset.real(view.first_at),
         last_at: offset.real(view.last_at),

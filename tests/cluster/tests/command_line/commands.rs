@@ -244,7 +244,7 @@ async fn workflows_are_submitted_shown_and_cancelled() {
     assert_eq!(cancelled["state"], "cancelled");
     let rejected = run(&["workflows", "submit", "-"], r#"{"tasks": [{"ref": "a"}]}"#);
     assert_eq!(rejected.code, Some(1));
-    assert!(rejected.stderr.contains("missing field `queue`"), "{}", rejected.stderr);
+    assert!(rejected.stderr.contains("`tasks[0].queue` is required"), "{}", rejected.stderr);
 }
 
 #[tokio::test]

@@ -37,7 +37,7 @@ async fn tables_of_tasks_show_what_matters_in_each_state() {
     let lease = run(&["dequeue", "mail", "--worker", "w-a", "--json"]);
     let lease: Value = serde_json::from_str(&lease).expect("it is JSON");
     let lease = lease["lease"]["id"].as_str().expect("a leased task has a lease");
-    run(&["nack", lease, "--error", "Traceback\nValueError: no route\n"]);
+    run(&["nack", lease, "--error", "ValueError: no route\n  at send\n"]);
     run(&["dequeue", "mail", "--worker", "w-b", "--lease-ms", "1h"]);
 
     let dead = run(&["tasks", "list", "--queue", "mail", "--state", "dead"]);

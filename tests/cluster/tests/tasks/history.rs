@@ -91,6 +91,7 @@ async fn failures_are_counted_across_a_leader_change() {
         let failures = &failures.expect(200)["failures"];
         assert_eq!(failures.as_array().map(Vec::len), Some(1), "{failures}");
         assert_eq!(failures[0]["error"], "user # not found");
+        assert_eq!(failures[0]["last_error"], "user 4 not found");
         assert_eq!(failures[0]["count"], 4);
         assert_eq!(failures[0]["last_task"], ids[3].as_str());
     }

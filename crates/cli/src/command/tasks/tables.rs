@@ -1,6 +1,6 @@
 //! Tables of tasks and of their histories.
 
-use ferry_api::{HistoryItem, TaskDocument, TaskState};
+use ferry_api::{HistoryItem, TaskDocument, TaskState, error_summary};
 
 use crate::document::Document;
 use crate::output::{self, Table, cell};
@@ -18,7 +18,7 @@ pub(super) fn history_table(events: &[Document<HistoryItem>]) -> String {
             event.attempt.to_string(),
             cell(event.node),
             cell(event.worker.as_ref()),
-            cell(event.error.as_ref()),
+            cell(event.error.as_deref().map(error_summary)),
         ]);
     }
     table.into_text()
@@ -77,7 +77,7 @@ fn progress(task: &Document<TaskDocument>) -> String {
 }
 
 fn error(task: &Document<TaskDocument>) -> String {
-    output::error_summary(task.last_error.as_deref().unwrap_or_default())
+    error_summary(task.last_error.as_deref().unwrap_or_default())
 }
 
 /// Returns the most important fact about a task in any state.

@@ -137,7 +137,9 @@ impl ApplyContext<'_> {
         for failure in std::mem::take(&mut self.changes.failed_attempts) {
             let queue = failure.queue;
             if self.machine.queues.get(queue).is_some() {
-                let slot = self.machine.failures.add(failure, self.machine.counters.now_ms);
+                let has_details = self.machine.has(Feature::FailureDetails);
+                let now_ms = self.machine.counters.now_ms;
+                let slot = self.machine.failures.add(failure, now_ms, has_details);
                 self.changes.failures.insert((queue, slot));
             }
         }
