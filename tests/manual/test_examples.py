@@ -141,7 +141,6 @@ WORKER_FAULTS = r"""$ result() { curl -s localhost:$PORT/v1/tasks/$1/result -H '
 $ until_leased() { until ferry tasks show $1 | grep -q '"leased"'; do sleep 0.1; done; }
 $ until_logged() { until grep -q "$1" worker.log; do sleep 0.1; done; }
 $ LEASE_SECONDS=9 python3 worker.py 2> worker.log &
-$ until_logged queue_not_found
 $ ferry enqueue jobs '{}' --max-attempts 1
 t1
 $ result t1 | jq -c '[.state, .last_error]'

@@ -14,6 +14,7 @@ mod queues {
     mod large_queues;
     mod limits;
     mod long_polling;
+    mod missing_queues;
 }
 
 /// Everything that happens to a task between its enqueue and its deletion.
@@ -132,6 +133,8 @@ mod transfer {
 mod command_line {
     mod bench;
     mod commands;
+    mod errors;
+    mod files;
     mod incidents;
     mod messages;
     mod prove;

@@ -18,7 +18,7 @@ use crate::{InvalidField, SettledItem, Settlement, TaskDocument, json};
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "DequeueFromRequest", extend("required" = ["queues"]))]
 pub struct DequeueRequest {
-    /// The queues to lease tasks from, in this order.
+    /// The queues to lease tasks from, in this order. Queues that do not exist are skipped.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
     #[schemars(length(min = 1, max = DEQUEUE_QUEUES_MAX))]
     pub queues: Vec<QueueName>,
@@ -26,7 +26,8 @@ pub struct DequeueRequest {
     #[serde(deserialize_with = "json::or_dequeue_max")]
     #[schemars(range(min = 1, max = DEQUEUE_MAX))]
     pub max: u32,
-    /// The maximum time to wait for a task if none is ready, in milliseconds.
+    /// The maximum time to wait for a task if none is ready, in milliseconds. If enqueues create
+    /// queues, the dequeue also waits for a queue that does not exist yet.
     #[serde(deserialize_with = "json::or_default")]
     #[schemars(range(min = 0, max = millis(DEQUEUE_WAIT_MAX)))]
     pub wait_ms: u64,

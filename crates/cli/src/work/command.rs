@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use ferry_api::WorkerSettings;
+use ferry_api::{Code, WorkerSettings};
 use ferry_client::worker::{Outcome, RunningTask, Worker};
+use ferry_client::{Client, Error};
 use ferry_types::{QueueName, WorkerName};
 use tokio::sync::Notify;
 
@@ -100,6 +101,7 @@ pub(crate) struct Work {
 impl Work {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = until_reachable(|| global.bulk_client()).await?;
+        warn_of_missing_queues(&client, &self.queues).await;
         let progress = Arc::new(Progress::new(global.output()));
         let listener = progress.clone();
         let mut worker = Worker::new(client, self.queues)
@@ -151,6 +153,22 @@ impl Work {
         match program.start_error() {
             Some(error) => Err(Failure::new(error)),
             None => Ok(outcome?),
+        }
+    }
+}
+
+/// Names the queues that do not exist. The worker waits for them, which would hide a typo.
+async fn warn_of_missing_queues(client: &Client, queues: &[QueueName]) {
+    for queue in queues {
+        match client.queue(queue).await {
+            Ok(_) => {}
+            Err(Error::Refused(problem)) if problem.code == Code::QueueNotFound => {
+                eprintln!(
+                    "ferry: queue {queue} does not exist yet; check its name if no tasks arrive"
+                );
+            }
+            // The worker reports other failures, and retries.
+            Err(_) => return,
         }
     }
 }

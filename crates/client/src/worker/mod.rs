@@ -174,9 +174,9 @@ impl Worker {
     ///
     /// # Errors
     /// The first rejection by the cluster, for example because a permission is missing. Other
-    /// failures are reported to the listener and retried. So are requests for a queue that does not
-    /// exist yet, unless the worker stops when its queues are empty, and rejections with a code
-    /// that this library does not know.
+    /// failures are reported to the listener and retried, as are rejections with a code that this
+    /// library does not know. Queues that do not exist are served once they do. If none exists, a
+    /// worker that stops when its queues are empty fails.
     pub async fn run<H, F>(self, handler: H, stop: impl Future<Output = ()>) -> Result<(), Error>
     where
         H: Fn(RunningTask) -> F + Send + Sync + 'static,

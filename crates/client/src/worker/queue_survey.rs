@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use ferry_api::{AssignPolicy, TaskState};
+use ferry_api::{AssignPolicy, Code, TaskState};
 use ferry_types::QueueName;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -23,11 +23,26 @@ pub(super) struct QueueSurvey {
 }
 
 impl Worker {
-    /// Requests the state of each queue that this worker serves.
+    /// Requests the state of each queue that this worker serves. A queue that does not exist counts
+    /// as the empty queue that its first enqueue would create.
+    ///
+    /// # Errors
+    /// A request fails, or none of the queues exists and the worker stops when they are empty.
     pub(super) async fn survey_queues(&self) -> Result<QueueSurvey, Error> {
         let mut survey = QueueSurvey { pull: Vec::new(), are_empty: true };
+        let mut missing = 0;
         for queue in &self.queues {
-            let (document, json) = self.client.queue(queue).send_with_json().await?;
+            let (document, json) = match self.client.queue(queue).send_with_json().await {
+                Err(Error::Refused(problem)) if problem.code == Code::QueueNotFound => {
+                    missing += 1;
+                    if self.until_empty && missing == self.queues.len() {
+                        return Err(Error::Refused(problem));
+                    }
+                    survey.pull.push(queue.clone());
+                    continue;
+                }
+                response => response?,
+            };
             // `bytes` counts all unfinished tasks, including those in states of a newer node.
             let has_unknown_work = document.bytes > 0 && has_unknown_states(&json);
             survey.are_empty &= document.counts.unfinished() == 0 && !has_unknown_work;

@@ -116,7 +116,7 @@ where
         }
     }
 
-    /// Checks that all queues exist, and registers the worker.
+    /// Surveys the queues, and registers the worker.
     async fn register(&self) -> Result<QueueSurvey, Error> {
         let client = &self.worker.client;
         loop {

@@ -5,7 +5,9 @@
 //! 3. Settlements are applied once. Their outcomes are part of the final response, even if a later
 //!    proposal leases the tasks.
 //! 4. After settlements were applied, no error says that nothing was written (G12).
+//! 5. Queues that do not exist are left out of the proposal, because the state machine rejects them.
 
+mod missing_queues;
 mod wait;
 
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -26,7 +28,7 @@ use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::lease_holders::LeaseHolders;
 use super::queue_check::{
-    QueueCheck, are_paused, check_queues, registered_worker, wake_next_waiters,
+    QueueCheck, are_paused_or_missing, check_queues, registered_worker, wake_next_waiters,
 };
 use super::typed_command::TypedCommand;
 use crate::access;
@@ -147,6 +149,10 @@ impl<'a> DequeueOperation<'a> {
         let worker = registered_worker(self.services, self.request, &self.dequeue);
         let sessions = &self.services.workers.sessions;
         let _connection = worker.as_ref().map(|worker| sessions.connect(worker.as_str()));
+        // A new leader may not have applied the creation of a queue yet.
+        if self.lacks_a_queue() && !self.confirm_leadership().await? {
+            return Ok(FindLeader);
+        }
         if self.settled.is_none() && !self.dequeue.settle.is_empty() {
             let Some(answer) = self.propose().await? else { return Ok(FindLeader) };
             let index = answer.index;
@@ -195,8 +201,8 @@ impl<'a> DequeueOperation<'a> {
             }
             Phase::Wait { rate_limited } => match self.wait(waiter, &rate_limited).await {
                 WaitEvent::CheckQueues => Continue(Phase::Check { was_woken: true }),
-                // Paused queues lease no tasks, so a proposal would only add an entry to the log.
-                WaitEvent::TaskAnnounced if are_paused(replica, queues) => {
+                // A proposal would lease no tasks, and only add an entry to the log.
+                WaitEvent::TaskAnnounced if are_paused_or_missing(replica, queues) => {
                     Continue(Phase::Check { was_woken: false })
                 }
                 WaitEvent::TaskAnnounced => Continue(Phase::Lease),
@@ -258,7 +264,13 @@ impl<'a> DequeueOperation<'a> {
         }
         let worker = registered_worker(self.services, self.request, &self.dequeue);
         let worker = worker.as_ref().map(WorkerName::as_str);
-        check_queues(&self.services.replica, &self.dequeue.queues, worker, waiter)
+        let check = check_queues(&self.services.replica, &self.dequeue.queues, worker, waiter);
+        if let QueueCheck::UnknownQueue { index, .. } = check
+            && self.waits_for_creation()
+        {
+            return QueueCheck::Empty { index, rate_limited: Vec::new() };
+        }
+        check
     }
 
     fn has_stored_reply(&self) -> bool {
@@ -284,14 +296,14 @@ impl<'a> DequeueOperation<'a> {
         }
     }
 
-    /// Proposes the dequeue, with the settlements if they are not applied yet. Returns `None` if
-    /// the leader has to be determined again.
-    async fn propose(&mut self) -> Result<Option<Answer>, ApiError> {
+    /// Proposes a dequeue from `queues`, with the settlements if they are not applied yet. Returns
+    /// `None` if the leader has to be determined again.
+    async fn propose_from(&mut self, queues: &[QueueName]) -> Result<Option<Answer>, ApiError> {
         let dequeue = &self.dequeue;
         let with_settlements = self.settled.is_none();
         let settle = dequeue.settle.iter().filter(|_| with_settlements);
         let holders = LeaseHolders::find(self.services, settle.clone().map(|item| item.lease));
-        let mut command = translate::dequeue(dequeue, settle);
+        let mut command = translate::dequeue(dequeue, queues, settle);
         access::authorize(self.services, self.request, &mut command, self.router.remaining())
             .await?;
         let idempotency = idempotency::for_proposal(self.services, self.request, self.step());

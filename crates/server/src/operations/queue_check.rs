@@ -20,6 +20,7 @@ pub(super) enum QueueCheck {
         index: LogIndex,
         rate_limited: Vec<(QueueName, Instant)>,
     },
+    /// None of the queues exists. `queue` is the first one.
     UnknownQueue {
         index: LogIndex,
         queue: String,
@@ -35,13 +36,15 @@ pub(super) fn check_queues(
     waiter: Option<&WaiterHandle>,
 ) -> QueueCheck {
     replica.view(|index, machine| {
+        if let Some(first) = queues.first()
+            && !queues.iter().any(|queue| machine.has_queue(queue.as_str()))
+        {
+            return QueueCheck::UnknownQueue { index, queue: first.as_str().to_owned() };
+        }
         let (mut is_ready, mut rate_limited) = (false, Vec::new());
         for queue in queues {
             match machine.availability(queue.as_str(), worker) {
-                None => {
-                    return QueueCheck::UnknownQueue { index, queue: queue.as_str().to_owned() };
-                }
-                Some(Availability::Unavailable) => {}
+                None | Some(Availability::Unavailable) => {}
                 Some(Availability::Available) => is_ready = true,
                 Some(Availability::NotBefore(at)) => match replica.until(at) {
                     // The rate limit allows a task by the time of the next log entry.
@@ -67,9 +70,10 @@ pub(super) fn wake_next_waiters(replica: &Replica, queues: &[QueueName], waiter:
     }
 }
 
-/// Returns true if all of the queues are paused.
-pub(super) fn are_paused(replica: &Replica, queues: &[QueueName]) -> bool {
-    replica.view(|_, machine| queues.iter().all(|queue| machine.is_paused(queue.as_str())))
+/// Returns true if each of the queues is paused or does not exist.
+pub(super) fn are_paused_or_missing(replica: &Replica, queues: &[QueueName]) -> bool {
+    let mut names = queues.iter().map(QueueName::as_str);
+    replica.view(|_, machine| names.all(|name| machine.is_paused(name) || !machine.has_queue(name)))
 }
 
 /// Returns the name of the worker if it is registered, and the caller may act for it.

@@ -7,7 +7,7 @@ use ferry_core::reply::{Accepted, SettleOutcome, SettledItem};
 use ferry_core::row::TaskRow;
 use ferry_core::row::TimeOffset;
 use ferry_core::{Command, Rejection};
-use ferry_types::{LeaseId, TaskId};
+use ferry_types::{LeaseId, QueueName, TaskId};
 use hyper::StatusCode;
 
 use super::task::json_bytes;
@@ -16,10 +16,11 @@ use super::{problem, task_state};
 /// Returns the command for a dequeue that settles these leases first.
 pub(crate) fn dequeue<'a>(
     dequeue: &api::CheckedDequeue,
+    queues: &[QueueName],
     settle: impl Iterator<Item = &'a api::Settlement>,
 ) -> Command {
     Command::Dequeue(command::Dequeue {
-        queues: dequeue.queues.iter().map(|queue| queue.as_str().into()).collect(),
+        queues: queues.iter().map(|queue| queue.as_str().into()).collect(),
         max: dequeue.max,
         api_key: String::new(),
         lease_ms: dequeue.lease_ms,

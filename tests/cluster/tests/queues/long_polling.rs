@@ -45,17 +45,16 @@ async fn a_dequeue_waiting_at_a_follower_is_woken() {
 }
 
 #[tokio::test]
-async fn a_waiting_dequeue_fails_when_its_queue_is_deleted() {
-    let cluster = Cluster::start(3).await;
+async fn a_waiting_dequeue_fails_when_its_last_queue_is_deleted_and_enqueues_create_none() {
+    let cluster = Cluster::builder(3).setting("auto_create_queues", false).start().await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
     client.put_queue("mail", json!({})).await;
-    client.put_queue("post", json!({})).await;
     let waiters: Vec<_> = cluster
         .ids()
         .into_iter()
         .map(|node| {
-            let body = json!({"queues": ["post", "mail"], "wait_ms": 60_000});
+            let body = json!({"queues": ["mail", "post"], "wait_ms": 60_000});
             let request = cluster.client(node).request("POST", "/v1/dequeue").json(&body);
             tokio::spawn(request.timeout(Duration::from_secs(70)).send())
         })
@@ -176,9 +175,6 @@ async fn a_dequeue_from_several_queues_prefers_the_first() {
     client.enqueue("low", json!({"payload": "later"})).await;
     let answer = waiter.await.expect("the waiter does not panic");
     assert_eq!(answer["tasks"][0]["payload"], "later");
-
-    let body = json!({"queues": ["high", "none"], "max": 1});
-    client.post("/v1/dequeue", body).await.expect_problem(404, "queue_not_found");
 }
 
 #[tokio::test]
@@ -200,7 +196,7 @@ async fn a_waiting_dequeue_survives_a_leader_change() {
 }
 
 /// Starts a dequeue that waits up to 30 seconds for one task.
-fn wait_for_one(client: &Client, queue: &str) -> JoinHandle<Option<Lease>> {
+pub(super) fn wait_for_one(client: &Client, queue: &str) -> JoinHandle<Option<Lease>> {
     let (client, path) = (client.clone(), format!("/v1/queues/{queue}/dequeue"));
     tokio::spawn(async move {
         let body = json!({"max": 1, "wait_ms": 30_000, "worker": "waiter"});
@@ -211,14 +207,14 @@ fn wait_for_one(client: &Client, queue: &str) -> JoinHandle<Option<Lease>> {
 }
 
 /// Waits until exactly this many dequeues are waiting at the leader.
-async fn until_waiting(leader: &Client, count: u64) {
+pub(super) async fn until_waiting(leader: &Client, count: u64) {
     wait::until(&format!("{count} dequeues to wait"), async || {
         leader.metric("ferry_waiters").await == count as f64
     })
     .await;
 }
 
-async fn last_log_index(client: &Client, node: u64) -> u64 {
+pub(super) async fn last_log_index(client: &Client, node: u64) -> u64 {
     let cluster = client.get("/v1/cluster").await.expect(200);
     let is_node = |candidate: &&Value| candidate["id"] == node;
     let nodes = cluster["nodes"].as_array().expect("the field is a list");

@@ -151,9 +151,8 @@ async fn a_registered_worker_also_dequeues_within_its_capacity() {
 async fn a_registered_worker_cannot_drain_an_unknown_queue() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    client.put_queue("video", json!({"assign": "best_fit"})).await;
     let options = ["--slots", "2", "--drain"];
-    let ran = start_worker(&client, &["video", "none"], "w", &options, "true").wait().await;
+    let ran = start_worker(&client, &["none"], "w", &options, "true").wait().await;
     assert_eq!(ran.code, Some(1), "{}", ran.stderr);
     assert!(ran.stderr.contains("none"), "{}", ran.stderr);
     client.get("/v1/workers/w").await.expect_problem(404, "worker_not_found");
