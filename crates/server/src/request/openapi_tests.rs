@@ -45,6 +45,8 @@ fn cases() -> Vec<Case> {
         case("Unique", r#"{"payload": 1, "unique": {FIELDS}}"#, UNIQUE, "unique.", task),
         case("EnqueueOperation", operation, ENQUEUE, "operations[0].enqueue.", transaction),
         case("WorkflowTask", r#"{"tasks": [{FIELDS}]}"#, MEMBER, "tasks[0].", workflow),
+        case("WorkflowRequest", "{FIELDS}", WORKFLOW, "", workflow),
+        case("WorkflowOptions", OPTIONS, "", "workflow_options.", import),
         case("CombinedWrite", r#"{"writes": [{FIELDS}]}"#, write, "writes[0].", writes),
         case("ImportRequest", "{FIELDS}", IMPORT, "", import),
         case("ImportedTask", r#"{"tasks": [{FIELDS}]}"#, IMPORTED, "tasks[0].", import),
@@ -83,6 +85,9 @@ const MATCH: &str = r#""OTHER": "o""#;
 const UNIQUE: &str = r#""key": "u", "on_conflict": "replace""#;
 const ENQUEUE: &str = r#""queue": "q", "payload": 1"#;
 const MEMBER: &str = r#""ref": "a", "queue": "q", "payload": 1"#;
+const WORKFLOW: &str = r#""tasks": [{"ref": "a", "queue": "q", "payload": 1}]"#;
+const OPTIONS: &str = r#"{"workflow": true, "workflow_options": {FIELDS}, "tasks": [{"ref": "a",
+    "queue":"q","task":{},"original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]}"#;
 const IMPORT: &str = r#""tasks": [{"queue":"q","task":{},
     "original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]"#;
 const IMPORTED: &str =
@@ -288,7 +293,8 @@ fn worker(body: &str) -> Read {
 
 fn workflow(body: &str) -> Read {
     let (request, options) = parse::<api::NewWorkflow>(body)?.into_parts();
-    debug_text(options.check().and_then(|()| request.check(Timestamp::from_millis(0))))
+    options.check()?;
+    debug_text(request.check(Timestamp::from_millis(0)).map(|tasks| (tasks, options)))
 }
 
 fn import(body: &str) -> Read {
