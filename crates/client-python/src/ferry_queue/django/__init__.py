@@ -1,0 +1,28 @@
+"""A backend for Django's Tasks framework: `"BACKEND": "ferry_queue.django.FerryBackend"`.
+
+Each backend in the setting `TASKS` has an `App`, in which every Django task is a task named after
+its module and function. `ferry-worker ferry_queue.django` runs the `App` of the default backend,
+and `ferry-worker ferry_queue.django:app_ALIAS` that of another one.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from ferry_queue.django.backend import FerryBackend
+
+__all__ = ["FerryBackend"]
+
+
+def __getattr__(name: str) -> Any:
+    # Imported late, because these modules need Django's settings.
+    if name == "FerryBackend":
+        from ferry_queue.django.backend import FerryBackend
+
+        return FerryBackend
+    if name == "app" or name.startswith("app_"):
+        from ferry_queue.django.worker import load_app
+
+        return load_app(name.partition("_")[2] or "default")
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
