@@ -1,0 +1,1 @@
+"""An installed app, whose module `tasks` workers import."""

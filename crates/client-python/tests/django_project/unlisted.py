@@ -1,0 +1,3 @@
+"""A module that nothing may import."""
+
+raise SystemExit("unlisted was imported")
