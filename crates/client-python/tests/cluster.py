@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import tempfile
 import time
@@ -21,6 +23,8 @@ TIMEOUT = 30.0
 # Below the range that the kernel uses for outgoing connections.
 PORT_FIRST = 30_000
 PORT_BLOCKS = 20
+# httpx would load the certificates of the system for each request.
+TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 class Cluster:
@@ -56,7 +60,7 @@ class Cluster:
         """Returns the JSON document from the first node that answers."""
         for server in self.servers:
             try:
-                answer = httpx.get(server + path, timeout=10)
+                answer = httpx.get(server + path, timeout=10, verify=TLS)
             except httpx.TransportError:
                 continue
             if answer.is_success:
@@ -99,6 +103,17 @@ class Cluster:
         self.log.close()
         self.reservation.close()
         shutil.rmtree(self.folder)
+
+
+def create_key(cluster: Cluster, queue: str, permission: str) -> str:
+    """Creates an API key with one permission for a queue, and returns its secret."""
+    secret = f"{queue}-{permission}"
+    settings = {
+        "secret_sha256": [hashlib.sha256(secret.encode()).hexdigest()],
+        permission: [queue],
+    }
+    httpx.put(f"{cluster.url(1)}/v1/api-keys/{secret}", json=settings).raise_for_status()
+    return secret
 
 
 def binary() -> str:

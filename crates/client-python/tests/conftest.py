@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster import Cluster
+from workers import load_shop
 
 
 @pytest.fixture(scope="session")
@@ -28,3 +29,9 @@ def own_cluster() -> Iterator[Cluster]:
 def name() -> str:
     """A queue name that no other test uses."""
     return f"q-{uuid.uuid4().hex}"
+
+
+@pytest.fixture
+def shop(cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch):
+    """The module `shop`, with the queue `name` of the shared cluster."""
+    return load_shop(cluster, name, monkeypatch)

@@ -3,25 +3,12 @@
 from __future__ import annotations
 
 import concurrent.futures
-import hashlib
 from typing import Any
 
-import httpx
 import pytest
 
-from cluster import Cluster
+from cluster import Cluster, create_key
 from ferry_queue import DistributedQueue, DistributedTaskScheduler, RequestRejected, TaskFailed
-
-
-def create_key(cluster: Cluster, queue: str, permission: str) -> str:
-    """Creates an API key with one permission for a queue, and returns its secret."""
-    secret = f"{queue}-{permission}"
-    settings = {
-        "secret_sha256": [hashlib.sha256(secret.encode()).hexdigest()],
-        permission: [queue],
-    }
-    httpx.put(f"{cluster.url(1)}/v1/api-keys/{secret}", json=settings).raise_for_status()
-    return secret
 
 
 def test_producers_and_consumers_need_one_permission_each(cluster: Cluster, name: str) -> None:
@@ -56,3 +43,15 @@ def test_missing_permission_to_read_is_reported(cluster: Cluster, name: str) -> 
         pytest.raises(RequestRejected, match="read"),
     ):
         worker.run_worker(until_idle=True)
+
+
+@pytest.mark.parametrize(("has_key", "modules"), [(True, None), (True, []), (False, None)])
+def test_a_worker_with_a_key_warns_unless_its_modules_are_limited(
+    cluster, name, caplog, has_key, modules
+):
+    key = create_key(cluster, name, "consume") if has_key else None
+    with DistributedTaskScheduler(
+        name, servers=cluster.servers, api_key=key, modules=modules
+    ) as it:
+        it.start_worker()
+    assert ("set `modules`" in caplog.text) == (has_key and modules is None)

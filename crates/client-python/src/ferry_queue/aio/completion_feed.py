@@ -114,14 +114,15 @@ class CompletionFeed:
         fetch.add_done_callback(self._fetches.discard)
 
     async def _fetch(self, task_id: str, state: str | None) -> None:
-        document: dict[str, Any]
         async with self._fetch_slots:
             try:
                 document = (await self._client.read("tasks", task_id)).document
             except RequestRejected as error:
                 if error.code != "task_not_found":
                     return
-                document = deleted(task_id, state)
+                if (task := self._tasks.pop(task_id, None)) is not None:
+                    task.finish(deleted(task_id, state))
+                return
             except FerryError:
                 # The task is fetched again while the stream is idle.
                 return

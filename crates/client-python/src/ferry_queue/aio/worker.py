@@ -133,7 +133,15 @@ class Worker:
         await self._until(lambda: self._free_slots() > 0)
         # A dequeue that waits would delay the log of the acks that it carries.
         limit, wait = min(self._free_slots(), DEQUEUE_MAX), 0.0 if self._is_busy else WAIT_MAX
-        leases = await self._consumer.dequeue(queues, limit, wait, *self._settlements.take())
+        acks, on_settled = self._settlements.take()
+        try:
+            leases = await self._consumer.dequeue(queues, limit, wait, acks, on_settled)
+        except RequestRejected:
+            if not acks:
+                raise
+            # A result may be the cause. The acks are now sent on their own.
+            self._become_idle()
+            return
         self._is_busy = len(leases) == limit
         for lease in leases:
             self._receive(lease)
@@ -249,14 +257,15 @@ class Worker:
         """Waits for running tasks, then ends the session of a registered worker."""
         registration = self._registration if self._heartbeats is not None else None
         if registration is not None:
-            await registration.drain(self._seen)
+            await first_of(registration.drain(self._seen), asyncio.sleep(RELEASE_MAX))
         await self._until(lambda: not any(lease.is_held for lease in self._running))
         await self._consumer.aclose()
         await self._until(lambda: not self._settlements.requests)
         # A later heartbeat would register the worker again.
         await self._stop_heartbeats()
         if self._registration is not None:
-            await self._registration.deregister()
+            # If the cluster is unreachable, the session ends by itself.
+            await first_of(self._registration.deregister(), asyncio.sleep(ANSWER_TIME))
 
     async def _stop_heartbeats(self) -> None:
         if self._heartbeats is not None:

@@ -1,4 +1,4 @@
-"""What a function knows about the attempt that it runs in."""
+"""The attempt that a function runs in."""
 
 from __future__ import annotations
 

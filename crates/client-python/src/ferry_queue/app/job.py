@@ -67,7 +67,7 @@ class Job(Generic[R]):
 
     @property
     def task_id(self) -> str:
-        """The same as `id`. It lets a job appear in `depends_on`."""
+        """Equals `id`, and lets a job appear in `depends_on`."""
         return self.id
 
     def result(self, timeout: Duration | None = None) -> R:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Literal, TypedDict
@@ -70,8 +71,8 @@ def task_fields(options: Options) -> dict[str, Any]:
     """Returns the fields of a new task; raises TypeError or ValueError for a wrong option."""
     check_names(options, Options)
     key = options.get("idempotency_key")
-    if key is not None and not (key and key.isascii() and key.isprintable()):
-        raise ValueError(f"an idempotency key must be printable ASCII, not {key!r}")
+    if key is not None and not re.fullmatch("[!-~]{1,255}", key):
+        raise ValueError(f"an idempotency key must be 1 to 255 visible ASCII characters: {key!r}")
     own: dict[str, Any] = {**options}
     for name in ("queue", "idempotency_key"):
         own.pop(name, None)

@@ -163,7 +163,7 @@ class Producer:
 
     def _state_of(self, workflow: str) -> Operation[str]:
         answer = yield Request.read("workflows", workflow, query={"limit": 1})
-        state: str = answer.document["state"]
+        state: str = "stalled" if answer.document.get("stalled") else answer.document["state"]
         return state
 
     def _dead_steps(self, workflow: str) -> Operation[list[str]]:

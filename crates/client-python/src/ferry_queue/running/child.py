@@ -66,7 +66,7 @@ def serve(handler: Handler, descriptor: int) -> None:
     for task in parent.tasks:
         attempt = Attempt(task, parent)
         outcome = contextvars.copy_context().run(run, handler, attempt, loop)
-        # The parent kills this process without warning once it is idle.
+        # The output would be lost if the next task is killed.
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(Exception):
                 stream.flush()
@@ -87,15 +87,11 @@ def run(handler: Handler, attempt: Attempt, loop: asyncio.AbstractEventLoop) -> 
     current.set(attempt)
     signal.signal(signal.SIGINT, interrupt)
     ended = call(handler, attempt)
-    if type(ended) is Outcome:
+    if isinstance(ended, Outcome):
         return ended
     outcomes: list[Outcome] = []
-
-    async def finish(pending: Any) -> None:
-        outcomes.append(await complete(handler, attempt, pending))
-
     asyncio.set_event_loop(loop)
-    finishing = loop.create_task(finish(ended))
+    finishing = loop.create_task(complete(handler, attempt, ended, outcomes.append))
     while not finishing.done():
         # Tasks that the function has started pass these exceptions to the loop as well.
         with contextlib.suppress(asyncio.CancelledError, KeyboardInterrupt, SystemExit):

@@ -22,6 +22,8 @@ from ferry_queue.transport.documents import repair
 
 # Seconds between the request to stop a function and SIGKILL.
 KILL_AFTER = 2.0
+# Seconds that an idle child has to exit when the worker stops.
+EXIT_TIME = 5.0
 # Seconds until another child is started after one has failed to start.
 RESTART_DELAY = 1.0
 LINE_BYTES_MAX = 16 << 20
@@ -38,6 +40,10 @@ class Child(asyncio.Protocol):
 
     def __init__(self, on_idle: Callable[[Child], None]) -> None:
         self.is_ready = False
+        keeper = asyncio.current_task()
+        assert keeper is not None
+        # The asyncio task that waits for the process.
+        self.keeper = keeper
         self._on_idle = on_idle
         self._running: tuple[Attempt, Callable[[Outcome], None]] | None = None
         self._received = bytearray()
@@ -77,6 +83,10 @@ class Child(asyncio.Protocol):
         self._running = attempt, done
         attempt.on_interrupt = self._stop
         self._transport.write(json.dumps(attempt.task).encode() + b"\n")
+
+    def dismiss(self) -> None:
+        """Tells the idle child that no more tasks will come."""
+        self._transport.close()
 
     def data_received(self, data: bytes) -> None:
         """Called by the event loop."""
@@ -141,6 +151,7 @@ class ProcessRunner:
         self._size = slots
         self._ready: set[Child] = set()
         self._idle: list[Child] = []
+        self._is_closed = False
         self._keepers: list[asyncio.Task[None]] = []
         self._opened = asyncio.get_running_loop().create_future()
         self._on_more_slots: Callable[[], None] = lambda: None
@@ -156,13 +167,19 @@ class ProcessRunner:
         self._idle.pop().start(attempt, done)
 
     async def aclose(self) -> None:
-        """Kills the children."""
+        """Lets idle children exit, so that their `atexit` functions run, and kills the rest."""
+        self._is_closed = True
+        leaving = [child.keeper for child in self._idle]
+        for child in self._idle:
+            child.dismiss()
+        if leaving:
+            await asyncio.wait(leaving, timeout=EXIT_TIME)
         for keeper in self._keepers:
             keeper.cancel()
         await asyncio.gather(*self._keepers, return_exceptions=True)
 
     async def _keep_child(self) -> None:
-        while True:
+        while not self._is_closed:
             child = Child(self._on_idle)
             try:
                 ending = await child.run(self._command, self._on_exit)

@@ -70,11 +70,8 @@ class ThreadRunner:
     def _start_coroutine(
         self, attempt: Attempt, pending: Awaitable[Any] | None, done: Callable[[Outcome], None]
     ) -> None:
-        async def run() -> None:
-            # Not the result of this task, which is lost if the function cancels itself.
-            self._deliver(done, await complete(self._handler, attempt, pending))
-
-        task = self._coroutine_loop.create_task(run())
+        deliver = partial(self._deliver, done)
+        task = self._coroutine_loop.create_task(complete(self._handler, attempt, pending, deliver))
         self._coroutines.add(task)
         task.add_done_callback(self._coroutines.discard)
 
@@ -90,8 +87,17 @@ def call(handler: Handler, attempt: Attempt) -> Outcome | Awaitable[Any]:
     return handler.succeeded(attempt.task, result)
 
 
-async def complete(handler: Handler, attempt: Attempt, pending: Awaitable[Any] | None) -> Outcome:
-    """Awaits `pending`, or else calls the function of an attempt, and returns the outcome."""
+async def complete(
+    handler: Handler,
+    attempt: Attempt,
+    pending: Awaitable[Any] | None,
+    done: Callable[[Outcome], None],
+) -> None:
+    """Awaits `pending`, or else calls the function of an attempt, and passes on the outcome.
+
+    This must be the coroutine of an asyncio task itself. A returned value would be lost if the
+    function cancels its own task, or awaits one that raises GeneratorExit.
+    """
     task, loop = asyncio.current_task(), asyncio.get_running_loop()
     assert task is not None
     attempt.on_interrupt = partial(loop.call_soon_threadsafe, task.cancel)
@@ -102,7 +108,8 @@ async def complete(handler: Handler, attempt: Attempt, pending: Awaitable[Any] |
         while inspect.isawaitable(result):
             result = await result
     except BaseException as error:
-        return handler.failed(attempt.task, error)
-    finally:
-        attempt.on_interrupt = None
-    return handler.succeeded(attempt.task, result)
+        outcome = handler.failed(attempt.task, error)
+    else:
+        outcome = handler.succeeded(attempt.task, result)
+    attempt.on_interrupt = None
+    done(outcome)

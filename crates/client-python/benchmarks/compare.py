@@ -1,0 +1,124 @@
+"""Compares Ferry with Celery, Dramatiq and Taskiq, and prints a table. See `scripts/bench-python`.
+
+In each case, one producer thread enqueues empty jobs. Then one worker runs them.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+
+HERE = Path(__file__).parent
+FERRY_PORT = 7621
+REDIS_PORT = 7629
+TIMEOUT = 120.0
+FERRY = "ferry_queue with_ferry --log-level warning"
+# The name of each case, its producer, and the arguments of `python -m` for its worker.
+CASES = [
+    ("Ferry, 10 threads", "with_ferry:produce", f"{FERRY} --slots 10"),
+    (
+        "Ferry, bulk, 10 coroutines",
+        "with_ferry:produce_async_jobs",
+        f"{FERRY} --slots 10 --mode asyncio",
+    ),
+    (
+        "Ferry, bulk, 2 processes",
+        "with_ferry:produce_in_bulk",
+        f"{FERRY} --slots 2 --mode processes",
+    ),
+    ("Ferry, `DistributedQueue.put`", "with_ferry:put", ""),
+    ("Ferry through `http.client`", "with_ferry:post", ""),
+    ("Celery, 2 processes", "with_celery:produce", "celery -A with_celery worker -c 2"),
+    ("Dramatiq, 10 threads", "with_dramatiq:produce", "dramatiq with_dramatiq -p 1 -t 10"),
+    (
+        "Taskiq, 10 coroutines",
+        "with_taskiq:produce",
+        "taskiq worker with_taskiq:broker --workers 1 --max-async-tasks 10 --log-level WARNING",
+    ),
+]
+
+
+@contextlib.contextmanager
+def running(command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs a program until the end of the block, and then kills it with its children."""
+    with log.open("wb") as output:
+        process = subprocess.Popen(
+            command, cwd=HERE, stdout=output, stderr=output, start_new_session=True
+        )
+    try:
+        yield process
+    finally:
+        process.terminate()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(5)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def wait_for(file: Path, text: str, process: subprocess.Popen[bytes], log: Path) -> None:
+    """Waits until a process has written a text to a file."""
+    deadline = time.monotonic() + TIMEOUT
+    while not (file.exists() and text in file.read_text()):
+        if process.poll() is not None or time.monotonic() > deadline:
+            sys.exit(f"{process.args} has failed:\n{log.read_text()}")
+        time.sleep(0.05)
+
+
+def measure(producer: str, worker: str, jobs: int, folder: Path) -> dict[str, float]:
+    """Runs one case on a new queue."""
+    folder.mkdir()
+    os.environ.update(BENCH_JOBS=str(jobs), BENCH_FOLDER=str(folder), BENCH_QUEUE=folder.name)
+    command = [sys.executable, "produce.py", producer]
+    result: dict[str, float] = json.loads(subprocess.check_output(command, cwd=HERE))
+    if worker:
+        first, last, log = folder / str(jobs // 10), folder / str(jobs - 1), folder / "log"
+        with running([sys.executable, "-m", *worker.split()], log) as process:
+            wait_for(last, ".", process, log)
+        seconds = float(last.read_text()) - float(first.read_text())
+        result["jobs"] = (int(last.name) - int(first.name)) / seconds
+    return result
+
+
+def main() -> None:
+    """Starts the servers, and runs all cases in each round."""
+    parser = argparse.ArgumentParser(prog="scripts/bench-python")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--jobs", type=int, default=10_000)
+    options, ferry = parser.parse_args(), os.environ["FERRY_BIN"]
+    results: dict[tuple[str, str], list[float]] = defaultdict(list)
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        dev = [ferry, "dev", f"--http-port={FERRY_PORT}", f"--data-dir={folder / 'ferry'}"]
+        redis = ["redis-server", "--bind", "127.0.0.1", "--port", str(REDIS_PORT), "--save", ""]
+        for command, ready in ((dev, "is the leader"), (redis, "Ready to accept")):
+            log = folder / f"{Path(command[0]).name}.log"
+            wait_for(log, ready, stack.enter_context(running(command, log)), log)
+        servers = ",".join(f"http://127.0.0.1:{FERRY_PORT + node}" for node in range(3))
+        os.environ.update(FERRY_SERVER=servers, BENCH_REDIS=f"redis://127.0.0.1:{REDIS_PORT}")
+        status = json.loads(subprocess.check_output([ferry, "cluster", "--json"]))
+        os.environ["BENCH_LEADER"] = f"http://127.0.0.1:{FERRY_PORT + status['leader'] - 1}"
+        for round_number in range(options.rounds):
+            for case, (name, producer, worker) in enumerate(CASES):
+                result = measure(producer, worker, options.jobs, folder / f"q{round_number}_{case}")
+                print(name, {key: round(value) for key, value in result.items()}, file=sys.stderr)
+                for key, value in result.items():
+                    results[name, key].append(value)
+    print("| | enqueues/s | producer CPU us per job | jobs/s |\n|---|---:|---:|---:|")
+    for name, _, _ in CASES:
+        values = [results[name, key] for key in ("rate", "cpu", "jobs")]
+        cells = [f"{statistics.median(each):,.0f}" if each else "" for each in values]
+        print(f"| {name} | {' | '.join(cells)} |")
+
+
+if __name__ == "__main__":
+    main()
