@@ -1,4 +1,4 @@
-"""Runs the examples of the README and of its second page."""
+"""Runs the examples of the pages on queues, executors and the scheduler."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cluster import Cluster, binary
 from ferry_queue import DistributedQueue
 
 PACKAGE = Path(__file__).parent.parent
-README = (PACKAGE / "README.md").read_text() + (PACKAGE / "scheduler.md").read_text()
+README = "".join((PACKAGE / f"docs/{page}.md").read_text() for page in ("queues", "scheduler"))
 EXAMPLES = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
 # Examples that begin with a file name, such as `# worker.py`.
 FILES = {example.split("\n")[0][2:]: example for example in EXAMPLES if example.startswith("# ")}
