@@ -7,6 +7,8 @@ import functools
 import multiprocessing
 import os
 import pickle
+import subprocess
+import sys
 import threading
 from datetime import datetime, timedelta, timezone
 
@@ -197,6 +199,25 @@ def test_an_executor_works_after_a_fork(cluster, name):
         child.start()
         child.join(30)
         assert child.exitcode == 0
+
+
+WITHOUT_NEW_THREADS = """
+import asyncio, sys, threading
+from ferry_queue import Executor
+executor = Executor(sys.argv[1], 2, servers=sys.argv[2])
+futures = [executor.submit(asyncio.sleep, 0.2), executor.submit(print, "done")]
+def refuse(thread):
+    raise RuntimeError("can't create new thread at interpreter shutdown")
+threading.Thread.start = refuse
+"""
+
+
+def test_calls_finish_if_python_starts_no_threads_at_its_exit(cluster, name):
+    """Like Python 3.12.0 to 3.12.2."""
+    command = [sys.executable, "-c", WITHOUT_NEW_THREADS, name, cluster.url(1)]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=30)
+    assert (ended.returncode, ended.stdout, ended.stderr) == (0, "done\n", "")
+    assert counts(cluster, name)["succeeded"] == 2
 
 
 def test_a_queue_works_in_a_second_event_loop(cluster, name):

@@ -11,18 +11,18 @@ import pytest
 
 from workers import worker
 
-PACKAGE = Path(__file__).parent.parent
+PAGES = Path(__file__).parent.parent / "docs"
 
 
 def write_examples(page: str, folder: Path) -> None:
     """Appends each example to the file in its first line, or else to `main.py`."""
-    for example in re.findall(r"```python\n(.*?)```", (PACKAGE / page).read_text(), re.DOTALL):
+    for example in re.findall(r"```python\n(.*?)```", (PAGES / page).read_text(), re.DOTALL):
         named = re.match(r"# (\w+\.py)\n", example)
         with (folder / (named[1] if named else "main.py")).open("a") as file:
             file.write(f"{example}\n\n")
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/app.md", "docs/workflows.md"])
+@pytest.mark.parametrize("page", ["../README.md", "app.md", "workflows.md"])
 def test_examples_with_a_worker(ferry_node, tmp_path, page):
     write_examples(page, tmp_path)
     with worker(tmp_path, app="tasks", cwd=tmp_path) as process:
@@ -31,6 +31,6 @@ def test_examples_with_a_worker(ferry_node, tmp_path, page):
 
 
 def test_examples_of_tests(tmp_path):
-    write_examples("docs/testing.md", tmp_path)
+    write_examples("testing.md", tmp_path)
     command = [sys.executable, "-m", "pytest", "--quiet"]
     assert "2 passed" in subprocess.check_output(command, cwd=tmp_path, text=True, timeout=60)

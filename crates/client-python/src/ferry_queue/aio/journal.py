@@ -38,7 +38,7 @@ class Journal:
 
     def lost(self, lease: Lease) -> None:
         """Logs an attempt whose outcome is discarded."""
-        log.warning("task %s was cancelled, or its lease or time limit ended", title(lease))
+        log.warning("task %s %s", title(lease), lease.loss)
 
     async def settled(self, lease: Lease, outcome: Outcome, state: str | FerryError) -> None:
         """Logs an outcome, with the new state of the task or the reason why it is unknown."""

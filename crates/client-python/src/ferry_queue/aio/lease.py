@@ -47,9 +47,13 @@ class Lease:
         self.on_lost: Callable[[], object] = lambda: None
         # False once the lease is being settled or is lost.
         self.is_held = True
+        # The end of a sentence that says why the lease was lost, as far as that is known.
+        self.loss = "was cancelled, or its lease or time limit ended"
         self.received_at = time.monotonic()
-        # The duration that the cluster has granted, which a time limit may have shortened.
-        self.seconds = self._duration_until(task["lease"].get("expires_at")) or seconds
+        # The queue of an assigned task, or a time limit, may have made the lease shorter.
+        self.seconds = min(
+            self._duration_until(task["lease"].get("expires_at")) or seconds, seconds
+        )
         self._client = client
         self._is_watched = is_watched
         loop = asyncio.get_running_loop()
@@ -88,10 +92,10 @@ class Lease:
         """Stops the background extension. The lease then expires unless it is settled first."""
         self._extending.cancel()
 
-    def lose(self) -> None:
+    def lose(self, reason: str) -> None:
         """Gives up a lease that has ended."""
         if self.is_held:
-            self.is_held = False
+            self.is_held, self.loss = False, reason
             self.stop_extending()
             self.on_lost()
 
@@ -120,19 +124,18 @@ class Lease:
             try:
                 answer = await self._client.write("POST", "leases", self.id, "extend", body=body)
             except LeaseLost:
-                break
+                return self.lose(self.loss)
             except FerryError:
                 # The cluster is unreachable, but the lease may still be valid.
                 self.report.is_new |= is_new
                 continue
             extended = answer.document or {}
             if extended.get("cancelled"):
-                break
+                return self.lose("was cancelled")
             end = self.received_at + self._duration_until(extended.get("expires_at"))
             # The clock of the cluster stands still while it has no leader.
             if end > time.monotonic():
                 expires_at = end + EXPIRY_MARGIN
-        self.lose()
 
     async def _wait_until_due(self, extended_at: float, expires_at: float) -> None:
         interval, step = self.seconds * EXTEND_AFTER, REPORT_INTERVAL

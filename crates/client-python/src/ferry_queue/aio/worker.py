@@ -213,8 +213,10 @@ class Worker:
         attempt = self._running[lease] = Attempt(lease.task, lease.report)
         lease.on_lost = partial(self._on_lost, lease, attempt)
         # The cluster enforces the limit too, but it may be unreachable.
-        limit, loop = lease.task.get("time_limit_ms"), asyncio.get_running_loop()
-        timer = loop.call_later(limit / 1000, lease.lose) if limit else None
+        timer = None
+        if limit := lease.task.get("time_limit_ms", 0) / 1000:
+            reason = f"exceeded its time limit of {limit:g} s"
+            timer = asyncio.get_running_loop().call_later(limit, lease.lose, reason)
         self._runner.start(attempt, partial(self._on_ended, lease, timer))
 
     def _on_lost(self, lease: Lease, attempt: Attempt) -> None:

@@ -8,6 +8,7 @@ import re
 import sys
 from pathlib import Path
 
+from ferry_queue.aio.report import TaskLogHandler
 from ferry_queue.app import App
 from ferry_queue.running.attempt import current
 
@@ -49,7 +50,7 @@ def set_up_log(level: str) -> None:
     """Logs to stderr, unless the application has set up the log itself."""
     root = logging.getLogger()
     logging.getLogger("ferry_queue").setLevel(level.upper())
-    if all(type(handler).__name__ == "TaskLogHandler" for handler in root.handlers):
+    if all(isinstance(handler, TaskLogHandler) for handler in root.handlers):
         handler = logging.StreamHandler()
         handler.setFormatter(Formatter("%(asctime)s %(levelname)-7s %(task)s%(message)s"))
         root.addHandler(handler)
