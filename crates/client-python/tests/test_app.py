@@ -9,6 +9,7 @@ import multiprocessing
 import subprocess
 import sys
 import threading
+from collections.abc import Sequence
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from uuid import uuid4
@@ -19,6 +20,7 @@ import pytest
 from cluster import wait_until
 from ferry_queue import (
     App,
+    ClusterUnavailable,
     JobNotFound,
     Options,
     PartlyEnqueued,
@@ -27,6 +29,7 @@ from ferry_queue import (
     TaskCancelled,
     TaskOptions,
 )
+from ferry_queue.app.conversion import Converter
 from workers import TESTS, all_tasks, counts, worker
 
 SOON = datetime.now(timezone(timedelta(hours=2))) + timedelta(days=1)
@@ -58,7 +61,7 @@ def test_wrong_arguments_are_refused_before_the_enqueue(shop):
         shop.bill.enqueue(shop.Order(uuid4(), object(), SOON))
     with pytest.raises(TypeError, match=r"datetime is not JSON serializable; annotate"):
         shop.echo.enqueue(SOON)
-    with pytest.raises(TypeError, match="there is no option countdown"):
+    with pytest.raises(TypeError, match="there is no option countdown; use delay"):
         shop.add.options(countdown=1)
     with pytest.raises(ValueError, match="has no time zone"):
         shop.add.options(run_at=datetime.now())
@@ -72,6 +75,36 @@ def test_wrong_arguments_are_refused_before_the_enqueue(shop):
 
     with pytest.raises(TypeError, match="cannot be sent as JSON"):
         lock.enqueue(threading.Event())
+
+
+def test_values_do_not_change_silently(ferry_node):
+    app = App()
+
+    @app.task
+    def show(data: bytes, either: str | Decimal | None = None) -> str:
+        return repr([data, either])
+
+    ferry_node.serve(app)
+    assert show.enqueue("text", "1.5").result(30) == "[b'text', '1.5']"
+    assert Converter(Sequence[int] | None, "numbers").dump((1, 2)) == [1, 2]
+    with pytest.raises(TypeError, match="this Decimal would arrive as str"):
+        show.enqueue(b"", Decimal("1.5"))
+
+
+def test_habits_from_celery_get_hints(shop):
+    with pytest.raises(AttributeError, match=r"use enqueue\("):
+        shop.add.delay(1, 2)
+    with pytest.raises(AttributeError, match=r"use result\("):
+        shop.app.job("t1").get()
+    with pytest.raises(TypeError, match=r"like Retry\(attempts=5\), not 3"):
+        shop.add.options(retry=3)
+
+
+def test_the_timeout_of_a_result_also_ends_retries():
+    """The application would retry for longer than the test may take."""
+    job = App(servers="http://127.0.0.1:9", timeout=3_600).job("t1")
+    with pytest.raises(ClusterUnavailable):
+        job.result(0.1)
 
 
 @pytest.mark.parametrize("size", [2 << 20, 20 << 20])

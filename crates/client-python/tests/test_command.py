@@ -138,6 +138,16 @@ def test_a_process_is_really_stopped(cluster, name, shop, tmp_path, cause):
         wait_until(lambda: not any(map(is_running, processes)), "the processes have ended")
 
 
+def test_it_logs_a_time_limit_and_a_drain(name, shop, tmp_path):
+    with worker(tmp_path, "--name", name, "--session", "3") as process:
+        shop.cooperate.options(time_limit=0.2).enqueue(str(tmp_path / "seen"))
+        process.wait_for("its function cannot be stopped")
+        for action, line in (("drain", "is drained"), ("resume", "was resumed")):
+            subprocess.run([binary(), "workers", action, name], check=True)
+            process.wait_for(f"worker {name} {line}")
+        assert shop.add.enqueue(1, 2).result(30) == 3
+
+
 def test_a_crash_fails_only_its_task(shop, tmp_path):
     with worker(tmp_path, "--mode", "processes", "--slots", "2") as process:
         other = shop.cooperate.enqueue(str(tmp_path / "seen"))

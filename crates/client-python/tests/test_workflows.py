@@ -59,7 +59,7 @@ def test_a_workflow_continues_after_its_dead_step_is_retried(cluster, name, shop
     with worker(tmp_path, "--queue", f"{name},{brief}"):
         with pytest.raises(shop.NotFound, match="user 3 not found"):
             shop.app.job(job.id).result(30)
-        assert job.status().state == "blocked"
+        assert (job.status().state, job.status().error) == ("stalled", "NotFound: user 3 not found")
         file.touch()
         assert job.retry()
         assert job.result(30) == 14
@@ -83,7 +83,7 @@ def test_mistakes_are_explained(shop):
         first.then(shop.add.step(1, 2))
     with pytest.raises(TypeError, match="too many positional arguments"):
         first.then(shop.add, 1, 2)
-    with pytest.raises(TypeError, match="a group consists of steps"):
+    with pytest.raises(TypeError, match="expected steps"):
         group(shop.add)
     with pytest.raises(ValueError, match="needs its own request"):
         shop.app.enqueue_many([first.then(shop.add, 1)])

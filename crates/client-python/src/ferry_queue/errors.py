@@ -46,6 +46,7 @@ class OutcomeUnknown(FerryError):
     """A write was sent, but its outcome was not reported. It may or may not have taken effect."""
 
     def __init__(self, cause: str, key: str) -> None:
+        self.cause = cause
         self.key = key
         super().__init__(f"{cause}; the write may have taken effect (idempotency key {key})")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import partial
@@ -72,9 +73,9 @@ class Client:
         """Sends a POST request that needs no idempotency key, such as a heartbeat."""
         return await self.send(Request("POST", api_path(path)))
 
-    async def send(self, request: Request) -> Answer:
+    async def send(self, request: Request, deadline: float = math.inf) -> Answer:
         """Sends a request until a node answers it."""
-        retries = Retries(self.cluster, request)
+        retries = Retries(self.cluster, request, deadline)
         while True:
             try:
                 answer = await self._attempt_combined(retries.url, request, retries.limit())
@@ -83,8 +84,8 @@ class Client:
                 pause = retries.failed(error)
             await asyncio.sleep(pause)
 
-    async def run(self, operation: Operation[T]) -> T:
-        """Runs an operation and returns its result."""
+    async def run(self, operation: Operation[T], deadline: float = math.inf) -> T:
+        """Runs an operation and returns its result. A deadline shortens the retries."""
         try:
             step = next(operation)
             while True:
@@ -93,7 +94,7 @@ class Client:
                     step = next(operation)
                     continue
                 try:
-                    answer = await self.send(step)
+                    answer = await self.send(step, deadline)
                 except FerryError as error:
                     step = operation.throw(error)
                 else:

@@ -36,9 +36,10 @@ class Journal:
             seconds = time.monotonic() - lease.received_at
             log.log(self._success_level, "task %s succeeded in %.3f s", title(lease), seconds)
 
-    def lost(self, lease: Lease) -> None:
+    def lost(self, lease: Lease, *, runs_on: bool = False) -> None:
         """Logs an attempt whose outcome is discarded."""
-        log.warning("task %s %s", title(lease), lease.loss)
+        note = "; its function cannot be stopped, and keeps its slot until it ends" * runs_on
+        log.warning("task %s %s%s", title(lease), lease.loss, note)
 
     async def settled(self, lease: Lease, outcome: Outcome, state: str | FerryError) -> None:
         """Logs an outcome, with the new state of the task or the reason why it is unknown."""

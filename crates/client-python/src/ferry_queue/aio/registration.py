@@ -40,15 +40,18 @@ class Registration:
         self._client = client
         self.name = name
         self.settings = settings
+        self._is_leaving = False
         self._pull_queues: list[str] = []
         self._settings_read_at = -SETTINGS_INTERVAL
 
     async def register(self) -> None:
         """Starts a session, or continues the current one."""
+        self._is_leaving = False
         await self._client.write("PUT", "workers", self.name, body=self.settings)
 
     async def drain(self, started: Container[str]) -> None:
         """Stops new assignments and releases leases whose ids are not in `started`."""
+        self._is_leaving = True
         try:
             await self._client.write("POST", "workers", self.name, "drain")
             leases = (await self._client.read("workers", self.name)).document["leases"]
@@ -82,10 +85,16 @@ class Registration:
 
     async def send_heartbeats(self) -> None:
         """Keeps the session alive until cancelled."""
+        was_drained = False
         while True:
             await asyncio.sleep(self.settings["session_ms"] / 1000 * HEARTBEAT_AFTER)
             try:
-                await self._client.post("workers", self.name, "heartbeat")
+                answer = await self._client.post("workers", self.name, "heartbeat")
+                is_drained = (answer.document or {}).get("draining", False)
+                if is_drained != was_drained and not self._is_leaving:
+                    was_drained = is_drained
+                    step = "is drained, and gets no new tasks" if is_drained else "was resumed"
+                    log.info("worker %s %s", self.name, step)
             except RequestRejected as error:
                 if error.code != "worker_not_found":
                     raise

@@ -104,9 +104,13 @@ class Worker:
         await first_of(self._pull(), assignments, asyncio.shield(self._heartbeats))
 
     async def _pull(self) -> None:
+        has_failed = False
         while True:
             try:
                 await self._dequeue()
+                if has_failed:
+                    has_failed = False
+                    log.info("the cluster is reachable again")
                 continue
             except RequestRejected as error:
                 self._become_idle()
@@ -118,7 +122,9 @@ class Worker:
                 # The next heartbeat registers the worker again.
             except FerryError as error:
                 self._become_idle()
-                log.warning("cannot dequeue: %s", error)
+                has_failed = True
+                # If the request has leased tasks, their leases expire.
+                log.warning("cannot dequeue: %s", getattr(error, "cause", error))
             await asyncio.sleep(RETRY_DELAY)
 
     async def _dequeue(self) -> None:
@@ -220,8 +226,8 @@ class Worker:
         self._runner.start(attempt, partial(self._on_ended, lease, timer))
 
     def _on_lost(self, lease: Lease, attempt: Attempt) -> None:
-        self._journal.lost(lease)
         attempt.interrupt()
+        self._journal.lost(lease, runs_on=attempt.on_interrupt is None)
         self._changed.set()
 
     def _on_ended(self, lease: Lease, timer: asyncio.Handle | None, outcome: Outcome) -> None:

@@ -115,7 +115,7 @@ class App:
 
     def job(self, job_id: str) -> Job[Any]:
         """Returns the job with an id, whichever process has enqueued it."""
-        return Job(self._producer, job_id)
+        return Job(self._producer, str(job_id))
 
     def enqueue_many(self, steps: Iterable[Step[R]]) -> list[Job[R]]:
         """Enqueues calls in order, up to 1,000 of one queue with each request.

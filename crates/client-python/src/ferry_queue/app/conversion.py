@@ -6,11 +6,13 @@ A payload never names a class, so a producer cannot make a worker create other o
 from __future__ import annotations
 
 import collections.abc
+import functools
 import inspect
 import json
+import types
 import typing
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Literal
 
 from ferry_queue.app.context import Context
 from ferry_queue.running.exceptions import message_of
@@ -29,38 +31,47 @@ class Converter:
         self.annotation = annotation
         self._subject = subject
         self._simple = annotation if annotation in SIMPLE else None
-        self._adapter: Any = None
+        self._is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
+        # Only the adapter for JSON takes a string for base64.
+        self._adapter = functools.cache(self._new_adapter)
         if self._simple is None and annotation is not Any:
-            self._adapter = self._new_adapter()
+            self._adapter("utf8")
 
     def dump(self, value: Any) -> Any:
         """Returns a value as JSON values."""
         if type(value) is self._simple or self.annotation is Any:
             return value
-        adapter = self._adapter = self._adapter or self._new_adapter()
+        adapter = self._adapter("utf8")
         try:
             checked = adapter.validate_python((value,))
             content = adapter.dump_json(checked, by_alias=True, round_trip=True, warnings="error")
         except ValueError as error:
             raise self._mismatch(error) from None
-        return json.loads(content)[0]
+        (dumped,) = json.loads(content)
+        arrives = type(self.load(dumped) if self._is_union else checked[0])
+        # Any sequence may arrive as a list.
+        if arrives is not list and not isinstance(checked[0], arrives):
+            raise TypeError(
+                f"{self._subject}: this {type(value).__name__} would arrive as {arrives.__name__}, "
+                "because both have the same JSON; remove one of them from the annotation"
+            )
+        return dumped
 
     def load(self, value: Any) -> Any:
         """Reverses `dump`."""
         if type(value) is self._simple or self.annotation is Any:
             return value
-        adapter = self._adapter = self._adapter or self._new_adapter()
         try:
-            return adapter.validate_json(encode_strictly([value]))[0]
+            return self._adapter("base64").validate_json(encode_strictly([value]))[0]
         except ValueError as error:
             raise self._mismatch(error) from None
 
-    def _new_adapter(self) -> Any:
+    def _new_adapter(self, bytes_from: Literal["utf8", "base64"]) -> Any:
         # Imported late, because this takes longer than the rest of the package.
         import pydantic
 
         config = pydantic.ConfigDict(
-            ser_json_bytes="base64", val_json_bytes="base64", ser_json_inf_nan="constants"
+            ser_json_bytes="base64", val_json_bytes=bytes_from, ser_json_inf_nan="constants"
         )
         try:
             # Inside a tuple, because a model accepts no configuration.

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from ferry_queue.aio.queue_state import is_finished
 from ferry_queue.app.context import parse_time
+from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.results import select
 from ferry_queue.errors import TaskCancelled
 from ferry_queue.options import Duration
@@ -33,15 +34,16 @@ class JobStatus(Generic[R]):
     name: str
     """The name of its task."""
     state: str
-    """`scheduled`, `blocked`, `ready`, `leased` or `retrying`; and once it has finished,
-    `succeeded`, `dead`, `cancelled` or `expired`."""
+    """`scheduled`, `blocked`, `ready`, `leased` or `retrying`; `stalled` while its workflow waits
+    for the retry of a dead step; and at its end `succeeded`, `dead`, `cancelled` or `expired`."""
     finished: bool
     attempt: int
     progress: Any
     """The last value that the function has reported."""
     result: R | None
     error: str | None
-    """The first line of the error of the last failed attempt, unless the job has succeeded."""
+    """The first line of the error of the last failed attempt, unless the job has succeeded.
+    While the job is stalled, that of the dead step."""
     workflow: str | None
     """The id of its workflow."""
     enqueued_at: datetime
@@ -65,6 +67,12 @@ class Job(Generic[R]):
     def __repr__(self) -> str:
         return f"<job {self.id}>"
 
+    # Hidden from type checkers, which would accept any attribute.
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            raise no_attribute(self, name)
+
     @property
     def task_id(self) -> str:
         """Equals `id`, and lets a job appear in `depends_on`."""
@@ -76,11 +84,12 @@ class Job(Generic[R]):
         A failed attempt that is retried does not end the wait. Raises TimeoutError after `timeout`,
         TaskCancelled, or the exception of the dead step that holds up the job's workflow.
         """
-        return self._unwrap(self._producer.run(self._producer.wait(self.id, timeout)))
+        return self._unwrap(self._producer.run(self._producer.wait(self.id, timeout), timeout))
 
     async def aresult(self, timeout: Duration | None = None) -> R:
         """See `result`."""
-        return self._unwrap(await self._producer.arun(self._producer.wait(self.id, timeout)))
+        wait = self._producer.wait(self.id, timeout)
+        return self._unwrap(await self._producer.arun(wait, timeout))
 
     def status(self) -> JobStatus[R]:
         """Returns the state, progress and result without waiting."""
@@ -126,12 +135,13 @@ class Job(Generic[R]):
     def _status(self) -> Operation[JobStatus[R]]:
         document = yield from self._producer.document(self.id)
         has_succeeded = document["state"] == "succeeded"
-        error = None if has_succeeded else document.get("last_error")
+        dead_step = yield from self._producer.stalling_step(document)
+        error = None if has_succeeded else (dead_step or document).get("last_error")
         started_at, finished_at = document.get("started_at"), document.get("finished_at")
         return JobStatus(
             id=self.id,
             name=document.get("type", ""),
-            state=document["state"],
+            state="stalled" if dead_step else document["state"],
             finished=is_finished(document),
             attempt=document["attempt"],
             progress=document.get("report", {}).get("progress"),
@@ -157,7 +167,7 @@ class GroupJob(Generic[R]):
 
         Raises like `Job.result` when it comes to a job that has not succeeded.
         """
-        self._producer.run(self._producer.wait_for_workflow(self.id, timeout))
+        self._producer.run(self._producer.wait_for_workflow(self.id, timeout), timeout)
         return self._read()
 
     def result(self, timeout: Duration | None = None) -> list[R]:
@@ -166,7 +176,7 @@ class GroupJob(Generic[R]):
 
     async def aresult(self, timeout: Duration | None = None) -> list[R]:
         """Returns the results like `result`, from asyncio."""
-        await self._producer.arun(self._producer.wait_for_workflow(self.id, timeout))
+        await self._producer.arun(self._producer.wait_for_workflow(self.id, timeout), timeout)
         return await asyncio.to_thread(list, self._read())
 
     def _read(self) -> Iterator[R]:

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Literal, TypedDict
 
+from ferry_queue.app import hints
 from ferry_queue.options import Duration, Retry, TaskOptions, given, milliseconds
 
 
@@ -110,4 +111,4 @@ def check_names(options: Mapping[str, Any], kind: Any) -> None:
     for name in options.keys() - known:
         similar = difflib.get_close_matches(name, known, 1)
         hint = f"did you mean {similar[0]}?" if similar else f"use {', '.join(sorted(known))}"
-        raise TypeError(f"there is no option {name}; {hint}")
+        raise TypeError(f"there is no option {name}; {hints.OPTIONS.get(name, hint)}")

@@ -51,11 +51,11 @@ class Producer:
             self._cluster = self._connect()
         return self._cluster
 
-    def run(self, operation: Operation[T]) -> T:
-        """Runs an operation in this thread."""
-        return self.cluster.run(operation)
+    def run(self, operation: Operation[T], timeout: Duration | None = None) -> T:
+        """Runs an operation in this thread. After `timeout`, it hardly retries any more."""
+        return self.cluster.run(operation, deadline_after(timeout))
 
-    async def arun(self, operation: Operation[T]) -> T:
+    async def arun(self, operation: Operation[T], timeout: Duration | None = None) -> T:
         """Runs an operation on the current event loop."""
         key = os.getpid(), asyncio.get_running_loop()
         client = self._clients.get(key)
@@ -64,7 +64,7 @@ class Producer:
                 if other[1].is_closed():
                     self._clients.pop(other, None)
             client = self._clients[key] = Client(self.cluster)
-        return await client.run(operation)
+        return await client.run(operation, deadline_after(timeout))
 
     def enqueue(self, step: Step[Any]) -> Operation[str]:
         """Enqueues a step that waits for no other, and returns the id of its task."""
@@ -121,16 +121,21 @@ class Producer:
                 document, seconds = (yield from self.document(task_id)), 0
             if is_finished(document):
                 return document
-            may_stall = document["state"] == "blocked" and "workflow" in document
-            if may_stall and (yield from self._state_of(document["workflow"])) == "stalled":
-                for dead in (yield from self._dead_steps(document["workflow"]))[:1]:
-                    step = yield from self.document(dead)
-                    if step["state"] == "dead":
-                        return step
-            wait = 1 if may_stall else RESULT_WAIT_MAX
+            if dead_step := (yield from self.stalling_step(document)):
+                return dead_step
+            wait = 1 if may_stall(document) else RESULT_WAIT_MAX
             pause = clock.next_pause(document["state"])
             if not seconds:
                 yield pause
+
+    def stalling_step(self, task: dict[str, Any]) -> Operation[dict[str, Any] | None]:
+        """Returns the document of a dead step if the workflow of a blocked task is stalled."""
+        if may_stall(task) and (yield from self._state_of(task["workflow"])) == "stalled":
+            for dead in (yield from self._dead_steps(task["workflow"]))[:1]:
+                step = yield from self.document(dead)
+                if step["state"] == "dead":
+                    return step
+        return None
 
     def wait_for_workflow(self, workflow: str, timeout: Duration | None) -> Operation[None]:
         """Waits until no task of a workflow can run."""
@@ -181,8 +186,7 @@ class Clock:
     """The time that is left for a wait."""
 
     def __init__(self, timeout: Duration | None, subject: str) -> None:
-        limit = None if timeout == math.inf else milliseconds(timeout)
-        self._deadline = math.inf if limit is None else time.monotonic() + limit / 1000
+        self._deadline = deadline_after(timeout)
         self._subject = subject
         self._delay = CHECK_DELAY_FIRST
 
@@ -196,6 +200,17 @@ class Clock:
             raise TimeoutError(f"{self._subject} has not finished in time: it is {state}")
         pause, self._delay = self._delay, min(self._delay * 2, CHECK_DELAY_MAX)
         return min(pause, self.left() + 0.005)
+
+
+def may_stall(task: dict[str, Any]) -> bool:
+    """Returns True for a task that waits for other steps of its workflow."""
+    return task["state"] == "blocked" and "workflow" in task
+
+
+def deadline_after(timeout: Duration | None) -> float:
+    """Returns the end of a timeout that begins now."""
+    limit = None if timeout == math.inf else milliseconds(timeout)
+    return math.inf if limit is None else time.monotonic() + limit / 1000
 
 
 def unless_wrong_state(request: Request) -> Operation[bool]:

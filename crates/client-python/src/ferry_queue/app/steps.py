@@ -134,7 +134,7 @@ class Group(Generic[R]):
         self.steps = tuple(steps)
         for step in self.steps:
             if not isinstance(step, Step):
-                raise TypeError(f"a group consists of steps, such as add.step(1, 2), not {step!r}")
+                raise TypeError(f"expected steps, such as add.step(1, 2), not {step!r}")
 
     @overload
     def then(

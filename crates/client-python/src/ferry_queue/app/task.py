@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar,
 
 from ferry_queue.app.context import Context
 from ferry_queue.app.conversion import Signature
+from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.job import Job
 from ferry_queue.app.options import Options, task_fields
 from ferry_queue.app.steps import Step
@@ -45,13 +46,19 @@ class TaskFunction(Generic[P, R]):
     def __repr__(self) -> str:
         return f"<task {self.name}>"
 
+    # Hidden from type checkers, which would accept any attribute.
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            raise no_attribute(self, name)
+
     def options(self, **options: Unpack[Options]) -> Self:
         """Returns this task with other options, for the calls that are made through the copy."""
         changed, earlier = copy.copy(self), self.settings.copy()
         # Each of these pairs says one thing in two ways.
         if "delay" in options or "run_at" in options:
             earlier["delay"] = earlier["run_at"] = None
-        if (retry := options.get("retry")) and retry.attempts is not None:
+        if getattr(options.get("retry"), "attempts", None) is not None:
             earlier["max_attempts"] = None
         changed._set_options({**earlier, **options})
         return changed

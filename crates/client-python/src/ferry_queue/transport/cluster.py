@@ -9,6 +9,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import threading
 import time
 from collections.abc import Generator, Iterable
@@ -41,6 +42,8 @@ DELAY_FIRST = 0.05
 DELAY_MAX = 0.5
 # Time that one node has to answer before the next one is tried, in seconds.
 NODE_TIMEOUT = 5.0
+# Time that a request has even after the deadline of its caller, in seconds.
+LAST_CHANCE = 2.0
 # Time that a node has to tell its id, in seconds.
 PROBE_TIMEOUT = 1.0
 
@@ -66,9 +69,9 @@ class Cluster:
         # The id of the node that processed the last write.
         self._leader: bytes | None = None
 
-    def send(self, request: Request) -> Answer:
+    def send(self, request: Request, deadline: float = math.inf) -> Answer:
         """Sends a request until a node answers it."""
-        retries = Retries(self, request)
+        retries = Retries(self, request, deadline)
         while True:
             try:
                 return retries.answered(self._attempt(retries.url, request, retries.limit()))
@@ -76,8 +79,8 @@ class Cluster:
                 pause = retries.failed(error)
             time.sleep(pause)
 
-    def run(self, operation: Operation[T]) -> T:
-        """Runs an operation and returns its result."""
+    def run(self, operation: Operation[T], deadline: float = math.inf) -> T:
+        """Runs an operation and returns its result. A deadline shortens the retries."""
         try:
             step = next(operation)
             while True:
@@ -86,7 +89,7 @@ class Cluster:
                     step = next(operation)
                     continue
                 try:
-                    answer = self.send(step)
+                    answer = self.send(step, deadline)
                 except FerryError as error:
                     step = operation.throw(error)
                 else:
@@ -159,10 +162,11 @@ class Cluster:
 class Retries:
     """Chooses the node and the time for each attempt of a request."""
 
-    def __init__(self, cluster: Cluster, request: Request) -> None:
+    def __init__(self, cluster: Cluster, request: Request, deadline: float) -> None:
         self._cluster = cluster
         self._request = request
-        self._deadline = time.monotonic() + cluster.timeout
+        now = time.monotonic()
+        self._deadline = min(now + cluster.timeout, max(deadline, now + LAST_CHANCE))
         self._delay = DELAY_FIRST
         self._first = self._index = cluster.servers.preferred
         self._maybe_written = False
