@@ -61,9 +61,17 @@ class Client:
         }
         self._outboxes = {url: Outbox(partial(self._attempt, url)) for url in self.servers.urls}
 
-    async def read(self, *path: str, query: dict[str, Any] | None = None, wait: int = 0) -> Answer:
+    async def read(
+        self,
+        *path: str,
+        query: dict[str, Any] | None = None,
+        wait: int = 0,
+        headers: dict[str, str] | None = None,
+    ) -> Answer:
         """Sends a GET request. The node may delay its answer by `wait` seconds."""
-        return await self.send(Request.read(*path, query=query, wait=wait))
+        request = Request.read(*path, query=query, wait=wait)
+        request.headers.update(headers or {})
+        return await self.send(request)
 
     async def write(self, method: str, *path: str, body: Any = None, wait: float = 0.0) -> Answer:
         """Sends a request with an idempotency key, so that it takes effect only once."""

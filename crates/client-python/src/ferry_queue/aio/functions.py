@@ -15,8 +15,18 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from ferry_queue.running.attempt import Attempt, decode_payload
-from ferry_queue.running.exceptions import encode_error, find
+from ferry_queue.running.exceptions import ERROR_BYTES_MAX, decode_error, encode_error, find
 from ferry_queue.running.outcome import Outcome
+
+# Programs for release 28d0caf3 import the items for errors from this module.
+__all__ = [
+    "ERROR_BYTES_MAX",
+    "Arguments",
+    "FunctionHandler",
+    "Functions",
+    "decode_error",
+    "encode_error",
+]
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -163,7 +163,7 @@ class DistributedTaskScheduler:
             slots, queues = registration.settings["slots"], registration.settings["queues"]
         if self._client.cluster.api_key.secret and not self.functions.is_restricted:
             log.warning(
-                "whoever may enqueue to %s can make this worker import and call any function: "
+                "any producer of %s can make this worker import and call any function: "
                 "set `modules` to the allowed modules, or use ferry_queue.App",
                 ", ".join(queues),
             )

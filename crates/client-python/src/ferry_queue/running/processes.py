@@ -85,7 +85,7 @@ class Child(asyncio.Protocol):
         self._transport.write(json.dumps(attempt.task).encode() + b"\n")
 
     def dismiss(self) -> None:
-        """Tells the idle child that no more tasks will come."""
+        """Closes the connection, which makes the idle child exit."""
         self._transport.close()
 
     def data_received(self, data: bytes) -> None:
