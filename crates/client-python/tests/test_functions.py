@@ -131,6 +131,8 @@ def test_a_function_keeps_its_slot_after_its_lease(cluster, name, scheduler, pol
     scheduler.register(lambda what: calls.append(what) or unblock.wait(60), "hang")
     scheduler.add_worker(name, slots=1)
     scheduler.start_worker(name)
+    # Once this task has run, the worker is connected, and cannot miss the short lease.
+    scheduler.schedule_task(abs, -1).result(30)
     late = scheduler.schedule_task("hang", 1, options=TaskOptions(time_limit=0.2, max_attempts=1))
     assert "time limit" in str(late.exception(30))
     other = scheduler.schedule_task("hang", 2)
@@ -151,10 +153,10 @@ def test_a_worker_serves_the_queues_that_exist(cluster, name, scheduler):
 
 
 def test_a_worker_extends_the_short_lease_of_an_assigned_task(cluster, name, scheduler):
-    configure(cluster, name, assign="least_loaded", lease_ms=1_500, max_lost_leases=1)
+    configure(cluster, name, assign="least_loaded", lease_ms=3_000, max_lost_leases=1)
     scheduler.add_worker(name)
     scheduler.start_worker(name)
-    assert scheduler.schedule_task(asyncio.sleep, 2.5, "done").result(30) == "done"
+    assert scheduler.schedule_task(asyncio.sleep, 3.5, "done").result(30) == "done"
 
 
 def test_snooze_does_not_fail_an_item(cluster, name):
