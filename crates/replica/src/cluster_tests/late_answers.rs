@@ -97,6 +97,17 @@ async fn write(leader: &Replica, appends: &mut mpsc::UnboundedReceiver<Received>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_reply_does_not_confirm_a_read() {
+    // On a busy machine, openraft may give up the read before the reply arrives.
+    for _ in 0..10 {
+        if reply_late().await {
+            return;
+        }
+    }
+    panic!("openraft accepts no late reply; if it has fixed that, `FollowerAcks` can be removed");
+}
+
+/// Checks that a late reply does not confirm a read. Returns true if openraft has accepted it.
+async fn reply_late() -> bool {
     let (id, follower) = (NodeId::new(1), NodeId::new(2));
     let members = BTreeMap::from([(id, free_address()), (follower, free_address())]);
     let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -149,16 +160,20 @@ async fn a_late_reply_does_not_confirm_a_read() {
     // The first reply commits an entry, which the leader reports to the follower. That message gets
     // no reply.
     first.accept().await;
-    loop {
-        let received = appends.recv().await.expect("the follower is listening");
-        if received.is_on(&first) && received.request.entries.is_empty() {
-            break;
+    let reported = async {
+        loop {
+            let received = appends.recv().await.expect("the follower is listening");
+            if received.is_on(&first) && received.request.entries.is_empty() {
+                break;
+            }
         }
-    }
+    };
+    // The leader closes a connection whose replies are too late.
+    let is_reported = tokio::time::timeout(TIMEOUT, reported).await.is_ok();
     second.accept().await;
-    // If this fails, openraft has fixed the problem and `FollowerAcks` can be removed.
-    unchecked.await.expect("openraft accepts the late reply");
+    let is_accepted = unchecked.await.is_ok();
     assert_eq!(read.await, None, "the reply to an earlier append confirmed the read");
     leader.shutdown().await;
     listening.abort();
+    is_reported && is_accepted
 }
