@@ -2,6 +2,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use ferry_api::PageQuery;
+pub(crate) use ferry_api::escape_line as escape;
 use ferry_client::{Request, Response};
 use ferry_types::{Timestamp, limits};
 use schemars::JsonSchema;
@@ -150,7 +151,9 @@ impl Table {
 
     /// Adds a row. Empty cells are shown as a dash.
     pub(crate) fn row(&mut self, cells: Vec<String>) {
-        let dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { cell };
+        let dash = |cell: String| {
+            if cell.is_empty() { "-".to_owned() } else { escape(&cell).into_owned() }
+        };
         self.rows.push(cells.into_iter().map(dash).collect());
     }
 

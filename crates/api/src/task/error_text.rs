@@ -6,6 +6,8 @@
 
 use serde::Deserialize;
 
+use crate::escape_lines;
+
 const TRACEBACK: &str = "Traceback (most recent call last):";
 
 /// The last line of an error from a Python worker.
@@ -58,16 +60,7 @@ fn exception_text(class: &str, message: &str, frames: &str) -> String {
 }
 
 fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.replace("\r\n", "\n").chars() {
-        let sets_direction = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if sets_direction || (character.is_control() && !matches!(character, '\n' | '\t')) {
-            escaped.extend(character.escape_default());
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
+    escape_lines(&text.replace("\r\n", "\n")).into_owned()
 }
 
 #[cfg(test)]
