@@ -1,8 +1,10 @@
 //! Fills templates.
 
+use std::borrow::Cow;
 use std::path::Path;
 
 use bytes::Bytes;
+use ferry_api::{escape_json, escape_lines};
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, REFERRER_POLICY,
 };
@@ -54,8 +56,8 @@ impl Templates {
         environment.add_filter("error_line", format::error_line);
         environment.add_filter("error_text", ferry_api::error_text);
         environment.add_filter("exact_duration", format::exact_duration);
-        environment.add_filter("json", format::json);
-        environment.add_filter("pretty", format::pretty);
+        environment.add_filter("json", |value: &Value| json_text(&format::json(value)));
+        environment.add_filter("pretty", |value: &Value| json_text(&format::pretty(value)));
         environment.add_filter("quote", format::quote);
         environment.add_filter("relative", format::relative);
         environment.add_filter("since", format::since);
@@ -68,7 +70,7 @@ impl Templates {
     pub(crate) fn page(&self, status: StatusCode, name: &str, context: Value) -> Response<Bytes> {
         let text = self.0.get_template(name).and_then(|template| template.render(context));
         let text = text.unwrap_or_else(|error| format!("The page cannot be shown: {error:#}"));
-        let mut response = Response::new(text.into());
+        let mut response = Response::new(with_escaped_text(text).into());
         *response.status_mut() = status;
         let media_type = match name.ends_with(".svg") {
             true => "image/svg+xml",
@@ -81,4 +83,22 @@ impl Templates {
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response
     }
+}
+
+/// Escapes control characters in the way of JSON, so that a form sends the same value back.
+fn json_text(json: &str) -> String {
+    escape_json(json).into_owned()
+}
+
+/// Escapes control characters between the tags of a page. Attributes keep them, because forms send
+/// their values back. The templates have already replaced `<` and `>` in the text of users.
+fn with_escaped_text(page: String) -> String {
+    if matches!(escape_lines(&page), Cow::Borrowed(_)) {
+        return page;
+    }
+    let parts = page.split_inclusive('>').flat_map(|part| {
+        let (text, tag) = part.split_at(part.find('<').unwrap_or(part.len()));
+        [escape_lines(text), Cow::Borrowed(tag)]
+    });
+    parts.collect()
 }
