@@ -45,6 +45,7 @@ pub enum Feature {
     /// The state contains the time of the last backup.
     BackupTime,
     /// The table of failures keeps status codes apart, and contains the latest error of each row.
+    /// It and the histories describe a Python traceback by its exception.
     FailureDetails,
     /// A workflow can have a name, keep its results, and wait for the retry of dead tasks.
     WorkflowOptions,

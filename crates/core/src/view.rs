@@ -161,7 +161,7 @@ pub enum Hold {
     NotDue(Timestamp),
     /// It depends on these tasks. At most [`Hold::DEPENDENCIES_MAX`] of them are listed.
     Dependencies(Vec<TaskId>),
-    /// The task waits for the retry of this dead task.
+    /// The task waits for the retry of this dead task, directly or through other tasks.
     DeadDependency(TaskId),
     /// The queue is paused.
     Paused,

@@ -1,5 +1,7 @@
 //! Explains why tasks wait.
 
+use std::collections::{BTreeSet, VecDeque};
+
 use ferry_types::TaskId;
 
 use super::Machine;
@@ -7,6 +9,9 @@ use super::queue::{Admission, Queue};
 use super::task::{Task, TaskState};
 use super::workers::Requester;
 use crate::view::Hold;
+
+/// Number of dependencies after which the search for a dead one ends.
+const SEARCH_STEPS_MAX: usize = 10_000;
 
 impl Machine {
     /// Returns the first rule that holds back the next task of a queue. Returns `None` if a worker
@@ -39,11 +44,24 @@ impl Machine {
         }
     }
 
-    /// Returns the first dead task for whose retry a task waits.
+    /// Returns the nearest dead task for whose retry a task waits, directly or through others.
     fn dead_dependency(&self, task: &Task) -> Option<TaskId> {
         let first = task.workflow().filter(|first| self.tasks.workflows.waits_for_retry(*first))?;
-        let is_dead = |id: &TaskId| self.known_task(*id).is_some_and(Task::is_dead);
-        task.waits()?.range(first..).copied().find(is_dead)
+        if !self.tasks.workflows.has_dead_task(first) {
+            return None;
+        }
+        let (mut seen, mut steps) = (BTreeSet::new(), 0);
+        let mut next = VecDeque::from([task]);
+        while let Some(task) = next.pop_front().filter(|_| steps < SEARCH_STEPS_MAX) {
+            for &id in task.waits().into_iter().flat_map(|waits| waits.range(first..)) {
+                steps += 1;
+                match self.known_task(id).filter(|_| seen.insert(id)) {
+                    Some(dependency) if dependency.is_dead() => return Some(id),
+                    dependency => next.extend(dependency),
+                }
+            }
+        }
+        None
     }
 
     fn hold_of_ready(&self, id: TaskId, task: &Task, queue: &Queue) -> Option<Hold> {

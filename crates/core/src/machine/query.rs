@@ -185,7 +185,7 @@ impl Machine {
             error: None,
         }];
         let mut worker_name = None;
-        for event in task.later_events() {
+        for event in task.later_events(self.has(crate::Feature::FailureDetails)) {
             let at_ms = task.enqueued_at.as_millis().saturating_add(event.later_ms);
             let (name, state) = (event.event(), event.state());
             if name == EventName::Leased {

@@ -119,12 +119,13 @@ impl<'a> ApplyContext<'a> {
     ) {
         let (index, now) = (self.index, self.machine.now());
         let with_errors = self.machine.has(Feature::ErrorHistory);
+        let with_details = self.machine.has(Feature::FailureDetails);
         self.save_task(id);
         let (mut finished, mut waits) = (None, None);
         let work = &mut self.work;
         let (event, transition, ended_session) =
             self.machine.tasks.change(id, &mut self.machine.queues, |task| {
-                task.keep_history(with_errors);
+                task.keep_history(with_errors, with_details);
                 let was_blocked = task.waits().is_some();
                 change(task);
                 if was_blocked && task.waits().is_none() {

@@ -11,7 +11,7 @@ use crate::command::QueueSettings;
 use crate::event::EventName;
 use crate::machine::stats::Count;
 use crate::machine::tables::Failure;
-use crate::machine::task::{Task, TaskState, first_line};
+use crate::machine::task::{Task, TaskState, error_line};
 use crate::{Effect, Feature};
 
 impl ApplyContext<'_> {
@@ -124,11 +124,12 @@ impl ApplyContext<'_> {
         }
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         self.work.add(2 * TASK_STEPS);
+        let has_details = self.machine.has(Feature::FailureDetails);
         self.changes.failed_attempts.push(Failure {
             queue: task.queue,
             task: id.get(),
             task_type: task.task_type().unwrap_or_default().into(),
-            error: first_line(error.unwrap_or_default()).into(),
+            error: error_line(error.unwrap_or_default(), has_details).into(),
         });
     }
 

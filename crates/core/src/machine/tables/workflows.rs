@@ -89,6 +89,10 @@ impl Workflows {
         self.options(first).is_some_and(|options| options.wait_for_retry)
     }
 
+    pub(crate) fn has_dead_task(&self, first: TaskId) -> bool {
+        self.all.get(&first).is_some_and(|workflow| workflow.counts.dead > 0)
+    }
+
     fn options(&self, first: TaskId) -> Option<&WorkflowOptions> {
         self.row(first)?.options.as_deref()
     }

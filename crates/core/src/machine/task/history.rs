@@ -58,7 +58,7 @@ impl Task {
     }
 
     /// Returns the events after the enqueue.
-    pub(crate) fn later_events(&self) -> Vec<HistoryEvent> {
+    pub(crate) fn later_events(&self, with_details: bool) -> Vec<HistoryEvent> {
         let Some(history) = self.history() else { return Vec::new() };
         let row = HistoryRow::decode(&*history.written);
         let mut events = row.expect("the history is valid, as checked when it was loaded").events;
@@ -70,7 +70,7 @@ impl Task {
                 later_ms: self.later_ms(history.last_at),
                 attempt: self.attempt,
                 worker: self.worker_name().unwrap_or_default().into(),
-                error: self.error_of(history.last).unwrap_or_default().into(),
+                error: self.error_of(history.last, with_details).unwrap_or_default().into(),
             });
         }
         events
@@ -83,8 +83,8 @@ impl Task {
     }
 
     /// Appends the last event to the encoded history, before the task changes again. Only
-    /// histories `with_errors` are limited in bytes.
-    pub(crate) fn keep_history(&mut self, with_errors: bool) {
+    /// histories `with_errors` are limited in bytes. `with_details` is for [`error_line`].
+    pub(crate) fn keep_history(&mut self, with_errors: bool, with_details: bool) {
         let (index, state, attempt) = (self.index, self.state().name(), self.attempt);
         let history = &mut self.details_mut().history;
         if history.is_empty() {
@@ -102,7 +102,7 @@ impl Task {
         fields.number(5, u64::from(attempt));
         let mut written = std::mem::take(&mut self.details_mut().history.written).into_vec();
         // The event that starts a lease has a worker, and the one that ends it may have an error.
-        match self.error_of(last).filter(|_| with_errors) {
+        match self.error_of(last, with_details).filter(|_| with_errors) {
             Some(error) => fields.append(ERROR_KEY, error, &mut written),
             None => fields.append(WORKER_KEY, self.worker_name().unwrap_or_default(), &mut written),
         }
@@ -129,11 +129,11 @@ impl Task {
         if let TaskState::Leased(lease) = self.state() { lease.worker.as_deref() } else { None }
     }
 
-    /// Returns the first line of the current error, if `last` is the event that set it.
-    fn error_of(&self, last: EventName) -> Option<&str> {
+    /// Returns one line of the current error, if `last` is the event that set it.
+    fn error_of(&self, last: EventName, with_details: bool) -> Option<&str> {
         let has_failed = matches!(last, EventName::Nacked | EventName::LeaseExpired);
         let error = self.last_lease().filter(|_| has_failed)?.error();
-        error.map(first_line).filter(|line| !line.is_empty())
+        error.map(|error| error_line(error, with_details)).filter(|line| !line.is_empty())
     }
 }
 
@@ -174,10 +174,16 @@ impl History {
     }
 }
 
-/// Returns the first line of an error, shortened.
-pub(crate) fn first_line(error: &str) -> &str {
-    let line = error.trim_start().lines().next().unwrap_or_default();
-    truncated(line, ERROR_LINE_BYTES_MAX)
+/// Returns the first line of an error, shortened. All Python tracebacks begin with the same line,
+/// so their last line without indentation is used from
+/// [`Feature::FailureDetails`](crate::Feature::FailureDetails) on.
+pub(crate) fn error_line(error: &str, with_details: bool) -> &str {
+    let mut lines = error.trim_start().lines();
+    let first = lines.next().unwrap_or_default();
+    let is_traceback = with_details && first == "Traceback (most recent call last):";
+    let is_unindented = |line: &&str| !line.is_empty() && !line.starts_with([' ', '\t']);
+    let exception = is_traceback.then(|| lines.rfind(is_unindented)).flatten();
+    truncated(exception.unwrap_or(first), ERROR_LINE_BYTES_MAX)
 }
 
 /// Shortens a text without splitting a character.
@@ -330,14 +336,28 @@ mod tests {
     #[test]
     fn long_errors_displace_old_events() {
         let (mut written, long) = (Vec::new(), "é".repeat(ERROR_LINE_BYTES_MAX));
-        assert_eq!(first_line(&format!("\n{long}\nmore")).len(), ERROR_LINE_BYTES_MAX);
+        assert_eq!(error_line(&format!("\n{long}\nmore"), true).len(), ERROR_LINE_BYTES_MAX);
         for index in 1..=250 {
-            append(&event(index, "", first_line(&long)), &mut written);
+            append(&event(index, "", error_line(&long, true)), &mut written);
             trim(&mut written, HISTORY_BYTES_MAX);
             assert!(written.len() <= HISTORY_BYTES_MAX);
         }
         let row = HistoryRow::decode(written.as_slice()).expect("the history is valid");
         let last = row.events.last().map(|event| event.index);
         assert!(row.events.len() > 25 && last == Some(250), "{} events", row.events.len());
+    }
+
+    #[test]
+    fn a_traceback_is_described_by_its_exception_only_with_the_feature() {
+        let first = "Traceback (most recent call last):";
+        let truncated = format!("{first}\n  File \"mail.py\", line 3");
+        let error = format!("{truncated}\r\nKeyError: 'to'\r\n\n");
+        assert_eq!(error_line(&error, true), "KeyError: 'to'");
+        assert_eq!(error_line(&error, false), first);
+        assert_eq!(error_line(&truncated, true), first);
+        assert_eq!(
+            error_line("Error: no route\n    at send\nNode.js v22", true),
+            "Error: no route"
+        );
     }
 }

@@ -22,7 +22,7 @@ use options::{ActiveOptions, PackedTime};
 use relations::TaskRelations;
 
 pub(crate) use backoff::backoff_ms;
-pub(crate) use history::{first_line, truncated};
+pub(crate) use history::{error_line, truncated};
 pub(crate) use relations::{Retention, WorkflowMembership};
 pub(crate) use requirements::RequirementsPool;
 pub(crate) use size::Size;
