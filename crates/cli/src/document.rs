@@ -4,7 +4,7 @@
 use std::fmt;
 use std::ops::Deref;
 
-use ferry_api::{Code, read_response};
+use ferry_api::{Code, escape_json, read_response};
 use ferry_client::{Error, Request, Response};
 use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, MapAccess, Visitor};
@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 
-/// Fields with JSON of the user, which is printed as it was sent.
+/// Fields with JSON of the user, which is printed as it was sent, but on one line.
 const USER_FIELDS: [&str; 3] = ["payload", "result", "progress"];
 
 /// A response or a part of it. It is serialized as the node sent it.
@@ -52,7 +52,17 @@ pub(crate) async fn write_back<T: Response>(
 
 /// Formats JSON with one field or item per line.
 pub(crate) fn indent(json: &RawValue) -> String {
-    serde_json::to_string_pretty(&Indented(json)).expect("JSON has a JSON form")
+    let json = RawValue::from_string(one_line(json.get())).expect("the value has not changed");
+    let indented = serde_json::to_string_pretty(&Indented(&json)).expect("JSON has a JSON form");
+    escape_json(&indented).into_owned()
+}
+
+/// Removes line breaks and indentation from valid JSON, and escapes control characters. Numbers
+/// and the order of fields stay as they are.
+pub(crate) fn one_line(json: &str) -> String {
+    // Strings cannot contain these characters, so the spaces next to them are between tokens too.
+    let parts = json.split(['\n', '\r', '\t']).map(|part| part.trim_matches(' '));
+    parts.map(escape_json).collect()
 }
 
 impl<T: DeserializeOwned + JsonSchema> Document<T> {
@@ -222,5 +232,11 @@ mod tests {
         let expected = "{\n  \"z\": [\n    {\n      \"a\": 1\n    }\n  ],\n  \
                         \"payload\": {\"b\": [2]},\n  \"a\": {}\n}";
         assert_eq!(indent(&json), expected);
+    }
+
+    #[test]
+    fn one_line_keeps_numbers_strings_and_the_order_of_fields() {
+        let json = "{\r\n\t\"z\": 1.10, \n  \"a\": [\n \" \\n \u{202e} \"\n, 1e400]\n}";
+        assert_eq!(one_line(json), r#"{"z": 1.10,"a": [" \n \u202e ", 1e400]}"#);
     }
 }

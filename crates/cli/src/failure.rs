@@ -2,7 +2,7 @@ use std::error::Error as _;
 use std::io;
 use std::time::Duration;
 
-use ferry_api::Code;
+use ferry_api::{Code, escape_line, escape_lines};
 use ferry_client::{Cause, Error};
 
 /// Replaces the message of the node, which describes the HTTP header.
@@ -68,16 +68,31 @@ impl Failure {
         }
     }
 
+    /// Adds to the message that all `servers` were tried, if there are several and none responded.
+    pub(crate) fn with_servers(self, servers: &[String]) -> Self {
+        match self.unreachable() {
+            Some(Cause::Unreachable { url, message }) if servers.len() > 1 => {
+                let (count, advice) = (servers.len(), advice(url));
+                Self::new(format!(
+                    "cannot reach any of the {count} nodes ({url}: {message}); {advice}"
+                ))
+            }
+            Some(_) | None => self,
+        }
+    }
+
     /// Returns the message as one line, including the causes; `None` if there is nothing to report.
+    /// Control characters are escaped, because a message can quote the text of users.
     pub(crate) fn line(&self) -> Option<String> {
-        if let Some(cause) = self.unreachable() {
-            let message = cause.to_string();
-            let is_local = ["//127.0.0.1", "//localhost"].iter().any(|host| message.contains(host));
-            let advice = match is_local {
-                true => "start one with `ferry dev`",
-                false => "check that the node runs, and that --server is correct",
-            };
-            return Some(format!("{message}; {advice}"));
+        let line = self.unescaped_line()?;
+        // Some messages of this program list several problems, one on each line.
+        let escape = if matches!(self, Self::Message(_)) { escape_lines } else { escape_line };
+        Some(escape(&line).into_owned())
+    }
+
+    fn unescaped_line(&self) -> Option<String> {
+        if let Some(cause @ Cause::Unreachable { url, .. }) = self.unreachable() {
+            return Some(format!("{cause}; {}", advice(url)));
         }
         match self {
             Self::Client(error) => {
@@ -120,6 +135,14 @@ impl Failure {
             Self::OutcomeUnknown(_) => OUTCOME_UNKNOWN,
             Self::BrokenPipe => 0,
         }
+    }
+}
+
+/// Returns what to do if a node cannot be reached.
+fn advice(url: &str) -> &'static str {
+    match ["//127.0.0.1", "//localhost"].iter().any(|host| url.contains(host)) {
+        true => "start a local cluster with `ferry dev`",
+        false => "check that the cluster runs, and that --server is correct",
     }
 }
 

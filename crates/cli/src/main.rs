@@ -79,5 +79,5 @@ fn run(Arguments { global, command }: Arguments) -> Result<(), Failure> {
     let outcome = runtime.block_on(Box::pin(command.run(&global)));
     // Does not wait for a thread that is blocked reading stdin.
     runtime.shutdown_background();
-    outcome
+    outcome.map_err(|failure| failure.with_servers(global.servers()))
 }

@@ -1,15 +1,16 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use ferry_api::PageQuery;
 pub(crate) use ferry_api::escape_line as escape;
+use ferry_api::{PageQuery, escape_lines};
 use ferry_client::{Request, Response};
 use ferry_types::{Timestamp, limits};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use unicode_width::UnicodeWidthStr;
 
-use crate::document::{Document, fetch, indent};
+use crate::document::{Document, fetch, indent, one_line};
 use crate::failure::Failure;
 
 const HAS_JSON_FORM: &str = "every document can be written as JSON";
@@ -43,7 +44,7 @@ pub(crate) fn age(duration: Duration) -> String {
 /// Sends a request whose response is empty, and prints `done` to stderr if it succeeds.
 pub(crate) async fn confirm(request: Request<()>, done: String) -> Result<(), Failure> {
     request.await?;
-    eprintln!("{done}");
+    eprintln!("{}", escape(&done));
     Ok(())
 }
 
@@ -64,7 +65,7 @@ pub(crate) async fn fetch_pages<P: Response, T: DeserializeOwned + JsonSchema>(
     }
 }
 
-/// Prints data to stdout, as text or as one JSON document per line.
+/// Prints data to stdout, as text or as one JSON document per line. Escapes control characters.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Output {
     pub(crate) json: bool,
@@ -125,16 +126,17 @@ impl Output {
     /// Prints a document as one line of JSON.
     pub(crate) fn document<T: Serialize>(self, document: &T) -> Result<(), Failure> {
         let line = serde_json::to_string(document).expect(HAS_JSON_FORM);
-        self.text(&line)
+        self.text(&one_line(&line))
     }
 
-    /// Prints a string with exactly one line break at its end, or nothing if it is empty.
+    /// Prints a string with exactly one line break at its end, or nothing if it is empty. Its
+    /// line feeds and tabs stay, so a user's text outside of a [`Table`] needs [`escape`].
     pub(crate) fn text(self, text: &str) -> Result<(), Failure> {
         if text.is_empty() {
             return Ok(());
         }
         let mut stdout = io::stdout().lock();
-        writeln!(stdout, "{}", text.trim_end_matches('\n'))?;
+        writeln!(stdout, "{}", escape_lines(text.trim_end_matches('\n')))?;
         Ok(stdout.flush()?)
     }
 }
@@ -149,7 +151,7 @@ impl Table {
         Self { rows: vec![headings.iter().map(|heading| (*heading).to_owned()).collect()] }
     }
 
-    /// Adds a row. Empty cells are shown as a dash.
+    /// Adds a row. Empty cells are shown as a dash, and control characters are escaped.
     pub(crate) fn row(&mut self, cells: Vec<String>) {
         let dash = |cell: String| {
             if cell.is_empty() { "-".to_owned() } else { escape(&cell).into_owned() }
@@ -175,12 +177,12 @@ impl Table {
         }
         for row in &self.rows {
             for (width, cell) in widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.chars().count());
+                *width = (*width).max(cell.width());
             }
         }
         let mut text = String::new();
         for row in &self.rows {
-            let cells = row.iter().zip(&*widths).map(|(cell, &width)| format!("{cell:width$}"));
+            let cells = row.iter().zip(&*widths).map(|(cell, &width)| padded(cell, width));
             let line = cells.collect::<Vec<_>>().join("  ");
             text.push_str(&fit_terminal(line.trim_end()));
             text.push('\n');
@@ -192,7 +194,22 @@ impl Table {
 /// Shortens a line to the width of the terminal, if stdout is one.
 pub(crate) fn fit_terminal(line: &str) -> String {
     let size = terminal_size::terminal_size_of(io::stdout());
-    shorten(line, size.map_or(usize::MAX, |(width, _)| width.0.into()))
+    fit(line, size.map_or(usize::MAX, |(width, _)| width.0.into()))
+}
+
+/// Shortens a line to a number of terminal columns. Some characters take two columns.
+fn fit(line: &str, columns: usize) -> String {
+    if line.width() <= columns {
+        return line.to_owned();
+    }
+    let ends: Vec<usize> = line.char_indices().map(|(index, _)| index).collect();
+    let fitting = ends.partition_point(|end| line[..*end].width() < columns);
+    format!("{}…", &line[..ends[fitting.saturating_sub(1)]])
+}
+
+/// Appends spaces until a cell takes a number of terminal columns.
+fn padded(cell: &str, columns: usize) -> String {
+    format!("{cell}{}", " ".repeat(columns.saturating_sub(cell.width())))
 }
 
 /// Returns the beginning of a text, followed by an ellipsis if the text is too long.
@@ -222,5 +239,21 @@ mod tests {
         let mut next_part = Table::new(&["ID", "STATE"]);
         next_part.row(vec!["t2".to_owned(), "ready".to_owned()]);
         assert_eq!(next_part.into_part(&mut widths), "t2     ready\n");
+    }
+
+    #[test]
+    fn wide_and_escaped_characters_stay_aligned() {
+        let mut table = Table::new(&["TYPE", "N"]);
+        for cell in ["日本語", "👩\u{200d}💻", "e\u{301}", "a\nb"] {
+            table.row(vec![cell.to_owned(), "1".to_owned()]);
+        }
+        let expected = "TYPE    N\n日本語  1\n👩\u{200d}💻      1\ne\u{301}       1\na\\nb    1\n";
+        assert_eq!(table.into_text(), expected);
+    }
+
+    #[test]
+    fn lines_are_shortened_to_columns() {
+        let fitted = [0, 1, 4, 5, 6].map(|columns| fit("日本語", columns));
+        assert_eq!(fitted, ["…", "…", "日…", "日本…", "日本語"]);
     }
 }

@@ -7,7 +7,7 @@ use ferry_api::{
     ChangeTaskRequest, ChangeTasksRequest, Code, TaskAction, TaskDocument, TaskFilter, TaskOrder,
     TaskState, TasksQuery, error_text,
 };
-use ferry_client::{Client, Request};
+use ferry_client::{Client, Error, Request};
 use ferry_types::{QueueName, TaskId, Timestamp, WorkerName, limits};
 
 use crate::arguments::{self, Global};
@@ -249,9 +249,10 @@ impl OneOrMany {
         one: impl FnOnce(TaskId) -> Request<TaskDocument>,
         action: TaskAction,
     ) -> Result<(), Failure> {
-        match self.task {
-            Some(task) => global.output().show_indented(&fetch(one(task)).await?),
-            None => self.many.run(global, action).await,
+        let Some(task) = self.task else { return self.many.run(global, action).await };
+        match fetch(one(task)).await {
+            Ok(changed) => global.output().show_indented(&changed),
+            Err(error) => Err(with_dependencies(error, &global.client()?, task).await),
         }
     }
 }
@@ -285,6 +286,18 @@ impl Many {
             format!("{verb} {count}{stopped}{examples}")
         })
     }
+}
+
+/// Adds what a task waits for, if a change was refused because the task is blocked.
+async fn with_dependencies(error: Error, client: &Client, task: TaskId) -> Failure {
+    let is_blocked =
+        matches!(&error, Error::Refused(problem) if problem.state == Some(TaskState::Blocked));
+    let failure = Failure::from(error);
+    if is_blocked && let Ok(TaskDocument { waits_for: Some(reason), .. }) = client.task(task).await
+    {
+        return Failure::new(format!("{}. {}", failure.line().unwrap_or_default(), reason.message));
+    }
+    failure
 }
 
 /// Formats a task as JSON without its last error, followed by the lines of that error.

@@ -24,13 +24,15 @@ async fn empty_lists_and_counts_are_reported() {
 #[tokio::test]
 async fn an_unreachable_cluster_is_reported_at_once_with_what_to_do() {
     let started_at = Instant::now();
-    let message = "ferry: cannot reach http://127.0.0.1:1: connection refused; start one with \
-                   `ferry dev`\n";
+    let message = "ferry: cannot reach http://127.0.0.1:1: connection refused; start a local \
+                   cluster with `ferry dev`\n";
     for arguments in ["queues", "enqueue mail x", "enqueue mail -", "events"] {
         let arguments: Vec<_> = arguments.split(' ').collect();
         let failed = ferry("http://127.0.0.1:1", &arguments, "x");
         assert_eq!((failed.code, failed.stderr.as_str()), (Some(1), message), "{arguments:?}");
     }
+    let several = ferry("http://127.0.0.1:1,http://localhost:1", &["queues"], "").stderr;
+    assert!(several.starts_with("ferry: cannot reach any of the 2 nodes (http://"), "{several}");
     // The time limits of the requests are 70 seconds together.
     assert!(started_at.elapsed() < Duration::from_secs(20), "{:?}", started_at.elapsed());
 }

@@ -2,7 +2,7 @@
 
 use ferry_api::{HistoryItem, TaskDocument, TaskState, error_summary};
 
-use crate::document::Document;
+use crate::document::{Document, one_line};
 use crate::output::{self, Table, cell};
 use crate::payload;
 
@@ -73,7 +73,7 @@ fn progress(task: &Document<TaskDocument>) -> String {
     const CHARACTERS_MAX: usize = 20;
     let report = task.report.as_ref().filter(|report| report.attempt == task.attempt);
     let progress = report.and_then(|report| report.progress.as_ref());
-    progress.map(|json| output::shorten(json.get(), CHARACTERS_MAX)).unwrap_or_default()
+    progress.map(|json| output::shorten(&one_line(json.get()), CHARACTERS_MAX)).unwrap_or_default()
 }
 
 fn error(task: &Document<TaskDocument>) -> String {
