@@ -103,11 +103,13 @@ def test_mistakes_end_it_with_one_message(name, shop, tmp_path, arguments, messa
 def test_it_logs_one_line_for_each_task(cluster, shop, tmp_path, mode):
     jobs = [shop.add.enqueue(number, 1) for number in range(30)]
     chatty = shop.chatter.enqueue("\x1b[2J")
+    forger = shop.chatter.enqueue("\u202e\u2028\u65e5\nINFO forged")
     with worker(tmp_path, "--mode", mode, "--drain") as process:
         assert process.wait(30) == 0
     logged = re.findall(r"INFO +task (\w+) \(add\) succeeded in [\d.]+ s\n", process.log)
     assert sorted(logged) == sorted(job.id for job in jobs)
     assert f"[{chatty.id}] \\x1b[2J caf\\udce9\n" in process.log
+    assert f"[{forger.id}] \\u202e\\u2028\u65e5\n  INFO forged" in process.log
     assert cluster.get(f"/v1/tasks/{chatty.id}")["report"]["log"] == ["\x1b[2J caf\\udce9"]
 
 

@@ -11,6 +11,7 @@ from ferry_queue.aio.client import Client
 from ferry_queue.aio.lease import Lease
 from ferry_queue.aio.queue_state import WAITING
 from ferry_queue.errors import FerryError
+from ferry_queue.escape import escape_record
 from ferry_queue.running.outcome import Outcome
 
 # Text for the log, by the state of a task after a failed attempt.
@@ -72,6 +73,7 @@ class Journal:
             # Without the first and the last line of an error with a traceback.
             lines = outcome.fields["error"].split("\n")
             consequence += "\n" + "\n".join(lines[1:-1]) if lines[2:] else f": {lines[0]}"
+            consequence = escape_record(consequence)
         # Formatting an exception calls methods that its class defines.
         with contextlib.suppress(BaseException):
             message = "task %s failed, %s; %s"

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import importlib
 import logging
-import re
 import sys
 from pathlib import Path
 
 from ferry_queue.aio.report import TaskLogHandler
 from ferry_queue.app import App
+from ferry_queue.escape import escape_record
 from ferry_queue.running.attempt import current
-
-# Control characters but for tabs and line feeds, which a terminal could take for commands.
-CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 class AppNotFound(Exception):
@@ -69,4 +66,4 @@ class Formatter(logging.Formatter):
         """Returns the lines of a record."""
         attempt = current.get()
         record.task = "" if attempt is None else f"[{attempt.task['id']}] "
-        return CONTROL.sub(lambda found: ascii(found[0])[1:-1], super().format(record))
+        return escape_record(super().format(record))
