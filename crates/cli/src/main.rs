@@ -15,6 +15,7 @@ mod dev;
 mod document;
 mod failure;
 mod history;
+mod input;
 mod interrupts;
 mod output;
 mod payload;
@@ -26,8 +27,6 @@ mod work;
 
 use std::io::Write;
 
-use clap::{CommandFactory, Parser};
-
 use arguments::{Arguments, Command};
 use failure::Failure;
 
@@ -36,7 +35,8 @@ use failure::Failure;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() {
-    let arguments = Arguments::parse();
+    let line: Vec<_> = std::env::args_os().collect();
+    let arguments = Arguments::read(&line).unwrap_or_else(|error| error.exit());
     let code = match run(arguments) {
         Ok(()) => 0,
         Err(failure) => {
@@ -67,7 +67,7 @@ fn run(Arguments { global, command }: Arguments) -> Result<(), Failure> {
         Command::Recover(recover) => return recover.run(global.output()),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Arguments::command(), "ferry", &mut script);
+            clap_complete::generate(shell, &mut Arguments::definition(&[]), "ferry", &mut script);
             return Ok(std::io::stdout().write_all(&script)?);
         }
         Command::Client(command) => command,

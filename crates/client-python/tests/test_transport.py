@@ -116,7 +116,7 @@ def test_requests_go_to_the_leader_also_after_a_restart(own_cluster, name):
     wait_until(uses_the_leader, "the next leader is found")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
 def test_key_files_work_as_editors_save_them(tmp_path, monkeypatch, encoding):
     file = tmp_path / "key"
     monkeypatch.setenv("FERRY_API_KEY_FILE", str(file))

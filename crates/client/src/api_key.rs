@@ -53,11 +53,17 @@ fn header(secret: &Secret) -> HeaderValue {
 /// # Errors
 /// [`Error::Invalid`] if the file cannot be read or contains no API key.
 pub fn read_api_key(path: &Path) -> Result<Secret, Error> {
-    let text = std::fs::read(path).and_then(encoding::decode).map_err(|error| {
+    let text = std::fs::File::open(path).and_then(encoding::decode).map_err(|error| {
         Error::Invalid(format!("cannot read the API key in {}: {error}", path.display()))
     })?;
     text.parse().map_err(|rule| {
-        let advice = "the file must contain nothing else";
-        Error::Invalid(format!("{} contains no API key: {rule}, and {advice}", path.display()))
+        let is_other = |line: &str| !line.trim().is_empty() && line.parse::<Secret>().is_err();
+        let reason = match text.lines().position(is_other) {
+            Some(index) => format!("line {} is something else ({rule})", index + 1),
+            None if text.trim().is_empty() => "it is empty".to_owned(),
+            None => "it has several lines".to_owned(),
+        };
+        let advice = "the file must contain the key and nothing else";
+        Error::Invalid(format!("cannot use the API key in {}: {reason}; {advice}", path.display()))
     })
 }

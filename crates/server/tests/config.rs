@@ -138,6 +138,17 @@ fn the_settings_of_an_unreadable_file_are_not_reported_as_missing() {
 }
 
 #[test]
+fn text_from_web_pages_is_named() {
+    assert!(load_file(WITH_TABLES.replace('\n', "\r")).is_ok());
+    for (line, cause) in [("log\u{a0}= 'a'", "no-break"), ("log = “a”", "curly"), ("```", "fence")]
+    {
+        let problems = load_file(format!("\r\n{line}")).expect_err("the file is invalid");
+        let detail = &problems[0].detail;
+        assert!(detail.starts_with("line 2: ") && detail.contains(cause), "{detail}");
+    }
+}
+
+#[test]
 fn a_key_after_the_last_member_is_named() {
     for (key, advice) in [("log", "move it above"), ("colour", "unknown key in members")] {
         let problems = load_file(format!("{WITH_TABLES}{key} = 'x'")).expect_err("it is misplaced");

@@ -2,6 +2,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use ferry_types::encoding;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject;
@@ -92,7 +93,7 @@ struct Loaded {
 impl AuthorityFile {
     fn load(path: &Path) -> Result<Self, TlsError> {
         let pem =
-            std::fs::read(path).map_err(|source| TlsError::Read { path: path.into(), source })?;
+            encoding::read(path).map_err(|source| TlsError::Read { path: path.into(), source })?;
         let malformed = || TlsError::Malformed { path: path.into(), expected: "certificate" };
         let verifier = verifier(&pem).ok_or_else(malformed)?;
         Ok(Self { path: path.into(), current: Mutex::new(Loaded { pem, verifier }) })
@@ -105,7 +106,7 @@ impl AuthorityFile {
     /// Reads the file again. If it cannot be used, for example because it is being replaced, the
     /// previous authorities stay in use.
     fn reload(&self) {
-        let Ok(pem) = std::fs::read(&self.path) else { return };
+        let Ok(pem) = encoding::read(&self.path) else { return };
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if pem != current.pem
             && let Some(verifier) = verifier(&pem)

@@ -1,7 +1,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ferry_types::Timestamp;
+use ferry_types::{Timestamp, encoding};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -51,7 +51,7 @@ pub(crate) struct Parsed {
 impl CertificateFiles {
     pub(crate) fn read(&self) -> Result<Contents, TlsError> {
         let read = |path: &Path| {
-            std::fs::read(path).map_err(|source| TlsError::Read { path: path.into(), source })
+            encoding::read(path).map_err(|source| TlsError::Read { path: path.into(), source })
         };
         Ok(Contents {
             certificate: read(&self.certificate)?,

@@ -71,7 +71,7 @@ pub(crate) struct Ack {
 impl Ack {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let request =
-            AckRequest { result: self.result.as_deref().map(payload::json), report: None };
+            AckRequest { result: self.result.as_deref().map(payload::argument), report: None };
         let settled = fetch(global.client()?.ack(self.lease, &request)).await?;
         global.output().show(&settled, task_state)
     }

@@ -176,7 +176,7 @@ impl Tasks {
             }
             Some(Action::Set(set)) => {
                 let request = ChangeTaskRequest {
-                    payload: set.payload.as_deref().map(payload::json),
+                    payload: set.payload.as_deref().map(payload::argument),
                     payload_base64: None,
                     priority: set.priority,
                     run_at: set.run_at,

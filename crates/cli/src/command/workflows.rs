@@ -1,4 +1,3 @@
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -7,11 +6,12 @@ use ferry_api::{
     WorkflowStatus,
 };
 use ferry_client::Client;
-use ferry_types::{WorkflowId, limits};
+use ferry_types::{WorkflowId, encoding, limits};
 
 use crate::arguments::Global;
 use crate::document::{Document, fetch, to_json};
 use crate::failure::Failure;
+use crate::input::{self, Input, ReadError};
 use crate::output::{self, Table};
 
 /// Longer results and errors are shortened in the table. `--json` prints them in full.
@@ -95,16 +95,9 @@ impl Workflows {
 }
 
 fn read(file: &Path) -> Result<NewWorkflow, Failure> {
-    let name = file.display();
-    let read = if file == Path::new("-") {
-        let mut bytes = Vec::new();
-        std::io::stdin().lock().read_to_end(&mut bytes).map(|_| bytes)
-    } else {
-        std::fs::read(file)
-    };
-    let text = read
-        .and_then(ferry_types::encoding::decode)
-        .map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
+    let Input { name, file, .. } = Input::open(file)?;
+    let text = encoding::decode(file).map_err(|error| ReadError::Io(error).failure(&name))?;
+    input::json::check_syntax(&text).map_err(|error| error.failure(&name))?;
     let invalid = |error| Failure::new(format!("{name} is not a valid workflow: {error}"));
     ferry_server::offline::parse_workflow(&text).map_err(invalid)
 }
@@ -135,22 +128,14 @@ fn progress_line(status: &Document<WorkflowStatus>) -> String {
     let WorkflowProgress { total, finished, counts, .. } = progress;
     let succeeded = counts.succeeded;
     let state = state(status);
-    let name = status.name.as_deref().map(|name| format!(" ({})", escaped(name)));
+    let name = status.name.as_deref().map(|name| format!(" ({})", output::escape(name)));
     let name = name.unwrap_or_default();
-    format!("{id}{name} {state}: {finished} of {total} tasks finished, {succeeded} succeeded")
+    let dead = if counts.dead > 0 { format!(", {} dead", counts.dead) } else { String::new() };
+    format!("{id}{name} {state}: {finished} of {total} tasks finished, {succeeded} succeeded{dead}")
 }
 
 fn state(status: &Document<WorkflowStatus>) -> String {
     if status.stalled { "stalled".into() } else { status.word("state") }
-}
-
-/// Escapes control characters, so that a user's text cannot add lines or control the terminal.
-fn escaped(text: &str) -> String {
-    let shown = |letter: char| match letter.is_control() {
-        true => letter.escape_debug().to_string(),
-        false => letter.to_string(),
-    };
-    text.chars().map(shown).collect()
 }
 
 fn list(workflows: &[Document<WorkflowStatus>]) -> String {
@@ -170,7 +155,7 @@ fn list(workflows: &[Document<WorkflowStatus>]) -> String {
             progress.counts.leased.to_string(),
             progress.counts.dead.to_string(),
         ];
-        cells.extend(has_names.then(|| escaped(workflow.name.as_deref().unwrap_or_default())));
+        cells.extend(has_names.then(|| workflow.name.clone().unwrap_or_default()));
         table.row(cells);
     }
     table.into_text()
@@ -201,7 +186,7 @@ fn results(outcomes: &[Document<WorkflowResult>]) -> String {
             outcome.task_ref.to_string(),
             outcome.id.to_string(),
             outcome.word("state"),
-            escaped(&output::shorten(text, CELL_CHARACTERS_MAX)),
+            output::shorten(text, CELL_CHARACTERS_MAX),
         ]);
     }
     table.into_text()

@@ -34,7 +34,7 @@ impl From<OfflineError> for Failure {
 
 /// Returns a progress bar, which is only drawn if stderr is a terminal, and vanishes when it is
 /// dropped.
-fn progress_bar(total: Option<u64>, template: &str) -> ProgressBar {
+pub(crate) fn progress_bar(total: Option<u64>, template: &str) -> ProgressBar {
     let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr_with_hz(10));
     bar.set_style(ProgressStyle::with_template(template).expect("the template is valid"));
     bar.enable_steady_tick(Duration::from_millis(100));

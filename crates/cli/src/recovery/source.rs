@@ -1,8 +1,5 @@
 //! Opens the backup or the data directory that the user names.
 
-use std::fs::File;
-use std::io::{self, IsTerminal};
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -11,6 +8,7 @@ use tempfile::TempDir;
 
 use super::progress_bar;
 use crate::failure::Failure;
+use crate::input::Input;
 
 /// Options for reading a data directory.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -20,22 +18,9 @@ pub(super) struct NodeFlags {
     without_log: bool,
 }
 
-/// Opens a file, or stdin for `-`. Also returns its name for messages.
-pub(super) fn open_file(path: &Path) -> Result<(File, String), Failure> {
-    let is_stdin = path == Path::new("-");
-    if is_stdin && io::stdin().is_terminal() {
-        return Err(Failure::new("stdin is a terminal; pipe the data to it, or name a file"));
-    }
-    let (file, name) = match is_stdin {
-        true => (io::stdin().as_fd().try_clone_to_owned().map(File::from), "stdin".to_owned()),
-        false => (File::open(path), path.display().to_string()),
-    };
-    Ok((file.map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?, name))
-}
-
 /// Opens a backup, and shows the progress while it is read.
 pub(super) fn backup(path: &Path) -> Result<Source<'static>, Failure> {
-    let (file, name) = open_file(path)?;
+    let Input { file, name, .. } = Input::open_data(path)?;
     let bar = match file.metadata().ok().filter(|metadata| metadata.is_file()) {
         Some(metadata) => {
             progress_bar(Some(metadata.len()), "{spinner} {bar:30} {bytes} of {total_bytes}")

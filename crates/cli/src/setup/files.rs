@@ -69,7 +69,7 @@ pub(super) fn hide_from_git(folder: &Path) -> Result<(), Failure> {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    fs::read(path).and_then(encoding::decode).map_err(|error| cannot("read", path, &error))
+    fs::File::open(path).and_then(encoding::decode).map_err(|error| cannot("read", path, &error))
 }
 
 fn cannot(action: &str, path: &Path, error: &io::Error) -> Failure {

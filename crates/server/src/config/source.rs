@@ -117,17 +117,13 @@ impl Values {
 
     fn file(&mut self, path: &Path) {
         let origin = path.display().to_string();
-        let text = match std::fs::read(path).and_then(encoding::decode) {
+        let text = match std::fs::File::open(path).and_then(encoding::decode) {
             Ok(text) => text,
             Err(error) => return self.problem("file", &origin, format!("cannot be read: {error}")),
         };
         let table = match text.parse::<toml::Table>() {
             Ok(table) => table,
-            Err(error) => {
-                let line = error.span().map_or(1, |at| text[..at.start].matches('\n').count() + 1);
-                let detail = format!("line {line}: {}", error.message());
-                return self.problem("file", &origin, detail);
-            }
+            Err(error) => return self.problem("file", &origin, explain(&text, &error)),
         };
         for (name, mut value) in table {
             match ConfigKey::find(&name) {
@@ -235,6 +231,22 @@ impl Values {
         };
         self.problem(name, origin, detail);
     }
+}
+
+/// Describes a syntax error, and names what is easy to overlook in its line.
+fn explain(text: &str, error: &toml::de::Error) -> String {
+    let index = error.span().map_or(0, |at| text[..at.start].matches('\n').count());
+    let line = text.lines().nth(index).unwrap_or_default();
+    let cause = if line.starts_with("```") {
+        "remove the code fence of Markdown"
+    } else if line.contains('\u{a0}') {
+        "replace the no-break space with an ordinary one"
+    } else if line.contains(['“', '”', '‘', '’']) {
+        "replace the curly quotes with straight ones"
+    } else {
+        error.message()
+    };
+    format!("line {}: {cause}", index + 1)
 }
 
 /// Returns true for the variables that Kubernetes sets for a Service such as `ferry-http`.

@@ -31,7 +31,10 @@ pub(super) fn check_headers(headers: &HeaderMap, body: &[u8]) -> Result<(), ApiE
     if body.is_empty() || is_json {
         return Ok(());
     }
-    unsupported("the body must be JSON; send Content-Type: application/json")
+    unsupported(
+        "the body must be JSON; send Content-Type: application/json (with curl, use --json \
+         instead of -d)",
+    )
 }
 
 /// Parses a body, which must be an object.
@@ -49,7 +52,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     })?;
     payload_check::check(body).map_err(|PayloadError { position, message }| {
         let (line, column) = line_and_column(body, position);
-        malformed(line, column, message)
+        malformed(line, column, &message)
     })?;
     let is_object = text.trim_start().starts_with('{');
     // Serde would accept an array that contains the fields of a struct in order.

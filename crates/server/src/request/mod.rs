@@ -42,6 +42,7 @@ pub(crate) use json::parse as parse_json;
 pub(crate) use key::{RequestKey, StoredKey};
 pub(crate) use page::Page;
 pub(crate) use path_param::PathParam;
+pub use payload_check::check_json;
 pub(crate) use query::{NAME_GRAMMAR, Query};
 pub(crate) use suggest::suggest;
 

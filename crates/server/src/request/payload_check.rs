@@ -9,12 +9,24 @@ const DEPTH_MAX: usize = 64;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PayloadError {
     pub(super) position: usize,
-    pub(super) message: &'static str,
+    pub(super) message: String,
 }
 
 /// Rejects nesting of more than 64 levels, and strings with unpaired surrogates, which many JSON
 /// parsers do not accept. The input need not be valid JSON.
 pub(super) fn check(text: &[u8]) -> Result<(), PayloadError> {
+    check_up_to(text, DEPTH_MAX)
+}
+
+/// Checks JSON as a node would, but with a lower limit, which leaves levels for a request around it.
+///
+/// # Errors
+/// The JSON is nested too deeply, or has an unpaired surrogate.
+pub fn check_json(json: &str, depth_max: usize) -> Result<(), String> {
+    check_up_to(json.as_bytes(), depth_max).map_err(|error| error.message)
+}
+
+fn check_up_to(text: &[u8], depth_max: usize) -> Result<(), PayloadError> {
     let (mut position, mut depth) = (0, 0_usize);
     while position < text.len() {
         match text[position] {
@@ -24,8 +36,8 @@ pub(super) fn check(text: &[u8]) -> Result<(), PayloadError> {
             }
             b'[' | b'{' => {
                 depth += 1;
-                if depth > DEPTH_MAX {
-                    let message = "more than 64 levels of nesting";
+                if depth > depth_max {
+                    let message = format!("more than {depth_max} levels of nesting");
                     return Err(PayloadError { position, message });
                 }
             }
@@ -51,7 +63,7 @@ fn check_string(text: &[u8], start: usize) -> Result<usize, PayloadError> {
         };
         let is_pair = is_high(unit) && escaped_unit(text, position + 6).is_some_and(is_low);
         if (is_high(unit) && !is_pair) || is_low(unit) {
-            return Err(PayloadError { position, message: "unpaired surrogate" });
+            return Err(PayloadError { position, message: "unpaired surrogate".into() });
         }
         position += if is_pair { 12 } else { 6 };
     }
@@ -80,7 +92,7 @@ mod tests {
     fn nesting_is_limited_and_brackets_in_strings_do_not_count() {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         assert_eq!(check(nested(64).as_bytes()), Ok(()));
-        let error = PayloadError { position: 64, message: "more than 64 levels of nesting" };
+        let error = PayloadError { position: 64, message: "more than 64 levels of nesting".into() };
         assert_eq!(check(nested(65).as_bytes()), Err(error));
         assert_eq!(check(format!("\"{}\\\"{}\"", "[".repeat(65), "{").as_bytes()), Ok(()));
     }

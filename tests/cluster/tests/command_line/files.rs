@@ -30,10 +30,19 @@ async fn workflows_and_bodies_may_have_a_byte_order_mark() {
     let refused = submit(workflow.replace('7', "\"7\"").as_bytes()).stderr;
     let rule = r#"`tasks[0].priority` must be an integer, not string "7""#;
     assert!(refused.contains(rule), "{refused}");
+    let refused = submit(workflow.replace("7}", "7,\r}").as_bytes()).stderr;
+    assert!(refused.contains("line 2: not valid JSON: trailing comma"), "{refused}");
+
+    let post = |media_type, body| client.request("POST", "/v1/workflows").raw(media_type, body);
+    let refused = post("application/json", utf16).send().await.expect(400).to_string();
+    assert!(refused.contains("UTF-16"), "{refused}");
+    let form = post("application/x-www-form-urlencoded", workflow.into());
+    let refused = form.send().await.expect(415).to_string();
+    assert!(refused.contains("use --json instead of -d"), "{refused}");
 }
 
 #[tokio::test]
-async fn a_key_file_may_have_a_byte_order_mark() {
+async fn key_files_and_certificates_may_have_a_byte_order_mark() {
     let cluster = SecureCluster::start(1).await;
     let key = fs::read_to_string(cluster.folder().join("client/operator.key"));
     let key = key.expect("the file was written");
@@ -45,8 +54,13 @@ async fn a_key_file_may_have_a_byte_order_mark() {
     for bytes in encodings(&key) {
         run(&bytes).ok();
     }
+    run(format!("\r\n{}\r\r", key.trim()).as_bytes()).ok();
+    let authority = cluster.folder().join("client/authority.pem");
+    let [_, utf16] = encodings(&fs::read_to_string(&authority).expect("the file was written"));
+    fs::write(&authority, utf16).expect("the folder is writable");
+    run(key.as_bytes()).ok();
     let refused = run(format!("# billing\n{key}").as_bytes()).stderr;
-    assert!(refused.contains("nothing else") && !refused.contains(key.trim()), "{refused}");
+    assert!(refused.contains("line 1") && !refused.contains(key.trim()), "{refused}");
 }
 
 #[test]

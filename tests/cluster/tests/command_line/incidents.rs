@@ -167,7 +167,7 @@ async fn an_interrupted_enqueue_reports_where_to_continue() {
     enqueue.interrupt();
     assert_eq!(enqueue.wait().await.code, Some(1));
     let message = "enqueued 2 tasks in mail\n\
-                   to continue, repeat the command from line 4: tail -n +4 FILE\n\
+                   to continue, repeat the command with --skip 2\n\
                    ferry: interrupted\n";
     assert_eq!(fs::read_to_string(&output).expect("it exists"), message);
 }

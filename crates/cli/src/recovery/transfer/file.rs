@@ -1,125 +1,103 @@
 //! Reads the lines of an export, as editors and shells save it.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek};
+use std::io::Read;
 use std::path::Path;
 
 use ferry_server::offline::is_backup;
-use ferry_types::encoding::{Utf16, without_byte_order_mark};
+use ferry_types::encoding::Decoder;
 
 use super::lines::{self, Line};
 use crate::failure::Failure;
-use crate::recovery::source::open_file;
+use crate::input::{Input, Lines, ReadError};
 
 /// Maximum length of a line. A task with the largest payload, result and lists is shorter.
-const LINE_BYTES_MAX: u64 = 16 << 20;
+const LINE_BYTES_MAX: usize = 16 << 20;
 
 /// An export that can be read several times.
 pub(super) struct ExportFile {
-    pub(super) name: String,
-    reader: BufReader<File>,
-    /// Offset of the first line.
-    start: u64,
-    text: Vec<u8>,
-    /// Number of the last line that was read, from 1.
-    number: u64,
+    input: Input,
+    lines: Lines<Decoder<File>>,
 }
 
 impl ExportFile {
-    /// Opens a file, or stdin for `-`. A pipe and a file in UTF-16 are copied to a temporary file.
+    /// Opens a file, or stdin for `-`. A pipe is copied to a temporary file.
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
-        let (file, name) = open_file(path)?;
-        let fail = |error| Failure::new(format!("cannot read {name}: {error}"));
-        let is_file = file.metadata().is_ok_and(|metadata| metadata.is_file());
-        let mut input = BufReader::new(file);
-        let first = input.fill_buf().map_err(fail)?;
-        if path.is_dir() || is_backup(first) {
+        let input = Input::open_data(path)?;
+        let name = input.name.clone();
+        let backup = || {
             let advice = format!("make one with `ferry export --from {name}`");
-            return Err(Failure::new(format!("{name} is a backup, not an export; {advice}")));
+            Failure::new(format!("{name} is a backup, not an export; {advice}"))
+        };
+        if path.is_dir() {
+            return Err(backup());
         }
-        let utf16 = Utf16::detect(first);
-        if utf16.is_some() || !is_file {
-            let copy = copy(input, utf16).map_err(|error| {
-                Failure::new(format!("cannot copy {name} to a temporary file: {error}"))
-            });
-            input = BufReader::new(copy?);
+        let input = input.stored()?;
+        let mut first = Vec::new();
+        let read = input.reader().and_then(|file| Ok(file.take(64).read_to_end(&mut first)?));
+        read.map_err(|error| error.failure(&name))?;
+        if is_backup(&first) {
+            return Err(backup());
         }
-        let start = input.stream_position().map_err(fail)?;
-        Ok(Self { name, reader: input, start, text: Vec::new(), number: 0 })
+        Ok(Self { lines: Self::first_line(&input)?, input })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.input.name
     }
 
     pub(super) fn rewind(&mut self) -> Result<(), Failure> {
-        self.number = 0;
-        let moved = self.reader.seek(io::SeekFrom::Start(self.start));
-        moved.map(drop).map_err(|error| self.unreadable(&error))
+        self.lines = Self::first_line(&self.input)?;
+        Ok(())
+    }
+
+    fn first_line(input: &Input) -> Result<Lines<Decoder<File>>, Failure> {
+        let file = input.reader().map_err(|error| error.failure(&input.name))?;
+        Ok(Lines::new(Decoder::new(file), LINE_BYTES_MAX))
     }
 
     /// Returns the next line that is not empty.
     pub(super) fn next(&mut self) -> Result<Option<Line>, Failure> {
-        loop {
-            self.text.clear();
-            let read = self.reader.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut self.text);
-            let bytes = read.map_err(|error| self.unreadable(&error))?;
-            if bytes == 0 {
-                return Ok(None);
-            }
-            self.number += 1;
-            if bytes as u64 == LINE_BYTES_MAX {
-                return Err(self.invalid("the line is too long"));
-            }
-            if !self.text().is_empty() {
-                return serde_json::from_slice(self.text())
-                    .map(Some)
-                    .map_err(|it| self.malformed(&it));
-            }
+        if !self.lines.next_filled().map_err(|error| self.failure(error))? {
+            return Ok(None);
         }
+        serde_json::from_slice(self.text()).map(Some).map_err(|error| self.malformed(&error))
     }
 
-    /// Returns the last line without a byte-order mark and surrounding white space.
+    /// Returns the last line without surrounding white space.
     pub(super) fn text(&self) -> &[u8] {
-        without_byte_order_mark(&self.text).trim_ascii()
+        self.lines.bytes().trim_ascii()
     }
 
     /// Blames the last line.
     pub(super) fn invalid(&self, what: impl std::fmt::Display) -> Failure {
-        Failure::new(format!("{}, line {}: {what}", self.name, self.number))
+        self.failure(self.lines.error(what))
     }
 
     pub(super) fn foreign(&self) -> Failure {
         let advice = "it must begin with the first line that `ferry export` writes";
-        Failure::new(format!("{} is not an export of Ferry; {advice}", self.name))
+        Failure::new(format!("{} is not an export of Ferry; {advice}", self.name()))
     }
 
     pub(super) fn incomplete(&self) -> Failure {
         let advice = "it lacks its last line, {\"end\":{}}; export it again";
-        Failure::new(format!("{} is incomplete: {advice}", self.name))
+        Failure::new(format!("{} is incomplete: {advice}", self.name()))
     }
 
     fn malformed(&self, error: &serde_json::Error) -> Failure {
         if self.text() == b"{" {
             return self.invalid("each object must be on one line, as `jq -c` prints it");
         }
-        if self.number == 1 && !lines::is_export(self.text()) {
+        if self.lines.number() == 1 && !lines::is_export(self.text()) {
             return self.foreign();
         }
-        if error.is_eof() && !self.text.ends_with(b"\n") {
+        if error.is_eof() && !self.lines.is_complete() {
             return self.incomplete();
         }
-        self.invalid(lines::reason(error))
+        self.lines.text().map_or_else(|it| self.failure(it), |_| self.invalid(lines::reason(error)))
     }
 
-    fn unreadable(&self, error: &io::Error) -> Failure {
-        Failure::new(format!("cannot read {}: {error}", self.name))
+    fn failure(&self, error: ReadError) -> Failure {
+        error.failure(self.name())
     }
-}
-
-/// Copies the input to a temporary file without a name, in UTF-8.
-fn copy(mut input: BufReader<File>, utf16: Option<Utf16>) -> io::Result<File> {
-    let mut out = BufWriter::new(tempfile::tempfile()?);
-    match utf16 {
-        None => drop(io::copy(&mut input, &mut out)?),
-        Some(order) => order.convert(input, &mut out)?,
-    }
-    let mut file = out.into_inner()?;
-    file.rewind().map(|()| file)
 }

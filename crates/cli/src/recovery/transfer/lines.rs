@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::document::{Document, Fields};
+use crate::output;
 
 /// Version of the format. A reader rejects higher ones.
 pub(in crate::recovery) const VERSION: u32 = 1;
@@ -156,15 +157,11 @@ pub(super) fn read_task(json: &RawValue) -> Result<TaskDocument, String> {
 }
 
 /// Returns the message of an error without its position, which does not count from the start of the
-/// file. Control characters of the input are escaped.
+/// file.
 pub(super) fn reason(error: &serde_json::Error) -> String {
     let message = error.to_string();
     let message = message.rsplit_once(" at line ").map_or(&*message, |(start, _)| start);
-    let shown = |letter: char| match letter.is_control() {
-        true => letter.escape_debug().to_string(),
-        false => letter.to_string(),
-    };
-    message.chars().take(300).map(shown).collect()
+    output::shorten(message, 300)
 }
 
 /// Times in RFC 3339 format.

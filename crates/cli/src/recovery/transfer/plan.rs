@@ -48,7 +48,8 @@ impl Plan {
         if head.version > VERSION {
             return Err(Failure::new(format!(
                 "{} has version {}, and this ferry binary reads only up to {VERSION}; use a newer one",
-                file.name, head.version
+                file.name(),
+                head.version
             )));
         }
         let (mut plan, mut last) = (Self { time: head.time, ..Self::default() }, None);
@@ -78,7 +79,7 @@ impl Plan {
             }
         }
         plan.others.retain(|id, _| plan.dependencies.contains_key(id));
-        plan.check_order().map_err(|what| Failure::new(format!("{}: {what}", file.name)))?;
+        plan.check_order().map_err(|what| Failure::new(format!("{}: {what}", file.name())))?;
         Ok(plan)
     }
 

@@ -32,10 +32,14 @@ class ApiKey:
 
 
 def read_key(file: str) -> str:
-    """Returns the key in a file, which may begin with a byte order mark."""
+    """Returns the key in a file, in UTF-8 or UTF-16."""
     content = Path(file).read_bytes()
-    is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    secret = content.decode("utf-16" if is_utf_16 else "utf-8-sig", errors="replace").strip()
+    encoding = "utf-8"
+    if content.startswith(codecs.BOM_UTF16_LE) or content[1:2] == b"\0":
+        encoding = "utf-16-le"
+    elif content.startswith((codecs.BOM_UTF16_BE, b"\0")):
+        encoding = "utf-16-be"
+    secret = content.decode(encoding, errors="replace").removeprefix("\ufeff").strip()
     if not secret:
         raise ValueError(f"{file} contains no API key")
     return checked(secret, file)
