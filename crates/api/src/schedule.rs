@@ -23,9 +23,9 @@ const DEFAULT_TIMEZONE: &str = "UTC";
 #[schemars(extend("required" = ["queue", "task"]))]
 pub struct ScheduleSettings {
     /// A cron expression: minute, hour, day of month, month and day of week, optionally with
-    /// seconds first. If day of month and day of week are both restricted, only one of them has to
-    /// match. `5/15` is stored as `5-59/15`, and `@hourly`, `@daily`, `@midnight`, `@weekly`,
-    /// `@monthly`, `@yearly` and `@annually` as five fields.
+    /// seconds first. If day of month or day of week begins with `*`, as `*/2` does, both have to
+    /// match; otherwise one is enough. `5/15` is stored as `5-59/15`, and `@hourly`, `@daily`,
+    /// `@midnight`, `@weekly`, `@monthly`, `@yearly` and `@annually` as five fields.
     #[schemars(length(max = CRON_BYTES_MAX))]
     pub cron: Option<String>,
     /// The IANA time zone of `cron`, for example `Europe/Berlin`.

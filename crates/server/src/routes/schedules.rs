@@ -8,7 +8,7 @@ use ferry_core::reply::SchedulePut;
 use ferry_core::{Machine, ScheduleView};
 use ferry_types::{Permission, ScheduleName, TaskId, Timestamp};
 
-use crate::access::Grants;
+use crate::access::{self, Grants};
 use crate::operations::{propose, propose_with, respond, respond_with_page};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{ApiError, Exit};
@@ -87,7 +87,12 @@ fn put_schedule(
     let mut next_at = None;
     if let Some(recurrence) = settings.recurrence.take() {
         let (now, offset) = (services.replica.now(), services.replica.time_offset());
-        let (first, recurrence) = Occurrences::first(recurrence, now, offset)?;
+        let stored = access::view(services, request, |_, machine, grants| {
+            let view = machine.schedule(schedule.as_str());
+            let view = view.filter(|view| grants.knows(&view.settings.queue));
+            Ok(view.and_then(|view| view.settings.recurrence))
+        })?;
+        let (first, recurrence) = Occurrences::first(recurrence, stored.as_ref(), now, offset)?;
         (next_at, settings.recurrence) = (Some(first), Some(recurrence));
     }
     let next_at_ms = next_at.map(Timestamp::as_millis);

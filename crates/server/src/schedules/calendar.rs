@@ -14,29 +14,8 @@ use ferry_types::limits::CRON_BYTES_MAX;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
+use super::field::{DAY_OF_MONTH, DAY_OF_WEEK, FIELDS, Field, HOUR};
 use super::zone::find_zone;
-
-/// The allowed values of a field, for error messages.
-struct Field {
-    name: &'static str,
-    range: &'static str,
-    /// The largest number, which is also the largest step.
-    max: u32,
-    has_names: bool,
-}
-
-const FIELDS: [Field; 6] = [
-    Field { name: "second", range: "0 to 59", max: 59, has_names: false },
-    Field { name: "minute", range: "0 to 59", max: 59, has_names: false },
-    Field { name: "hour", range: "0 to 23", max: 23, has_names: false },
-    Field { name: "day of month", range: "1 to 31", max: 31, has_names: true },
-    Field { name: "month", range: "1 to 12, or JAN to DEC", max: 12, has_names: true },
-    Field { name: "day of week", range: "0 to 7, or SUN to SAT", max: 7, has_names: true },
-];
-/// Positions in [`FIELDS`].
-const HOUR: usize = 2;
-const DAY_OF_MONTH: usize = 3;
-const DAY_OF_WEEK: usize = 5;
 
 /// Names for whole expressions.
 const NICKNAMES: [(&str, &str); 7] = [
@@ -70,17 +49,18 @@ pub(crate) struct Calendar {
 }
 
 impl Calendar {
-    /// Parses an expression and the name of its time zone.
+    /// Parses a new expression and the name of its time zone.
     pub(super) fn new(expression: &str, timezone: &str) -> Result<Self, InvalidField> {
+        check_fields(&six_fields(without_nickname(expression)?)?, Field::check_new)?;
+        Self::stored(expression, timezone)
+    }
+
+    /// Like [`new`](Self::new), but also reads the misleading expressions that older versions have
+    /// stored, such as `0 9 * MON-FRI *` for January to May.
+    pub(super) fn stored(expression: &str, timezone: &str) -> Result<Self, InvalidField> {
         let expression = without_nickname(expression)?;
         let fields = six_fields(expression)?;
-        for (index, (position, field)) in fields.iter().enumerate() {
-            if let Some(rule) = FIELDS[index].broken_rule(index, field) {
-                let name = FIELDS[index].name;
-                let detail = format!("has {field:?} for the {name} at character {position}");
-                return Err(InvalidField::new("cron", format!("{detail}; {rule}")).at(*position));
-            }
-        }
+        check_fields(&fields, Field::check_stored)?;
         let is_hourly = ["*", "?", "*/1", "0-23"].contains(&fields[HOUR].1);
         // As in Vixie cron, `*/2` also counts as a star.
         let needs_both_days =
@@ -171,43 +151,33 @@ impl Calendar {
     }
 }
 
-impl Field {
-    /// Adds the end to each step that has only a start: `5/15` becomes `5-59/15`.
-    fn expand(&self, value: &str) -> String {
-        let is_single = |start: &str| !start.is_empty() && start.chars().all(char::is_alphanumeric);
-        let parts = value.split(',').map(|part| match part.split_once('/') {
-            Some((start, step)) if is_single(start) => format!("{start}-{}/{step}", self.max),
-            Some(_) | None => part.to_owned(),
-        });
-        parts.collect::<Vec<_>>().join(",")
-    }
-
-    /// Returns the rule that `value` breaks, if any.
-    fn broken_rule(&self, index: usize, value: &str) -> Option<String> {
-        let Self { name, range, max, has_names } = self;
-        let expanded = self.expand(value);
-        let mut fields = ["*"; 6];
-        fields[index] = &expanded;
-        // `croner` accepts the name of a month as an hour.
-        let has_unknown_name = !has_names && value.contains(|c: char| c.is_ascii_alphabetic());
-        if has_unknown_name || CronParser::new().parse(&fields.join(" ")).is_err() {
-            let article = if *name == "hour" { "an" } else { "a" };
-            return Some(format!("{article} {name} must be {range}"));
-        }
-        let steps = value.split(',').filter_map(|part| part.split_once('/'));
-        let mut steps = steps.map(|(_, step)| step.parse::<u32>());
-        let is_too_large = steps.any(|step| step.is_ok_and(|step| step > *max));
-        is_too_large.then(|| format!("a step of the {name} must be 1 to {max}"))
-    }
+/// Returns the error for the first field that `check` rejects.
+fn check_fields(
+    fields: &[(usize, &str); 6],
+    check: fn(&Field, &str) -> Result<(), String>,
+) -> Result<(), InvalidField> {
+    FIELDS.iter().zip(fields).try_for_each(|(field, (position, value))| {
+        check(field, value).map_err(|rule| {
+            let detail = format!("has {value:?} for the {} at character {position}", field.name);
+            InvalidField::new("cron", format!("{detail}; {rule}")).at(*position)
+        })
+    })
 }
 
 /// Returns the error for an expression such as `0 0 30 2 *`, which never fires.
 pub(super) fn never_fires(expression: &str) -> InvalidField {
-    let position = six_fields(expression).map_or(1, |fields| fields[DAY_OF_MONTH].0);
-    let detail = format!(
-        "never fires, because the day of month at character {position} does not exist in any \
-         selected month"
-    );
+    let fields = six_fields(expression).ok();
+    let position = fields.map_or(1, |fields| fields[DAY_OF_MONTH].0);
+    let detail = match fields.map(|fields| fields[DAY_OF_WEEK].1) {
+        Some("*" | "?") | None => format!(
+            "never fires, because the day of month at character {position} does not exist in any \
+             selected month"
+        ),
+        Some(_) => format!(
+            "does not fire in the next {YEARS_MAX} years, because no date matches the days and \
+             months from character {position} on"
+        ),
+    };
     InvalidField::new("cron", detail).at(position)
 }
 
@@ -220,7 +190,15 @@ fn without_nickname(expression: &str) -> Result<&str, InvalidField> {
     let found = NICKNAMES.iter().find(|(nickname, _)| nickname.eq_ignore_ascii_case(name));
     found.map(|(_, fields)| *fields).ok_or_else(|| {
         let known = NICKNAMES.map(|(nickname, _)| nickname).join(", ");
-        let detail = format!("has the unknown name {name:?} at character 1; use one of {known}");
+        let detail = if name.eq_ignore_ascii_case("@reboot") {
+            "cannot be @reboot, because a schedule belongs to the cluster and not to a machine; \
+             enqueue the task when your program starts"
+                .to_owned()
+        } else {
+            format!(
+                "has the unknown name {name:?} at character 1; use one of {known}, or `every_ms`"
+            )
+        };
         InvalidField::new("cron", detail).at(1)
     })
 }
@@ -240,9 +218,11 @@ fn six_fields(expression: &str) -> Result<[(usize, &str); 6], InvalidField> {
         _ => {
             let end = expression.chars().count() + 1;
             let position = fields.get(6).map_or(end, |(position, _)| *position);
+            let count = fields.len();
+            let hint = if count == 7 { "; there is no field for the year" } else { "" };
             let detail = format!(
-                "must have five fields, or six starting with seconds, not {} (character {position})",
-                fields.len()
+                "must have five fields, or six starting with seconds, not {count} (character \
+                 {position}){hint}"
             );
             Err(InvalidField::new("cron", detail).at(position))
         }

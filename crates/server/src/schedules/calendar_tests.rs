@@ -133,8 +133,8 @@ fn invalid_steps_and_names_are_rejected() {
         ),
         ("0 0 1,*/32 * *", r#""1,*/32" for the day of month at character 5; a step of the"#, 5),
         ("0 24 * * *", r#""24" for the hour at character 3; an hour must be 0 to 23"#, 3),
-        ("0 DEC * * *", r#""DEC" for the hour at character 3; an hour must be 0 to 23"#, 3),
-        ("*/0 * * * *", r#""*/0" for the minute at character 1; a minute must be 0 to 59"#, 1),
+        ("0 DEC * * *", r#""DEC" for the hour at character 3; DEC is a month"#, 3),
+        ("*/0 * * * *", r#""*/0" for the minute at character 1; a step of the minute"#, 1),
         ("0 9 * * FRX", r#""FRX" for the day of week at character 9; a day of week must be"#, 9),
     ] {
         let error = Calendar::new(expression, "UTC").err().expect("the value is out of range");
@@ -145,6 +145,40 @@ fn invalid_steps_and_names_are_rejected() {
     for expression in ["*/59 * * * *", "0 */23 * * *", "0 0 */31 */12 *", "0 0 L * *"] {
         assert!(Calendar::new(expression, "UTC").is_ok(), "{expression}");
     }
+}
+
+#[test]
+fn errors_give_the_true_reason() {
+    for (expression, reason) in [
+        ("0 9 * MON-FRI *", "MON is a day of week; the order is minute, hour, day of month"),
+        ("0 9 mon-fri * *", "MON is a day of week"),
+        ("0 9 * * MAR", "MAR is a month"),
+        ("0 9 * * 1,MON-MAR", "MAR is a month"),
+        ("0 9 * */FEB *", "a step of the month must be 1 to 12"),
+        ("0 9 * JANFEB *", "a month must be 1 to 12, or JAN to DEC"),
+        ("0 9 MONW * *", "a day of month must be 1 to 31"),
+        ("0 22-2 * * *", "before its start; to wrap around, write 22-23,0-2"),
+        ("0 9 * DEC-FEB *", "write 12,1-2"),
+        ("0 9 * * SUN-SUN", "this means every day; write SUN or *"),
+        ("0 9 * * MON#TUE", "the week after # must be 1 to 5"),
+        ("0 9 1#2 * *", "only a day of week can have #"),
+        ("/5 * * * *", "a step needs a start, as in */5"),
+        ("1-2-3 * * * *", "the minute must have a form such as"),
+        (", * * * *", "the minute must have a form such as"),
+        ("0 ? * * *", "the hour must have a form such as"),
+        ("0 0 9 * * * 2030", "not 7 (character 13); there is no field for the year"),
+        ("@reboot", "belongs to the cluster and not to a machine"),
+        ("@every 5m", "or `every_ms`"),
+    ] {
+        let error = Calendar::new(expression, "UTC").err().expect(expression).to_string();
+        assert!(error.contains(reason), "{expression}: {error}");
+    }
+    for days in
+        ["? * fri-sun", "LW JUL *", "15W * ?", "* * FRIL", "* * 5L", "1 * +MON", "* * TUE#2"]
+    {
+        assert!(Calendar::new(&format!("0 9 {days}"), "UTC").is_ok(), "{days}");
+    }
+    assert!(never_fires("0 0 */31 2 MON#2").to_string().contains("no date matches"));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! executes each firing once. So a new leader continues where the previous one stopped.
 
 mod calendar;
+mod field;
 mod occurrences;
 mod plan;
 mod zone;

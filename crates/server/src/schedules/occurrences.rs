@@ -19,7 +19,8 @@ impl Occurrences {
     pub(super) fn parse(recurrence: &Recurrence, offset: TimeOffset) -> Result<Self, InvalidField> {
         match recurrence {
             Recurrence::Cron(Cron { expression, timezone }) => {
-                Calendar::new(expression, timezone).map(|calendar| Self::Calendar(calendar, offset))
+                let calendar = Calendar::stored(expression, timezone)?;
+                Ok(Self::Calendar(calendar, offset))
             }
             Recurrence::EveryMs(millis) => Ok(Self::Interval(Duration::from_millis(*millis))),
         }
@@ -27,12 +28,22 @@ impl Occurrences {
 
     /// Returns the first firing of a schedule that is created at `now`, and its recurrence with the
     /// expanded expression and the canonical name of the time zone.
+    ///
+    /// A schedule may keep its `stored` expression even if a new one could not have it, because
+    /// clients pause a schedule by writing it back.
     pub(crate) fn first(
         recurrence: Recurrence,
+        stored: Option<&Recurrence>,
         now: Timestamp,
         offset: TimeOffset,
     ) -> Result<(Timestamp, Recurrence), InvalidField> {
-        let occurrences = Self::parse(&recurrence, offset)?;
+        let is_stored = |cron: &Cron| matches!(stored, Some(Recurrence::Cron(old)) if old.expression == cron.expression);
+        let occurrences = match &recurrence {
+            Recurrence::Cron(cron) if !is_stored(cron) => {
+                Self::Calendar(Calendar::new(&cron.expression, &cron.timezone)?, offset)
+            }
+            Recurrence::Cron(_) | Recurrence::EveryMs(_) => Self::parse(&recurrence, offset)?,
+        };
         let next = occurrences.next_after(now);
         match (recurrence, occurrences, next) {
             (Recurrence::Cron(_), Self::Calendar(calendar, _), Some(next)) => {
@@ -85,6 +96,28 @@ mod tests {
 
     fn at(text: &str) -> Timestamp {
         Timestamp::parse_rfc3339(text).expect("the time is valid")
+    }
+
+    #[test]
+    fn only_a_stored_expression_can_have_misplaced_names() {
+        let cron = |expression: &str| {
+            Recurrence::Cron(Cron { expression: expression.into(), timezone: "UTC".into() })
+        };
+        let (now, offset) = (at("2026-06-01T10:00:00Z"), TimeOffset::default());
+        for (expression, next) in [
+            ("0 9 * MON-FRI *", "2027-01-01T09:00:00Z"),
+            ("0 9 * * MAR", "2026-06-03T09:00:00Z"),
+            ("0 9 * * SUN-SUN", "2026-06-02T09:00:00Z"),
+        ] {
+            let stored = cron(expression);
+            let put = |old| Occurrences::first(stored.clone(), old, now, offset).ok();
+            assert_eq!(put(Some(&stored)), Some((at(next), stored.clone())));
+            assert_eq!(put(None), None, "{expression}");
+            let other = cron("0 9 * * *");
+            assert!(Occurrences::first(stored.clone(), Some(&other), now, offset).is_err());
+            let occurrences = Occurrences::parse(&stored, offset).expect("the leader can read it");
+            assert_eq!(occurrences.next_after(now), Some(at(next)));
+        }
     }
 
     #[test]

@@ -9,6 +9,18 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 use crate::request::suggest;
 
+/// Common abbreviations that are not names of the database, and the zones that use them.
+const ABBREVIATIONS: [(&[&str], &str); 8] = [
+    (&["PST", "PDT", "PT"], "America/Los_Angeles"),
+    (&["MDT", "MT"], "America/Denver"),
+    (&["CST", "CDT", "CT"], "America/Chicago"),
+    (&["EDT", "ET"], "America/New_York"),
+    (&["BST"], "Europe/London"),
+    (&["CEST"], "Europe/Berlin"),
+    (&["IST"], "Asia/Kolkata, Europe/Dublin or Asia/Jerusalem"),
+    (&["JST"], "Asia/Tokyo"),
+];
+
 /// Finds a time zone by its name, ignoring case.
 pub(super) fn find_zone(name: &str) -> Result<TimeZone, InvalidField> {
     let bundled = TimeZoneDatabase::bundled();
@@ -30,12 +42,27 @@ fn unknown_zone(name: &str, bundled: &TimeZoneDatabase) -> InvalidField {
         pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count()
     };
     let position = names.iter().map(shared).max().unwrap_or(0) + 1;
-    let hint = match suggest(name, names.iter().map(String::as_str)) {
+    let hint = match intended(name, &names) {
         Some(name) => format!("; did you mean {name}?"),
         None => ", for example Europe/Berlin".to_owned(),
     };
     let detail = format!("must be a time zone of the IANA database{hint}");
     InvalidField::new("timezone", format!("{detail} (character {position})")).at(position)
+}
+
+/// Returns the zone that the user may mean. A similar spelling counts only for places: `EST` is not
+/// a correction of `PST`, and `UTC` is not one of `UTC+1`.
+fn intended<'a>(name: &str, names: &'a [String]) -> Option<&'a str> {
+    let upper = name.to_ascii_uppercase();
+    if let Some((_, zones)) = ABBREVIATIONS.iter().find(|(short, _)| short.contains(&&*upper)) {
+        return Some(zones);
+    }
+    let city = name.rsplit('/').next()?.replace(' ', "_");
+    let places = names.iter().map(String::as_str);
+    let places = places.filter(|known| known.contains('/') && !known.starts_with("Etc/"));
+    let is_city =
+        |known: &&str| known.rsplit('/').next().is_some_and(|it| it.eq_ignore_ascii_case(&city));
+    places.clone().find(is_city).or_else(|| suggest(name, places).filter(|_| name.contains('/')))
 }
 
 #[cfg(test)]
@@ -62,5 +89,14 @@ mod tests {
             "`timezone` must be a time zone of the IANA database; did you mean Europe/Berlin? (character 12)"
         );
         assert_eq!(error("").position, Some(1));
+        for (name, hint) in [
+            ("PST", "did you mean America/Los_Angeles?"),
+            ("ist", "did you mean Asia/Kolkata, "),
+            ("new york", "did you mean America/New_York?"),
+            ("KST", "for example"),
+            ("UTC+1", "for example"),
+        ] {
+            assert!(error(name).to_string().contains(hint), "{}", error(name));
+        }
     }
 }
