@@ -160,7 +160,7 @@ await open("/limits");
 await page.getByText("New limit").click();
 await page.locator("#new").getByLabel("Name").fill("smtp");
 await page.locator("#new").getByLabel("Queue").fill("mail");
-await page.locator("#new").getByLabel("Started per second, at most").fill("0.5");
+await page.locator("#new").getByLabel("Rate, at most").fill("0.5");
 await press("Save", { within: page.locator("#new") });
 await confirmed("The limit has been saved.");
 await row("smtp").getByRole("button", { name: "Change" }).click();

@@ -132,7 +132,10 @@ def unknown_words(arguments):
         section = re.search(r"^Commands:\n(.*?)\n\n", text, re.MULTILINE | re.DOTALL)
         commands = re.findall(r"^  (\S+)", section[1], re.MULTILINE) if section else []
         if re.match(r"--[a-z]", word):
-            flag = re.search(rf"^ +(?:-\w, )?{word.split('=')[0]}(?![\w-])( <)?", text, re.M)
+            name = word.split("=")[0]
+            flag = re.search(rf"^ +(?:-\w, )?{name}(?![\w-])( <)?", text, re.M)
+            # Only durations have a second name, so it takes a value.
+            flag = flag or re.search(rf"(\[alias:)\s+{name}\]", text)
             unknown += [] if flag else [word]
             is_value = bool(flag and flag[1]) and "=" not in word
         elif is_value:

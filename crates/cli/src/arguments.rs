@@ -1,13 +1,15 @@
+mod durations;
+mod values;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use ferry_api::Secret;
 use ferry_client::{Cause, Client, ClientBuilder, read_api_key};
-use ferry_types::Timestamp;
 
 use crate::bench::Bench;
 use crate::command::{
@@ -22,6 +24,9 @@ use crate::prove::Prove;
 use crate::recovery::{Backup, Export, Import, Inspect, Recover, Restore};
 use crate::setup::Setup;
 use crate::work::Work;
+pub(crate) use values::{
+    RateLimit, duration, label, millis, rate, resource, seconds, size, timestamp,
+};
 
 /// Default time limit of a single request.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,6 +43,20 @@ pub(crate) struct Arguments {
     pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Arguments {
+    /// Parses a command line, which begins with the name of the program.
+    pub(crate) fn read(line: &[OsString]) -> Result<Self, clap::Error> {
+        let mut definition = Self::definition(line);
+        let mut matches = definition.try_get_matches_from_mut(line)?;
+        Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut definition))
+    }
+
+    /// Returns all commands and options. `line` decides which name of a duration comes first.
+    pub(crate) fn definition(line: &[OsString]) -> clap::Command {
+        durations::add_names(Self::command(), line)
+    }
 }
 
 const EXAMPLES: &str = "\
@@ -97,7 +116,7 @@ pub(crate) struct Global {
     #[arg(
         long,
         global = true,
-        value_name = "TIME",
+        value_name = "DURATION",
         value_parser = millis,
         help_heading = "Global options"
     )]
@@ -204,7 +223,7 @@ impl Global {
     /// Returns the authority that signs the certificates of the nodes, in PEM format.
     pub(crate) fn authority(&self) -> Result<Option<Vec<u8>>, Failure> {
         let Some(path) = &self.authority else { return Ok(None) };
-        std::fs::read(path).map(Some).map_err(|error| {
+        ferry_types::encoding::read(path).map(Some).map_err(|error| {
             Failure::new(format!("cannot read the authority in {}: {error}", path.display()))
         })
     }
@@ -289,46 +308,6 @@ impl ClientCommand {
             Self::Bench(bench) => bench.run(global).await,
         }
     }
-}
-
-/// Parses a label of the form `KEY=VALUE`.
-pub(crate) fn label(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("a label has the form KEY=VALUE")?;
-    Ok((key.to_owned(), value.to_owned()))
-}
-
-/// Parses a duration such as `30s` or `2d`. Returns it in milliseconds. A day has 24 hours.
-pub(crate) fn duration(text: &str) -> Result<u64, String> {
-    let with_days = || {
-        let span: jiff::Span = text.parse().ok()?;
-        span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()
-    };
-    // Spans allow fractions only of hours and smaller units.
-    let fraction_of_days = || {
-        let hours: jiff::SignedDuration = format!("{}h", text.strip_suffix('d')?).parse().ok()?;
-        hours.checked_mul(24).filter(|_| text.matches(char::is_alphabetic).count() == 1)
-    };
-    let duration = text.parse().ok().or_else(with_days).or_else(fraction_of_days);
-    let millis = duration.and_then(|duration| u64::try_from(duration.as_millis()).ok());
-    millis.ok_or_else(|| "must be a duration, such as 30s, 5m, 2h or 7d".to_owned())
-}
-
-/// Parses a duration, or a number of milliseconds. For options whose name ends with the unit.
-pub(crate) fn millis(text: &str) -> Result<u64, String> {
-    text.parse().or_else(|_| duration(text))
-}
-
-/// Parses a time in RFC 3339 format.
-pub(crate) fn timestamp(text: &str) -> Result<Timestamp, String> {
-    Timestamp::parse_rfc3339(text)
-        .ok_or_else(|| "must be an RFC 3339 time, for example 2026-01-31T12:00:00Z".to_owned())
-}
-
-/// Parses a resource of the form `NAME=AMOUNT`.
-pub(crate) fn resource(text: &str) -> Result<(String, u64), String> {
-    let (name, amount) = text.split_once('=').ok_or("a resource has the form NAME=AMOUNT")?;
-    let amount = amount.parse().map_err(|_| "the amount must be a whole number, 0 or more")?;
-    Ok((name.to_owned(), amount))
 }
 
 #[cfg(test)]

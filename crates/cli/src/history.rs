@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use ferry_api::{HistoryDocument, HistoryQuery, HistoryStep, Series};
+use ferry_types::values::format_duration;
 use ferry_types::{QueueName, Timestamp};
 
-use crate::arguments::Global;
+use crate::arguments::{self, Global};
 use crate::document::fetch;
 use crate::failure::Failure;
 use crate::output::{Table, cell};
@@ -30,8 +31,12 @@ pub(crate) struct History {
     /// Queue name [default: all queues together]
     queue: Option<QueueName>,
     /// Time between two points: 10s shows the last hour, 1m the last day [default: 10s]
-    #[arg(long)]
+    #[arg(long, value_name = "DURATION", value_parser = step)]
     step: Option<HistoryStep>,
+}
+
+fn step(text: &str) -> Result<HistoryStep, String> {
+    Ok(format_duration(arguments::duration(text)?).parse()?)
 }
 
 impl History {

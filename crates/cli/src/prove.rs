@@ -10,7 +10,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use ferry_prove::FaultKind::{self, CutOff, Frozen, Killed};
 use ferry_prove::{FaultSummary, History, LocalCluster, Server, Subject, Verdict};
 
-use crate::arguments::Global;
+use crate::arguments::{self, Global};
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 use crate::output::Table;
@@ -37,7 +37,7 @@ which can be one of yours.
 
 The exit code is 0 only if every property held and the run had enough tasks and faults.")]
 pub(crate) struct Prove {
-    /// Duration of the load, in minutes
+    /// Duration of the load, in minutes or with a unit
     #[arg(long, value_name = "M", default_value = "1", value_parser = minutes)]
     minutes: Duration,
     /// Number of nodes in the temporary cluster [default: 3]
@@ -57,10 +57,10 @@ fn fault() -> impl TypedValueParser<Value = FaultKind> {
 }
 
 /// Longer runs would finish more tasks than a cluster keeps by default.
-fn minutes(text: &str) -> Result<Duration, &'static str> {
-    let minutes = text.parse::<f64>().ok().filter(|minutes| (0.0..=30.0).contains(minutes));
-    let minutes = minutes.ok_or("must be a number of minutes, 0 to 30")?;
-    Ok(Duration::from_secs_f64(60.0 * minutes))
+fn minutes(text: &str) -> Result<Duration, String> {
+    let seconds = arguments::seconds(text, 60.0)?;
+    let seconds = Some(seconds).filter(|seconds| (0.0..=1_800.0).contains(seconds));
+    Ok(Duration::from_secs_f64(seconds.ok_or("must be 0 to 30 minutes")?))
 }
 
 impl Prove {

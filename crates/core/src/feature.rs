@@ -11,6 +11,7 @@
 use std::fmt;
 
 use crate::Command;
+use crate::command::Rate;
 
 /// Content or behaviour that entries have from some format level on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +50,8 @@ pub enum Feature {
     FailureDetails,
     /// A workflow can have a name, keep its results, and wait for the retry of dead tasks.
     WorkflowOptions,
+    /// A rate limit can be any fraction. Without it, it is a whole number of thousandths per second.
+    ExactRates,
 }
 
 impl Feature {
@@ -68,6 +71,7 @@ impl Feature {
             | Self::WorkerOwners
             | Self::Import
             | Self::BackupTime
+            | Self::ExactRates
             | Self::FailureDetails
             | Self::WorkflowOptions => 2,
         }
@@ -90,6 +94,7 @@ impl fmt::Display for Feature {
             Self::TableShares => "limiting tables in bytes",
             Self::WorkerOwners => "separating the workers of API keys",
             Self::Import => "importing tasks",
+            Self::ExactRates => "a rate that is not a multiple of 0.001 per second",
             Self::BackupTime => "recording the time of a backup",
             Self::FailureDetails => "status codes and examples in the table of failures",
             Self::WorkflowOptions => "a workflow with options",
@@ -110,6 +115,13 @@ impl Command {
             Self::Fire(fire) if fire.only_moves => Some(Feature::TimeOffset),
             Self::Dequeue(dequeue) if !dequeue.api_key.is_empty() => Some(Feature::WorkerOwners),
             Self::Import(_) => Some(Feature::Import),
+            // `expected` is a copy of the state, so it has a divisor only with the feature.
+            Self::PutQueue(put) if Rate::has_divisor(put.settings.rate.as_ref()) => {
+                Some(Feature::ExactRates)
+            }
+            Self::PutLimit(put) if Rate::has_divisor(put.settings.rate.as_ref()) => {
+                Some(Feature::ExactRates)
+            }
             Self::RecordBackup(_) => Some(Feature::BackupTime),
             Self::SubmitWorkflow(submit) if submit.options.is_some() => {
                 Some(Feature::WorkflowOptions)

@@ -114,6 +114,7 @@ fn encodings_have_not_changed() {
     check_bounds(&mut golden);
     check_recovery(&mut golden);
     check_workflow_options(&mut golden);
+    check_exact_rates(&mut golden);
     golden.finish();
 }
 
@@ -224,6 +225,13 @@ fn check_workflow_options(golden: &mut Golden) {
     golden.check(("row-wait-for-retry", WaitRow { waits_for_retry: true, ..rows.wait }));
     let task = TaskRow { kept_for_workflow: true, kept_from_ms: Some(701), ..rows.task };
     golden.check(("row-task-kept-for-workflow", task));
+}
+
+fn check_exact_rates(golden: &mut Golden) {
+    for (name, command) in order::exact_rates() {
+        let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];
+        golden.check((name, Entry { proposals, ..tick().1 }));
+    }
 }
 
 fn check_bounds(golden: &mut Golden) {

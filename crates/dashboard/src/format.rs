@@ -1,5 +1,6 @@
 //! Formats numbers, times and JSON for people.
 
+use ferry_types::values::{Frequency, format_duration, format_size};
 use jiff::Timestamp;
 use minijinja::Value;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -63,26 +64,19 @@ pub(crate) fn duration(millis: u64) -> String {
     }
 }
 
-/// Formats a duration so that [`parse_duration`] returns the same.
+/// Formats a duration so that a form reads the same.
 pub(crate) fn exact_duration(millis: u64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms")];
-    let unit = units.into_iter().find(|(length, _)| millis.is_multiple_of(*length) && millis > 0);
-    unit.map_or("0s".into(), |(length, unit)| format!("{}{unit}", millis / length))
+    format_duration(millis)
 }
 
-/// Returns a duration such as `30s`, `1.5m` or `200ms` in milliseconds.
-pub(crate) fn parse_duration(text: &str) -> Option<u64> {
-    let end = text.find(|character: char| !character.is_ascii_digit() && character != '.');
-    let (number, unit) = text.split_at(end?);
-    let length = match unit.trim() {
-        "ms" => 1.0,
-        "s" => 1_000.0,
-        "m" | "min" => 60_000.0,
-        "h" => 3_600_000.0,
-        "d" => 86_400_000.0,
-        _ => return None,
-    };
-    number.parse::<f64>().ok().map(|number| (number * length).round() as u64)
+/// Formats a size so that a form reads the same.
+pub(crate) fn exact_size(bytes: u64) -> String {
+    format_size(bytes)
+}
+
+/// Formats a rate limit so that a form reads the same.
+pub(crate) fn exact_rate(per_second: f64) -> String {
+    Frequency::from_per_second(per_second).map(|rate| rate.to_string()).unwrap_or_default()
 }
 
 /// Returns the time between now and a time in RFC 3339, as in `3 min ago` or `in 5 s`.
@@ -161,15 +155,6 @@ mod tests {
         );
         assert_eq!(error_line(&"x".repeat(900)).len(), ERROR_LENGTH_MAX);
         assert_eq!(quote("it's"), r"'it'\''s'");
-    }
-
-    #[test]
-    fn durations_in_forms_survive_a_round_trip() {
-        for millis in [1, 1_500, 30_000, 90_000, 3_600_000, 86_400_000] {
-            assert_eq!(parse_duration(&exact_duration(millis)), Some(millis));
-        }
-        assert_eq!(["5", "x", "5 weeks", ""].map(parse_duration), [None; 4]);
-        assert_eq!(parse_duration("1.5 min"), Some(90_000));
     }
 
     #[test]

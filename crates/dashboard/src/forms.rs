@@ -6,11 +6,13 @@
 //!
 //! All other fields are the JSON body. Their names can have a type, as in `priority:number`, and
 //! name nested fields, as in `filter.queue`. The field `:json` contains the rest of the body. Empty
-//! fields are null, but those with a question mark after their type are left out.
+//! fields are null, but those with a question mark after their type are left out. A field such
+//! as `@priority:number` contains the label that messages use for that field.
 //!
 //! The requests do not pass the checks of a connection, so their size is limited here.
 
 mod body;
+mod labels;
 
 use bytes::Bytes;
 use ferry_types::limits::{BODY_BYTES_MAX, URI_BYTES_MAX};
@@ -56,17 +58,23 @@ impl Form {
         let method = method.ok_or_else(|| invalid("The form has an invalid method."))?;
         let (paths, in_path) = paths(path, &fields)?;
         let mut body = Body::default();
-        for (name, text) in &fields {
-            if name != in_path && !CONTROL_FIELDS.contains(&name.as_str()) {
-                body.add(name, text.trim())?;
-            }
-        }
+        let mut in_body =
+            fields.iter().filter(|(name, _)| name != in_path && !is_control_field(name));
+        let added = in_body.try_for_each(|(name, text)| body.add(name, text.trim()));
         let (is_dry_run, body) = (body.is_true("dry_run"), body.to_bytes());
-        if body.len() * paths.len() > BODY_BYTES_MAX {
+        let form = Self { fields, method, paths, body, is_dry_run };
+        added.map_err(|problem| form.explain(problem))?;
+        if form.body.len() * form.paths.len() > BODY_BYTES_MAX {
             let limit = format::bytes(BODY_BYTES_MAX as u64);
             return Err(invalid(format!("The requests of the form are larger than {limit}.")));
         }
-        Ok(Self { fields, method, paths, body, is_dry_run })
+        Ok(form)
+    }
+
+    /// Names the fields in a problem by their labels.
+    pub(crate) fn explain(&self, mut problem: Problem) -> Problem {
+        problem.detail = labels::with_labels(&problem.detail, &self.fields);
+        problem
     }
 
     /// Returns at least one request.
@@ -109,13 +117,17 @@ impl Form {
     }
 }
 
+fn is_control_field(name: &str) -> bool {
+    CONTROL_FIELDS.contains(&name) || name.starts_with(labels::PREFIX)
+}
+
 fn fields(form: &[u8]) -> Result<Vec<(String, String)>, Problem> {
     let fields: Vec<_> = form_urlencoded::parse(form).into_owned().take(FIELDS_MAX + 1).collect();
     if fields.len() > FIELDS_MAX {
         return Err(invalid(format!("A form can have at most {FIELDS_MAX} fields.")));
     }
     for (name, text) in &fields {
-        if text.len() > URI_BYTES_MAX && CONTROL_FIELDS.contains(&name.as_str()) {
+        if text.len() > URI_BYTES_MAX && is_control_field(name) {
             return Err(invalid(format!("{name} is longer than {URI_BYTES_MAX} bytes.")));
         }
     }

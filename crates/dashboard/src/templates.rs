@@ -56,6 +56,8 @@ impl Templates {
         environment.add_filter("error_line", format::error_line);
         environment.add_filter("error_text", ferry_api::error_text);
         environment.add_filter("exact_duration", format::exact_duration);
+        environment.add_filter("exact_rate", format::exact_rate);
+        environment.add_filter("exact_size", format::exact_size);
         environment.add_filter("json", |value: &Value| json_text(&format::json(value)));
         environment.add_filter("pretty", |value: &Value| json_text(&format::pretty(value)));
         environment.add_filter("quote", format::quote);

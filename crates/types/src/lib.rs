@@ -14,6 +14,7 @@ mod permission;
 mod schema;
 mod task;
 mod timestamp;
+pub mod values;
 
 pub use cluster::{GroupId, LogIndex, NodeAddress, NodeId};
 pub use names::{

@@ -196,8 +196,13 @@ pub const KEY_BYTES_MAX: usize = 256;
 pub const CONCURRENCY_MAX: u64 = 1_000_000_000;
 /// Maximum rate limit, in leases per second.
 pub const RATE_PER_SECOND_MAX: u64 = 1_000_000;
+/// Minimum rate limit, in leases per second: about one in three years.
+pub const RATE_PER_SECOND_MIN: f64 = 0.000_000_01;
 /// Maximum burst of a rate limit, in leases.
 pub const BURST_MAX: u64 = 1_000_000;
+/// Maximum time that a rate limit needs to allow a whole burst again, in seconds. The token bucket
+/// stores the end of this time in nanoseconds.
+pub const BURST_SECONDS_MAX: u64 = 1_000_000_000;
 /// Maximum number of commands in a log entry.
 pub const ENTRY_COMMANDS_MAX: usize = 1_000;
 /// Maximum size of the commands in a log entry, in bytes. A single command may be larger.

@@ -137,7 +137,9 @@ fn queues() -> Rows {
         ("Name of a limit", characters(LimitName::BYTES_MAX)),
         ("Value of a concurrency limit", count(CONCURRENCY_MAX)),
         ("Value of a rate limit, in leases per second", count(RATE_PER_SECOND_MAX)),
+        ("Smallest rate limit, in leases per second", RATE_PER_SECOND_MIN.to_string()),
         ("Burst of a rate limit, in leases", count(BURST_MAX)),
+        ("Burst divided by the rate, in seconds", count(BURST_SECONDS_MAX)),
     ]
 }
 

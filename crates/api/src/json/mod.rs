@@ -11,6 +11,7 @@ pub(crate) mod response;
 pub(crate) mod task_fields;
 
 use ferry_types::Timestamp;
+use ferry_types::values::parse_time;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -73,7 +74,7 @@ or_default_of! {
 }
 
 /// Serde functions for a time in RFC 3339 (`#[serde(with)]`). They write UTC with milliseconds and
-/// read any offset.
+/// read all forms of [`parse_time`].
 pub(crate) struct Rfc3339;
 
 impl Rfc3339 {
@@ -83,12 +84,7 @@ impl Rfc3339 {
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Timestamp, D::Error> {
         let text = std::borrow::Cow::<str>::deserialize(from)?;
-        Timestamp::parse_rfc3339(&text).ok_or_else(|| {
-            D::Error::custom(match Timestamp::is_rfc3339_before_1970(&text) {
-                true => "a time must not be before 1970",
-                false => "a time must be in RFC 3339 format, for example 2026-01-31T12:00:00Z",
-            })
-        })
+        parse_time(&text).map_err(|reason| D::Error::custom(format!("a time {reason}")))
     }
 }
 

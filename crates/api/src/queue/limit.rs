@@ -1,6 +1,8 @@
 use ferry_types::limits::{
-    BURST_MAX, CONCURRENCY_MAX, KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX, RATE_PER_SECOND_MAX,
+    BURST_MAX, BURST_SECONDS_MAX, CONCURRENCY_MAX, KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX,
+    RATE_PER_SECOND_MAX, RATE_PER_SECOND_MIN,
 };
+use ferry_types::values::Frequency;
 use ferry_types::{LimitName, QueueName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,6 +26,10 @@ pub struct LimitSettings {
     pub max_concurrency: Option<u64>,
     /// The maximum rate at which matching tasks are leased.
     pub rate: Option<Rate>,
+    /// Refuses a `rate` that the cluster would round, which it does below format level 2. Never
+    /// part of a response.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub exact_rate: bool,
 }
 
 /// The tasks that a limit applies to: those that match all given fields. At least one is required.
@@ -47,8 +53,9 @@ pub struct LimitMatch {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rate {
-    /// The maximum number of leases per second, rounded to thousandths.
-    #[schemars(range(min = 0.001, max = RATE_PER_SECOND_MAX))]
+    /// The maximum number of leases per second. The result of a division, such as 1 / 3600 for one
+    /// per hour, counts as that exact fraction.
+    #[schemars(range(min = RATE_PER_SECOND_MIN, max = RATE_PER_SECOND_MAX))]
     pub per_second: f64,
     /// The maximum number of leases at once after an idle period. By default, `per_second` rounded
     /// down, but at least 1.
@@ -57,7 +64,7 @@ pub struct Rate {
     pub burst: Option<u64>,
 }
 
-/// A [`Rate`] that is valid and has no floating-point numbers.
+/// A [`Rate`] that is valid and rounded to thousandths, as below format level 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckedRate {
     /// The maximum number of leases per 1,000 seconds.
@@ -82,7 +89,7 @@ impl LimitSettings {
         if let Some(limit) = self.max_concurrency {
             InvalidField::check_range("max_concurrency", limit, 1..=CONCURRENCY_MAX)?;
         }
-        let rate = self.rate.as_ref().map(Rate::check).transpose();
+        let rate = self.rate.as_ref().map(Rate::frequency).transpose();
         rate.map_err(|invalid| invalid.within("rate"))?;
         if self.max_concurrency.is_none() && self.rate.is_none() {
             return Err(InvalidField::new("max_concurrency", "or `rate` is required"));
@@ -92,7 +99,24 @@ impl LimitSettings {
 }
 
 impl Rate {
-    /// Checks the rate and rounds it to thousandths.
+    /// Checks the rate, and returns `per_second` as a fraction.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn frequency(&self) -> Result<Frequency, InvalidField> {
+        let frequency = Frequency::from_per_second(self.per_second).ok_or_else(|| {
+            let range = format!("from {RATE_PER_SECOND_MIN} to {RATE_PER_SECOND_MAX}");
+            let detail = format!("must be a number {range}, not {}", self.per_second);
+            InvalidField::new("per_second", detail)
+        })?;
+        if let Some(burst) = self.burst {
+            let max = (frequency.per_second() * BURST_SECONDS_MAX as f64).round() as u64;
+            InvalidField::check_range("burst", burst, 1..=max.min(BURST_MAX))?;
+        }
+        Ok(frequency)
+    }
+
+    /// Checks the rate and rounds it to thousandths, as a cluster does below format level 2.
     ///
     /// # Errors
     /// The first invalid field.
@@ -163,7 +187,11 @@ mod tests {
         );
         assert_eq!(
             error(r#"{"match": {"key": "a"}, "rate": {"per_second": 0}}"#),
-            "`rate.per_second` must be a number from 0.001 to 1000000, not 0"
+            "`rate.per_second` must be a number from 0.00000001 to 1000000, not 0"
+        );
+        assert_eq!(
+            error(r#"{"match": {"key": "a"}, "rate": {"per_second": 1e-7, "burst": 101}}"#),
+            "`rate.burst` must be an integer from 1 to 100, not 101"
         );
     }
 

@@ -73,6 +73,10 @@ pub struct QueueSettings {
     pub max_concurrency: Option<u64>,
     /// The maximum rate at which tasks are leased. By default, there is no limit.
     pub rate: Option<Rate>,
+    /// Refuses a `rate` that the cluster would round, which it does below format level 2. Never
+    /// part of a response.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub exact_rate: bool,
     /// The maximum number of tasks with the same key that can be leased at a time. The default is
     /// 1, so that they run in order. For fair queues, the default is no limit.
     #[schemars(range(min = 1, max = CONCURRENCY_MAX))]
@@ -108,7 +112,7 @@ impl QueueSettings {
                 InvalidField::check_range(field, limit, 1..=CONCURRENCY_MAX)?;
             }
         }
-        let rate = self.rate.as_ref().map(Rate::check).transpose();
+        let rate = self.rate.as_ref().map(Rate::frequency).transpose();
         rate.map_err(|invalid| invalid.within("rate"))?;
         self.assign.check()?;
         for (field, limit) in [("ttl_ms", self.ttl_ms), ("time_limit_ms", self.time_limit_ms)] {
@@ -141,6 +145,7 @@ impl Default for QueueSettings {
             dead_retention_ms: None,
             max_concurrency: None,
             rate: None,
+            exact_rate: false,
             key_concurrency: None,
             fair: false,
             assign: AssignPolicy::Pull,

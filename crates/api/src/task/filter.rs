@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ferry_types::limits::{
     DELAY_MAX, ERROR_BYTES_MAX, KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX,
 };
+use ferry_types::values::format_labels;
 use ferry_types::{QueueName, TaskId, WorkerName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -63,7 +64,8 @@ pub struct TasksQuery {
     pub task_type: Option<String>,
     /// Only tasks with this key.
     pub key: Option<String>,
-    /// Only tasks with all of these labels: `name=value`, separated by commas.
+    /// Only tasks with all of these labels: `name=value`, separated by commas. Two commas stand for
+    /// a comma within a label.
     pub labels: Option<String>,
     /// Only tasks whose last error contains this text.
     pub error: Option<String>,
@@ -161,8 +163,7 @@ impl TaskFilter {
 
 impl From<TaskFilter> for TasksQuery {
     fn from(filter: TaskFilter) -> Self {
-        let labels = filter.labels.iter().map(|(name, value)| format!("{name}={value}"));
-        let labels = labels.reduce(|all, label| format!("{all},{label}"));
+        let labels = (!filter.labels.is_empty()).then(|| format_labels(&filter.labels));
         let TaskFilter {
             queue, state, worker, task_type, key, error, min_age_ms, max_age_ms, ..
         } = filter;

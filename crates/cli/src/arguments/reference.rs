@@ -1,6 +1,6 @@
 //! Generates `docs/reference/cli.md` from the definitions that `--help` also prints.
 
-use clap::{Arg, Command, CommandFactory};
+use clap::{Arg, Command};
 use ferry_pages::{Page, anchor};
 
 use super::Arguments;
@@ -53,7 +53,7 @@ const WORK_VARIABLES: &[(&str, &str)] = &[
 
 #[test]
 fn the_command_line_reference_is_up_to_date() {
-    let mut root = Arguments::command().disable_help_subcommand(true);
+    let mut root = Arguments::definition(&[]).disable_help_subcommand(true);
     root.build();
     let mut page = Page::new(file!(), "Command line");
     page.text(INTRODUCTION);
@@ -61,10 +61,7 @@ fn the_command_line_reference_is_up_to_date() {
     page.text("## Global options\n\nThese options may come before or after the command.");
     let global = root.get_arguments().filter(|argument| is_shown(argument));
     page.table(["option", "meaning"], global.map(argument_row));
-    page.text(
-        "A duration has a unit, as in `500ms`, `30s`, `5m` or `2h`. There is no unit for days. An \
-         option whose name ends with `-ms` also takes a number of milliseconds.",
-    );
+    page.text("[Values](values.md) lists the spellings of durations, times, rates and sizes.");
     page.text("## Environment variables");
     page.text(
         "`ferry serve` reads its [settings](configuration.md) instead. \
@@ -175,7 +172,9 @@ fn argument_row(argument: &Arg) -> [String; 2] {
         }
     }
     let short = argument.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
-    [format!("{short}`{argument}`"), meaning]
+    let aliases = argument.get_visible_aliases().into_iter().flatten();
+    let aliases = aliases.map(|alias| format!(", `--{alias}`")).collect::<Vec<_>>().concat();
+    [format!("{short}`{argument}`{aliases}"), meaning]
 }
 
 fn variable_row((name, meaning): &(&str, &str)) -> [String; 2] {

@@ -1,24 +1,25 @@
-use clap::CommandFactory;
-
 use super::*;
+
+fn read(line: &str) -> Result<Arguments, clap::Error> {
+    Arguments::read(&line.split(' ').map(OsString::from).collect::<Vec<_>>())
+}
 
 #[test]
 fn argument_definitions_are_valid() {
-    Arguments::command().debug_assert();
+    Arguments::definition(&[]).debug_assert();
 }
 
 #[test]
 fn global_options_may_come_before_or_after_the_command() {
     for line in ["ferry --json queues show a", "ferry queues show a --json"] {
-        let arguments =
-            Arguments::try_parse_from(line.split(' ')).expect("the command line is valid");
+        let arguments = read(line).expect("the command line is valid");
         assert!(arguments.global.json, "{line}");
     }
     for line in ["ferry dev kill 2 --data-dir d", "ferry dev --data-dir d kill 2"] {
-        assert!(Arguments::try_parse_from(line.split(' ')).is_ok(), "{line}");
+        assert!(read(line).is_ok(), "{line}");
     }
     let line = "ferry queues --server http://a:1,http://b:2";
-    let arguments = Arguments::try_parse_from(line.split(' ')).expect("the command line is valid");
+    let arguments = read(line).expect("the command line is valid");
     assert_eq!(arguments.global.server, ["http://a:1", "http://b:2"]);
 }
 
@@ -32,6 +33,41 @@ fn times_have_a_unit_or_are_in_milliseconds() {
         assert_eq!(millis(text), Ok(hours * 3_600_000), "{text}");
     }
     assert!(["soon", "-5s", "-2d", "1mo", "d", "5x", ""].iter().all(|text| millis(text).is_err()));
+}
+
+#[test]
+fn a_duration_has_two_names_and_only_one_takes_a_bare_number() {
+    for (command, plain, with_unit) in [
+        ("enqueue q x", "delay", "delay-ms"),
+        ("enqueue q x --unique k", "unique-for", "unique-ms"),
+        ("nack l1.1", "delay", "delay-ms"),
+        ("release l1.1", "delay", "delay-ms"),
+        ("tasks set t1", "delay", "delay-ms"),
+        ("dequeue q", "wait", "wait-ms"),
+        ("queues set q", "ttl", "ttl-ms"),
+        ("queues show q", "request-timeout", "timeout-ms"),
+        ("schedules put s --queue q", "every", "every-ms"),
+    ] {
+        let parse = |option: String| read(&format!("ferry {command} --{option}"));
+        let expected = format!("{:?}", parse(format!("{plain} 2d")).expect(command));
+        assert!(expected.contains("172800000"), "{expected}");
+        for option in [format!("{with_unit} 2d"), format!("{with_unit}=172800000")] {
+            assert_eq!(format!("{:?}", parse(option).expect(command)), expected);
+        }
+        let error = parse(format!("{plain} 5")).expect_err(command).to_string();
+        assert!(error.contains(&format!("'--{plain} <DURATION>': must have a unit")), "{error}");
+    }
+    assert!(read("ferry work q --lease 5 -- run --lease-ms 5").is_err());
+    assert!(read("ferry work q --lease-ms 5 --timeout 1m -- run --lease 5").is_ok());
+}
+
+#[test]
+fn the_help_of_queues_set_has_no_defaults() {
+    let help =
+        |action: &str| read(&format!("ferry queues {action} -h")).expect_err(action).to_string();
+    let own =
+        |action| help(action).split("Global options").next().map(|own| own.contains("[default"));
+    assert_eq!([own("put"), own("set")], [Some(true), Some(false)]);
 }
 
 #[test]
@@ -87,7 +123,7 @@ fn invalid_command_lines_exit_with_code_2() {
         "ferry bench sprint",
         "ferry frobnicate",
     ] {
-        let error = Arguments::try_parse_from(line.split(' ')).expect_err(line);
+        let error = read(line).expect_err(line);
         assert_eq!(error.exit_code(), 2, "{line}");
     }
 }

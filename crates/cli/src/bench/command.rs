@@ -16,7 +16,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::report::Report;
 use super::runs::{Run, ScenarioName, runs};
-use crate::arguments::Global;
+use crate::arguments::{self, Global};
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 
@@ -50,20 +50,20 @@ pub(crate) struct Bench {
     /// Tasks per request in batch and drain [default: 100 for batch, 1 for drain]
     #[arg(long, value_name = "N", value_parser = positive(limits::TASKS_PER_REQUEST_MAX as u64))]
     batch: Option<u64>,
-    /// Duration of each measurement, in seconds
+    /// Duration of each measurement, in seconds or with a unit
     #[arg(long, value_name = "S", default_value = "10", value_parser = seconds)]
     seconds: Duration,
-    /// Duration of the warm-up before each measurement, in seconds
+    /// Duration of the warm-up before each measurement, in seconds or with a unit
     #[arg(long, value_name = "S", default_value = "2", value_parser = seconds)]
     warmup: Duration,
-    /// Payload size in bytes
-    #[arg(long, value_name = "B", default_value = "256", value_parser = payload_bytes())]
+    /// Payload size, in bytes or with a unit
+    #[arg(long, value_name = "SIZE", default_value = "256", value_parser = payload_bytes)]
     payload_bytes: u64,
     /// Number of tasks to enqueue before drain [default: enough for the whole measurement]
     #[arg(long, value_name = "N", value_parser = positive(100_000_000))]
     tasks: Option<u64>,
-    /// Tasks per second in mixed and pauses
-    #[arg(long, value_name = "R", default_value = "1000", value_parser = rate)]
+    /// Rate in mixed and pauses, in tasks per second or such as 600/m
+    #[arg(long, value_name = "RATE", default_value = "1000", value_parser = rate)]
     rate: f64,
     /// Number of waiting tasks in backlog; one run for each value
     #[arg(
@@ -106,20 +106,22 @@ fn positive(max: u64) -> RangedU64ValueParser {
     clap::value_parser!(u64).range(1..=max)
 }
 
-fn payload_bytes() -> RangedU64ValueParser {
+fn payload_bytes(text: &str) -> Result<u64, String> {
     // The payload is sent as a JSON string, whose quotes take two bytes.
-    clap::value_parser!(u64).range(0..=limits::PAYLOAD_BYTES_MAX as u64 - 2)
+    let max = limits::PAYLOAD_BYTES_MAX as u64 - 2;
+    let bytes = Some(arguments::size(text)?).filter(|bytes| *bytes <= max);
+    bytes.ok_or_else(|| format!("must be at most {max} bytes"))
 }
 
 fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().ok().filter(|seconds| (0.0..=86_400.0).contains(seconds));
-    let seconds = seconds.ok_or_else(|| "must be a number of seconds, 0 to 86400".to_owned())?;
-    Ok(Duration::from_secs_f64(seconds))
+    let seconds = arguments::seconds(text, 1.0)?;
+    let seconds = Some(seconds).filter(|seconds| (0.0..=86_400.0).contains(seconds));
+    Ok(Duration::from_secs_f64(seconds.ok_or("must be 0 to 86400 seconds")?))
 }
 
 fn rate(text: &str) -> Result<f64, String> {
-    let rate = text.parse().ok().filter(|rate| (0.1..=1_000_000.0).contains(rate));
-    rate.ok_or_else(|| "must be a number of tasks per second, 0.1 to 1000000".to_owned())
+    let rate = Some(arguments::rate(text)?.per_second).filter(|rate| *rate >= 0.1);
+    rate.ok_or_else(|| "must be at least 0.1 tasks per second".to_owned())
 }
 
 impl Bench {

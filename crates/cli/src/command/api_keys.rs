@@ -7,7 +7,7 @@ use ferry_client::Client;
 use ferry_types::limits::{self, API_KEY_SECRETS_MAX};
 use ferry_types::{ApiKeyName, QueuePattern, Timestamp};
 
-use crate::arguments::Global;
+use crate::arguments::{Global, timestamp};
 use crate::document::{Document, fetch, write_back};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
@@ -181,15 +181,10 @@ async fn replace_secrets(
     Ok(())
 }
 
-fn time(text: &str) -> Result<Timestamp, String> {
-    let time = Timestamp::parse_rfc3339(text);
-    time.ok_or_else(|| "must be a time in UTC such as 2027-01-01T00:00:00Z".into())
-}
-
 fn future_time(text: &str) -> Result<Timestamp, String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let is_future = |time: &Timestamp| u128::from(time.as_millis()) > now.as_millis();
-    Some(time(text)?).filter(is_future).ok_or_else(|| "must be in the future".into())
+    Some(timestamp(text)?).filter(is_future).ok_or_else(|| "must be in the future".into())
 }
 
 fn table(api_keys: &[Document<ApiKeyDocument>]) -> String {
@@ -243,7 +238,7 @@ pub(crate) struct Audit {
     #[arg(long, value_name = "NAME")]
     api_key: Option<ApiKeyName>,
     /// Only changes since this time, such as 2027-01-01T00:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = timestamp)]
     since: Option<Timestamp>,
     /// Maximum number of changes to list
     #[arg(long, value_name = "N", default_value_t = 100)]

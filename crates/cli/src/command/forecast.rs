@@ -10,13 +10,13 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ferry forecast mail
-  ferry forecast mail --slo-ms 5000
+  ferry forecast mail --slo 5s
   ferry forecast mail --workers 12")]
 pub(crate) struct Forecast {
     /// Queue name
     queue: QueueName,
     /// Maximum time that a task should wait, such as 1m [default: 30s]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     slo_ms: Option<u64>,
     /// Forecast for this number of workers [default: the current number]
     #[arg(long, value_name = "N")]

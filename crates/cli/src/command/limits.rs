@@ -1,8 +1,9 @@
 use clap::{ArgGroup, Args, Subcommand};
-use ferry_api::{LimitDocument, LimitMatch, LimitSettings, PageQuery, Rate};
+use ferry_api::{LimitDocument, LimitMatch, LimitSettings, PageQuery};
+use ferry_types::values::Frequency;
 use ferry_types::{LimitName, QueueName};
 
-use crate::arguments::Global;
+use crate::arguments::{self, Global, RateLimit};
 use crate::document::Document;
 use crate::failure::Failure;
 use crate::output::{Table, cell, confirm};
@@ -12,7 +13,7 @@ use crate::output::{Table, cell, confirm};
 #[command(after_help = "Examples:
   ferry limits
   ferry limits put smtp --type send --max-concurrency 20
-  ferry limits put tenant-7 --queue mail --key tenant-7 --rate 5 --burst 10
+  ferry limits put tenant-7 --queue mail --key tenant-7 --rate 100/m --burst 10
   ferry limits delete smtp")]
 pub(crate) struct Limits {
     #[command(subcommand)]
@@ -56,9 +57,9 @@ struct Put {
     /// Maximum number of matching tasks leased at a time, across all queues [default: unlimited]
     #[arg(long, value_name = "N")]
     max_concurrency: Option<u64>,
-    /// Maximum number of matching tasks leased per second [default: unlimited]
-    #[arg(long, value_name = "X")]
-    rate: Option<f64>,
+    /// Maximum rate at which matching tasks are leased, such as 5/s or 1/h [default: unlimited]
+    #[arg(long, value_name = "RATE", value_parser = arguments::rate)]
+    rate: Option<RateLimit>,
     /// Maximum number of tasks leased at once after an idle period [default: one second's worth]
     #[arg(long, value_name = "N", requires = "rate")]
     burst: Option<u64>,
@@ -92,14 +93,14 @@ impl Put {
                 task_type: self.task_type.clone(),
             },
             max_concurrency: self.max_concurrency,
-            rate: self.rate.map(|per_second| Rate { per_second, burst: self.burst }),
+            rate: self.rate.map(|rate| rate.with_burst(self.burst)),
+            exact_rate: self.rate.is_some_and(|rate| rate.is_exact),
         }
     }
 }
 
 fn table(limits: &[Document<LimitDocument>]) -> String {
-    let headings =
-        ["LIMIT", "QUEUE", "KEY", "TYPE", "LEASED", "MAX CONCURRENCY", "PER SECOND", "BURST"];
+    let headings = ["LIMIT", "QUEUE", "KEY", "TYPE", "LEASED", "MAX CONCURRENCY", "RATE", "BURST"];
     let mut table = Table::new(&headings);
     for document in limits {
         let LimitDocument { limit, scope, max_concurrency, rate, leased } = &**document;
@@ -110,7 +111,7 @@ fn table(limits: &[Document<LimitDocument>]) -> String {
             cell(scope.task_type.as_ref()),
             leased.to_string(),
             cell(*max_concurrency),
-            cell(rate.map(|rate| rate.per_second)),
+            cell(rate.and_then(|rate| Frequency::from_per_second(rate.per_second))),
             cell(rate.and_then(|rate| rate.burst)),
         ]);
     }

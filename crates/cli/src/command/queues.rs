@@ -1,20 +1,21 @@
+mod settings;
 mod table;
 
 use clap::builder::PossibleValue;
 use clap::{Args, Subcommand, ValueEnum};
 use ferry_api::{
-    AssignPolicy, Code, PageQuery, PurgedState, QueueDocument, QueueSettings, RedriveRequest,
-    TaskFilter,
+    Code, PageQuery, PurgedState, QueueDocument, QueueSettings, RedriveRequest, TaskFilter,
 };
 use ferry_client::{Client, Error};
 use ferry_types::QueueName;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::arguments::{self, Global};
 use crate::document::{Document, fetch, indent};
 use crate::failure::Failure;
 use crate::output::{self, confirm};
+use settings::Settings;
 pub(crate) use table::count_columns;
 use table::table;
 
@@ -22,8 +23,8 @@ use table::table;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ferry queues
-  ferry queues put mail --max-attempts 5 --lease-ms 60000
-  ferry queues set mail --rate 20 --reset max-tasks
+  ferry queues put mail --max-attempts 5 --lease 1m
+  ferry queues set mail --rate 100/m --reset max-tasks
   ferry queues pause mail
   ferry queues redrive mail --error timeout --dry-run
   ferry queues purge mail dead
@@ -68,7 +69,8 @@ enum Action {
     Delete {
         /// Queue name
         queue: QueueName,
-        /// Delete the queue together with its tasks
+        /// Delete the queue together with its tasks; tasks of other queues that wait for them are
+        /// cancelled
         #[arg(long)]
         force: bool,
     },
@@ -102,11 +104,27 @@ impl Queues {
             }
             Action::Purge(purge) => purge.run(global).await,
             Action::Redrive(redrive) => redrive.run(global).await,
-            Action::Delete { queue, force } => {
-                confirm(client.delete_queue(&queue, force), format!("deleted queue {queue}")).await
-            }
+            Action::Delete { queue, force } => delete(&client, &queue, force).await,
         }
     }
+}
+
+async fn delete(client: &Client, queue: &QueueName, force: bool) -> Result<(), Failure> {
+    // The counts only add to the message, so the deletion does not depend on them.
+    let before = if force { fetch(client.queue(queue)).await.ok() } else { None };
+    let count = before.map_or(0, |before| {
+        let tasks = &before.counts;
+        tasks.scheduled + tasks.blocked + tasks.ready + tasks.leased + tasks.retrying + tasks.dead
+    });
+    let done = match count {
+        0 => format!("deleted queue {queue}"),
+        _ => format!(
+            "deleted queue {queue} with {} unfinished or dead; any dependants in other queues are \
+             cancelled, unless they run on failure",
+            output::tasks(count)
+        ),
+    };
+    confirm(client.delete_queue(queue, force), done).await
 }
 
 async fn paused_queues(client: &Client) -> Result<Vec<QueueName>, Failure> {
@@ -165,12 +183,13 @@ fn reset_settings(before: &Value, after: &Value, given: &Value) -> Vec<String> {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_args = settings::without_default)]
 struct Set {
     /// Queue name
     queue: QueueName,
     #[command(flatten)]
     settings: Settings,
-    /// Reset a setting to its default, for example max_tasks; repeatable
+    /// Reset a setting to its default, for example max-tasks; repeatable
     #[arg(long, value_name = "SETTING")]
     reset: Vec<String>,
 }
@@ -179,128 +198,18 @@ impl Set {
     async fn run(self, global: &Global) -> Result<(), Failure> {
         let mut changes = self.settings.named();
         for setting in self.reset {
-            changes[setting.replace('-', "_")] = Value::Null;
+            settings::reset(&mut changes, &setting);
         }
-        let queue = fetch(global.client()?.change_queue(&self.queue, &changes)).await?;
+        let queue = match fetch(global.client()?.change_queue(&self.queue, &changes)).await {
+            Err(Error::Refused(problem)) if problem.code == Code::QueueNotFound => {
+                return Err(Failure::new(format!(
+                    "the queue {0} does not exist; check its name, or create it with `ferry queues put {0}`",
+                    self.queue
+                )));
+            }
+            changed => changed?,
+        };
         global.output().show(&queue, settings_text)
-    }
-}
-
-/// The settings that the command line names.
-#[derive(Debug, Args)]
-struct Settings {
-    /// Lease duration in milliseconds [default: 30000]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
-    lease_ms: Option<u64>,
-    /// Failed attempts before a task is dead; 0 means unlimited [default: 25]
-    #[arg(long, value_name = "N")]
-    max_attempts: Option<u32>,
-    /// Lost leases before a task is dead; 0 means unlimited [default: 25]
-    #[arg(long, value_name = "N")]
-    max_lost_leases: Option<u32>,
-    /// Maximum duration of an attempt, such as 10m [default: unlimited]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
-    time_limit_ms: Option<u64>,
-    /// Backoff after the first failed attempt, in milliseconds [default: 1000]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
-    retry_initial_ms: Option<u64>,
-    /// Factor by which the backoff grows with each attempt [default: 2]
-    #[arg(long, value_name = "X")]
-    retry_multiplier: Option<f64>,
-    /// Maximum backoff before jitter, in milliseconds [default: 3600000]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
-    retry_max_ms: Option<u64>,
-    /// Random part of the backoff, from 0 (none) to 1 [default: 0.1]
-    #[arg(long, value_name = "X")]
-    retry_jitter: Option<f64>,
-    /// Maximum number of unfinished tasks [default: unlimited]
-    #[arg(long, value_name = "N")]
-    max_tasks: Option<u64>,
-    /// Maximum size of all unfinished tasks in bytes [default: unlimited]
-    #[arg(long, value_name = "N")]
-    max_bytes: Option<u64>,
-    /// Time to live in milliseconds, counted from when a task is due [default: unlimited]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
-    ttl_ms: Option<u64>,
-    /// Time to keep succeeded, cancelled and expired tasks, in milliseconds [default: 3600000]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
-    result_retention_ms: Option<u64>,
-    /// Time to keep dead tasks, in milliseconds [default: forever]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
-    dead_retention_ms: Option<u64>,
-    /// Maximum number of leased tasks [default: unlimited]
-    #[arg(long, value_name = "N")]
-    max_concurrency: Option<u64>,
-    /// Maximum number of tasks leased per second [default: unlimited]
-    #[arg(long, value_name = "X")]
-    rate: Option<f64>,
-    /// Maximum number of tasks leased at once after an idle period [default: one second's worth]
-    #[arg(long, value_name = "N", requires = "rate")]
-    burst: Option<u64>,
-    /// Maximum number of leased tasks with the same key [default: 1; unlimited in a fair queue]
-    #[arg(long, value_name = "N")]
-    key_concurrency: Option<u64>,
-    /// Make the queue fair: keys take turns, regardless of the priority and age of their tasks
-    #[arg(
-        long,
-        value_name = "BOOL",
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true"
-    )]
-    fair: Option<bool>,
-    /// Assignment policy: pull, least_loaded, best_fit, or spread=LABEL [default: pull]
-    #[arg(long, value_name = "POLICY", value_parser = assign_policy)]
-    assign: Option<AssignPolicy>,
-}
-
-impl Settings {
-    /// Returns the settings that were given as JSON.
-    fn named(&self) -> Value {
-        let mut settings = json!({
-            "lease_ms": self.lease_ms,
-            "max_attempts": self.max_attempts,
-            "max_lost_leases": self.max_lost_leases,
-            "time_limit_ms": self.time_limit_ms,
-            "retry": {
-                "initial_ms": self.retry_initial_ms,
-                "multiplier": self.retry_multiplier,
-                "max_ms": self.retry_max_ms,
-                "jitter": self.retry_jitter,
-            },
-            "max_tasks": self.max_tasks,
-            "max_bytes": self.max_bytes,
-            "ttl_ms": self.ttl_ms,
-            "result_retention_ms": self.result_retention_ms,
-            "dead_retention_ms": self.dead_retention_ms,
-            "max_concurrency": self.max_concurrency,
-            "rate": { "per_second": self.rate, "burst": self.burst },
-            "key_concurrency": self.key_concurrency,
-            "fair": self.fair,
-            "assign": self.assign,
-        });
-        remove_missing(&mut settings);
-        settings
-    }
-}
-
-/// Removes fields that are `null`, and objects that have no other fields.
-fn remove_missing(value: &mut Value) {
-    if let Value::Object(fields) = value {
-        fields.values_mut().for_each(remove_missing);
-        fields.retain(|_, value| !value.is_null() && *value != json!({}));
-    }
-}
-
-fn assign_policy(text: &str) -> Result<AssignPolicy, String> {
-    match text {
-        "pull" => Ok(AssignPolicy::Pull),
-        "least_loaded" => Ok(AssignPolicy::LeastLoaded),
-        "best_fit" => Ok(AssignPolicy::BestFit),
-        _ => match text.strip_prefix("spread=") {
-            Some(label) if !label.is_empty() => Ok(AssignPolicy::Spread(label.to_owned())),
-            _ => Err("must be pull, least_loaded, best_fit, or spread=LABEL".to_owned()),
-        },
     }
 }
 

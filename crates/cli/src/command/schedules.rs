@@ -1,6 +1,7 @@
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use ferry_api::{CatchUp, NewTask, Overlap, PageQuery, ScheduleDocument, ScheduleSettings};
 use ferry_client::Client;
+use ferry_types::values::format_duration;
 use ferry_types::{QueueName, ScheduleName};
 
 use crate::arguments::{self, Global};
@@ -14,7 +15,7 @@ use crate::payload;
 #[command(after_help = "Examples:
   ferry schedules
   ferry schedules put report --queue reports --cron '0 9 * * MON-FRI' --timezone Europe/Berlin '{}'
-  ferry schedules put poll --queue polls --every-ms 5000 --overlap skip '{}'
+  ferry schedules put poll --queue polls --every 5s --overlap skip '{}'
   ferry schedules pause report
   ferry schedules delete report")]
 pub(crate) struct Schedules {
@@ -68,14 +69,14 @@ struct Put {
     /// Queue that receives the tasks
     #[arg(long)]
     queue: QueueName,
-    /// Cron expression with five fields, or six starting with seconds
+    /// Cron expression with five fields, or six starting with seconds; or a name such as @daily
     #[arg(long, value_name = "EXPRESSION")]
     cron: Option<String>,
     /// IANA time zone of the cron expression [default: UTC]
     #[arg(long, value_name = "ZONE", conflicts_with = "every_ms")]
     timezone: Option<String>,
     /// Interval between runs, such as 30s
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     every_ms: Option<u64>,
     /// Allow or skip a run while the task of an earlier run is unfinished
     #[arg(long, value_name = "CHOICE", default_value = "allow")]
@@ -83,8 +84,8 @@ struct Put {
     /// Missed runs for which tasks are enqueued later
     #[arg(long, value_name = "CHOICE", default_value = "none")]
     catch_up: CatchUpChoice,
-    /// Maximum random delay added to each run, in milliseconds or with a unit
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis, default_value_t = 0)]
+    /// Maximum random delay added to each run, such as 30s
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis, default_value_t = 0)]
     jitter_ms: u64,
     /// Create the schedule paused
     #[arg(long)]
@@ -161,7 +162,7 @@ impl Put {
             queue: Some(self.queue.clone()),
             task: Some(NewTask {
                 task_type: self.task_type.clone(),
-                ..payload::task(self.payload.as_bytes())
+                ..NewTask::json(payload::argument(&self.payload))
             }),
             overlap: match self.overlap {
                 OverlapChoice::Allow => Overlap::Allow,
@@ -182,7 +183,7 @@ fn table(schedules: &[Document<ScheduleDocument>]) -> String {
     let headings = ["SCHEDULE", "QUEUE", "WHEN", "TIMEZONE", "NEXT", "LAST", "SKIPPED"];
     let mut table = Table::new(&headings);
     for schedule in schedules {
-        let every = schedule.every_ms.map(|millis| format!("every {millis} ms"));
+        let every = schedule.every_ms.map(|millis| format!("every {}", format_duration(millis)));
         let next = schedule.next_at.map(|at| at.to_string());
         let paused = schedule.paused.then(|| "paused".to_owned());
         table.row(vec![

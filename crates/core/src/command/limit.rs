@@ -48,18 +48,28 @@ pub struct DeleteLimit {
 /// A rate limit, implemented as a token bucket.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Rate {
-    /// Leases per second, in thousandths: 500 allows one lease every two seconds.
+    /// Leases per second, in thousandths: 500 allows one lease every two seconds. `divisor` divides
+    /// it.
     #[prost(uint64, tag = "1")]
     pub per_second_milli: u64,
     /// Size of the bucket: the number of leases allowed at once. Defaults to the number per second,
     /// and is at least 1.
     #[prost(uint64, optional, tag = "2")]
     pub burst: Option<u64>,
+    /// Makes a rate exact that is not a whole number of thousandths: 1,000 with the divisor 3,600
+    /// allows one lease per hour. 0 for other rates.
+    #[prost(uint64, tag = "3")]
+    pub divisor: u64,
 }
 
 impl Rate {
     /// Returns the size of the bucket, which is at least 1.
     pub fn most_at_once(&self) -> u64 {
-        self.burst.unwrap_or(self.per_second_milli / 1_000).max(1)
+        self.burst.unwrap_or(self.per_second_milli / 1_000 / self.divisor.max(1)).max(1)
+    }
+
+    /// Returns true if there is a rate, and it has a divisor.
+    pub(crate) const fn has_divisor(rate: Option<&Self>) -> bool {
+        matches!(rate, Some(rate) if rate.divisor != 0)
     }
 }

@@ -9,7 +9,7 @@ use ferry_core::reply::{Dequeued, LimitDeleted, LimitPut};
 use ferry_core::row::{CountersRow, KeyTurnRow, LimitRow, QueueRow, TaskRow};
 use ferry_core::{Command, Rejection, Reply, StateName};
 
-const RATE: Rate = Rate { per_second_milli: 201, burst: Some(202) };
+const RATE: Rate = Rate { per_second_milli: 201, burst: Some(202), divisor: 0 };
 
 fn settings() -> QueueSettings {
     QueueSettings {
@@ -45,6 +45,17 @@ pub(crate) fn commands() -> [(&'static str, Command); 4] {
         ("command-put-queue-rate-and-keys", Command::PutQueue(Box::new(put))),
         ("command-put-limit", Command::PutLimit(Box::new(put_limit))),
         ("command-delete-limit", Command::DeleteLimit(DeleteLimit { limit: "l".into() })),
+    ]
+}
+
+pub(crate) fn exact_rates() -> [(&'static str, Command); 2] {
+    let rate = Some(Rate { divisor: 216, ..RATE });
+    let settings = QueueSettings { rate, ..settings() };
+    let put = PutQueue { queue: "q".into(), settings, expected: None };
+    let put_limit = PutLimit { limit: "l".into(), settings: LimitSettings { rate, ..limit() } };
+    [
+        ("command-put-queue-exact-rate", Command::PutQueue(Box::new(put))),
+        ("command-put-limit-exact-rate", Command::PutLimit(Box::new(put_limit))),
     ]
 }
 

@@ -282,10 +282,11 @@ fn limit(words: &mut Words) -> PutLimit {
     PutLimit { limit, settings: LimitSettings { scope, max_concurrency, rate: rate(words) } }
 }
 
-/// Parses `rate=PER_SECOND burst=N`, where the burst is optional.
+/// Parses `rate=PER_SECOND divisor=N burst=N`, where the last two are optional.
 fn rate(words: &mut Words) -> Option<Rate> {
     let per_second: u64 = words.parsed("rate")?;
-    Some(Rate { per_second_milli: per_second * 1_000, burst: words.parsed("burst") })
+    let divisor = words.parsed("divisor").unwrap_or(0);
+    Some(Rate { per_second_milli: per_second * 1_000, burst: words.parsed("burst"), divisor })
 }
 
 /// Parses `a,b`.

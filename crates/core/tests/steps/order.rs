@@ -48,7 +48,7 @@ fn time_limit() -> impl Strategy<Value = Option<u64>> {
 /// the state machine does.
 fn rate() -> impl Strategy<Value = Rate> {
     (select(vec![500, 1_000, 2_000]), option::of(1..4_u64))
-        .prop_map(|(per_second_milli, burst)| Rate { per_second_milli, burst })
+        .prop_map(|(per_second_milli, burst)| Rate { per_second_milli, burst, divisor: 0 })
 }
 
 /// Generates queue settings with random rules for ordering and limits. The other settings are

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ferry_types::limits::LABELS_MAX;
+use ferry_types::values::{Frequency, InvalidValue, parse_duration, parse_labels, parse_size};
 use serde::Serialize;
 use serde_json::Number;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::invalid;
-use crate::format;
 use crate::response::Problem;
 
 /// Maximum number of parts of a name such as `filter.queue`.
@@ -40,10 +39,23 @@ impl Body {
                 "The name of a field can have at most {DEPTH_MAX} parts."
             )));
         }
+        if kind == "rate" && !text.is_empty() {
+            return self.add_rate(name, text);
+        }
         let value = value(name, kind, text)?;
         match name.is_empty().then(|| Self::parse(&value)).flatten() {
             Some(rest) => self.0.extend(rest.0),
             None => self.insert(name, value),
+        }
+        Ok(())
+    }
+
+    fn add_rate(&mut self, name: &str, text: &str) -> Result<(), Problem> {
+        let rate: Frequency = text.parse().map_err(|reason| wrong(name, &reason))?;
+        self.insert(&format!("{name}.per_second"), json(&rate.per_second()));
+        // Older leaders do not know this field, so it is sent only if they would round the rate.
+        if text.parse::<f64>().is_err() && rate.whole_count_in(1_000).is_none() {
+            self.insert("exact_rate", json(&true));
         }
         Ok(())
     }
@@ -80,26 +92,24 @@ impl Body {
 }
 
 fn value(name: &str, kind: &str, text: &str) -> Result<Box<RawValue>, Problem> {
-    let expected = |expected: &str| invalid(format!("{name} must be {expected}, not {text}."));
+    let wrong = |reason: InvalidValue| wrong(name, &reason);
     Ok(match kind {
         _ if text.is_empty() => RawValue::NULL.to_owned(),
         "json" => serde_json::from_str(text)
             .map_err(|error| invalid(format!("{name} is not valid JSON: {error}.")))?,
-        "number" => json(&text.parse::<Number>().map_err(|_| expected("a number"))?),
-        "duration" => {
-            let millis = format::parse_duration(text);
-            json(&millis.ok_or_else(|| expected("a time like 30s, 5m or 2h"))?)
+        "number" => {
+            let number = text.parse::<Number>();
+            json(&number.map_err(|_| invalid(format!("`{name}` must be a number, not {text}.")))?)
         }
-        "labels" if text.split(',').nth(LABELS_MAX).is_some() => {
-            return Err(invalid(format!("{name} can have at most {LABELS_MAX} labels.")));
-        }
-        "labels" => {
-            let labels = text.split(',').map(|label| label.trim().split_once('='));
-            let labels: Option<BTreeMap<_, _>> = labels.collect();
-            json(&labels.ok_or_else(|| expected("name=value"))?)
-        }
+        "duration" => json(&parse_duration(text).map_err(wrong)?),
+        "size" => json(&parse_size(text).map_err(wrong)?),
+        "labels" => json(&parse_labels(text).map_err(wrong)?),
         _ => json(&text),
     })
+}
+
+fn wrong(name: &str, reason: &InvalidValue) -> Problem {
+    invalid(format!("`{name}` {reason}."))
 }
 
 fn json(value: &impl Serialize) -> Box<RawValue> {

@@ -58,7 +58,7 @@ async fn put_settings(
 ) -> Result<Response, Exit> {
     let build = || {
         let (settings, expected) = read()?;
-        let settings = translate::queue_settings(&settings)?;
+        let settings = translate::queue_settings(&settings, services.replica.format_level())?;
         Ok(PutQueue { queue: queue.as_str().into(), settings, expected })
     };
     let (applied, put) = propose(services, request, build).await?;

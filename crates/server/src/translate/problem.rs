@@ -56,7 +56,8 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
                     Problem { field, ..problem }
                 }
                 None => {
-                    let advice = "wait for that task or use another key";
+                    let advice = "use another key, or wait until this one is free; a dead task \
+                                  keeps it until it is retried or deleted";
                     let problem = with(Code::AlreadyExists, advice);
                     Problem { field, task: Some(TaskId::new(*task)), ..problem }
                 }

@@ -4,12 +4,13 @@ use ferry_api as api;
 use ferry_core::command::{self, BestFit, LeastLoaded};
 use ferry_core::rejection;
 use ferry_core::reply::QueueStatus;
-use ferry_core::{LimitView, QueueView};
+use ferry_core::{Feature, LimitView, QueueView};
 use ferry_types::{QueueName, Timestamp};
 
-/// Checks and converts the settings of a queue.
+/// Checks and converts the settings of a queue, for a cluster with this format level.
 pub(crate) fn queue_settings(
     settings: &api::QueueSettings,
+    level: u32,
 ) -> Result<command::QueueSettings, api::InvalidField> {
     settings.check()?;
     Ok(command::QueueSettings {
@@ -24,7 +25,7 @@ pub(crate) fn queue_settings(
         result_retention_ms: settings.result_retention_ms,
         dead_retention_ms: settings.dead_retention_ms,
         max_concurrency: settings.max_concurrency,
-        rate: settings.rate.map(|limit| limit.check().map(rate)).transpose()?,
+        rate: settings.rate.map(|limit| rate(limit, settings.exact_rate, level)).transpose()?,
         key_concurrency: settings.key_concurrency,
         fair: settings.fair,
         assign: assign_policy(&settings.assign),
@@ -46,6 +47,7 @@ pub(crate) fn settings_document(settings: command::QueueSettings) -> api::QueueS
         dead_retention_ms: settings.dead_retention_ms,
         max_concurrency: settings.max_concurrency,
         rate: settings.rate.map(rate_document),
+        exact_rate: false,
         key_concurrency: settings.key_concurrency,
         fair: settings.fair,
         assign: assign_policy_document(settings.assign),
@@ -88,13 +90,22 @@ pub(super) fn retry_document(retry: command::RetryPolicy) -> api::RetryPolicy {
     })
 }
 
-fn rate(rate: api::CheckedRate) -> command::Rate {
-    command::Rate { per_second_milli: rate.per_second_milli, burst: rate.burst }
+/// Converts a rate. Below the level of exact rates, rounds it as older nodes do, unless the request
+/// forbids that or they would refuse it. The leader then refuses the command, and names the level.
+fn rate(rate: api::Rate, is_exact: bool, level: u32) -> Result<command::Rate, api::InvalidField> {
+    let frequency = rate.frequency()?;
+    let may_round = !is_exact && level < Feature::ExactRates.level();
+    let rounded = rate.check().ok().filter(|_| may_round).map(|rate| rate.per_second_milli);
+    let (per_second_milli, divisor) = match rounded.or(frequency.whole_count_in(1_000)) {
+        Some(per_second_milli) => (per_second_milli, 0),
+        None => (frequency.count() * 1_000, frequency.seconds()),
+    };
+    Ok(command::Rate { per_second_milli, burst: rate.burst, divisor })
 }
 
 fn rate_document(rate: command::Rate) -> api::Rate {
-    let command::Rate { per_second_milli, burst } = rate;
-    api::CheckedRate { per_second_milli, burst }.into()
+    let command::Rate { per_second_milli, burst, divisor } = rate;
+    api::Rate { per_second: per_second_milli as f64 / (1_000.0 * divisor.max(1) as f64), burst }
 }
 
 pub(crate) fn counts(counts: &rejection::StateCounts) -> api::StateCounts {
@@ -153,16 +164,17 @@ pub(crate) fn queue_document_after_write(
     }
 }
 
-/// Checks and converts the settings of a named limit.
+/// Checks and converts the settings of a named limit, for a cluster with this format level.
 pub(crate) fn limit_settings(
     settings: api::LimitSettings,
+    level: u32,
 ) -> Result<command::LimitSettings, api::InvalidField> {
     settings.check()?;
     let api::LimitMatch { queue, key, task_type } = settings.scope;
     Ok(command::LimitSettings {
         scope: command::LimitScope { queue: queue.map(Into::into), key, task_type },
         max_concurrency: settings.max_concurrency,
-        rate: settings.rate.map(|limit| limit.check().map(rate)).transpose()?,
+        rate: settings.rate.map(|limit| rate(limit, settings.exact_rate, level)).transpose()?,
     })
 }
 

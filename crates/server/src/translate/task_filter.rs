@@ -5,6 +5,7 @@ use ferry_api::TaskState;
 use ferry_core::Direction;
 use ferry_core::command::{TaskAction, TaskFilter};
 use ferry_types::Timestamp;
+use ferry_types::values::parse_labels;
 
 use super::state_name;
 use crate::request::{NAME_GRAMMAR, Query};
@@ -44,9 +45,7 @@ impl TaskSearch {
 }
 
 fn labels(text: &str) -> Result<BTreeMap<String, String>, ApiError> {
-    let pair = |pair: &str| pair.split_once('=').map(|(name, value)| (name.into(), value.into()));
-    let pairs: Option<BTreeMap<String, String>> = text.split(',').map(pair).collect();
-    pairs.ok_or_else(|| ApiError::invalid("labels", "must be name=value, separated by commas"))
+    parse_labels(text).map_err(|reason| api::InvalidField::new("labels", reason).into())
 }
 
 /// Converts a checked filter. Ages are relative to `now`.

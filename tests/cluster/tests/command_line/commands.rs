@@ -153,7 +153,7 @@ async fn limits_are_put_shown_and_deleted() {
     let table = run(&["limits"]).stdout;
     let rows: Vec<Vec<_>> = table.lines().map(|row| row.split_whitespace().collect()).collect();
     assert_eq!(rows[1], ["ann", "mail", "ann", "-", "0", "3", "-", "-"]);
-    assert_eq!(rows[2], ["smtp", "-", "-", "send", "0", "-", "2.5", "4"]);
+    assert_eq!(rows[2], ["smtp", "-", "-", "send", "0", "-", "2.5/s", "4"]);
     run(&["limits", "delete", "smtp"]);
     assert_eq!(json(&["limits"])["limit"], "ann");
 }

@@ -37,7 +37,7 @@ async fn schedules_can_be_created_paused_resumed_and_deleted() {
     let rows: Vec<Vec<_>> = list.lines().map(|row| row.split_whitespace().collect()).collect();
     let head = ["SCHEDULE", "QUEUE", "WHEN", "TIMEZONE", "NEXT", "LAST", "SKIPPED"];
     assert_eq!(rows[0], head);
-    assert_eq!(rows[1], ["poll", "polls", "every", "3600000", "ms", "-", "paused", "-", "-"]);
+    assert_eq!(rows[1], ["poll", "polls", "every", "1h", "-", "paused", "-", "-"]);
     assert_eq!(rows[2][..2], ["report", "reports"]);
     assert_eq!(
         rows[2][7..9],
@@ -71,7 +71,7 @@ async fn invalid_schedule_commands_are_rejected() {
             1,
             "`every_ms` must be an integer from 1000 to",
         ),
-        (&put, 2, "--cron <EXPRESSION>|--every-ms <TIME>"),
+        (&put, 2, "--cron <EXPRESSION>|--every <DURATION>"),
         (&[&put[..], &["--every-ms", "1000", "--timezone", "UTC"]].concat(), 2, "--timezone"),
         (&[&put[..], &["--every-ms", "1000", "--overlap", "queue"]].concat(), 2, "allow, skip"),
         (&["schedules", "pause", "../s"], 2, "../s"),

@@ -76,7 +76,12 @@ fn nanos(at: Timestamp) -> u64 {
 /// Returns the time between two leases. The API rejects a rate of zero; in a log entry, it counts
 /// as the lowest rate.
 fn interval_ns(rate: &Rate) -> u64 {
-    (NANOS_PER_SECOND_MILLI / rate.per_second_milli.max(1)).max(1)
+    let per_second_milli = rate.per_second_milli.max(1);
+    if rate.divisor == 0 {
+        return (NANOS_PER_SECOND_MILLI / per_second_milli).max(1);
+    }
+    let period = u128::from(NANOS_PER_SECOND_MILLI) * u128::from(rate.divisor);
+    u64::try_from(period / u128::from(per_second_milli)).unwrap_or(u64::MAX).max(1)
 }
 
 #[cfg(test)]
@@ -88,7 +93,7 @@ mod tests {
     }
 
     fn rate(per_second_milli: u64, burst: Option<u64>) -> Rate {
-        Rate { per_second_milli, burst }
+        Rate { per_second_milli, burst, divisor: 0 }
     }
 
     /// Consumes all tokens that are available now and returns their number.
@@ -147,7 +152,8 @@ mod tests {
     #[test]
     fn extreme_rates_do_not_overflow() {
         let late = Timestamp::MAX;
-        for rate in [rate(0, None), rate(u64::MAX, None), rate(1, Some(u64::MAX))] {
+        let slowest = Rate { divisor: u64::MAX, ..rate(1, Some(u64::MAX)) };
+        for rate in [rate(0, None), rate(u64::MAX, None), rate(1, Some(u64::MAX)), slowest] {
             let mut bucket = TokenBucket::default();
             assert!(bucket.consume(Some(&rate), late));
             bucket.not_before(Some(&rate), late);

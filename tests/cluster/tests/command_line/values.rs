@@ -1,0 +1,127 @@
+//! Durations, times, rates and sizes as people type them, in commands and in forms.
+
+use ferry_tests::{Answer, Client, Cluster, ferry, wait};
+use serde_json::{Value, json};
+
+/// Runs a command whose arguments are separated by two spaces if one of them contains a space.
+fn run(client: &Client, line: &str) -> Result<String, String> {
+    let separator = if line.contains("  ") { "  " } else { " " };
+    let ended = ferry(client.base(), &line.split(separator).collect::<Vec<_>>(), "");
+    if ended.code == Some(0) { Ok(ended.stdout + &ended.stderr) } else { Err(ended.stderr) }
+}
+
+#[track_caller]
+fn assert_prints(client: &Client, line: &str, words: &str) {
+    let printed = run(client, line).expect(line);
+    assert!(printed.contains(words), "{line}: {printed}");
+}
+
+#[track_caller]
+fn assert_refuses(client: &Client, line: &str, words: &str) {
+    let message = run(client, line).expect_err(line);
+    assert!(message.contains(words), "{line}: {message}");
+}
+
+async fn settings(client: &Client, queue: &str) -> Value {
+    client.get(&format!("/v1/queues/{queue}")).await.expect(200)["settings"].take()
+}
+
+async fn submit(client: &Client, form: &str) -> Answer {
+    client.request("POST", "/forms").raw("application/x-www-form-urlencoded", form).send().await
+}
+
+/// Checks a rate up to the last bit, which the JSON parser of the tests may change.
+#[track_caller]
+fn assert_interval(settings: &Value, seconds: f64) {
+    let rate = settings["rate"]["per_second"].as_f64().expect("there is a rate");
+    assert!((rate * seconds - 1.0).abs() < 1e-15, "{settings}");
+}
+
+#[tokio::test]
+async fn commands_and_forms_read_values_as_people_type_them() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    check_settings(&client).await;
+    check_tasks(&client).await;
+    check_forms(&client).await;
+}
+
+async fn check_settings(client: &Client) {
+    assert_refuses(client, "queues set q --ttl 2d", "`ferry queues put q`");
+    run(client, "queues put q --rate 1/h --burst 2 --max-bytes 10MB --ttl 2d").expect("valid");
+    run(client, "queues set q --retry-max 1h30m --reset ttl --reset burst").expect("valid");
+    let stored = settings(client, "q").await;
+    assert_interval(&stored, 3_600.0);
+    let others = [&stored["max_bytes"], &stored["retry"]["max_ms"], &stored["ttl_ms"]];
+    assert_eq!(json!(others), json!([10_000_000, 5_400_000, null]));
+    // A program that writes the settings back changes nothing.
+    assert_eq!(client.put_queue("q", stored.clone()).await["settings"], stored);
+
+    client.enqueue_many("q", 2).await;
+    assert_eq!(run(client, "dequeue q --max 2 --json").expect("valid").lines().count(), 1);
+    run(client, "limits put l --type t --rate 1000/day").expect("valid");
+    assert_prints(client, "limits", " 1000/d ");
+    assert_refuses(client, "schedules  put  s  --queue  q  --cron  0 9 * * MAR", "MAR is a month");
+}
+
+async fn check_tasks(client: &Client) {
+    let task = json!({"payload": 1, "run_at": "2020-01-31 12:00:00.250000+01:00",
+                      "labels": {"city": "Paris,b=c"}});
+    let id = client.enqueue("later", task).await;
+    assert_prints(client, &format!("tasks show {id}"), "2020-01-31T11:00:00.250Z");
+    assert_prints(client, "tasks --label city=Paris,b=c", &id);
+    let naive = json!({"payload": 1, "run_at": "2020-01-31 12:00:00"});
+    let refused = client.request("POST", "/v1/queues/later/tasks").json(&naive).send().await;
+    assert!(refused.text.contains("write 2020-01-31T12:00:00Z for UTC"), "{}", refused.text);
+    assert_refuses(client, "enqueue later x --delay 5", "must have a unit, as in 5s");
+
+    let dependant = client.enqueue("next", json!({"payload": 1, "depends_on": [id]})).await;
+    assert_prints(client, "queues delete later --force", "dependants in other queues");
+    client.wait_for_state(&dependant, "cancelled").await;
+}
+
+async fn check_forms(client: &Client) {
+    let page = client.get("/queues/q").await.text.replace("&#x2f;", "/");
+    for field in [r#"value="1/h""#, r#"value="10MB""#, r#"name="@ttl_ms:duration""#] {
+        assert!(page.contains(field), "{field} is missing in {page}");
+    }
+    let form = "request=PATCH+/v1/queues/q&@ttl_ms:duration=Time+to+live";
+    let values = "ttl_ms:duration=1+week&rate:rate=1/10m&max_bytes:size=1.5+GB";
+    assert_eq!(submit(client, &format!("{form}&{values}")).await.status, 303);
+    let stored = settings(client, "q").await;
+    assert_interval(&stored, 600.0);
+    assert_eq!(json!([stored["ttl_ms"], stored["max_bytes"]]), json!([604_800_000, 1_500_000_000]));
+    assert_eq!(submit(client, &format!("{form}&rate:rate=")).await.status, 303);
+    assert_eq!(settings(client, "q").await["rate"], Value::Null);
+    let page = submit(client, &format!("{form}&ttl_ms:duration=5")).await.text;
+    assert!(page.contains("“Time to live” must have a unit"), "{page}");
+}
+
+#[tokio::test]
+async fn a_rate_with_a_unit_is_never_rounded() {
+    let mut cluster = Cluster::builder(1).prepare();
+    let mut command = cluster.node(1).command();
+    command.args(["--format-level-max", "1"]);
+    cluster.node(1).start_as(command);
+    cluster.wait_ready(1).await;
+    let client = cluster.client(1);
+    assert_prints(&client, "queues put q --rate 30/m", r#""per_second": 0.5"#);
+    assert_prints(&client, "queues put q --rate 0.0016", r#""per_second": 0.002"#);
+    for line in [
+        "queues put q --rate 100/m",
+        "queues set q --rate 1/10m",
+        "queues set q --rate 0.0005",
+        "limits put l --queue q --rate 1/h",
+    ] {
+        assert_refuses(&client, line, "0.001 per second needs format level 2");
+    }
+    assert_eq!(submit(&client, "request=PATCH+/v1/queues/q&rate:rate=100/m").await.status, 412);
+    assert_interval(&settings(&client, "q").await, 500.0);
+
+    cluster.node(1).kill();
+    cluster.restart(1).await;
+    let has_risen = async || client.get("/v1/cluster").await.body["format_level"] != 1;
+    wait::until("the next format level", has_risen).await;
+    run(&client, "queues set q --rate 1/10m").expect("the cluster has exact rates");
+    assert_interval(&settings(&client, "q").await, 600.0);
+}
