@@ -139,6 +139,7 @@ mod command_line {
     mod messages;
     mod prove;
     mod setup;
+    mod values;
 }
 
 mod documentation {
