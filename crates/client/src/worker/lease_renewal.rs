@@ -3,6 +3,7 @@ use std::time::Duration;
 use ferry_api::{ExtendRequest, LeaseDocument};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
+use super::settling::rejects_content;
 use super::{Outcome, RunningTask, is_unknown_overload};
 use crate::{Client, Error};
 
@@ -55,6 +56,13 @@ async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocu
         let request = ExtendRequest { report, ..ExtendRequest::default() };
         match client.extend(lease.id, &request).timeout(duration).await {
             Ok(extended) if extended.cancelled => return,
+            // The lease is not lost. It is extended without the report.
+            Err(Error::Refused(problem))
+                if request.report.is_some() && rejects_content(&problem) =>
+            {
+                reports.mark_unchanged();
+                ticks.reset_immediately();
+            }
             Err(Error::Refused(problem)) if !is_unknown_overload(&problem) => return,
             Ok(_) => {}
             // Other errors do not mean that the lease is lost: without a leader, the cluster's time

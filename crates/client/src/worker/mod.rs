@@ -17,11 +17,13 @@
 
 mod assignment_stream;
 mod lease_renewal;
+mod missing_queues;
 mod pull_loop;
 mod queue_survey;
 mod registered;
 mod registration;
 mod running_task;
+mod settling;
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,6 +37,7 @@ use ferry_types::{QueueName, WorkerName};
 use tokio::task::JoinError;
 
 use crate::{Client, Error};
+use missing_queues::MissingQueues;
 use pull_loop::PullLoop;
 use registered::Registered;
 use registration::Registration;
@@ -47,7 +50,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Result of a handler.
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    /// The task is complete.
+    /// The task is complete. If the cluster cannot store the result, for example because it is too
+    /// large, the task is dead instead, and its error gives the reason.
     Done(AckRequest),
     /// The attempt failed.
     Failed(NackRequest),
@@ -104,6 +108,7 @@ pub struct Worker {
     lease: Option<Duration>,
     wait: Duration,
     until_empty: bool,
+    missing_queues: Arc<MissingQueues>,
     listener: Arc<dyn Fn(Event<'_>) + Send + Sync>,
 }
 
@@ -119,6 +124,7 @@ impl Worker {
             lease: None,
             wait: Duration::from_secs(3),
             until_empty: false,
+            missing_queues: Arc::default(),
             listener: Arc::new(|_| {}),
         }
     }
@@ -202,6 +208,7 @@ impl Worker {
             self.report(Event::LeaseLost(&task));
             return None;
         };
+        let outcome = outcome.within_limits();
         self.report(Event::Handled(&task, &outcome));
         Some(Settlement { lease, action: outcome.into() })
     }

@@ -2,11 +2,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferry_api::{Action, DequeueRequest, SettledItem, Settlement, TaskDocument};
+use ferry_api::{Action, DequeueRequest, Settlement, TaskDocument};
 use ferry_types::limits::{BODY_BYTES_MAX, DEQUEUE_MAX, TASKS_PER_REQUEST_MAX};
 use tokio::task::{JoinSet, yield_now};
 
-use super::{Event, Outcome, RunningTask, Worker, joined};
+use super::settling::rejects_content;
+use super::{Outcome, RunningTask, Worker, joined};
 use crate::Error;
 
 /// Runs a worker that is not registered. Each dequeue settles all finished tasks and asks for as
@@ -160,24 +161,26 @@ where
         for settlement in self.finished.drain(..) {
             let worker = self.worker.clone();
             self.settling.spawn(async move {
-                let client = &worker.client;
                 // Waits for an unreachable cluster, because the task would run again otherwise.
-                let response = client.settle(vec![settlement]).timeout(client.shared.timeout).await;
-                response.map(|response| report_settled(&worker, &response.settled))
+                worker.settle(settlement, Some(worker.client.shared.timeout)).await
             });
         }
     }
 }
 
-async fn dequeue(worker: &Worker, request: DequeueRequest) -> Dequeued {
-    let response = match worker.client.dequeue(&request).await {
+async fn dequeue(worker: &Arc<Worker>, mut request: DequeueRequest) -> Dequeued {
+    let response = match worker.missing_queues.dequeue(&worker.client, &mut request).await {
         Ok(response) => response,
+        // If the settlements are not the cause, the next dequeue is rejected without them.
+        Err(Error::Refused(problem)) if rejects_content(&problem) && !request.settle.is_empty() => {
+            return settle_each(worker, request.settle).await;
+        }
         Err(error) => {
             let outcome = worker.pause_before_retry(error).await.err().map(Err);
             return Dequeued { unsettled: request.settle, outcome, ..Dequeued::default() };
         }
     };
-    report_settled(worker, &response.settled);
+    worker.report_settled(&response.settled);
     let mut outcome = None;
     if worker.until_empty && response.tasks.is_empty() {
         outcome = match worker.survey_queues().await {
@@ -188,8 +191,22 @@ async fn dequeue(worker: &Worker, request: DequeueRequest) -> Dequeued {
     Dequeued { tasks: response.tasks, outcome, ..Dequeued::default() }
 }
 
-fn report_settled(worker: &Worker, items: &[SettledItem]) {
-    items.iter().for_each(|item| worker.report(Event::Settled(item)));
+/// Sends the settlements of a rejected dequeue one by one, so that only the invalid ones fail.
+async fn settle_each(worker: &Arc<Worker>, settlements: Vec<Settlement>) -> Dequeued {
+    let mut requests = JoinSet::new();
+    for settlement in settlements {
+        let worker = worker.clone();
+        requests.spawn(async move {
+            let error = worker.settle(settlement.clone(), None).await.err()?;
+            Some((settlement, worker.pause_before_retry(error).await))
+        });
+    }
+    let mut dequeued = Dequeued::default();
+    for (settlement, retry) in requests.join_all().await.into_iter().flatten() {
+        dequeued.unsettled.push(settlement);
+        dequeued.outcome = dequeued.outcome.or(retry.err().map(Err));
+    }
+    dequeued
 }
 
 /// Returns the size of a settlement in a request. For a plain ack, this is an upper bound.

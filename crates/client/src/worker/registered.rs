@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::assignment_stream::AssignmentStream;
 use super::queue_survey::QueueSurvey;
 use super::registration::{self, Registration};
-use super::{Event, Outcome, RunningTask, Worker, is_unknown_overload, joined};
+use super::{Event, Outcome, RETRY_PAUSE, RunningTask, Worker, is_unknown_overload, joined};
 use crate::Error;
 
 /// Number of settled leases to remember: ten times the maximum number of leases of a worker.
@@ -153,7 +153,7 @@ where
         if self.pull.is_empty() || free_slots == 0 || !self.dequeue.is_empty() {
             return;
         }
-        let request = DequeueRequest {
+        let mut request = DequeueRequest {
             queues: self.pull.clone(),
             max: u32::try_from(free_slots).unwrap_or(u32::MAX),
             wait_ms: self.worker.wait_ms(),
@@ -162,8 +162,15 @@ where
         };
         let worker = self.worker.clone();
         self.dequeue.spawn(async move {
-            match worker.client.dequeue(&request).await {
+            match worker.missing_queues.dequeue(&worker.client, &mut request).await {
                 Ok(response) => Ok(response.tasks),
+                // The queues that assign their tasks may exist. The survey checks all queues.
+                Err(Error::Refused(problem))
+                    if problem.code == Code::QueueNotFound && worker.until_empty =>
+                {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                    Ok(Vec::new())
+                }
                 Err(error) => worker.pause_before_retry(error).await.map(|()| Vec::new()),
             }
         });
@@ -233,11 +240,8 @@ where
 /// Sends a settlement until the cluster accepts or rejects it.
 async fn settle(worker: &Worker, settlement: Settlement) {
     loop {
-        match worker.client.settle(vec![settlement.clone()]).await {
-            Ok(response) => {
-                response.settled.iter().for_each(|item| worker.report(Event::Settled(item)));
-                return;
-            }
+        match worker.settle(settlement.clone(), None).await {
+            Ok(()) => return,
             // Endless retries would occupy the slot and keep the worker from stopping.
             Err(Error::Refused(problem))
                 if problem.code == Code::Unrecognized && !is_unknown_overload(&problem) =>

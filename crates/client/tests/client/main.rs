@@ -5,5 +5,6 @@ mod fake_server;
 mod newer_node;
 mod outcomes;
 mod registered;
+mod rejections;
 mod security;
 mod worker;

@@ -11,17 +11,17 @@ use ferry_client::{Client, Error};
 use serde_json::json;
 use tokio::sync::Notify;
 
-fn client(server: &FakeServer) -> Client {
+pub(crate) fn client(server: &FakeServer) -> Client {
     Client::builder().server(&server.url).build().expect("the URL is valid")
 }
 
-fn worker(server: &FakeServer) -> Worker {
+pub(crate) fn worker(server: &FakeServer) -> Worker {
     let queues = vec!["mail".parse().expect("valid")];
     Worker::new(client(server), queues).wait(Duration::from_millis(20))
 }
 
 /// Returns a leased task with this lease duration.
-fn leased(number: usize, lease_ms: u64) -> serde_json::Value {
+pub(crate) fn leased(number: usize, lease_ms: u64) -> serde_json::Value {
     let at = |millis| ferry_types::Timestamp::from_millis(1_000_000 + millis).to_string();
     json!({
         "id": format!("t{number}"), "queue": "mail", "state": "leased", "priority": 4,
@@ -49,7 +49,7 @@ fn dequeued(request: &Seen, tasks: &[serde_json::Value]) -> Reply {
     Reply::Json(200, json!({ "tasks": tasks, "settled": settled }).to_string())
 }
 
-fn queue(unfinished: usize) -> Reply {
+pub(crate) fn queue(unfinished: usize) -> Reply {
     let document = json!({
         "queue": "mail", "settings": {}, "counts": { "ready": unfinished }, "bytes": 0, "rates": {},
     });

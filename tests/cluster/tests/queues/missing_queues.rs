@@ -135,3 +135,25 @@ async fn draining_fails_only_if_none_of_the_queues_exists() {
         assert_eq!(drain(&["typo"]).code, Some(1));
     }
 }
+
+#[tokio::test]
+async fn a_registered_worker_drains_an_assigning_queue_while_another_is_missing() {
+    let cluster = Cluster::builder(1).setting("auto_create_queues", false).start().await;
+    let client = cluster.client(1);
+    client.put_queue("mail", json!({"assign": "least_loaded"})).await;
+    let id = client.enqueue("mail", json!({"payload": 1})).await;
+    let work = ["work", "typo", "mail", "--slots", "2", "--drain", "--", "cat"];
+    ferry(client.base(), &work, "").ok();
+    assert_eq!(client.state(&id).await, "succeeded");
+}
+
+#[tokio::test]
+async fn ferry_dequeue_waits_for_the_first_task_of_a_queue() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let dequeue = ["dequeue", "none", "new", "--wait-ms", "30s", "--json"];
+    let waiter = RunningCommand::start(client.base(), &dequeue);
+    until_waiting(&client, 1).await;
+    let id = client.enqueue("new", json!({"payload": 1})).await;
+    assert_eq!(waiter.wait().await.ok().json_lines()[0]["id"], id.as_str());
+}

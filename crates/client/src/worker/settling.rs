@@ -1,0 +1,112 @@
+//! Ends the lease of a task whose outcome a node does not accept. Otherwise the task would stay
+//! leased, and run again without a useful error.
+
+use std::time::Duration;
+
+use ferry_api::{AckRequest, Action, Code, NackRequest, Problem, SettledItem, Settlement};
+use ferry_types::limits::{ERROR_BYTES_MAX, PAYLOAD_BYTES_MAX};
+
+use super::{Event, Outcome, Worker};
+use crate::Error;
+
+impl Outcome {
+    /// Applies the size limits of the API. A node may close the connection during a request that is
+    /// too large, and the worker would then repeat it for ever.
+    pub(super) fn within_limits(self) -> Self {
+        match self {
+            Self::Done(AckRequest { result: Some(result), report })
+                if result.get().len() > PAYLOAD_BYTES_MAX =>
+            {
+                let bytes = result.get().len();
+                let error = format!(
+                    "the result is too large: it has {bytes} bytes as JSON, and the limit is \
+                     {PAYLOAD_BYTES_MAX}"
+                );
+                Self::Failed(NackRequest { report, ..without_retry(error) })
+            }
+            Self::Failed(mut nack) => {
+                if let Some(error) = &mut nack.error {
+                    error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
+                }
+                Self::Failed(nack)
+            }
+            Self::Done(_) | Self::Released => self,
+        }
+    }
+}
+
+impl Worker {
+    /// Sends a settlement in its own request. If a node rejects its content, sends it without its
+    /// report, and then fails the attempt with the reason.
+    ///
+    /// # Errors
+    /// A request has failed for another reason.
+    pub(super) async fn settle(
+        &self,
+        mut settlement: Settlement,
+        timeout: Option<Duration>,
+    ) -> Result<(), Error> {
+        let mut is_replaced = false;
+        loop {
+            let mut request = self.client.settle(vec![settlement.clone()]);
+            if let Some(timeout) = timeout {
+                request = request.timeout(timeout);
+            }
+            let problem = match request.await {
+                Ok(response) => {
+                    self.report_settled(&response.settled);
+                    return Ok(());
+                }
+                Err(Error::Refused(problem)) if rejects_content(&problem) && !is_replaced => {
+                    problem
+                }
+                Err(error) => return Err(error),
+            };
+            let nack = match &mut settlement.action {
+                Action::Ack(AckRequest { report, .. })
+                | Action::Nack(NackRequest { report, .. })
+                    if report.is_some() =>
+                {
+                    *report = None;
+                    continue;
+                }
+                Action::Ack(_) => {
+                    without_retry(format!("the cluster rejected the result: {}", problem.detail))
+                }
+                Action::Nack(nack) => NackRequest { delay_ms: None, ..nack.clone() },
+                Action::Extend(_) | Action::Release(_) => return Err(Error::Refused(problem)),
+            };
+            self.report_settled(&[rejected(&settlement, &problem)]);
+            settlement.action = Action::Nack(nack);
+            is_replaced = true;
+        }
+    }
+
+    pub(super) fn report_settled(&self, items: &[SettledItem]) {
+        items.iter().for_each(|item| self.report(Event::Settled(item)));
+    }
+}
+
+/// Returns true if a result or a report can be the cause of a rejection.
+pub(super) const fn rejects_content(problem: &Problem) -> bool {
+    matches!(problem.code, Code::MalformedJson | Code::InvalidArgument | Code::BodyTooLarge)
+}
+
+/// A retry would repeat the effects of a handler that has succeeded, and fail in the same way.
+fn without_retry(error: String) -> NackRequest {
+    NackRequest { error: Some(error), dead: true, ..NackRequest::default() }
+}
+
+fn rejected(settlement: &Settlement, problem: &Problem) -> SettledItem {
+    SettledItem {
+        lease: settlement.lease,
+        status: problem.status,
+        code: Some(problem.code),
+        detail: Some(problem.detail.clone()),
+        task: Some(settlement.lease.task),
+        state: None,
+        attempt: None,
+        expires_at: None,
+        cancelled: None,
+    }
+}
