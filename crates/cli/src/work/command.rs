@@ -10,11 +10,12 @@ use ferry_client::{Client, Error};
 use ferry_types::{QueueName, WorkerName};
 use tokio::sync::Notify;
 
-use super::program::Program;
+use super::processes::{self, Processes, WorkId};
+use super::program::{Options, Program};
 use super::progress::Progress;
+use super::signals::{self, Stage};
 use crate::arguments::{self, Global};
 use crate::failure::{Failure, until_reachable};
-use crate::interrupts::Interrupts;
 
 /// Run a command for each task
 #[derive(Debug, Args)]
@@ -25,18 +26,19 @@ use crate::interrupts::Interrupts;
 
 The command reads the payload from stdin: a JSON string as plain text, other JSON unchanged, \
 binary payloads as bytes. Its environment has FERRY_TASK_ID, FERRY_QUEUE, FERRY_TYPE, \
-FERRY_ATTEMPT and FERRY_LEASE. The label `team` is in FERRY_LABEL_TEAM. With --timeout, \
-FERRY_DEADLINE is the time at which the command is killed.
+FERRY_ATTEMPT, FERRY_LEASE and the fencing token FERRY_LEASE_TOKEN. The label `team` is in \
+FERRY_LABEL_TEAM. With --timeout, FERRY_DEADLINE is the time at which the command is killed.
 
-Exit code 0 completes the task, and stdout becomes its result. The result is cut to 64 KiB, \
-unless it is JSON of at most 1 MiB. Any other exit code fails the \
+Exit code 0 completes the task, and stdout becomes its result. If stdout is not UTF-8 or has more \
+than 1 MiB as JSON, the task is dead instead; see --no-result. Any other exit code fails the \
 attempt, and the end of stderr becomes its error. Leases are extended while commands run.
 
 `ferry tasks show` prints the last lines of stdout and stderr, also while the command runs. It also \
 prints the progress that the command writes to the file $FERRY_PROGRESS, for example with \
 `echo 40 > $FERRY_PROGRESS`.
 
-Press Ctrl-C to stop once the running commands have finished; press it again to abandon them.")]
+Press Ctrl-C to stop once the running commands have finished. Press it again to kill them and \
+release their tasks. However `ferry work` ends, its commands and their children end with it.")]
 pub(crate) struct Work {
     /// Queues, in order of preference
     #[arg(required = true, value_name = "QUEUE")]
@@ -77,6 +79,7 @@ pub(crate) struct Work {
     /// with a unit
     #[arg(
         long,
+        visible_alias = "session",
         value_name = "TIME",
         value_parser = arguments::millis,
         default_value_t = WorkerSettings::default().session_ms,
@@ -87,7 +90,7 @@ pub(crate) struct Work {
     #[arg(long)]
     drain: bool,
     /// Lease duration, such as 30s [default: the task's]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, visible_alias = "lease", value_name = "TIME", value_parser = arguments::millis)]
     lease_ms: Option<u64>,
     /// Kill a command that runs for longer, such as 5m; the attempt fails [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
@@ -96,13 +99,26 @@ pub(crate) struct Work {
     /// host name and process id]
     #[arg(long, value_name = "NAME")]
     worker: Option<WorkerName>,
+    /// Store no result, so that stdout may have any size and content
+    #[arg(long)]
+    no_result: bool,
+    /// Print only warnings, failed tasks and the final count
+    #[arg(long, short)]
+    quiet: bool,
+    /// Run as the guardian of another `ferry work`
+    #[arg(long, hide = true, exclusive = true)]
+    guard: Option<WorkId>,
 }
 
 impl Work {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        if let Some(id) = self.guard {
+            return processes::guard(id).map_err(|error| Failure::new(error.to_string()));
+        }
         let client = until_reachable(|| global.bulk_client()).await?;
         warn_of_missing_queues(&client, &self.queues).await;
-        let progress = Arc::new(Progress::new(global.output()));
+        let progress = Arc::new(Progress::new(global.output(), self.quiet));
+        progress.start(&self.queues, self.slots.map_or(self.concurrency.get() as u64, u64::from));
         let listener = progress.clone();
         let mut worker = Worker::new(client, self.queues)
             .concurrency(self.concurrency.get())
@@ -125,35 +141,75 @@ impl Work {
         if self.drain {
             worker = worker.until_empty();
         }
-        let program = Arc::new(Program::new(self.command, self.timeout.map(Duration::from_millis)));
-        // Stops the worker if the command cannot be started, for example because it does not exist.
-        let start_failed = Arc::new(Notify::new());
-        let (runner, notify) = (program.clone(), start_failed.clone());
-        let handler = move |task: RunningTask| {
-            let (program, notify) = (runner.clone(), notify.clone());
-            async move {
-                let outcome = program.run(&task).await;
-                outcome.unwrap_or_else(|| {
-                    notify.notify_one();
-                    Outcome::Released
-                })
-            }
+        let options = Options {
+            command: self.command,
+            time_limit: self.timeout.map(Duration::from_millis),
+            has_result: !self.no_result,
         };
-        let interrupted = interrupted()?;
-        let stop = async {
-            tokio::select! {
-                () = start_failed.notified() => {}
-                () = interrupted => {
-                    eprintln!("finishing running tasks; press Ctrl-C again to abandon them");
-                }
-            }
-        };
-        let outcome = worker.run(handler, stop).await;
-        progress.finish();
-        match program.start_error() {
-            Some(error) => Err(Failure::new(error)),
-            None => Ok(outcome?),
+        run_commands(worker, options, &progress).await
+    }
+}
+
+/// Runs the worker until it stops or a signal aborts it. No process of a command remains.
+async fn run_commands(
+    worker: Worker,
+    options: Options,
+    progress: &Progress,
+) -> Result<(), Failure> {
+    let processes =
+        Processes::new().map_err(|error| Failure::new(format!("cannot start: {error}")));
+    let processes = Arc::new(processes?);
+    let stage = signals::listen(processes.clone())?;
+    let guardian = processes.start_guardian().inspect_err(|error| {
+        progress.message(&format!(
+            "cannot start a guardian process: {error}; commands continue if this worker is killed"
+        ));
+    });
+    let program = Arc::new(Program::new(options, processes, stage.clone()));
+    // Stops the worker if the command cannot be started, for example because it does not exist.
+    let start_failed = Arc::new(Notify::new());
+    let (runner, notify) = (program.clone(), start_failed.clone());
+    let handler = move |task: RunningTask| {
+        let (program, notify) = (runner.clone(), notify.clone());
+        async move {
+            let outcome = program.run(&task).await;
+            outcome.unwrap_or_else(|| {
+                notify.notify_one();
+                Outcome::Released
+            })
         }
+    };
+    let stop = async {
+        let mut stage = stage.clone();
+        tokio::select! {
+            () = start_failed.notified() => {}
+            _ = stage.changed() => {}
+        }
+        if *stage.borrow() == Stage::Finishing {
+            progress.line("finishing running tasks; press Ctrl-C again to kill their commands");
+        }
+    };
+    let gave_up = async {
+        signals::aborted(&stage).await;
+        tokio::time::sleep(signals::RELEASE_TIME).await;
+    };
+    let outcome = tokio::select! {
+        outcome = worker.run(handler, stop) => outcome,
+        () = gave_up => Ok(()),
+        never = progress.summarize() => match never {},
+    };
+    program.clean_up();
+    if let Ok(mut guardian) = guardian {
+        // An error means that the guardian has already ended.
+        let _ = guardian.kill().and_then(|()| guardian.wait());
+    }
+    progress.finish();
+    if let Some(code) = stage.borrow().exit_code() {
+        std::process::exit(code);
+    }
+    match program.start_error() {
+        Some(error) => Err(Failure::new(error)),
+        None => Ok(outcome?),
     }
 }
 
@@ -179,17 +235,4 @@ fn default_name() -> WorkerName {
     // Some host names are not valid worker names.
     let fallback = || format!("worker-{}", std::process::id()).parse();
     name.parse().or_else(|_| fallback()).expect("letters, a dash and digits are a valid name")
-}
-
-/// Returns a future that completes at the first signal. A second Ctrl-C ends the process.
-fn interrupted() -> Result<impl Future<Output = ()>, Failure> {
-    let mut interrupts = Interrupts::listen()?;
-    Ok(async move {
-        interrupts.next().await;
-        tokio::spawn(async move {
-            interrupts.next_ctrl_c().await;
-            // The exit code that shells use for a process ended by SIGINT.
-            std::process::exit(130);
-        });
-    })
 }

@@ -1,43 +1,66 @@
+use std::convert::Infallible;
 use std::ffi::OsString;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ferry_api::{AckRequest, NackRequest, TaskDocument};
 use ferry_client::worker::{Outcome, RunningTask};
-use ferry_types::limits::PAYLOAD_BYTES_MAX;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
-use serde_json::value::RawValue;
-use tempfile::TempDir;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::io::AsyncWriteExt;
+use tokio::process::{ChildStdin, Command};
+use tokio::sync::watch;
 
+use super::capture::{Capture, Keep};
+use super::processes::{Processes, Running};
 use super::report::{LogWriter, ProgressFile};
-use crate::{output, payload};
+use super::signals::{self, Stage};
+use crate::output;
 
-/// Maximum size in bytes of a result that is not JSON. Escaping can make it several times longer.
-const TEXT_RESULT_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 16;
-/// Maximum number of bytes at the end of stderr that are reported as the error.
-const ERROR_BYTES_MAX: usize = 4_000;
+/// Time for which the output is still read after the exit of a command, if other processes hold its
+/// pipes. A filter such as `tee` in `exec > >(tee log)` writes its last bytes then.
+const LATE_OUTPUT_TIME: Duration = Duration::from_millis(250);
+
+/// Options of the command line that apply to each run.
+pub(super) struct Options {
+    pub(super) command: Vec<OsString>,
+    /// Time after which a run is killed.
+    pub(super) time_limit: Option<Duration>,
+    pub(super) has_result: bool,
+}
 
 /// The command to run for each task.
 pub(super) struct Program {
-    command: Vec<OsString>,
-    /// Time after which a run is killed.
-    time_limit: Option<Duration>,
+    options: Options,
+    processes: Arc<Processes>,
+    stage: watch::Receiver<Stage>,
     /// Directory for the files in which the commands write their progress.
-    progress_files: Option<TempDir>,
+    progress_files: Option<PathBuf>,
     start_error: OnceLock<String>,
 }
 
+/// The reason why a run has ended.
+enum End {
+    Exit(std::io::Result<ExitStatus>),
+    TimeLimit(Duration),
+    EndlessOutput,
+    Aborted,
+}
+
 impl Program {
-    pub(super) fn new(command: Vec<OsString>, time_limit: Option<Duration>) -> Self {
+    pub(super) fn new(
+        options: Options,
+        processes: Arc<Processes>,
+        stage: watch::Receiver<Stage>,
+    ) -> Self {
+        let directory = processes.id().directory();
         // Commands also work where no directory can be created.
-        let progress_files = tempfile::tempdir().ok();
-        Self { command, time_limit, progress_files, start_error: OnceLock::new() }
+        let created = DirBuilder::new().mode(0o700).create(&directory);
+        let progress_files = created.ok().and_then(|()| std::path::absolute(directory).ok());
+        Self { options, processes, stage, progress_files, start_error: OnceLock::new() }
     }
 
     /// Returns the error of the first run that could not be started.
@@ -45,83 +68,134 @@ impl Program {
         self.start_error.get().map(String::as_str)
     }
 
+    /// Kills all processes that the commands have left, and removes the temporary files.
+    pub(super) fn clean_up(&self) {
+        self.processes.kill_all();
+        if let Some(directory) = &self.progress_files {
+            // An error leaves only small files behind.
+            let _ = std::fs::remove_dir_all(directory);
+        }
+    }
+
     /// Runs the command for a task. Returns `None` if it could not be started, which is not the
     /// task's fault. Dropping the future kills the command and its child processes.
     pub(super) async fn run(&self, task: &RunningTask) -> Option<Outcome> {
-        let Some(limit) = self.time_limit else { return self.run_to_end(task).await };
-        match tokio::time::timeout(limit, self.run_to_end(task)).await {
-            Ok(outcome) => outcome,
-            Err(_elapsed) => {
-                let limit = limit.as_secs_f64();
-                Some(failed(&format!("killed after the time limit of {limit} seconds"), &[]))
+        if self.is_aborted() {
+            return Some(Outcome::Released);
+        }
+        let Some(input) = input(task) else {
+            return Some(failed("the payload is not valid base64", &[]));
+        };
+        let mut progress = ProgressFile::new(task, self.progress_files.as_deref());
+        match self.spawn(task, progress.path()) {
+            Ok(running) => Some(tokio::select! {
+                outcome = self.supervise(running, task, input) => outcome,
+                never = progress.watch() => match never {},
+            }),
+            Err(error) => {
+                let name = self.options.command.first().cloned().unwrap_or_default();
+                let message = format!("cannot run {}: {error}", name.to_string_lossy());
+                // Concurrent runs fail for the same reason, so only the first error is reported.
+                let _ = self.start_error.set(message);
+                None
             }
         }
     }
 
-    async fn run_to_end(&self, task: &RunningTask) -> Option<Outcome> {
-        let Some(input) = input(task) else {
-            return Some(failed("the payload is not valid base64", &[]));
-        };
-        let directory = self.progress_files.as_ref().map(TempDir::path);
-        let mut progress = ProgressFile::new(task, directory);
-        let mut group = match self.spawn(task, progress.path()) {
-            Ok(group) => group,
-            Err(error) => {
-                let name = self.command.first().cloned().unwrap_or_default();
-                let message = format!("cannot run {}: {error}", name.to_string_lossy());
-                // Concurrent runs fail for the same reason, so only the first error is reported.
-                let _ = self.start_error.set(message);
-                return None;
+    /// Passes the input to a command, and reads its output until it ends.
+    async fn supervise(&self, mut running: Running, task: &RunningTask, input: Vec<u8>) -> Outcome {
+        let child = running.child();
+        let keep = if self.options.has_result { Keep::Result } else { Keep::Nothing };
+        let mut stdout = Capture::new(child.stdout.take(), keep, LogWriter::new(task));
+        let mut stderr = Capture::new(child.stderr.take(), Keep::Error, LogWriter::new(task));
+        let stdin = child.stdin.take();
+        let endless_output = async {
+            stdout.read().await;
+            if !stdout.is_endless() {
+                std::future::pending::<()>().await;
             }
         };
-        let child = &mut group.0;
-        let (stdin, stdout, stderr) =
-            (child.stdin.take(), child.stdout.take(), child.stderr.take());
-        let end = async {
-            let (stdout, stderr, ()) = tokio::join!(
-                read_first(stdout, PAYLOAD_BYTES_MAX + 1, LogWriter::new(task)),
-                read_last(stderr, ERROR_BYTES_MAX, LogWriter::new(task)),
-                write(stdin, input),
-            );
-            (stdout, stderr, child.wait().await)
+        let other_streams = async {
+            tokio::join!(stderr.read(), write(stdin, input));
+            std::future::pending::<Infallible>().await
         };
-        let (stdout, stderr, status) = tokio::select! {
-            ended = end => ended,
-            never = progress.watch() => match never {},
+        let end = tokio::select! {
+            biased;
+            () = signals::aborted(&self.stage) => End::Aborted,
+            status = child.wait() => End::Exit(status),
+            Some(limit) = self.time_limit() => End::TimeLimit(limit),
+            () = endless_output => End::EndlessOutput,
+            never = other_streams => match never {},
         };
-        Some(match status {
-            Ok(status) if status.success() => {
-                Outcome::Done(AckRequest { result: result(&stdout), report: None })
+        match end {
+            // Another thread may have killed the command since the stage was checked.
+            End::Exit(_) if self.is_aborted() => return Outcome::Released,
+            End::Exit(_) => {
+                drop(running);
+                let rest = async { tokio::join!(stdout.read(), stderr.read()) };
+                // After this time, `close` reads the rest of the command's own output.
+                let _ = tokio::time::timeout(LATE_OUTPUT_TIME, rest).await;
             }
-            Ok(status) => failed(&describe(status), &stderr),
-            Err(error) => failed(&format!("unknown exit status: {error}"), &stderr),
-        })
+            End::TimeLimit(_) | End::EndlessOutput | End::Aborted => running.kill().await,
+        }
+        stdout.close();
+        stderr.close();
+        match end {
+            End::Exit(Ok(status)) if !status.success() => failed(&describe(status), stderr.kept()),
+            End::Exit(Ok(_)) | End::EndlessOutput => match stdout.result() {
+                Ok(result) => Outcome::Done(AckRequest { result, report: None }),
+                // A retry would repeat the effects of the command, and fail in the same way.
+                Err(error) => Outcome::Failed(NackRequest {
+                    error: Some(error),
+                    dead: true,
+                    ..NackRequest::default()
+                }),
+            },
+            End::Exit(Err(error)) => {
+                failed(&format!("unknown exit status: {error}"), stderr.kept())
+            }
+            End::TimeLimit(limit) => {
+                let limit = limit.as_secs_f64();
+                failed(&format!("killed after the time limit of {limit} seconds"), &[])
+            }
+            End::Aborted => Outcome::Released,
+        }
     }
 
-    fn spawn(&self, task: &TaskDocument, progress: Option<&Path>) -> std::io::Result<ProcessGroup> {
+    fn is_aborted(&self) -> bool {
+        self.stage.borrow().exit_code().is_some()
+    }
+
+    /// Waits for the time limit and returns it. Returns `None` at once if there is none.
+    async fn time_limit(&self) -> Option<Duration> {
+        let limit = self.options.time_limit?;
+        tokio::time::sleep(limit).await;
+        Some(limit)
+    }
+
+    fn spawn(&self, task: &TaskDocument, progress: Option<&Path>) -> std::io::Result<Running> {
         let (name, arguments) =
-            self.command.split_first().expect("the command line requires a command");
+            self.options.command.split_first().expect("the command line requires a command");
         let lease = task.lease.as_ref().map(|lease| lease.id.to_string()).unwrap_or_default();
-        let deadline = self.time_limit.map(|limit| (output::now() + limit).to_string());
-        let child = Command::new(name)
+        let token = task.lease.as_ref().map(|lease| lease.token.to_string()).unwrap_or_default();
+        let deadline = self.options.time_limit.map(|limit| (output::now() + limit).to_string());
+        let mut command = Command::new(name);
+        command
             .args(arguments)
             .env("FERRY_TASK_ID", task.id.to_string())
             .env("FERRY_QUEUE", task.queue.as_str())
             .env("FERRY_TYPE", variable(task.task_type.as_deref().unwrap_or_default()))
             .env("FERRY_ATTEMPT", task.attempt.to_string())
-            .env("FERRY_LEASE", lease)
+            .env("FERRY_LEASE", &lease)
+            .env("FERRY_LEASE_TOKEN", token)
+            .env("FERRY_WORK_ID", self.processes.id().to_string())
             .env("FERRY_DEADLINE", deadline.unwrap_or_default())
             .envs(progress.map(|path| ("FERRY_PROGRESS", path)))
             .envs(task.labels.iter().map(|(key, value)| (label_name(key), variable(value))))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            // A separate process group: Ctrl-C only reaches the worker, and child processes can be
-            // killed together with the command.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()?;
-        Ok(ProcessGroup(child))
+            .stderr(Stdio::piped());
+        self.processes.spawn(&mut command, lease)
     }
 }
 
@@ -137,19 +211,6 @@ fn label_name(key: &str) -> String {
 /// Removes null characters, which a variable cannot contain.
 fn variable(value: &str) -> String {
     value.replace('\0', "")
-}
-
-/// A running command. Kills the command and its child processes if dropped before it exits.
-struct ProcessGroup(Child);
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        // `None` if the command has exited. Processes that it has started may then continue.
-        if let Some(id) = self.0.id().and_then(|id| i32::try_from(id).ok()) {
-            // An error means that the group has exited in the meantime.
-            let _ = killpg(Pid::from_raw(id), Signal::SIGKILL);
-        }
-    }
 }
 
 /// Returns the bytes for stdin, or `None` if the payload is not valid base64. A JSON string is
@@ -171,66 +232,6 @@ async fn write(stdin: Option<ChildStdin>, bytes: Vec<u8>) {
         // An error means that the command has not read all of its input, which is allowed.
         let _ = stdin.write_all(&bytes).await;
     }
-}
-
-/// Reads to the end and returns the first `count` bytes.
-async fn read_first(
-    stream: Option<impl AsyncRead + Unpin>,
-    count: usize,
-    log: LogWriter<'_>,
-) -> Vec<u8> {
-    let mut first = Vec::new();
-    read(stream, log, |chunk| {
-        let missing = count - first.len();
-        first.extend_from_slice(&chunk[..missing.min(chunk.len())]);
-    })
-    .await;
-    first
-}
-
-/// Reads to the end and returns the last `count` bytes.
-async fn read_last(
-    stream: Option<impl AsyncRead + Unpin>,
-    count: usize,
-    log: LogWriter<'_>,
-) -> Vec<u8> {
-    let mut last = Vec::new();
-    read(stream, log, |chunk| {
-        last.extend_from_slice(chunk);
-        let surplus = last.len().saturating_sub(count);
-        last.drain(..surplus);
-    })
-    .await;
-    last
-}
-
-async fn read(
-    stream: Option<impl AsyncRead + Unpin>,
-    mut log: LogWriter<'_>,
-    mut keep: impl FnMut(&[u8]),
-) {
-    let Some(mut stream) = stream else { return };
-    let mut chunk = [0; 4_096];
-    // An error means that the pipe is closed.
-    while let Ok(length @ 1..) = stream.read(&mut chunk).await {
-        log.write(&chunk[..length]);
-        keep(&chunk[..length]);
-    }
-}
-
-/// Converts stdout to a result: JSON stays JSON, other output becomes a JSON string.
-fn result(stdout: &[u8]) -> Option<Box<RawValue>> {
-    if stdout.trim_ascii().is_empty() {
-        return None;
-    }
-    if stdout.len() <= PAYLOAD_BYTES_MAX
-        && let Ok(text) = std::str::from_utf8(stdout)
-        && serde_json::from_str::<&RawValue>(text).is_ok()
-    {
-        return Some(payload::json(text.trim()));
-    }
-    let text = String::from_utf8_lossy(&stdout[..stdout.len().min(TEXT_RESULT_BYTES_MAX)]);
-    ferry_api::raw_json(text.trim_end_matches(['\r', '\n'])).ok()
 }
 
 /// The first line of the error contains the last line of stderr, which usually says what failed.

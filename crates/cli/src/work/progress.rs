@@ -1,19 +1,30 @@
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use ferry_api::{TaskDocument, error_summary};
+use ferry_api::{SettledItem, TaskDocument, error_summary};
 use ferry_client::worker::{Event, Outcome};
-use ferry_types::LeaseId;
+use ferry_types::{LeaseId, QueueName};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
+/// Maximum number of lines per second about tasks that are done, and about tasks that have failed.
+const LINES_PER_SECOND_MAX: u64 = 10;
+/// Maximum number of characters of a result that a line shows.
+const RESULT_CHARACTERS_MAX: usize = 60;
+
 /// Reports the events of a worker: messages and a progress bar on stderr, JSON on stdout.
 pub(super) struct Progress {
     output: Output,
+    is_quiet: bool,
+    /// True for a terminal. Results may be confidential, so they stay out of log files.
+    shows_results: bool,
     bar: ProgressBar,
     counts: Mutex<Counts>,
     /// The last failed request. The same failure is reported again only after a task has started.
@@ -26,8 +37,12 @@ pub(super) struct Progress {
 struct Counts {
     done: u64,
     failed: u64,
-    /// Leases whose settlement is not confirmed yet. The value is true if the command succeeded.
-    unconfirmed: BTreeMap<LeaseId, bool>,
+    /// Leases whose settlement is not confirmed yet. If the command succeeded, the value is the
+    /// line to print after the confirmation.
+    unconfirmed: BTreeMap<LeaseId, Option<String>>,
+    /// Numbers of lines in the current second, including those that were left out.
+    done_lines: u64,
+    failed_lines: u64,
 }
 
 /// A line of `--json` output about a finished command. The response to its settlement is printed as
@@ -43,43 +58,61 @@ struct Finished<'a> {
 }
 
 impl Progress {
-    pub(super) fn new(output: Output) -> Self {
+    pub(super) fn new(output: Output, is_quiet: bool) -> Self {
         // Nothing is drawn if stderr is not a terminal.
-        let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr_with_hz(10));
+        let target = match is_quiet {
+            true => ProgressDrawTarget::hidden(),
+            false => ProgressDrawTarget::stderr_with_hz(10),
+        };
+        let bar = ProgressBar::with_draw_target(None, target);
         let style = ProgressStyle::with_template("{spinner} {msg}, {per_sec}");
         bar.set_style(style.expect("the template is valid"));
         bar.enable_steady_tick(Duration::from_millis(100));
-        let progress =
-            Self { output, bar, counts: Mutex::default(), last_failure: Mutex::default() };
+        let progress = Self {
+            output,
+            is_quiet,
+            shows_results: !is_quiet && std::io::stderr().is_terminal(),
+            bar,
+            counts: Mutex::default(),
+            last_failure: Mutex::default(),
+        };
         progress.count(|_| {});
         progress
+    }
+
+    /// Says which queues the worker serves, and where the results are.
+    pub(super) fn start(&self, queues: &[QueueName], concurrency: u64) {
+        if !self.is_quiet {
+            let queues = queues.iter().map(QueueName::as_str).collect::<Vec<_>>().join(", ");
+            let tasks = output::tasks(concurrency);
+            self.message(&format!(
+                "serving {queues}, {tasks} at a time; see results with `ferry tasks show ID`"
+            ));
+        }
     }
 
     pub(super) fn handle(&self, event: &Event<'_>) {
         match event {
             Event::Started(_) => self.last_failure().clear(),
-            Event::Handled(task, Outcome::Done(_)) => self.finished(task, true, None),
+            Event::Handled(task, Outcome::Done(ack)) => {
+                self.print(task, "done", None);
+                let line = match ack.result.as_deref().filter(|_| self.shows_results) {
+                    Some(result) => format!("{} done: {}", task.id, beginning(result)),
+                    None => format!("{} done", task.id),
+                };
+                self.await_confirmation(task, Some(line));
+            }
             Event::Handled(task, Outcome::Failed(nack)) => {
                 let error = nack.error.as_deref().unwrap_or_default();
-                self.message(&format!("{} failed: {}", task.id, error_summary(error)));
-                self.finished(task, false, Some(error));
+                let line = format!("{} failed: {}", task.id, error_summary(error));
+                self.limited_message(|counts| &mut counts.failed_lines, &line);
+                self.print(task, "failed", Some(error));
+                self.await_confirmation(task, None);
             }
             Event::Handled(task, Outcome::Released) => {
                 self.message(&format!("released {}", task.id));
             }
-            Event::Settled(item) => {
-                if self.output.json {
-                    self.document(item);
-                }
-                if let Some(detail) = item.code.and(item.detail.as_ref()) {
-                    self.message(&format!("cannot settle lease {}: {detail}", item.lease));
-                }
-                self.count(|counts| match counts.unconfirmed.remove(&item.lease) {
-                    Some(true) if item.code.is_none() => counts.done += 1,
-                    Some(_) => counts.failed += 1,
-                    None => {}
-                });
-            }
+            Event::Settled(item) => self.settled(item),
             Event::LeaseLost(task) => {
                 let id = task.id;
                 self.message(&format!(
@@ -105,29 +138,69 @@ impl Progress {
         }
     }
 
-    /// Stops the progress bar and prints a summary.
-    pub(super) fn finish(&self) {
-        self.bar.finish_and_clear();
-        let Counts { done, failed, unconfirmed } =
-            &*self.counts.lock().expect("no thread panics while it holds the lock");
-        eprintln!("{done} done, {failed} failed");
-        if !unconfirmed.is_empty() {
-            let tasks = output::tasks(unconfirmed.len() as u64);
-            eprintln!("{tasks} finished without confirmation by the cluster and may run again");
+    /// Prints the number of tasks whose lines were left out, once per second.
+    pub(super) async fn summarize(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.end_second();
         }
     }
 
-    fn finished(&self, task: &TaskDocument, succeeded: bool, error: Option<&str>) {
-        self.print(task, if succeeded { "done" } else { "failed" }, error);
-        let lease = task.lease.as_ref().map(|lease| lease.id);
-        self.count(|counts| counts.unconfirmed.extend(lease.map(|lease| (lease, succeeded))));
+    /// Stops the progress bar and prints a summary.
+    pub(super) fn finish(&self) {
+        self.end_second();
+        self.bar.finish_and_clear();
+        let Counts { done, failed, unconfirmed, .. } = &*self.counts();
+        self.line(&format!("{done} done, {failed} failed"));
+        if !unconfirmed.is_empty() {
+            let tasks = output::tasks(unconfirmed.len() as u64);
+            self.line(&format!(
+                "{tasks} finished without confirmation by the cluster and may run again"
+            ));
+        }
+    }
+
+    fn end_second(&self) {
+        let mut counts = self.counts();
+        let done = std::mem::take(&mut counts.done_lines);
+        let failed = std::mem::take(&mut counts.failed_lines);
+        for (lines, outcome) in [(done, "done"), (failed, "failed")] {
+            if lines > LINES_PER_SECOND_MAX {
+                self.message(&format!("{} more {outcome}", lines - LINES_PER_SECOND_MAX));
+            }
+        }
+    }
+
+    fn await_confirmation(&self, task: &TaskDocument, line: Option<String>) {
+        self.counts().unconfirmed.extend(task.lease.as_ref().map(|lease| (lease.id, line)));
+    }
+
+    fn settled(&self, item: &SettledItem) {
+        if self.output.json {
+            self.document(item);
+        }
+        if let Some(detail) = item.code.and(item.detail.as_ref()) {
+            self.message(&format!("cannot settle lease {}: {detail}", item.lease));
+        }
+        let Some(line) = self.counts().unconfirmed.remove(&item.lease) else { return };
+        let Some(line) = line.filter(|_| item.code.is_none()) else {
+            return self.count(|counts| counts.failed += 1);
+        };
+        self.count(|counts| counts.done += 1);
+        if !self.is_quiet {
+            self.limited_message(|counts| &mut counts.done_lines, &line);
+        }
     }
 
     fn count(&self, change: impl FnOnce(&mut Counts)) {
-        let mut counts = self.counts.lock().expect("no thread panics while it holds the lock");
+        let mut counts = self.counts();
         change(&mut counts);
         self.bar.set_position(counts.done + counts.failed);
         self.bar.set_message(format!("{} done, {} failed", counts.done, counts.failed));
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().expect("no thread panics while it holds the lock")
     }
 
     fn last_failure(&self) -> MutexGuard<'_, String> {
@@ -146,7 +219,29 @@ impl Progress {
         let _ = self.output.document(document);
     }
 
-    fn message(&self, line: &str) {
-        self.bar.suspend(|| eprintln!("ferry: {line}"));
+    /// Prints a message, unless this second has had too many of its kind.
+    fn limited_message(&self, kind: fn(&mut Counts) -> &mut u64, line: &str) {
+        let mut counts = self.counts();
+        let lines = kind(&mut counts);
+        *lines += 1;
+        if *lines <= LINES_PER_SECOND_MAX {
+            self.message(line);
+        }
     }
+
+    pub(super) fn message(&self, line: &str) {
+        self.line(&format!("ferry: {line}"));
+    }
+
+    pub(super) fn line(&self, line: &str) {
+        let line = format!("{}\n", output::escape(line));
+        // Work continues even if stderr is closed, as it is after a hangup of the terminal.
+        let _ = self.bar.suspend(|| std::io::stderr().write_all(line.as_bytes()));
+    }
+}
+
+/// Returns the beginning of a result. A string is shown without its quotes.
+fn beginning(result: &RawValue) -> String {
+    let text = serde_json::from_str::<String>(result.get());
+    output::shorten(text.as_deref().unwrap_or(result.get()), RESULT_CHARACTERS_MAX)
 }

@@ -3,11 +3,13 @@
 use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io::Read;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ferry_client::worker::RunningTask;
-use ferry_types::limits::{LOG_BYTES_MAX, PROGRESS_BYTES_MAX};
+use ferry_types::limits::{LOG_BYTES_MAX, LOG_LINES_MAX, PROGRESS_BYTES_MAX};
+use nix::fcntl::OFlag;
 
 use crate::payload;
 
@@ -27,7 +29,13 @@ impl<'a> LogWriter<'a> {
     }
 
     pub(super) fn write(&mut self, chunk: &[u8]) {
-        for part in chunk.split_inclusive(|byte| *byte == b'\n') {
+        // The log keeps only the last lines, and a command can write millions in a second.
+        let line_ends = chunk.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
+        let skipped = line_ends.rev().nth(LOG_LINES_MAX).map_or(0, |(position, _)| position + 1);
+        if skipped > 0 {
+            self.line.clear();
+        }
+        for part in chunk[skipped..].split_inclusive(|byte| *byte == b'\n') {
             let free = LOG_BYTES_MAX - self.line.len();
             self.line.extend_from_slice(&part[..part.len().min(free)]);
             if part.ends_with(b"\n") {
@@ -80,8 +88,11 @@ impl<'a> ProgressFile<'a> {
 
     /// Reports the content of the file if it has changed.
     fn read(&mut self) {
+        // Without this flag, a named pipe in place of the file would block the worker.
+        let open =
+            |path| File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path);
         // Most commands do not create the file.
-        let Some(file) = self.path().and_then(|path| File::open(path).ok()) else { return };
+        let Some(file) = self.path().and_then(|path| open(path).ok()) else { return };
         let mut content = Vec::new();
         let length = file.take(PROGRESS_BYTES_MAX as u64 + 1).read_to_end(&mut content);
         let content = String::from_utf8_lossy(&content);

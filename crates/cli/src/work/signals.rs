@@ -1,0 +1,93 @@
+//! Turns signals into the stages in which the worker ends.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+use super::processes::Processes;
+use crate::failure::Failure;
+use crate::interrupts::Interrupts;
+
+/// Time in which a worker that has killed its commands tries to release their tasks.
+pub(super) const RELEASE_TIME: Duration = Duration::from_millis(700);
+/// Time after which such a worker exits even if its main thread is blocked.
+const EXIT_TIME: Duration = Duration::from_millis(900);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    Working,
+    /// The running commands may finish.
+    Finishing,
+    /// The running commands are killed, because of this signal.
+    Aborting(Signal),
+}
+
+impl Stage {
+    /// Returns the code that shells use for a process that the signal has ended.
+    pub(super) const fn exit_code(self) -> Option<i32> {
+        match self {
+            Self::Working | Self::Finishing => None,
+            Self::Aborting(signal) => Some(128 + signal as i32),
+        }
+    }
+}
+
+/// Waits until the worker has to kill its commands.
+pub(super) async fn aborted(stage: &watch::Receiver<Stage>) {
+    if stage.clone().wait_for(|stage| stage.exit_code().is_some()).await.is_err() {
+        std::future::pending().await
+    }
+}
+
+/// Starts to handle SIGINT, SIGTERM and SIGHUP. This has its own thread, because the main thread
+/// blocks while nothing reads its output.
+pub(super) fn listen(processes: Arc<Processes>) -> Result<watch::Receiver<Stage>, Failure> {
+    let fail = |error| Failure::new(format!("cannot listen for signals: {error}"));
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_io().build().map_err(fail)?;
+    let context = runtime.enter();
+    let listeners = Interrupts::listen().and_then(|interrupts| {
+        let hangups = (!ignores_hangups()).then(|| signal(SignalKind::hangup()));
+        Ok((interrupts, hangups.transpose().map_err(fail)?))
+    });
+    drop(context);
+    let (mut interrupts, mut hangups) = match listeners {
+        Ok(listeners) => listeners,
+        Err(failure) => {
+            // Dropping a runtime within another one would panic.
+            runtime.shutdown_background();
+            return Err(failure);
+        }
+    };
+    let (stage, receiver) = watch::channel(Stage::Working);
+    std::thread::spawn(move || {
+        let interrupted_twice = async {
+            interrupts.next().await;
+            stage.send_replace(Stage::Finishing);
+            interrupts.next_ctrl_c().await;
+        };
+        let aborting = Stage::Aborting(runtime.block_on(async {
+            tokio::select! {
+                () = interrupted_twice => Signal::SIGINT,
+                Some(()) = async { hangups.as_mut()?.recv().await } => Signal::SIGHUP,
+            }
+        }));
+        let aborted_at = std::time::Instant::now();
+        stage.send_replace(aborting);
+        processes.kill_all();
+        std::thread::sleep(EXIT_TIME.saturating_sub(aborted_at.elapsed()));
+        std::process::exit(aborting.exit_code().unwrap_or(1));
+    });
+    Ok(receiver)
+}
+
+/// Returns true if SIGHUP is ignored, as under `nohup`, or if that is unknown.
+fn ignores_hangups() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_none_or(|mask| mask & (1 << (Signal::SIGHUP as u32 - 1)) != 0)
+}
