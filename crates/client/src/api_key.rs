@@ -64,6 +64,6 @@ pub fn read_api_key(path: &Path) -> Result<Secret, Error> {
             None => "it has several lines".to_owned(),
         };
         let advice = "the file must contain the key and nothing else";
-        Error::Invalid(format!("cannot use the API key in {}: {reason}; {advice}", path.display()))
+        Error::Invalid(format!("{} contains no API key: {reason}; {advice}", path.display()))
     })
 }

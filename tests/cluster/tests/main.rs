@@ -38,7 +38,9 @@ mod tasks {
 /// Registered workers: sessions, capacity and assigned tasks.
 mod workers {
     mod assignments;
+    mod endings;
     mod fleet;
+    mod output;
     mod processes;
     mod registration;
     mod sessions;
@@ -133,8 +135,10 @@ mod transfer {
 mod command_line {
     mod bench;
     mod commands;
+    mod enqueue;
     mod errors;
     mod files;
+    mod hostile_text;
     mod incidents;
     mod messages;
     mod prove;

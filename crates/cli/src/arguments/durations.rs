@@ -4,7 +4,6 @@
 //! number without one. Parsers of `clap` cannot see which name was typed, so the command line
 //! decides which parser an option gets.
 
-use std::any::TypeId;
 use std::ffi::OsString;
 
 use clap::{Arg, Command};
@@ -24,12 +23,9 @@ pub(super) fn add_names(command: Command, line: &[OsString]) -> Command {
 
 fn with_both_names(option: Arg, line: &[OsString]) -> Arg {
     let value_name = option.get_value_names().and_then(<[_]>::first);
-    let is_duration = value_name.is_some_and(|name| name == "TIME" || name == "DURATION")
-        && option.get_value_parser().type_id() == TypeId::of::<u64>();
-    if !is_duration {
+    if value_name.is_none_or(|name| name != "DURATION") {
         return option;
     }
-    let option = option.value_name("DURATION");
     let Some((plain, with_unit)) = option.get_long().and_then(names) else { return option };
     let default = option.get_default_values().first().and_then(|value| value.to_str());
     let default = default.and_then(|value| millis(value).ok()).map(format_duration);

@@ -11,8 +11,8 @@ texts. Data goes to stdout, and messages go to stderr.";
 
 const EXIT_CODES: &str = "\
 If the outcome is unknown, a write may or may not have taken effect. See \
-[safe retries](../guides/safe-retries.md). `ferry work` exits with 130 if a second Ctrl-C abandons \
-its commands.";
+[safe retries](../guides/safe-retries.md). `ferry work` exits with 130 if a second Ctrl-C kills \
+its commands, and with 129 after SIGHUP.";
 
 const SETTINGS: &str = "\
 Each setting in [Configuration](configuration.md) is also an option, such as `--data-dir` for \
@@ -39,6 +39,9 @@ const WORK_VARIABLES: &[(&str, &str)] = &[
     ("FERRY_TYPE", "Type of the task; empty if it has none."),
     ("FERRY_ATTEMPT", "Number of this attempt, from 1."),
     ("FERRY_LEASE", "Id of the lease."),
+    ("FERRY_LEASE_TOKEN", "Fencing token of the lease."),
+    ("FERRY_FIRING", "Time for which a schedule has enqueued the task; empty for other tasks."),
+    ("FERRY_WORK_ID", "Marks the processes that end with this `ferry work`."),
     (
         "FERRY_DEADLINE",
         "Time at which the command is killed, in RFC 3339 format; empty without `--timeout`.",

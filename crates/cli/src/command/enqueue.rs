@@ -140,15 +140,15 @@ impl Enqueue {
 
 const FILE_ADVICE: &str = "to read a file, use --file";
 
-/// Warns of an argument that names a file as curl does. A plain name is a common payload, so it
-/// only gets a warning if it is that of a file of tasks, and if a person reads the warning.
+/// Warns of an argument that names a file of tasks, or any file as curl does.
 fn warn_if_file(text: &str) {
     let has_tasks = |path: &Path| Format::of_extension(path).is_some();
     let is_meant = match text.strip_prefix('@').map(Path::new) {
         Some(path) => has_tasks(path) || path.is_file(),
-        None => io::stderr().is_terminal() && has_tasks(text.as_ref()) && Path::new(text).is_file(),
+        None => has_tasks(text.as_ref()) && Path::new(text).is_file(),
     };
     if is_meant {
-        eprintln!("ferry: warning: the payload is the name of the file; {FILE_ADVICE}");
+        let advice = format!("{FILE_ADVICE}, and to send its name, --format text");
+        eprintln!("ferry: warning: the payload is the name of a file; {advice}");
     }
 }

@@ -23,10 +23,10 @@ pub(crate) struct Dequeue {
     #[arg(long, value_name = "N", default_value_t = 1)]
     max: u32,
     /// Maximum time to wait for the first task, in milliseconds or with a unit
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis, default_value_t = 0)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis, default_value_t = 0)]
     wait_ms: u64,
     /// Lease duration, such as 30s [default: the task's or the queue's]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     lease_ms: Option<u64>,
     /// Worker name shown on the leases
     #[arg(long, value_name = "NAME")]
@@ -90,7 +90,7 @@ pub(crate) struct Nack {
     #[arg(long, value_name = "TEXT")]
     error: Option<String>,
     /// Delay before the next attempt, such as 30s [default: from the queue's retry policy]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     delay_ms: Option<u64>,
     /// Do not retry: the task is dead
     #[arg(long)]
@@ -112,7 +112,7 @@ pub(crate) struct Extend {
     /// Lease id from the dequeue
     lease: LeaseId,
     /// New duration, such as 30s, counted from now [default: same as before]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     lease_ms: Option<u64>,
 }
 
@@ -137,7 +137,7 @@ pub(crate) struct Release {
     /// Lease id from the dequeue
     lease: LeaseId,
     /// Time until the task is ready again, such as 30s or 5m [default: ready at once]
-    #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::duration)]
     delay: Option<u64>,
 }
 

@@ -82,10 +82,10 @@ pub(crate) struct Filter {
     #[arg(long, value_name = "TEXT")]
     error: Option<String>,
     /// Only tasks that have been in their state for longer, for example 10m
-    #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::duration)]
     older_than: Option<u64>,
     /// Only tasks that entered their state within this time
-    #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::duration)]
     newer_than: Option<u64>,
 }
 
@@ -130,7 +130,7 @@ struct Set {
     #[arg(long, value_name = "TIME", value_parser = arguments::timestamp, group = "change")]
     run_at: Option<Timestamp>,
     /// New delay from now until the task is due, such as 30s
-    #[arg(long, value_name = "TIME", value_parser = arguments::duration, group = "change")]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::duration, group = "change")]
     #[arg(conflicts_with = "run_at")]
     delay: Option<u64>,
 }

@@ -69,7 +69,7 @@ impl Reading {
         if first.starts_with(b"```") && (is_guess || is_table) && self.header_line.is_none() {
             return Err(lines.error("this is a code fence of Markdown; remove both fences"));
         }
-        if is_guess && matches!(format, Format::Text | Format::Mixed) && first.contains(&0) {
+        if (format == Format::Text || is_guess && format == Format::Mixed) && first.contains(&0) {
             let advice = "turn those of `find -print0` into line ends with `tr '\\0' '\\n'`, or \
                           keep them with --format mixed";
             return Err(lines.error(format!("the line contains NUL bytes; {advice}")));
@@ -77,7 +77,7 @@ impl Reading {
         let sink = &mut Limited(sink);
         match format {
             Format::Jsonl => json::read_lines(lines, is_guess, sink),
-            Format::Json => json::read_documents(lines, sink),
+            Format::Json => json::read_documents(lines, is_guess, sink),
             Format::Text => text::read_strings(lines, is_guess, sink),
             Format::Mixed => text::read_mixed(lines, is_guess, sink),
             Format::Csv => table::read(lines, self, sink),

@@ -95,6 +95,7 @@ impl LoneArray {
 /// Reads the items of arrays if the input begins with one, and whole documents otherwise.
 pub(super) fn read_documents(
     mut lines: Lines<impl BufRead>,
+    is_guess: bool,
     sink: &mut dyn Sink,
 ) -> Result<(), ReadError> {
     let has_arrays = lines.peek()?.trim_ascii_start().starts_with(b"[");
@@ -108,6 +109,7 @@ pub(super) fn read_documents(
     };
     let mut parser = serde_json::Deserializer::from_reader(input);
     let mut items = Items { position: &position, sink };
+    let mut may_warn = is_guess && has_arrays;
     let error = loop {
         let read = match has_arrays {
             true => parser.deserialize_seq(&mut items),
@@ -116,7 +118,12 @@ pub(super) fn read_documents(
         // `end` fails without consuming anything if another document follows.
         match read.map(|()| parser.end()) {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) if error.is_syntax() => {}
+            Ok(Err(error)) if error.is_syntax() => {
+                if std::mem::take(&mut may_warn) {
+                    let advice = "for one task per array, print each on one line, as `jq -c` does";
+                    items.sink.warn(format!("each item of several arrays is a task; {advice}"));
+                }
+            }
             Ok(Err(error)) | Err(error) => break error,
         }
     };

@@ -16,9 +16,9 @@ const SEPARATORS: [char; 3] = ['\t', ';', ','];
 
 struct Header {
     line: u64,
-    /// Empty for columns without a name, which must stay empty.
+    /// Empty for columns without a name.
     names: Vec<String>,
-    /// Used instead of a separator if the header has none, so that a title is noticed.
+    /// Has several if the header has one column, so that a table below a title is noticed.
     separators: Vec<char>,
 }
 
@@ -52,10 +52,18 @@ pub(super) fn read(
                 header.line
             ));
         }
+        if header.separators == ['\t']
+            && cells.iter().any(|cell| cell.contains('\n') && cell.contains('\t'))
+        {
+            let last = lines.number();
+            sink.warn(format!(
+                "a quote joins lines {line} to {last}, which look like several rows"
+            ));
+        }
         let word = first.trim_end_matches(':');
         let is_total = ["total", "totals", "sum"].iter().any(|it| word.eq_ignore_ascii_case(it));
         line_of_totals = is_total.then_some(line);
-        let object = raw_json(&Object(&header.names, &cells)).expect("strings have a JSON form");
+        let object = raw_json(&Object(&header, &cells)).expect("strings have a JSON form");
         sink.payload(line, Payload::Json(object))?;
     }
     if let Some(line) = line_of_totals {
@@ -112,32 +120,31 @@ impl Header {
         Ok(())
     }
 
+    /// Returns true if a column belongs to the tasks. pandas and R leave only the first one
+    /// without a name, for the index.
+    fn is_used(&self, column: usize) -> bool {
+        let has_name = |column: usize| self.names.get(column).is_some_and(|name| !name.is_empty());
+        has_name(column) || column == 0 && (1..self.names.len()).all(has_name)
+    }
+
     /// Checks that each name has a value, and each value a name.
     fn check(&self, cells: &[String], line: u64) -> Result<(), ReadError> {
         let named = self.names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
-        let has_name = |column: usize| self.names.get(column).is_some_and(|name| !name.is_empty());
-        let unnamed =
-            (0..cells.len()).find(|&column| !has_name(column) && !cells[column].is_empty());
+        let is_stray = |&column: &usize| !cells[column].is_empty() && !self.is_used(column);
         let (header, values) = (self.line, cells.len());
         let counts = || format!("the header in line {header} has {named}, and this row {values}");
-        let title =
-            || format!("if this line is the header, below a title, use --header-line {line}");
-        let what = match unnamed {
+        let mut what = match (0..values).find(is_stray) {
             None if values >= named => return Ok(()),
-            None => format!("columns are missing: {}", counts()),
+            None => return Err(ReadError::at(line, format!("columns are missing: {}", counts()))),
             Some(_) if values > self.names.len() => format!(
-                "there are too many columns: {}; put a value with a separator in quotes, or {}",
-                counts(),
-                title()
+                "there are too many columns: {}; put a value with a separator in quotes",
+                counts()
             ),
-            Some(column) => {
-                format!(
-                    "column {} has no name in line {header}; name it, or {}",
-                    column + 1,
-                    title()
-                )
-            }
+            Some(column) => format!("column {} has no name in line {header}; name it", column + 1),
         };
+        if !cells.iter().any(|cell| looks_like_value(cell)) {
+            what += &format!(", or if this line is the header, use --header-line {line}");
+        }
         Err(ReadError::at(line, what))
     }
 }
@@ -177,10 +184,11 @@ pub(super) fn looks_like_table(first: &str, second: &str) -> bool {
 }
 
 /// The names and the cells of a row, in the order of the columns.
-struct Object<'a>(&'a [String], &'a [String]);
+struct Object<'a>(&'a Header, &'a [String]);
 
 impl Serialize for Object<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_map(self.0.iter().zip(self.1).filter(|(name, _)| !name.is_empty()))
+        let columns = self.0.names.iter().zip(self.1).enumerate();
+        to.collect_map(columns.filter(|(column, _)| self.0.is_used(*column)).map(|(_, pair)| pair))
     }
 }

@@ -111,6 +111,7 @@ fn plain_lines_on_stdin_are_json_or_strings() {
     gives("a.txt", "a \n", &[r#""a ""#], "white space");
     refuses("a.txt", b"Ada\nJos\xe9\n", "line 2: the text is not UTF-8");
     refuses("-", ".\0./a\0", "find -print0");
+    refuses("- --format text", ".\0./a\0", "find -print0");
     refuses("-", "```json\n{}\n```", "code fence");
     refuses("a.csv", b"PK\x03\x04\x14\0", "save it as CSV");
 }
@@ -122,6 +123,7 @@ fn json_documents_are_split_and_keep_their_numbers() {
     gives("-", pretty, &[compact], "");
     gives("-", pretty.repeat(2), &[compact, compact], "");
     gives("- --format json", "[1e400, [2]][]\n[\"x\"]", &["1e400", "[2]", r#""x""#], "");
+    gives("-", "[\n1\n]\n[\n2\n]\n[]", &["1", "2"], "several arrays");
     assert_eq!(read("-", &b"\n[\n1,\n{\n},\n\n2\n]"[..]).lines, [3, 4, 7]);
     refuses("a.jsonl", pretty, "line 1: this JSON has several lines; use --format json");
 }
@@ -171,6 +173,8 @@ fn tables_are_read_as_spreadsheets_save_them() {
     gives("a.csv --separator ;", "a;b,c\n1;2,5\n", &[r#"{"a":"1","b,c":"2,5"}"#], "");
     gives("a.csv --header-line 1", "2026\n1\n", &[r#"{"2026":"1"}"#], "");
     gives("a.csv", "a,b\na,b\n1,2\n", &[r#"{"a":"1","b":"2"}"#], "line 2 repeats the header");
+    gives("a.csv", ",a\n0,x\n", &[r#"{"":"0","a":"x"}"#], "");
+    gives("a.tsv", "a\tb\n1\t\"x\n2\t5\"", &[r#"{"a":"1","b":"x\n2\t5"}"#], "lines 2 to 3");
     gives("a.csv", "By,Ann\n\na,b\n", &[r#"{"By":"a","Ann":"b"}"#], "use --header-line 3");
     gives("a.csv", "a,b\n,kg\n", &[r#"{"a":"","b":"kg"}"#], "row of units");
     gives("a.csv", "a,b\nTotal,2\n", &[r#"{"a":"Total","b":"2"}"#], "totals");
@@ -186,12 +190,14 @@ fn ambiguous_tables_are_refused_with_their_line_and_cause() {
         ("a;b,c\n", "--separator"),
         ("a,b\n1,2\nsecret\n", "line 3: columns are missing"),
         ("a,b\n1,2,secret\n", "line 2: there are too many columns"),
-        (",a\n0,secret\n", "line 2: column 1 has no name in line 1"),
+        ("a,,b\n0,secret,1\n", "line 2: column 2 has no name in line 1"),
         ("a,b\n1,\"secret\n2,x\n", "line 2: a quote is not closed"),
         ("a,b\n1,\"secret\n2,\"x\"\n", "line 2: text follows a quote"),
     ] {
         refuses("a.csv", text, cause);
     }
+    let stray_note = read("a.csv", &b"a,\nann@example.org,note\n"[..]).error;
+    assert!(stray_note.ends_with("name it"), "{stray_note}");
     refuses("- --separator ;", "a;b\n", "need --format csv");
 }
 

@@ -25,7 +25,8 @@ use crate::failure::{Failure, until_reachable};
   ferry work video --slots 4 --resources cpu_millis=8000,gpu=1 --labels zone=a -- ./encode
 
 The command reads the payload from stdin: a JSON string as plain text, other JSON unchanged, \
-binary payloads as bytes. Its environment has FERRY_TASK_ID, FERRY_QUEUE, FERRY_TYPE, \
+binary payloads as bytes. No line end is added, so a shell reads it with \"$(cat)\", not with \
+`read`. Its environment has FERRY_TASK_ID, FERRY_QUEUE, FERRY_TYPE, \
 FERRY_ATTEMPT, FERRY_LEASE and the fencing token FERRY_LEASE_TOKEN. The label `team` is in \
 FERRY_LABEL_TEAM. With --timeout, FERRY_DEADLINE is the time at which the command is killed.
 
@@ -75,12 +76,10 @@ pub(crate) struct Work {
         requires = "slots"
     )]
     labels: Vec<(String, String)>,
-    /// Time without a heartbeat after which the registered worker is removed, in milliseconds or
-    /// with a unit
+    /// Time without a heartbeat after which the registered worker is removed
     #[arg(
         long,
-        visible_alias = "session",
-        value_name = "TIME",
+        value_name = "DURATION",
         value_parser = arguments::millis,
         default_value_t = WorkerSettings::default().session_ms,
         requires = "slots"
@@ -90,10 +89,10 @@ pub(crate) struct Work {
     #[arg(long)]
     drain: bool,
     /// Lease duration, such as 30s [default: the task's]
-    #[arg(long, visible_alias = "lease", value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     lease_ms: Option<u64>,
     /// Kill a command that runs for longer, such as 5m; the attempt fails [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = arguments::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::duration)]
     timeout: Option<u64>,
     /// Worker name shown on leases; must be unique among registered workers [default with --slots:
     /// host name and process id]
@@ -160,6 +159,7 @@ async fn run_commands(
         Processes::new().map_err(|error| Failure::new(format!("cannot start: {error}")));
     let processes = Arc::new(processes?);
     let stage = signals::listen(processes.clone())?;
+    signals::refuse_prompts();
     let guardian = processes.start_guardian().inspect_err(|error| {
         progress.message(&format!(
             "cannot start a guardian process: {error}; commands continue if this worker is killed"

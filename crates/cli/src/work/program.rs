@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ferry_api::{AckRequest, NackRequest, TaskDocument};
 use ferry_client::worker::{Outcome, RunningTask};
+use nix::errno::Errno;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::watch;
@@ -94,7 +95,8 @@ impl Program {
             }),
             Err(error) => {
                 let name = self.options.command.first().cloned().unwrap_or_default();
-                let message = format!("cannot run {}: {error}", name.to_string_lossy());
+                let advice = start_advice(name.as_ref(), &error);
+                let message = format!("cannot run {}: {error}{advice}", name.to_string_lossy());
                 // Concurrent runs fail for the same reason, so only the first error is reported.
                 let _ = self.start_error.set(message);
                 None
@@ -190,12 +192,30 @@ impl Program {
             .env("FERRY_LEASE_TOKEN", token)
             .env("FERRY_WORK_ID", self.processes.id().to_string())
             .env("FERRY_DEADLINE", deadline.unwrap_or_default())
+            .env("FERRY_FIRING", output::cell(task.firing.as_ref().map(|firing| firing.at)))
             .envs(progress.map(|path| ("FERRY_PROGRESS", path)))
             .envs(task.labels.iter().map(|(key, value)| (label_name(key), variable(value))))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         self.processes.spawn(&mut command, lease)
+    }
+}
+
+/// Names the likely cause of an error whose own message misleads.
+fn start_advice(program: &Path, error: &std::io::Error) -> &'static str {
+    let name = program.to_string_lossy();
+    match error.raw_os_error().map(Errno::from_raw) {
+        Some(Errno::ENOEXEC) => "; a script must begin with a line such as #!/bin/sh",
+        Some(Errno::EACCES) => "; make it executable with chmod +x",
+        Some(Errno::ENOENT) if program.is_file() && !name.contains('/') => {
+            "; write ./ before a file in this folder"
+        }
+        Some(Errno::ENOENT) if program.is_file() => {
+            "; the program in its #! line does not exist, or that line ends with CRLF"
+        }
+        Some(Errno::ENOENT) if name.contains(' ') => "; to run a line of shell, use sh -c 'LINE'",
+        _ => "",
     }
 }
 

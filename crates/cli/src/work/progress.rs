@@ -104,7 +104,11 @@ impl Progress {
             }
             Event::Handled(task, Outcome::Failed(nack)) => {
                 let error = nack.error.as_deref().unwrap_or_default();
-                let line = format!("{} failed: {}", task.id, error_summary(error));
+                let again = match task.attempt {
+                    0 | 1 => String::new(),
+                    attempt => format!(" (attempt {attempt})"),
+                };
+                let line = format!("{} failed{again}: {}", task.id, error_summary(error));
                 self.limited_message(|counts| &mut counts.failed_lines, &line);
                 self.print(task, "failed", Some(error));
                 self.await_confirmation(task, None);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::{SigHandler, Signal};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -82,6 +82,17 @@ pub(super) fn listen(processes: Arc<Processes>) -> Result<watch::Receiver<Stage>
         std::process::exit(aborting.exit_code().unwrap_or(1));
     });
     Ok(receiver)
+}
+
+/// Makes a command fail if it reads from the terminal, for example a password. The kernel would
+/// otherwise stop it for ever, because it runs in the background. Commands inherit this setting.
+#[expect(unsafe_code, reason = "there is no safe function that ignores a signal")]
+pub(super) fn refuse_prompts() {
+    for signal in [Signal::SIGTTIN, Signal::SIGTTOU] {
+        // SAFETY: no handler is installed, and the previous one is not used.
+        let ignored = unsafe { nix::sys::signal::signal(signal, SigHandler::SigIgn) };
+        ignored.expect("these signals can be ignored");
+    }
 }
 
 /// Returns true if SIGHUP is ignored, as under `nohup`, or if that is unknown.

@@ -51,6 +51,7 @@ pub(crate) struct Calendar {
 impl Calendar {
     /// Parses a new expression and the name of its time zone.
     pub(super) fn new(expression: &str, timezone: &str) -> Result<Self, InvalidField> {
+        check_for_crontab(expression)?;
         check_fields(&six_fields(without_nickname(expression)?)?, Field::check_new)?;
         Self::stored(expression, timezone)
     }
@@ -151,6 +152,21 @@ impl Calendar {
     }
 }
 
+/// Rejects the parts of a line in a crontab that do not belong to the expression.
+fn check_for_crontab(expression: &str) -> Result<(), InvalidField> {
+    let is_path = |word: &str| {
+        word.strip_prefix(['/', '.', '~']).is_some_and(|rest| rest.contains(char::is_alphabetic))
+    };
+    let detail = if expression.contains("TZ=") {
+        "cannot contain a time zone; set `timezone` instead"
+    } else if expression.split_whitespace().skip(5).any(is_path) {
+        "cannot contain a command; the schedule enqueues a task, which a worker runs"
+    } else {
+        return Ok(());
+    };
+    Err(InvalidField::new("cron", detail).at(1))
+}
+
 /// Returns the error for the first field that `check` rejects.
 fn check_fields(
     fields: &[(usize, &str); 6],
@@ -196,7 +212,7 @@ fn without_nickname(expression: &str) -> Result<&str, InvalidField> {
                 .to_owned()
         } else {
             format!(
-                "has the unknown name {name:?} at character 1; use one of {known}, or `every_ms`"
+                "has the unknown name {name:?} at character 1; use one of {known}, or an interval (`every_ms`, --every)"
             )
         };
         InvalidField::new("cron", detail).at(1)

@@ -168,7 +168,9 @@ fn errors_give_the_true_reason() {
         ("0 ? * * *", "the hour must have a form such as"),
         ("0 0 9 * * * 2030", "not 7 (character 13); there is no field for the year"),
         ("@reboot", "belongs to the cluster and not to a machine"),
-        ("@every 5m", "or `every_ms`"),
+        ("@every 5m", "or an interval"),
+        ("CRON_TZ=Europe/Berlin 0 9 * * *", "set `timezone`"),
+        ("0 9 * * * /bin/report", "cannot contain a command"),
     ] {
         let error = Calendar::new(expression, "UTC").err().expect(expression).to_string();
         assert!(error.contains(reason), "{expression}: {error}");

@@ -1,6 +1,6 @@
 //! The output of commands, and the lines that `ferry work` prints about them.
 
-use ferry_tests::{Cluster, RunningCommand, ferry};
+use ferry_tests::{Cluster, RunningCommand, ferry, wait};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -70,4 +70,36 @@ async fn a_worker_says_what_it_does_in_few_lines() {
     let work = ["work", "mail", "--drain", "--quiet", "--no-result", "--", "printf", r"\377"];
     assert_eq!(ferry(client.base(), &work, "").ok().stderr, "1 done, 0 failed\n");
     assert_eq!(client.task(&id).await.get("result"), None);
+}
+
+#[tokio::test]
+async fn a_command_sees_its_firing_and_is_not_stopped_by_the_terminal() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let put = ["schedules", "put", "tick", "--queue", "ticks", "--every", "1s"];
+    ferry(client.base(), &put, "").ok();
+    // The kernel sends SIGTTIN to a background process that reads from the terminal.
+    let script = "kill -TTIN $$; echo $FERRY_FIRING";
+    let worker = RunningCommand::start(client.base(), &["work", "ticks", "--", "sh", "-c", script]);
+    client.put_queue("ticks", json!({})).await;
+    wait::until("a firing", async || client.count("ticks", "succeeded").await > 0).await;
+    worker.kill();
+    let task = client.task("t1").await;
+    assert!(task["result"].is_string() && task["result"] == task["firing"]["at"], "{task}");
+}
+
+#[tokio::test]
+async fn a_command_that_cannot_start_gets_advice() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.enqueue("mail", json!({"payload": 1})).await;
+    let script = cluster.folder().join("script");
+    // Written by another process: a thread of this one could pass the open file on to a child.
+    let write = r#"printf '#!/bin/sh\r\n' > "$0"; chmod +x "$0""#;
+    let written = std::process::Command::new("sh").args(["-c", write]).arg(&script).status();
+    assert!(written.expect("there is a shell").success());
+    for (program, advice) in [(&*script.to_string_lossy(), "CRLF"), ("echo a | wc", "sh -c")] {
+        let ran = ferry(client.base(), &["work", "mail", "--", program], "");
+        assert!(ran.code == Some(1) && ran.stderr.contains(advice), "{}", ran.stderr);
+    }
 }

@@ -13,7 +13,7 @@ pub(super) struct TaskOptions {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=9))]
     priority: Option<u8>,
     /// Delay before the task is due, such as 30s
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis, conflicts_with = "run_at")]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis, conflicts_with = "run_at")]
     delay_ms: Option<u64>,
     /// Time at which the task is due, for example 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", value_parser = arguments::timestamp)]
@@ -37,13 +37,13 @@ pub(super) struct TaskOptions {
     #[arg(long, value_name = "N")]
     max_lost_leases: Option<u32>,
     /// Maximum duration of an attempt, such as 10m [default: the queue's]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     time_limit_ms: Option<u64>,
     /// Lease duration, such as 30s [default: the queue's]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     lease_ms: Option<u64>,
     /// Time to live, such as 30s, counted from when the task is due [default: the queue's]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     ttl_ms: Option<u64>,
     /// Key: tasks with the same key run one at a time, in order; in a fair queue, keys take turns
     #[arg(long, value_name = "KEY")]
@@ -56,14 +56,14 @@ pub(super) struct TaskOptions {
     #[arg(long, value_name = "KEY")]
     pub(super) unique: Option<String>,
     /// Reserve the unique key for this time, such as 30s [default: see --unique]
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis, requires = "unique")]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis, requires = "unique")]
     unique_ms: Option<u64>,
     /// Reject the command if another task owns the unique key, return that task, or replace its
     /// payload, priority and time; a leased or dead task cannot be replaced
     #[arg(long, value_name = "CHOICE", requires = "unique", default_value = "reject")]
     on_conflict: OnConflictChoice,
     /// Maximum delay since the first enqueue of a task that is replaced, such as 1m
-    #[arg(long, value_name = "TIME", value_parser = arguments::millis, requires = "unique")]
+    #[arg(long, value_name = "DURATION", value_parser = arguments::millis, requires = "unique")]
     max_delay_ms: Option<u64>,
     /// Task that must succeed first; repeatable
     #[arg(long, value_name = "TASK")]
