@@ -139,7 +139,7 @@ impl Dashboard {
                     changed += response.changed_tasks();
                     last = Some(response.body);
                 }
-                Err(problem) => problems.push(problem),
+                Err(problem) => problems.push(form.explain(problem)),
             }
         }
         let Some(response) = last else {

@@ -123,6 +123,14 @@ const WITH_TABLES: &str = "cluster = 'a'\nnode = 1\ndata_dir = '/dé'\n\
                            [[members]]\nid = 1\nhttp = 'http://h:1'\npeer = 'p:2'\n";
 
 #[test]
+fn durations_and_sizes_may_have_units() {
+    let config = load_file(format!("heartbeat_ms = '0.2s'\n{WITH_TABLES}"));
+    assert_eq!(config.expect("the file is valid").heartbeat, Duration::from_millis(200));
+    assert!(load(minimal(&[("table-bytes-max", "1GiB")])).is_ok());
+    assert_eq!(problems(minimal(&[("events-max", "1MB")]))[0].0, "events_max");
+}
+
+#[test]
 fn a_file_may_be_in_utf_16() {
     let text = format!("\u{feff}{WITH_TABLES}");
     let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -9,7 +9,8 @@ file that has all of them.
 
 Settings come from a TOML file (`--config`), from environment variables and from flags. Flags \
 override environment variables, and both override the file. For example, you can set `data_dir` \
-with `FERRY_DATA_DIR` or `--data-dir`.
+with `FERRY_DATA_DIR` or `--data-dir`. Durations and sizes can have a [unit](values.md), as in \
+`snapshot_bytes = \"1GiB\"`.
 
 If settings are invalid, the node reports all errors together and does not start.";
 

@@ -106,7 +106,8 @@ pub struct HistoryItem {
     pub node: Option<NodeId>,
     /// The worker that held or received the lease, if it gave a name.
     pub worker: Option<WorkerName>,
-    /// The first line of the error, if the change ended an attempt that failed or whose lease ended.
+    /// The first line of the error, or the exception of a Python traceback, if the change ended an
+    /// attempt that failed or whose lease ended.
     pub error: Option<String>,
 }
 

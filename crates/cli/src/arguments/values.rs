@@ -27,7 +27,7 @@ pub(crate) fn millis(text: &str) -> Result<u64, String> {
     text.parse().or_else(|_| duration(text))
 }
 
-/// Parses a duration, or a number of the unit that has so many seconds. Returns it in seconds.
+/// Parses a duration and returns it in seconds. A number without a unit is multiplied by `unit`.
 pub(crate) fn seconds(text: &str, unit: f64) -> Result<f64, String> {
     let number = text.parse::<f64>().map(|number| number * unit);
     number.or_else(|_| Ok(duration(text)? as f64 / 1_000.0))

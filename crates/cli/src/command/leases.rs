@@ -22,7 +22,7 @@ pub(crate) struct Dequeue {
     /// Maximum number of tasks
     #[arg(long, value_name = "N", default_value_t = 1)]
     max: u32,
-    /// Maximum time to wait for the first task, in milliseconds or with a unit
+    /// Maximum time to wait for the first task, such as 20s
     #[arg(long, value_name = "DURATION", value_parser = arguments::millis, default_value_t = 0)]
     wait_ms: u64,
     /// Lease duration, such as 30s [default: the task's or the queue's]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use ferry_types::values::{parse_duration, parse_size};
 use ferry_types::{NodeAddress, NodeId, encoding};
 
 use super::keys::{ConfigKey, Fallback, KEYS, Kind};
@@ -273,6 +274,7 @@ fn from_toml(key: &ConfigKey, value: toml::Value) -> Result<Value, String> {
         (Kind::Members, toml::Value::Array(members)) => {
             members_from_toml(members).map(Value::Members).ok_or_else(allowed)
         }
+        (Kind::Integer { .. }, toml::Value::String(text)) => from_text(key, &text),
         (Kind::Integer { .. } | Kind::Boolean, _) => Err(allowed()),
         (_, toml::Value::String(text)) => from_text(key, &text),
         _ => Err(allowed()),
@@ -286,7 +288,7 @@ fn from_text(key: &ConfigKey, text: &str) -> Result<Value, String> {
     let value = match key.kind {
         Kind::Text => (!text.is_empty()).then(|| Value::Text(text.into())),
         Kind::Integer { min, max } => {
-            let number = text.replace('_', "").parse().ok();
+            let number = text.replace('_', "").parse().ok().or_else(|| with_unit(key, text));
             number.filter(|number| (min..=max).contains(number)).map(Value::Integer)
         }
         Kind::Boolean => text.parse().ok().map(Value::Boolean),
@@ -299,6 +301,15 @@ fn from_text(key: &ConfigKey, text: &str) -> Result<Value, String> {
         Kind::Members => members_from_text(text).map(Value::Members),
     };
     value.ok_or_else(|| key.kind.allowed())
+}
+
+/// Parses a duration or a size, if the name of the setting has that unit.
+fn with_unit(key: &ConfigKey, text: &str) -> Option<u64> {
+    key.name.split('_').find_map(|word| match word {
+        "ms" => parse_duration(text).ok(),
+        "bytes" => parse_size(text).ok(),
+        _ => None,
+    })
 }
 
 fn members_from_toml(members: Vec<toml::Value>) -> Option<BTreeMap<NodeId, NodeAddress>> {

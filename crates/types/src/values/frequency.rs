@@ -56,7 +56,7 @@ impl Frequency {
         self.count as f64 / self.seconds as f64
     }
 
-    /// Returns the number of events in so many seconds, if it is a whole number.
+    /// Returns the number of events in a period of `seconds`, if it is a whole number.
     pub fn whole_count_in(self, seconds: u64) -> Option<u64> {
         let periods = seconds.is_multiple_of(self.seconds).then(|| seconds / self.seconds)?;
         periods.checked_mul(self.count)

@@ -95,6 +95,8 @@ async fn check_forms(client: &Client) {
     assert_eq!(settings(client, "q").await["rate"], Value::Null);
     let page = submit(client, &format!("{form}&ttl_ms:duration=5")).await.text;
     assert!(page.contains("“Time to live” must have a unit"), "{page}");
+    let page = submit(client, &format!("{form}&ttl_ms:duration=4000d")).await.text;
+    assert!(page.contains("“Time to live” must be from"), "{page}");
 }
 
 #[tokio::test]
