@@ -6,7 +6,7 @@
 //! 2. Exit codes: 0 success, 1 failure, 2 invalid command line, 3 outcome unknown.
 //!
 //! `arguments` parses the command line. `command` contains most commands; the larger ones are in
-//! `dev`, `setup`, `work`, `recovery`, `bench` and `history`.
+//! `dev`, `setup`, `work`, `recovery`, `bench` and `history`. `input` reads the files of users.
 
 mod arguments;
 mod bench;

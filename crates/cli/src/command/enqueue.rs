@@ -30,7 +30,11 @@ use source::{Checked, Source};
   ferry enqueue mail --file users.csv --dry-run
   cut -f 1 accounts | ferry enqueue lookups - --format text
 
-An argument or a line of stdin that is not JSON is sent as a JSON string. Blank lines are skipped. \
+With the format jsonl, each line is a task. With json, each item of an array or each document is \
+one. text makes a string of each line, and csv and tsv an object of strings of each row below the \
+header. mixed sends a line as JSON if it is JSON, and otherwise as a string.
+
+Without --format, an argument or a line of stdin that is not JSON is sent as a JSON string. Blank lines are skipped. \
 A file is checked before its first task is enqueued; the tasks of a pipe are enqueued as they \
 arrive.")]
 pub(crate) struct Enqueue {

@@ -12,18 +12,12 @@ use super::{Lines, Payload, ReadError, Sink, json, table, text};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// JSON Lines: each line is a JSON value
     #[value(alias = "ndjson")]
     Jsonl,
-    /// Each item of a JSON array, or each JSON document
     Json,
-    /// Each line is a string
     Text,
-    /// Each row below the header is an object of strings
     Csv,
-    /// Like csv, separated by tabs
     Tsv,
-    /// Each line is JSON if it is valid JSON, and a string otherwise
     Mixed,
 }
 
@@ -31,7 +25,8 @@ pub(crate) enum Format {
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Input")]
 pub(crate) struct Reading {
-    /// Format of the input [default: by the extension of the file, or by the first line]
+    /// Format of the input, as described below [default: by the extension of the file, or by the
+    /// first line]
     #[arg(long, value_name = "FORMAT", ignore_case = true)]
     pub(crate) format: Option<Format>,
     /// Character between the values of CSV [default: the one in the header]

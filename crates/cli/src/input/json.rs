@@ -113,7 +113,7 @@ pub(super) fn read_documents(
     let error = loop {
         let read = match has_arrays {
             true => parser.deserialize_seq(&mut items),
-            false => Deserialize::deserialize(&mut parser).and_then(|json| items.take(json)),
+            false => Box::<RawValue>::deserialize(&mut parser).and_then(|it| items.take(&it)),
         };
         // `end` fails without consuming anything if another document follows.
         match read.map(|()| parser.end()) {
@@ -193,7 +193,7 @@ struct Items<'a> {
 }
 
 impl Items<'_> {
-    fn take<E: de::Error>(&mut self, json: Box<RawValue>) -> Result<(), E> {
+    fn take<E: de::Error>(&mut self, json: &RawValue) -> Result<(), E> {
         self.position.bytes.set(0);
         let line = self.position.line.get() - json.get().matches('\n').count() as u64;
         let json = parse(&compact(json.get())).map_err(|invalid| ReadError::at(line, invalid));
@@ -212,15 +212,15 @@ impl<'de> Visitor<'de> for &mut Items<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        while let Some(json) = items.next_element()? {
-            self.take(json)?;
+        while let Some(json) = items.next_element::<Box<RawValue>>()? {
+            self.take(&json)?;
         }
         Ok(())
     }
 }
 
 /// Removes the white space between the tokens of valid JSON.
-pub(crate) fn compact(json: &str) -> String {
+fn compact(json: &str) -> String {
     let (mut is_in_string, mut is_escaped) = (false, false);
     let is_kept = |letter: &char| {
         is_in_string ^= *letter == '"' && !is_escaped;
