@@ -144,7 +144,8 @@ impl ApplyContext<'_> {
         let error = dead.last_error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
         let last_lease = LastLease::new(self.machine.now(), error, 0);
         self.mark_dead(id, EventName::Nacked, |task| {
-            task.attempt = dead.attempt;
+            // Only an attempt can make a task dead, but an edited export may have none.
+            task.attempt = dead.attempt.max(1);
             task.details_mut().last_lease = Some(last_lease);
         });
     }
