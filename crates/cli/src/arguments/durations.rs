@@ -30,7 +30,9 @@ fn with_both_names(option: Arg, line: &[OsString]) -> Arg {
     let default = option.get_default_values().first().and_then(|value| value.to_str());
     let default = default.and_then(|value| millis(value).ok()).map(format_duration);
     let option = option.default_values(default.map(leak));
-    match is_typed(with_unit, line) {
+    // Errors show the name that was typed, and the help shows the declared one first.
+    let is_declared = option.get_long() == Some(with_unit);
+    match is_typed(with_unit, line) || is_declared && !is_typed(plain, line) {
         true => option.long(with_unit).visible_alias(plain).value_parser(millis),
         false => option.long(plain).visible_alias(with_unit).value_parser(duration),
     }

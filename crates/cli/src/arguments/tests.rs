@@ -62,6 +62,12 @@ fn a_duration_has_two_names_and_only_one_takes_a_bare_number() {
 }
 
 #[test]
+fn the_help_lists_an_option_under_its_released_name() {
+    let help = read("ferry enqueue -h").expect_err("it is the help").to_string();
+    assert!(help.contains("--delay-ms <DURATION>") && help.contains("--delay]"), "{help}");
+}
+
+#[test]
 fn the_help_of_queues_set_has_no_defaults() {
     let help =
         |action: &str| read(&format!("ferry queues {action} -h")).expect_err(action).to_string();
