@@ -71,7 +71,7 @@ async fn invalid_schedule_commands_are_rejected() {
             1,
             "`every_ms` must be an integer from 1000 to",
         ),
-        (&put, 2, "--cron <EXPRESSION>|--every <DURATION>"),
+        (&put, 2, "--cron <EXPRESSION>|--every-ms <DURATION>"),
         (&[&put[..], &["--every-ms", "1000", "--timezone", "UTC"]].concat(), 2, "--timezone"),
         (&[&put[..], &["--every-ms", "1000", "--overlap", "queue"]].concat(), 2, "allow, skip"),
         (&["schedules", "pause", "../s"], 2, "../s"),
