@@ -1,25 +1,25 @@
 # Build the image:        docker build -f deploy/Dockerfile -t ferry .
 # Copy debugging symbols: docker build -f deploy/Dockerfile --target symbols --output . .
+# docs/operate/containers.md describes the image.
 FROM rust:1-trixie AS build
+RUN apt-get update && apt-get install --yes --no-install-recommends busybox ca-certificates
 WORKDIR /src
 COPY . .
-RUN scripts/install --release --to /out
+# The commit for `ferry --version`, since the build context has no .git.
+ARG FERRY_COMMIT
+RUN scripts/package --only tarball --to /out
+RUN deploy/image-root /out/ferry-*.tar.gz /image
 
 FROM scratch AS symbols
-COPY --from=build /out/ferry.debug /
+COPY --from=build /out/*.debug /
 
-FROM debian:trixie-slim
-RUN apt-get update && apt-get install --yes --no-install-recommends libstdc++6 \
-    && rm -rf /var/lib/apt/lists/* \
-    && useradd --uid 10001 --home-dir /var/lib/ferry --no-create-home ferry \
-    && install --directory --owner ferry --group ferry --mode 750 /var/lib/ferry
-COPY --from=build /out/ferry /usr/local/bin/ferry
-USER ferry
+FROM scratch
+COPY --from=build /image /
+USER 10001:10001
 VOLUME /var/lib/ferry
-ENV FERRY_DATA_DIR=/var/lib/ferry \
-    FERRY_HTTP_LISTEN=0.0.0.0:7101 \
-    FERRY_PEER_LISTEN=0.0.0.0:7201
+ENV PATH=/usr/local/bin:/usr/bin \
+    FERRY_DATA_DIR=/var/lib/ferry
 EXPOSE 7101 7201
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["ferry"]
+ENTRYPOINT ["ferry-entrypoint"]
 CMD ["serve"]
