@@ -127,7 +127,7 @@ pub(crate) struct Listener {
 
 impl Listener {
     pub(crate) async fn bind(address: &str) -> io::Result<Self> {
-        Ok(Self { tcp: TcpListener::bind(address).await? })
+        Ok(Self { tcp: crate::listen(address).await? })
     }
 
     /// Runs until the service is stopped and all connections are closed.

@@ -19,7 +19,7 @@ const BACKLOG: i32 = 4_096;
 
 /// Listens on an address. Accepted connections inherit the timeouts (see tcp(7)).
 pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
-    let listener = TcpListener::bind(address).await?;
+    let listener = ferry_replica::listen(address).await?;
     let socket = SockRef::from(&listener);
     socket.listen(BACKLOG)?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_TIME).with_interval(KEEPALIVE_INTERVAL);
