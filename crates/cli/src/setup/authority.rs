@@ -5,7 +5,7 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose,
 };
 
-use super::host::Host;
+use super::host::{Host, Name};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const AUTHORITY_VALIDITY: Duration = DAY.saturating_mul(3_650);
@@ -30,12 +30,14 @@ impl KeyedCertificate {
         Ok(Self { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
-    /// Signs a certificate for a node. It is valid for no other host, because nodes use it to
-    /// identify each other.
-    pub(super) fn sign(&self, host: &Host) -> Result<Self, rcgen::Error> {
+    /// Signs a certificate for a node. It is valid for the host of no other node, because nodes use
+    /// it to identify each other.
+    pub(super) fn sign(&self, host: &Host, names: &[Name]) -> Result<Self, rcgen::Error> {
         let issuer = Issuer::from_ca_cert_pem(&self.certificate, KeyPair::from_pem(&self.key)?)?;
         let name = format!("Ferry node {}", shortened(host.name()));
-        let mut params = params(&[host.name().to_owned()], &name, CERTIFICATE_VALIDITY)?;
+        let hosts = [host.name()].into_iter().chain(names.iter().map(Name::as_str));
+        let hosts: Vec<_> = hosts.map(str::to_owned).collect();
+        let mut params = params(&hosts, &name, CERTIFICATE_VALIDITY)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];

@@ -1,12 +1,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ferry_types::ClusterId;
-use serde::{Deserialize, Serialize};
-
 use super::authority::KeyedCertificate;
-use super::files::{Access, create, hide_from_git, read, replace};
-use super::host::Host;
+use super::files::{Access, create, hide_from_git, quoted, read, replace};
+use super::host::{Host, Name};
+use super::kubernetes::{FORWARDED_URL, StatefulSet};
+use super::node_config::{self, Start};
+use super::plan::{Node, Plan};
 use crate::failure::Failure;
 use crate::secret;
 
@@ -17,112 +17,26 @@ pub(super) struct Cluster {
     plan: Plan,
 }
 
-/// Content of `cluster.toml`. The next `ferry setup` command reads it.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Plan {
-    pub(super) cluster: ClusterId,
-    /// Digests of the operator's secrets, newest first.
-    pub(super) operator_keys: Vec<String>,
-    /// Numbers of the authorities that nodes and clients trust, oldest first.
-    pub(super) authorities: Vec<u32>,
-    /// The authority that has signed the certificates of the nodes.
-    pub(super) signed_by: u32,
-    /// The highest id so far. The ids of removed nodes cannot be used again.
-    pub(super) last_id: u32,
-    pub(super) nodes: Vec<Node>,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Node {
-    pub(super) id: u32,
-    pub(super) host: Host,
-}
-
-/// The configuration file of a node.
-#[derive(Serialize)]
-struct NodeConfig<'a> {
-    cluster: &'a ClusterId,
-    node: u32,
-    data_dir: PathBuf,
-    http_listen: String,
-    peer_listen: String,
-    tls_certificate: &'a str,
-    tls_key: &'a str,
-    tls_authority: &'a str,
-    operator_key_sha256: String,
-}
-
-enum Start {
-    Found { members: Vec<Member> },
-    Join { http_advertise: String, peer_advertise: String },
-}
-
-impl Start {
-    /// Returns the settings in TOML. The members are an inline list, because a setting that is
-    /// appended after a `[[members]]` table would belong to that table.
-    fn to_toml(&self) -> String {
-        let quoted = |text: &str| toml::Value::from(text).to_string();
-        match self {
-            Self::Found { members } => {
-                let line = |Member { id, http, peer }: &Member| {
-                    format!(
-                        "  {{ id = {id}, http = {}, peer = {} }},\n",
-                        quoted(http),
-                        quoted(peer)
-                    )
-                };
-                format!("members = [\n{}]\n", members.iter().map(line).collect::<String>())
-            }
-            Self::Join { http_advertise, peer_advertise } => {
-                let (http, peer) = (quoted(http_advertise), quoted(peer_advertise));
-                format!("http_advertise = {http}\npeer_advertise = {peer}\njoin = true\n")
-            }
-        }
-    }
-}
-
-struct Member {
-    id: u32,
-    http: String,
-    peer: String,
-}
-
-const CONFIG_HEAD: &str = "\
-# Written by `ferry setup`. docs/reference/configuration.md describes all settings.
-# Relative paths start in the folder of this file.
-
-";
 /// The folder without `--to`.
 pub(super) const DEFAULT_FOLDER: &str = "ferry-setup";
-const PLAN_HEAD: &str = "# Read and written by `ferry setup`. Do not copy this file to a node.\n\n";
-const IS_TOML: &str = "every configuration can be written as TOML";
 
 impl Cluster {
     /// Writes all files of a new cluster.
-    pub(super) fn create(
-        folder: &Path,
-        cluster: ClusterId,
-        hosts: Vec<Host>,
-    ) -> Result<Self, Failure> {
+    pub(super) fn create(folder: &Path, mut plan: Plan) -> Result<Self, Failure> {
         let folder = std::path::absolute(folder)
             .map_err(|error| Failure::new(format!("cannot use {}: {error}", folder.display())))?;
         if folder.join("cluster.toml").exists() {
             let message = "already contains a cluster; choose another folder with --to";
             return Err(Failure::new(format!("{} {message}", folder.display())));
         }
-        let nodes: Vec<_> = (1..).zip(hosts).map(|(id, host)| Node { id, host }).collect();
-        let last_id = nodes.last().map_or(0, |node| node.id);
         let secret = secret::generate()?;
-        let operator_keys = vec![secret::digest(&secret)];
-        let plan =
-            Plan { cluster, operator_keys, authorities: vec![1], signed_by: 1, last_id, nodes };
+        plan.operator_keys = vec![secret::digest(&secret)];
         hide_from_git(&folder)?;
         let cluster = Self { folder, plan };
         create(&cluster.operator_key(), Access::Private, &format!("{secret}\n"))?;
         cluster.create_authority(1)?;
         for node in &cluster.plan.nodes {
-            let members = cluster.plan.nodes.iter().map(Node::member).collect();
-            cluster.create_node(node, &Start::Found { members })?;
+            cluster.create_node(node, Start::Found)?;
         }
         cluster.write_authorities()?;
         cluster.write_environment()?;
@@ -137,9 +51,7 @@ impl Cluster {
             let message = "contains no cluster; name the folder that `ferry setup` wrote with --to";
             return Err(Failure::new(format!("{} {message}", folder.display())));
         }
-        let plan = toml::from_str(&read(&path)?);
-        let plan =
-            plan.map_err(|error| Failure::new(format!("{} is damaged: {error}", path.display())))?;
+        let plan = Plan::read(&path)?;
         let folder = std::path::absolute(folder)
             .map_err(|error| Failure::new(format!("cannot use {}: {error}", folder.display())))?;
         hide_from_git(&folder)?;
@@ -152,6 +64,15 @@ impl Cluster {
 
     pub(super) fn nodes(&self) -> &[Node] {
         &self.plan.nodes
+    }
+
+    pub(super) fn kubernetes(&self) -> Option<&StatefulSet> {
+        self.plan.kubernetes.as_ref()
+    }
+
+    /// Returns the path of the Secret's manifest, which exists if the nodes are pods.
+    pub(super) fn secret(&self) -> PathBuf {
+        self.folder.join("kubernetes-secret.yaml")
     }
 
     /// Returns a `ferry setup` command that uses this folder.
@@ -186,7 +107,8 @@ impl Cluster {
 
     /// Writes the files of a node that joins the running cluster.
     pub(super) fn add(&mut self, host: Host) -> Result<Node, Failure> {
-        if let Some(Node { id, .. }) = self.nodes().iter().find(|node| node.host.overlaps(&host)) {
+        let host = self.plan.host(host)?;
+        if let Some(Node { id, .. }) = self.plan.node_at(&host) {
             let command = self.command(&format!("remove {id}"));
             let message = format!(
                 "node {id} already uses {host}; if it was removed from the cluster, first run \
@@ -194,11 +116,8 @@ impl Cluster {
             );
             return Err(Failure::new(message));
         }
-        let node = Node { id: self.plan.last_id + 1, host };
-        let (http_advertise, peer_advertise) = (node.host.url(), node.host.peer());
-        self.create_node(&node, &Start::Join { http_advertise, peer_advertise })?;
-        self.plan.last_id = node.id;
-        self.plan.nodes.push(node.clone());
+        let node = self.plan.add_node(host)?;
+        self.create_node(&node, Start::Join)?;
         self.write_authorities()?;
         self.write_environment()?;
         self.save()?;
@@ -222,8 +141,12 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Replaces the certificates of all nodes.
-    pub(super) fn renew_certificates(&mut self) -> Result<(), Failure> {
+    /// Replaces the certificates of all nodes. They are also valid for `names` from now on.
+    pub(super) fn renew_certificates(&mut self, names: Vec<Name>) -> Result<(), Failure> {
+        if !names.is_empty() {
+            self.plan.add_names(names)?;
+            self.change_configs(|config| node_config::with_names(config, &self.plan.names))?;
+        }
         self.plan.signed_by = self.newest_authority();
         for node in &self.plan.nodes {
             let signed = self.sign(&node.host)?;
@@ -280,25 +203,10 @@ impl Cluster {
         self.save()
     }
 
-    fn create_node(&self, node: &Node, start: &Start) -> Result<(), Failure> {
+    fn create_node(&self, node: &Node, start: Start) -> Result<(), Failure> {
         let folder = self.node_folder(node);
-        let (http_listen, peer_listen) = node.host.listen();
-        // The files of a node on this machine need not be copied, so its data is next to them.
-        let data_dir = if node.host.is_loopback() { folder.join("data") } else { DATA_DIR.into() };
-        let config = NodeConfig {
-            cluster: &self.plan.cluster,
-            node: node.id,
-            data_dir,
-            http_listen,
-            peer_listen,
-            tls_certificate: "certificate.pem",
-            tls_key: "key.pem",
-            tls_authority: "authority.pem",
-            operator_key_sha256: self.operator_keys(),
-        };
         let signed = self.sign(&node.host)?;
-        let settings = toml::to_string(&config).expect(IS_TOML);
-        let text = format!("{CONFIG_HEAD}{settings}{}", start.to_toml());
+        let text = node_config::text(&self.plan, node, &folder, start);
         create(&folder.join("ferry.toml"), Access::Public, &text)?;
         create(&folder.join("key.pem"), Access::Private, &signed.key)?;
         create(&folder.join("certificate.pem"), Access::Public, &signed.certificate)
@@ -308,7 +216,7 @@ impl Cluster {
         let folder = self.authority_folder(self.plan.signed_by);
         let certificate = read(&folder.join("certificate.pem"))?;
         let authority = KeyedCertificate { certificate, key: read(&folder.join("key.pem"))? };
-        authority.sign(host).map_err(|error| {
+        authority.sign(host, &self.plan.names).map_err(|error| {
             Failure::new(format!("cannot sign the certificate of {host}: {error}"))
         })
     }
@@ -337,7 +245,10 @@ impl Cluster {
 
     /// Writes a file that sets the environment variables of clients.
     fn write_environment(&self) -> Result<(), Failure> {
-        let urls: Vec<_> = self.plan.nodes.iter().map(|node| node.host.url()).collect();
+        let urls: Vec<_> = match self.plan.kubernetes {
+            Some(_) => vec![FORWARDED_URL.to_owned()],
+            None => self.plan.nodes.iter().map(|node| node.host.url()).collect(),
+        };
         let authority = self.folder.join("client/authority.pem");
         let text = format!(
             "export FERRY_SERVER={}\nexport FERRY_AUTHORITY={}\nexport FERRY_API_KEY_FILE={}\n",
@@ -350,19 +261,26 @@ impl Cluster {
 
     /// Changes the digests in the configuration files, and keeps all other settings.
     fn replace_operator_keys(&self, old: &str) -> Result<(), Failure> {
+        self.change_configs(|config| config.replace(old, &self.operator_keys()))
+    }
+
+    fn change_configs(&self, change: impl Fn(&str) -> String) -> Result<(), Failure> {
         for node in &self.plan.nodes {
             let path = self.node_folder(node).join("ferry.toml");
             if fs::exists(&path).unwrap_or(true) {
-                let text = read(&path)?.replace(old, &self.operator_keys());
-                replace(&path, Access::Public, &text)?;
+                replace(&path, Access::Public, &change(&read(&path)?))?;
             }
         }
         Ok(())
     }
 
+    /// Ends a change: writes the plan, and the Secret with the current files of the nodes.
     fn save(&self) -> Result<(), Failure> {
-        let text = format!("{PLAN_HEAD}{}", toml::to_string(&self.plan).expect(IS_TOML));
-        replace(&self.folder.join("cluster.toml"), Access::Public, &text)
+        self.plan.write(&self.folder.join("cluster.toml"))?;
+        let Some(stateful_set) = self.kubernetes() else { return Ok(()) };
+        let nodes = self.nodes().iter().map(|node| (&node.host, self.node_folder(node)));
+        let secret = stateful_set.secret(&self.folder.join("client/authority.pem"), nodes)?;
+        replace(&self.secret(), Access::Private, &secret)
     }
 
     fn newest_authority(&self) -> u32 {
@@ -376,20 +294,4 @@ impl Cluster {
     fn operator_key(&self) -> PathBuf {
         self.folder.join("client/operator.key")
     }
-}
-
-/// The data directory of `deploy/ferry.service`.
-const DATA_DIR: &str = "/var/lib/ferry";
-
-impl Node {
-    fn member(&self) -> Member {
-        Member { id: self.id, http: self.host.url(), peer: self.host.peer() }
-    }
-}
-
-/// Quotes a path for a shell, unless it needs no quotes.
-pub(super) fn quoted(path: &Path) -> String {
-    let path = path.display().to_string();
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
-    if path.bytes().all(is_plain) { path } else { format!("'{}'", path.replace('\'', r"'\''")) }
 }

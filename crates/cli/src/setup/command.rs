@@ -3,8 +3,12 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use ferry_types::ClusterId;
 
-use super::cluster::{Cluster, DEFAULT_FOLDER, Node, quoted};
-use super::host::Host;
+use super::cluster::{Cluster, DEFAULT_FOLDER};
+use super::files::quoted;
+use super::host::{Host, Name};
+use super::instructions::{print_copies, print_join, print_removal, print_restart, print_start};
+use super::kubernetes::{StatefulSet, parse_namespace, replicas};
+use super::plan::Plan;
 use crate::failure::Failure;
 
 /// Create the configuration, certificates and keys of a cluster
@@ -14,6 +18,7 @@ use crate::failure::Failure;
     subcommand_negates_reqs = true,
     after_help = "Examples:
   ferry setup --cluster production 10.0.0.1 10.0.0.2 10.0.0.3
+  ferry setup --cluster production --kubernetes ferry-0 ferry-1 ferry-2
   ferry setup add 10.0.0.4         write the files of a further node
   ferry setup remove 1             forget a node after `ferry cluster remove 1`
   ferry setup renew                replace the certificates, which are valid for a year
@@ -35,6 +40,17 @@ pub(crate) struct Setup {
     /// HTTP port
     #[arg(value_name = "HOST", required = true)]
     hosts: Vec<Host>,
+    /// Further host name or IP address at which clients reach any node, such as that of a load
+    /// balancer; can be repeated
+    #[arg(long = "name", value_name = "HOST")]
+    names: Vec<Name>,
+    /// Take the hosts as the pods of a stateful set in Kubernetes, and write a Secret for them
+    #[arg(long)]
+    kubernetes: bool,
+    /// Namespace of the pods
+    #[arg(long, value_name = "NAME", default_value = "ferry", requires = "kubernetes")]
+    #[arg(value_parser = parse_namespace)]
+    namespace: String,
     #[command(flatten)]
     folder: Folder,
 }
@@ -50,7 +66,7 @@ struct Folder {
 enum Action {
     /// Write the files of a node that joins the running cluster
     Add {
-        /// Host name or IP address, optionally with the HTTP port
+        /// Host name or IP address, optionally with the HTTP port; in Kubernetes, the name of a pod
         host: Host,
         #[command(flatten)]
         folder: Folder,
@@ -83,6 +99,9 @@ struct Renewal {
     /// Remove the old authority and the old secret of the operator
     #[arg(long)]
     finish: bool,
+    /// Add a host name or IP address at which clients reach any node; can be repeated
+    #[arg(long = "name", value_name = "HOST")]
+    names: Vec<Name>,
 }
 
 impl Setup {
@@ -90,7 +109,11 @@ impl Setup {
         match self.action {
             None => {
                 let cluster = self.cluster.ok_or_else(|| Failure::new("--cluster is required"))?;
-                create(&self.folder.to, cluster, self.hosts)
+                let pod = self.hosts.first().filter(|_| self.kubernetes);
+                let stateful_set = pod.map(|pod| StatefulSet::of(pod, self.namespace));
+                let mut plan = Plan::new(cluster, stateful_set.transpose()?);
+                plan.add_names(self.names)?;
+                create(&self.folder.to, plan, self.hosts)
             }
             Some(Action::Add { host, folder }) => add(&folder.to, host),
             Some(Action::Remove { id, folder }) => remove(&folder.to, id),
@@ -99,21 +122,26 @@ impl Setup {
     }
 }
 
-fn create(folder: &Path, cluster: ClusterId, hosts: Vec<Host>) -> Result<(), Failure> {
-    let is_taken = |index: usize| hosts[..index].iter().any(|host| host.overlaps(&hosts[index]));
-    if let Some(index) = (1..hosts.len()).find(|&index| is_taken(index)) {
-        let message = "is given twice; run each node on its own machine";
-        return Err(Failure::new(format!("the host {} {message}", hosts[index])));
+fn create(folder: &Path, mut plan: Plan, hosts: Vec<Host>) -> Result<(), Failure> {
+    for host in hosts {
+        let host = plan.host(host)?;
+        if plan.node_at(&host).is_some() {
+            let message = "is given twice; run each node on its own machine";
+            return Err(Failure::new(format!("the host {host} {message}")));
+        }
+        plan.add_node(host)?;
     }
-    let cluster = Cluster::create(folder, cluster, hosts)?;
+    let pods = plan.nodes.iter().map(|node| &node.host);
+    if plan.kubernetes.is_some() && replicas(pods) != plan.last_id {
+        return Err(Failure::new("the pods must be numbered from 0, without gaps"));
+    }
+    let cluster = Cluster::create(folder, plan)?;
     let nodes = match cluster.nodes().len() {
         1 => "1 node".to_owned(),
         count => format!("{count} nodes"),
     };
     eprintln!("wrote the files for {nodes} to {}", folder.display());
-    eprintln!("\nStart the nodes:");
-    cluster.nodes().iter().for_each(|node| eprintln!("  {}", start_command(&cluster, node)));
-    eprintln!("\nThen use the cluster from this machine:");
+    print_start(&cluster);
     eprintln!("  . {}", quoted(&cluster.environment()));
     eprintln!("  ferry enqueue mail hello");
     eprintln!("\nKeep {} secret, and make a backup.", folder.display());
@@ -124,9 +152,8 @@ fn create(folder: &Path, cluster: ClusterId, hosts: Vec<Host>) -> Result<(), Fai
 fn add(folder: &Path, host: Host) -> Result<(), Failure> {
     let mut cluster = Cluster::open(folder)?;
     let node = cluster.add(host)?;
-    eprintln!("wrote the files for node {}\n\nStart the node:", node.id);
-    eprintln!("  {}", start_command(&cluster, &node));
-    eprintln!("\nThen add it to the cluster:");
+    eprintln!("wrote the files for node {}", node.id);
+    print_join(&cluster, &node);
     eprintln!("  . {}", quoted(&cluster.environment()));
     eprintln!("  ferry cluster add {} {} {}", node.id, node.host.url(), node.host.peer());
     Ok(())
@@ -136,6 +163,7 @@ fn remove(folder: &Path, id: u32) -> Result<(), Failure> {
     let mut cluster = Cluster::open(folder)?;
     let node = cluster.remove(id)?;
     eprintln!("removed node {id} from the files; the cluster itself has not changed");
+    print_removal(&cluster, &node);
     eprintln!("\nWhen the node has stopped, delete {}", quoted(&cluster.node_folder(&node)));
     Ok(())
 }
@@ -159,9 +187,14 @@ impl Renewal {
         } else if self.finish {
             finish(&mut cluster)?;
         } else {
-            cluster.renew_certificates()?;
+            cluster.renew_certificates(self.names.clone())?;
             eprintln!("wrote new certificates for all nodes, valid for a year");
-            print_copies(&cluster, &["certificate.pem", "key.pem"]);
+            if self.names.is_empty() {
+                print_copies(&cluster, &["certificate.pem", "key.pem"]);
+            } else {
+                print_copies(&cluster, &["certificate.pem", "key.pem", "ferry.toml"]);
+                print_restart(&cluster);
+            }
             if cluster.has_old_authority() {
                 let finish = cluster.command("renew --finish");
                 eprintln!("\nWhen all nodes use them, remove the old authority:\n  {finish}");
@@ -195,39 +228,10 @@ fn finish(cluster: &mut Cluster) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the command that starts a node, after copying its files if it is on another machine.
-fn start_command(cluster: &Cluster, node: &Node) -> String {
-    if node.host.is_loopback() {
-        let config = cluster.node_folder(node).join("ferry.toml");
-        return format!("ferry serve --config {}", quoted(&config));
-    }
-    let files = ["ferry.toml", "certificate.pem", "key.pem", "authority.pem"];
-    copy_command(cluster, node, &files, " && systemctl enable --now ferry")
-}
-
-/// Returns the command that copies files of a node to its machine, and then runs `next` there.
-fn copy_command(cluster: &Cluster, node: &Node, files: &[&str], next: &str) -> String {
-    let (folder, host, files) = (cluster.node_folder(node), &node.host, files.join(" "));
-    format!(
-        "tar c -C {} {files} | ssh root@{host} 'mkdir -p /etc/ferry && tar x -C /etc/ferry && \
-         chown -R ferry /etc/ferry{next}'",
-        quoted(&folder)
-    )
-}
-
-/// Prints the files that have to be copied to the nodes.
-fn print_copies(cluster: &Cluster, files: &[&str]) {
-    let remote = cluster.nodes().iter().filter(|node| !node.host.is_loopback());
-    let mut commands = remote.map(|node| copy_command(cluster, node, files, ""));
-    if let Some(first) = commands.next() {
-        eprintln!("\nCopy the files to the nodes, which use them within 10 seconds:\n  {first}");
-        commands.for_each(|command| eprintln!("  {command}"));
-    } else {
-        eprintln!("\nThe nodes use the files in {} within 10 seconds.", cluster.folder().display());
-    }
-}
-
 fn print_digests(cluster: &Cluster) {
+    if cluster.kubernetes().is_some() {
+        return;
+    }
     eprintln!("If you have changed ferry.toml on a node, only set this value there:");
     eprintln!("  operator_key_sha256 = \"{}\"", cluster.operator_keys());
 }

@@ -8,7 +8,8 @@ use ferry_types::encoding;
 use crate::failure::Failure;
 
 /// Patterns of a `.gitignore` for all private keys and secrets.
-const SECRETS: [&str; 3] = ["/authority-[0-9]*/", "/node-[0-9]*/", "/client/operator.*"];
+const SECRETS: [&str; 4] =
+    ["/authority-[0-9]*/", "/node-[0-9]*/", "/client/operator.*", "/kubernetes-secret.*"];
 
 /// Permissions of a new file.
 #[derive(Clone, Copy)]
@@ -74,4 +75,11 @@ pub(super) fn read(path: &Path) -> Result<String, Failure> {
 
 fn cannot(action: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::new(format!("cannot {action} {}: {error}", path.display()))
+}
+
+/// Quotes a path for a shell, unless it needs no quotes.
+pub(super) fn quoted(path: &Path) -> String {
+    let path = path.display().to_string();
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
+    if path.bytes().all(is_plain) { path } else { format!("'{}'", path.replace('\'', r"'\''")) }
 }

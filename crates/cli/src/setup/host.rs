@@ -40,8 +40,9 @@ impl Host {
         let any = match self.name.parse() {
             // Several nodes on one machine can use the same port on different addresses.
             Ok(IpAddr::V4(address)) if address.is_loopback() => return (self.http(), self.peer()),
-            Ok(IpAddr::V6(_)) => "[::]",
-            Ok(IpAddr::V4(_)) | Err(_) => "0.0.0.0",
+            Ok(IpAddr::V4(_)) => "0.0.0.0",
+            // Includes IPv4. A name can have addresses of either kind.
+            Ok(IpAddr::V6(_)) | Err(_) => "[::]",
         };
         (format!("{any}:{}", self.http_port), format!("{any}:{}", self.peer_port()))
     }
@@ -126,6 +127,45 @@ impl fmt::Display for Host {
     }
 }
 
+/// A host name or IP address at which clients reach any node, such as that of a load balancer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct Name(String);
+
+impl Name {
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub(super) fn is_address(&self) -> bool {
+        self.0.parse::<IpAddr>().is_ok()
+    }
+
+    pub(super) fn is_of(&self, host: &Host) -> bool {
+        host.name.parse().is_ok_and(|name: Self| name == *self)
+    }
+}
+
+impl FromStr for Name {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.parse::<IpAddr>() {
+            Ok(address) if !address.is_unspecified() => Ok(Self(address.to_string())),
+            Err(_) if is_host_name(text) => Ok(Self(text.to_ascii_lowercase())),
+            Ok(_) | Err(_) => Err("must be a host name or an IP address, without a port".into()),
+        }
+    }
+}
+
+impl TryFrom<String> for Name {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -139,7 +179,7 @@ mod tests {
     fn hosts_are_names_or_addresses_with_an_optional_port() {
         let strings = |a: &str, b: &str, c: &str| (a.to_owned(), b.to_owned(), c.to_owned());
         for (text, expected) in [
-            ("db-1", strings("https://db-1:7101", "db-1:7201", "0.0.0.0:7101")),
+            ("db-1", strings("https://db-1:7101", "db-1:7201", "[::]:7101")),
             ("10.0.0.1", strings("https://10.0.0.1:7101", "10.0.0.1:7201", "0.0.0.0:7101")),
             ("127.0.0.2:80", strings("https://127.0.0.2:80", "127.0.0.2:180", "127.0.0.2:80")),
             ("fd00::1", strings("https://[fd00::1]:7101", "[fd00::1]:7201", "[::]:7101")),

@@ -7,5 +7,9 @@ mod cluster;
 mod command;
 mod files;
 mod host;
+mod instructions;
+mod kubernetes;
+mod node_config;
+mod plan;
 
 pub(crate) use command::Setup;

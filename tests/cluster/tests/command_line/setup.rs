@@ -204,3 +204,83 @@ fn the_operator_has_two_keys_while_one_is_replaced() {
     let again = cluster.setup(&["renew", "--finish"]);
     assert!(again.stderr.contains("nothing to finish"), "{}", again.stderr);
 }
+
+#[test]
+fn further_names_are_valid_for_every_node_and_are_remembered() {
+    let project = tempfile::tempdir().expect("the temporary folder is writable");
+    let node = |id: u32| project.path().join(format!("ferry-setup/node-{id}"));
+    setup_in(project.path(), "--cluster x a b --name LB.example --name fd00::9");
+    setup_in(project.path(), "add c");
+    assert!(is_valid_for(&certificate(&node(3)), "lb.example"));
+    let edited = read(&node(1).join("ferry.toml")).replace("lb.example", "lb.example, mine");
+    fs::write(node(1).join("ferry.toml"), edited).expect("the folder is writable");
+    setup_in(project.path(), "renew --name later");
+    setup_in(project.path(), "renew");
+    for (id, hosts) in [(1, "lb.example,mine,later"), (3, "lb.example,later")] {
+        let certificate = certificate(&node(id));
+        for name in ["lb.example", "fd00::9", "later"] {
+            assert!(is_valid_for(&certificate, name), "{name}");
+        }
+        assert!(!is_valid_for(&certificate, "b"));
+        let config = read(&node(id).join("ferry.toml"));
+        assert!(config.contains(&format!("\nhttp_hosts = \"{hosts}\"\n")), "{config}");
+    }
+}
+
+#[test]
+fn wrong_names_and_pods_are_rejected_before_anything_is_written() {
+    let project = tempfile::tempdir().expect("the temporary folder is writable");
+    let refused = |arguments: &str, message: &str| {
+        let mut command = ferry_command(&["setup"]);
+        let output = command.args(arguments.split(' ')).current_dir(project.path()).output();
+        let output = output.expect("the executable can be started");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && stderr.contains(message), "{arguments}: {stderr}");
+    };
+    refused("--cluster x a b --name A", "both the host of a node and a --name");
+    refused("--cluster x fd00:0::1 --name fd00::1", "both the host of a node and a --name");
+    refused("--cluster x a --name lb:443", "without a port");
+    refused("--cluster x a --namespace jobs", "--kubernetes");
+    refused("--cluster x --kubernetes q-0 --namespace Jobs", "lowercase");
+    refused("--cluster x --kubernetes 10.0.0.1", "not the name of a pod");
+    refused("--cluster x --kubernetes q-0 r-1", "a pod of the StatefulSet q");
+    refused("--cluster x --kubernetes q-0:80", "without a port");
+    refused("--cluster x --kubernetes q-1 q-2 q-3", "numbered from 0");
+    assert!(!project.path().join("ferry-setup").exists());
+    setup_in(project.path(), "--cluster x a --name lb");
+    refused("add lb", "both the host of a node and a --name");
+    refused("renew --name a", "both the host of a node and a --name");
+    assert!(!project.path().join("ferry-setup/node-2").exists());
+}
+
+#[test]
+fn a_plan_of_an_earlier_release_opens() {
+    let project = tempfile::tempdir().expect("the temporary folder is writable");
+    setup_in(project.path(), "--cluster x a");
+    let plan = "cluster = \"x\"\noperator_keys = [\"00\"]\nauthorities = [1]\nsigned_by = 1\n\
+                last_id = 1\n\n[[nodes]]\nid = 1\nhost = \"a:7101\"\n";
+    fs::write(project.path().join("ferry-setup/cluster.toml"), plan).expect("the file exists");
+    setup_in(project.path(), "add b");
+    assert!(is_valid_for(&certificate(&project.path().join("ferry-setup/node-2")), "b"));
+}
+
+#[test]
+fn the_secret_follows_the_pods_and_is_hidden_from_others() {
+    let project = tempfile::tempdir().expect("the temporary folder is writable");
+    let secret = project.path().join("kubernetes-secret.yaml");
+    fs::write(project.path().join("main.py"), "").expect("the folder is writable");
+    setup_in(project.path(), "--cluster x --kubernetes q-0 q-1 --namespace jobs --to .");
+    let first = read(&secret);
+    assert!(first.contains("name: q-nodes\n  namespace: \"jobs\""), "{first}");
+    setup_in(project.path(), "remove 2 --to .");
+    assert!(first.contains("q-1.key.pem") && !read(&secret).contains("q-1."));
+    setup_in(project.path(), "add q-1 --to .");
+    assert!(read(&secret).contains("q-1.ferry.toml") && read(&secret) != first);
+    let certificate = certificate(&project.path().join("node-3"));
+    for name in ["q-1.q-nodes.jobs.svc", "q.jobs.svc", "localhost"] {
+        assert!(is_valid_for(&certificate, name), "{name}");
+    }
+    let access = fs::metadata(&secret).expect("the file was written");
+    assert_eq!(access.permissions().mode() & 0o777, 0o600);
+    assert!(!untracked_files(project.path()).iter().any(|file| file.contains("secret")));
+}
