@@ -19,6 +19,7 @@ use crate::command::{
 use crate::dev::Dev;
 use crate::failure::Failure;
 use crate::history::History;
+use crate::man_pages::ManPages;
 use crate::output::Output;
 use crate::prove::Prove;
 use crate::recovery::{Backup, Export, Import, Inspect, Recover, Restore};
@@ -28,6 +29,7 @@ pub(crate) use values::{
     RateLimit, duration, label, millis, rate, resource, seconds, size, timestamp,
 };
 
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("FERRY_COMMIT"), ")");
 /// Default time limit of a single request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Default time limit of each request of a command that handles many tasks.
@@ -37,7 +39,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A replicated task queue and scheduler
 #[derive(Debug, Parser)]
-#[command(name = "ferry", version, max_term_width = 100, after_help = EXAMPLES)]
+#[command(name = "ferry", version = VERSION, max_term_width = 100, after_help = EXAMPLES)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -135,6 +137,7 @@ pub(crate) enum Command {
         /// Name of the shell
         shell: Shell,
     },
+    ManPages(ManPages),
     #[command(flatten)]
     Client(Box<ClientCommand>),
 }

@@ -17,6 +17,7 @@ mod failure;
 mod history;
 mod input;
 mod interrupts;
+mod man_pages;
 mod output;
 mod payload;
 mod prove;
@@ -70,6 +71,7 @@ fn run(Arguments { global, command }: Arguments) -> Result<(), Failure> {
             clap_complete::generate(shell, &mut Arguments::definition(&[]), "ferry", &mut script);
             return Ok(std::io::stdout().write_all(&script)?);
         }
+        Command::ManPages(pages) => return pages.run(),
         Command::Client(command) => command,
     };
     // `ferry dev` and `ferry bench` need a single thread: the kernel kills their child processes

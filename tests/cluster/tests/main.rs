@@ -141,6 +141,7 @@ mod command_line {
     mod hostile_text;
     mod incidents;
     mod messages;
+    mod packaging;
     mod prove;
     mod setup;
     mod values;
