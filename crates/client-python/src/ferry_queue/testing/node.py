@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import contextlib
+import importlib.metadata
 import os
 import random
 import shutil
@@ -28,16 +29,32 @@ STARTS_MAX = 5
 TIMEOUT = 30.0
 
 
+def _find_program() -> str:
+    name = os.environ.get("FERRY_BIN") or _packaged_program() or "ferry"
+    if program := shutil.which(name):
+        return program
+    raise FileNotFoundError(
+        f"cannot find `{name}`: install ferry-queue[server], add it to the PATH, or set FERRY_BIN"
+    )
+
+
+def _packaged_program() -> str | None:
+    """An environment is not on the PATH unless it is activated, as in many editors."""
+    try:
+        files = importlib.metadata.files("ferry-queue-server") or []
+    except importlib.metadata.PackageNotFoundError:
+        return None
+    return next((shutil.which(str(file.locate())) for file in files if file.name == "ferry"), None)
+
+
 class Node:
     """A cluster of one node with a temporary data directory, until the end of its `with` block.
 
-    The program is `FERRY_BIN`, or else `ferry` on the PATH.
+    The program is `FERRY_BIN`, or that of `ferry-queue[server]`, or else `ferry` on the PATH.
     """
 
     def __init__(self) -> None:
-        binary = shutil.which(os.environ.get("FERRY_BIN") or "ferry")
-        if binary is None:
-            raise FileNotFoundError("cannot find `ferry`: add it to the PATH, or set FERRY_BIN")
+        binary = _find_program()
         self.url = ""
         self._cleanup = contextlib.ExitStack()
         try:

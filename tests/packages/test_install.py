@@ -1,0 +1,134 @@
+"""Follows docs/operate/install.md on a clean Debian."""
+
+import re
+import subprocess
+import sys
+import time
+
+from machine import commands, until
+
+CLIENT = ". /root/ferry-setup/client/ferry.env\n"
+TEST_WITH_FIXTURE = """
+from ferry_queue import App
+
+app = App()
+
+@app.task
+def double(number: int) -> int:
+    return 2 * number
+
+def test_double(ferry_node):
+    ferry_node.serve(app)
+    assert double.enqueue(21).result(timeout=60) == 42
+"""
+
+
+def install(machine, heading):
+    return machine.run(commands("install.md", heading).replace("apt install", "apt install --yes"))
+
+
+def finish_a_task(machine, prefix):
+    script = "ferry enqueue mail hello && ferry work mail --drain -- tr a-z A-Z"
+    machine.run(prefix + script)
+    assert "HELLO" in machine.run(prefix + "ferry tasks --queue mail --state succeeded --json")
+
+
+def start_cluster(machine):
+    """Starts node 1 with the command that `ferry setup` prints, and two more without the unit."""
+    machine.run("echo 127.0.0.1 one two three >> /etc/hosts")
+    printed = machine.run("cd /root && ferry setup --cluster trial one two:7102 three:7103")
+    (start,) = re.findall(r"(?m)^ +(tar .*root@one .*)", printed)
+    machine.run('ssh() { sh -c "$2"; }\n' + start)
+    for node in [2, 3]:
+        config = f"--config /root/ferry-setup/node-{node}/ferry.toml"
+        machine.run(f"systemd-run ferry serve {config} --data-dir /root/data-{node}")
+    wait_for_node(machine)
+
+
+def wait_for_node(machine):
+    ask = CLIENT + "ferry queues --server https://one:7101"
+    until("node 1", lambda: machine.succeeds(ask))
+
+
+def back_up_with_the_timer(machine):
+    machine.run(CLIENT + commands("recovery.md", "Every hour"))
+    assert "mail" in machine.run("ferry inspect /var/lib/ferry-backup/*.ferry")
+    assert machine.run("systemctl is-active ferry-backup.timer") == "active"
+
+
+def pid(machine):
+    return machine.run("systemctl show --property MainPID --value ferry")
+
+
+def test_the_wheels_give_a_cluster_and_the_fixture(machine, packages, capsys):
+    python = machine.run("python3 -c 'import platform; print(platform.python_version())'")
+    options = ["--quiet", "--disable-pip-version-check", "--only-binary=:all:"]
+    options += ["--python-version", python, "--dest", machine.root / "dist"]
+    wanted = [*packages.glob("ferry_queue-*.whl"), "pytest"]
+    subprocess.run([sys.executable, "-m", "pip", "download", *options, *wanted], check=True)
+
+    start = time.monotonic()
+    script = commands("install.md", "Python wheels").replace("ferry dev", "ferry dev &>/dev.log &")
+    machine.run("export PIP_NO_INDEX=1\n" + script)
+    active = ". venv/bin/activate\n"
+    until("the cluster", lambda: machine.succeeds(active + "ferry queues"))
+    finish_a_task(machine, active)
+    with capsys.disabled():
+        print(f"\nfrom the downloaded wheels to a finished task: {time.monotonic() - start:.1f} s")
+    assert len(re.findall(r"leader +yes|follower +yes", machine.run(active + "ferry cluster"))) == 3
+
+    (machine.root / "dist/test_double.py").write_text(TEST_WITH_FIXTURE)
+    machine.run("venv/bin/pip install --no-index --find-links . pytest")
+    # The environment is not activated, so `ferry` is not on the PATH.
+    assert "1 passed" in machine.run("venv/bin/pytest test_double.py")
+
+
+def test_the_tarball_gives_a_cluster_and_backups(machine):
+    install(machine, "Tarball")
+    start_cluster(machine)
+    finish_a_task(machine, CLIENT)
+    back_up_with_the_timer(machine)
+    # This machine has no database of time zones.
+    machine.run("rm -rf /usr/share/zoneinfo && systemctl restart ferry")
+    wait_for_node(machine)
+    schedule = "ferry schedules put daily --queue mail --cron @daily --timezone Europe/Berlin 1"
+    machine.run(f"{CLIENT}{schedule} --server https://one:7101")
+
+
+def test_the_debian_package_keeps_configuration_and_data(machine):
+    install(machine, "Debian package")
+    assert machine.run("systemctl is-enabled ferry ferry-backup.timer") == "enabled\ndisabled"
+    assert machine.run("systemd-analyze verify --man=no /usr/lib/systemd/system/ferry*") == ""
+    machine.run("test -s /usr/share/man/man1/ferry-enqueue.1.gz")
+    machine.run(". /usr/share/bash-completion/completions/ferry && complete -p ferry")
+    start_cluster(machine)
+    finish_a_task(machine, CLIENT)
+    back_up_with_the_timer(machine)
+    machine.run("echo 'log = \"debug\"' >> /etc/ferry/ferry.toml && systemctl reload ferry")
+    configuration = machine.run("sha256sum /etc/ferry/*")
+    running = pid(machine)
+    assert machine.run(f"stat --format %U /proc/{running}") == "ferry"
+
+    machine.run("systemctl disable ferry")
+    upgrade = machine.run("""
+        dpkg-deb --raw-extract ferry_*.deb /root/next
+        sed -i '/^Version/s/$/.1/' /root/next/DEBIAN/control
+        dpkg-deb -Znone --build /root/next /next.deb
+        apt install --yes /next.deb""")
+    assert "1 upgraded" in upgrade
+    assert "the old version is still running" in upgrade
+    assert pid(machine) == running
+    assert not machine.succeeds("systemctl is-enabled ferry")
+
+    machine.run("apt remove --yes ferry")
+    assert not machine.succeeds(f"test -e /proc/{running} || command -v ferry")
+    assert not machine.succeeds("systemctl is-active ferry-backup.timer")
+    assert "kept /var/lib/ferry\n" in machine.run("apt purge --yes ferry")
+    assert machine.run("find /etc/systemd -name 'ferry*'") == ""
+    assert machine.run("sha256sum /etc/ferry/*") == configuration
+
+    # A node with an empty disk would refuse to start with its old id.
+    install(machine, "Debian package")
+    machine.run("systemctl start ferry")
+    wait_for_node(machine)
+    assert "mail" in machine.run(CLIENT + "ferry queues --stale --server https://one:7101")
