@@ -97,5 +97,5 @@ def _package(folder: Path) -> None:
     # Compression would take seconds, and tar recognises the format by the content.
     with tarfile.open(tarball, "w", dereference=True) as archive:
         archive.add(os.environ["FERRY_BIN"], f"{name}/bin/ferry")
-        for licence in ["copyright", "third-party-licenses.txt"]:
+        for licence in ["copyright", "LICENSE", "third-party-licenses.txt"]:
             archive.addfile(tarfile.TarInfo(f"{name}/share/doc/ferry/{licence}"))
