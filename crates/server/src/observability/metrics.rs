@@ -83,21 +83,19 @@ impl HttpMetrics {
 }
 
 /// Returns the metrics of this node. Until the replica has started, these are only the HTTP
-/// metrics.
+/// metrics, the uptime and the readiness.
 pub(crate) fn text(process: &ProcessState) -> String {
     let mut out = Exposition::default();
     process.metrics.write(&mut out);
+    write_health(&mut out, process);
     let Some(services) = process.try_services() else { return out.into_text() };
+    let help = "The setting `connections_max`.";
+    out.gauge("ferry_http_connections_max", help).value(services.config.connections_max);
     write_protection(&mut out, process, &services.config.protection);
-    if let Some(free) = services.resources.disk.free_bytes() {
-        let help = "Free space on the disk of the data directory.";
-        out.gauge("ferry_disk_free_bytes", help).value(free);
-    }
-    if let Some(free) = services.resources.memory.free_bytes() {
-        out.gauge("ferry_memory_free_bytes", "Memory that the node can still use.").value(free);
-    }
+    write_resources(&mut out, services);
     let help = "Dequeues that are waiting for a task on this node.";
     out.gauge("ferry_waiters", help).value(services.waiters.len());
+    out.gauge("ferry_waiters_max", "The setting `waiters_max`.").value(services.config.waiters_max);
     write_workers(&mut out, services);
     write_schedules(&mut out, services);
     let (queues, stored, evicted) = services.replica.view(|_, machine| {
@@ -117,7 +115,37 @@ pub(crate) fn text(process: &ProcessState) -> String {
     for (name, help, value) in services.replica.metrics() {
         out.gauge(name, help).by("group", [(GroupId::FIRST, value)]);
     }
+    out.gauge("ferry_raft_members", "Members of the cluster, including learners.")
+        .by("group", [(GroupId::FIRST, services.replica.members().len())]);
     out.into_text()
+}
+
+fn write_health(out: &mut Exposition, process: &ProcessState) {
+    let is_ready = process.try_services().is_some_and(|services| {
+        services.replica.reachable_leader().is_some() && services.replica.is_caught_up()
+    });
+    let help = "1 if the node has a leader and has caught up with it, otherwise 0.";
+    out.gauge("ferry_ready", help).value(u8::from(is_ready));
+    out.gauge("ferry_uptime_seconds", "Time since the node started.")
+        .value(process.started_at.elapsed().as_secs_f64());
+}
+
+fn write_resources(out: &mut Exposition, services: &Services) {
+    let (resources, config) = (&services.resources, &services.config);
+    if let Some(size) = resources.disk_size_bytes() {
+        out.gauge("ferry_disk_size_bytes", "Size of the disk of the data directory.").value(size);
+    }
+    if let Some(free) = resources.disk.free_bytes() {
+        let help = "Free space on the disk of the data directory.";
+        out.gauge("ferry_disk_free_bytes", help).value(free);
+    }
+    let help = "The setting `disk_free_min_bytes`.";
+    out.gauge("ferry_disk_free_min_bytes", help).value(config.disk_free_min_bytes);
+    if let Some(free) = resources.memory.free_bytes() {
+        out.gauge("ferry_memory_free_bytes", "Memory that the node can still use.").value(free);
+    }
+    let help = "The setting `memory_free_min_bytes`.";
+    out.gauge("ferry_memory_free_min_bytes", help).value(config.memory_free_min_bytes);
 }
 
 fn write_protection(out: &mut Exposition, process: &ProcessState, protection: &Protection) {
@@ -183,6 +211,11 @@ fn write_queues(out: &mut Exposition, queues: &[QueueView], now: Timestamp) {
         .by("queue", each(|queue| queue.totals.failed));
     out.counter("ferry_queue_dead_total", "Tasks that became dead.")
         .by("queue", each(|queue| queue.totals.dead));
+    let help = "First attempts of tasks without dependencies.";
+    out.counter("ferry_queue_waits_total", help).by("queue", each(|queue| queue.totals.waits));
+    let waited = each(|queue| queue.totals.waited_ms).map(|(name, ms)| (name, ms as f64 / 1_000.0));
+    let help = "Time for which these tasks waited for a worker after they were due.";
+    out.counter("ferry_queue_waited_seconds_total", help).by("queue", waited);
     let mut tasks = out.gauge("ferry_queue_tasks", "Tasks by queue and state.");
     for queue in shown {
         let counts = translate::counts(&queue.counts);
@@ -202,6 +235,13 @@ fn write_queues(out: &mut Exposition, queues: &[QueueView], now: Timestamp) {
     }
     out.gauge("ferry_queue_bytes", "Payload bytes of unfinished tasks.")
         .by("queue", each(|queue| queue.bytes));
+    let limited = |limit: fn(&QueueView) -> Option<u64>| {
+        shown.iter().filter_map(move |queue| Some((&queue.name, limit(queue)?)))
+    };
+    out.gauge("ferry_queue_tasks_max", "The setting `max_tasks`, if the queue has it.")
+        .by("queue", limited(|queue| queue.settings.max_tasks));
+    out.gauge("ferry_queue_bytes_max", "The setting `max_bytes`, if the queue has it.")
+        .by("queue", limited(|queue| queue.settings.max_bytes));
     out.gauge("ferry_queue_paused", "1 if the queue is paused, otherwise 0.")
         .by("queue", each(|queue| queue.paused.into()));
     let help = "Queues without metrics, because there are too many.";
@@ -234,7 +274,37 @@ fn matches_template(template: &str, path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ferry_core::QueueTotals;
+    use ferry_core::command::QueueSettings;
+    use ferry_types::QueueName;
+
     use super::*;
+
+    #[test]
+    fn queues_report_their_waits_and_only_the_limits_that_they_have() {
+        let queue = QueueView {
+            name: "mail".parse::<QueueName>().expect("the name is valid"),
+            settings: QueueSettings { max_tasks: Some(50), ..QueueSettings::default() },
+            paused: false,
+            counts: ferry_core::rejection::StateCounts::default(),
+            bytes: 0,
+            oldest_ready_at: None,
+            enqueued_recently: 0,
+            acked_recently: 0,
+            totals: QueueTotals { waits: 2, waited_ms: 1_500, ..QueueTotals::default() },
+        };
+        let mut out = Exposition::default();
+        write_queues(&mut out, &[queue], Timestamp::from_millis(0));
+        let text = out.into_text();
+        for expected in [
+            "ferry_queue_waits_total{queue=\"mail\"} 2\n",
+            "ferry_queue_waited_seconds_total{queue=\"mail\"} 1.5\n",
+            "ferry_queue_tasks_max{queue=\"mail\"} 50\n",
+        ] {
+            assert!(text.contains(expected), "{expected} is missing in\n{text}");
+        }
+        assert!(!text.contains("ferry_queue_bytes_max{"), "{text}");
+    }
 
     #[test]
     fn requests_are_counted_by_route() {

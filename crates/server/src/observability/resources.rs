@@ -7,6 +7,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ pub(crate) struct ResourceMonitor {
     data_dir: PathBuf,
     pub(crate) disk: ResourceGauge,
     pub(crate) memory: ResourceGauge,
+    /// 0 until the disk has been measured.
+    disk_size_bytes: AtomicU64,
     other_shortage: Mutex<Option<(NodeId, Shortage)>>,
 }
 
@@ -41,6 +44,12 @@ struct Measurement {
     /// Result of the last successful measurement.
     free_bytes: Option<u64>,
     has_failed: bool,
+}
+
+struct Disk {
+    size_bytes: u64,
+    /// Space that a process without privileges can use.
+    free_bytes: u64,
 }
 
 /// A change that is logged.
@@ -59,6 +68,7 @@ impl ResourceMonitor {
             data_dir: config.data_dir.clone(),
             disk: ResourceGauge::new(Resource::Disk, config.disk_free_min_bytes),
             memory: ResourceGauge::new(Resource::Memory, config.memory_free_min_bytes),
+            disk_size_bytes: AtomicU64::default(),
             other_shortage: Mutex::default(),
         });
         monitor.measure().await;
@@ -70,6 +80,11 @@ impl ResourceMonitor {
     pub(crate) fn shortage(&self) -> Option<(NodeId, Shortage)> {
         let other = || *self.other_shortage.lock().unwrap_or_else(PoisonError::into_inner);
         self.own_shortage().map(|shortage| (self.node, shortage)).or_else(other)
+    }
+
+    /// Returns the size of the disk, or `None` if it was never measured.
+    pub(crate) fn disk_size_bytes(&self) -> Option<u64> {
+        Some(self.disk_size_bytes.load(Ordering::Relaxed)).filter(|&size| size > 0)
     }
 
     fn own_shortage(&self) -> Option<Shortage> {
@@ -96,10 +111,13 @@ impl ResourceMonitor {
     async fn measure(&self) {
         let data_dir = self.data_dir.clone();
         // A disk that hangs must not block a thread of the runtime.
-        let measure = move || (free_disk_bytes(&data_dir), memory::free_bytes());
+        let measure = move || (measure_disk(&data_dir), memory::free_bytes());
         // An error means that the runtime is shutting down.
         let Ok((disk, memory)) = tokio::task::spawn_blocking(measure).await else { return };
-        self.disk.record_and_log(&disk);
+        if let Ok(disk) = &disk {
+            self.disk_size_bytes.store(disk.size_bytes, Ordering::Relaxed);
+        }
+        self.disk.record_and_log(&disk.map(|disk| disk.free_bytes));
         self.memory.record_and_log(&memory);
     }
 }
@@ -152,10 +170,12 @@ impl ResourceGauge {
     }
 }
 
-/// Returns the disk space that a process without privileges can use.
-fn free_disk_bytes(data_dir: &Path) -> io::Result<u64> {
+fn measure_disk(data_dir: &Path) -> io::Result<Disk> {
     let disk = statvfs(data_dir)?;
-    Ok(disk.blocks_available().saturating_mul(disk.fragment_size()))
+    Ok(Disk {
+        size_bytes: disk.blocks().saturating_mul(disk.fragment_size()),
+        free_bytes: disk.blocks_available().saturating_mul(disk.fragment_size()),
+    })
 }
 
 #[cfg(test)]
@@ -216,8 +236,9 @@ mod tests {
     #[test]
     fn free_disk_space_is_measured_in_existing_directories() {
         let directory = tempfile::tempdir().expect("the directory can be created");
-        assert!(free_disk_bytes(directory.path()).is_ok_and(|free| free > 0));
-        let missing = free_disk_bytes(&directory.path().join("missing"));
-        assert_eq!(missing.map_err(|error| error.kind()), Err(io::ErrorKind::NotFound));
+        let disk = measure_disk(directory.path()).expect("the directory exists");
+        assert!((1..=disk.size_bytes).contains(&disk.free_bytes));
+        let missing = measure_disk(&directory.path().join("missing"));
+        assert_eq!(missing.err().map(|error| error.kind()), Some(io::ErrorKind::NotFound));
     }
 }

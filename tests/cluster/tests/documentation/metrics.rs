@@ -8,13 +8,14 @@ use serde_json::json;
 
 const INTRODUCTION: &str = "\
 This page lists the metrics that each node serves at `GET /metrics`, in the text format of \
-Prometheus. [Monitoring](../operate/monitor.md) explains which of them deserve an alarm.
+Prometheus. [Monitor a cluster](../operate/monitor.md) shows how to collect them and to get alerts.
 
 The request needs an API key with `read` for all queues (`*`). Counters begin at 0 when the node \
 starts. A histogram has no samples until it has measured a duration.";
 
 /// The heading of each section, the prefixes of its metrics, and the text above its table.
 const SECTIONS: &[(&str, &[&str], &str)] = &[
+    ("Health", &["ferry_ready", "ferry_uptime"], ""),
     (
         "Queues",
         &["ferry_queue"],
@@ -79,6 +80,10 @@ async fn output_with_all_labels() -> String {
     let cluster = SecureCluster::start(1).await;
     let secret = fs::read_to_string(cluster.folder().join("client/operator.key"));
     let client = cluster.client(1, secret.expect("the key was written").trim());
+    client
+        .put("/v1/queues/mail", json!({"max_tasks": 100, "max_bytes": 100_000}))
+        .await
+        .expect(201);
     wait::for_value("a forecast", wait::TIMEOUT, async || {
         client.enqueue("mail", json!({"payload": 1})).await;
         let lease = client.dequeue_one("mail", 60_000).await;
