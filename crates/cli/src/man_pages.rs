@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
-use clap::builder::Resettable;
 use clap::{Args, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
@@ -32,14 +31,28 @@ impl ManPages {
 
     /// Writes the pages of a command and its subcommands.
     fn write(&self, command: &Command) -> io::Result<()> {
-        let man = Man::new(command.clone().after_help(Resettable::Reset))
+        let man = Man::new(command.clone())
             .source(concat!("Ferry ", env!("CARGO_PKG_VERSION")))
             .date(r#""""#)
             .manual("Ferry Manual");
         let mut page = Vec::new();
-        man.render(&mut page)?;
-        if let Some(text) = command.get_after_help() {
-            examples(&text.to_string()).to_writer(&mut page)?;
+        man.render_title(&mut page)?;
+        man.render_name_section(&mut page)?;
+        // The synopsis of `Man` would list every option, without its value.
+        let usage = command.clone().render_usage().to_string();
+        let usage = usage.lines().map(|line| line.trim_start_matches("Usage:").trim_start());
+        verbatim("SYNOPSIS", usage).to_writer(&mut page)?;
+        man.render_description_section(&mut page)?;
+        if command.has_subcommands() {
+            man.render_subcommands_section(&mut page)?;
+        }
+        man.render_options_section(&mut page)?;
+        if let Some(text) = command.get_after_help().map(ToString::to_string) {
+            let section = match text.strip_prefix("Examples:\n") {
+                Some(examples) => verbatim("EXAMPLES", examples.lines()),
+                None => verbatim("NOTES", text.lines()),
+            };
+            section.to_writer(&mut page)?;
         }
         fs::write(self.folder.join(man.get_filename()), page)?;
         let mut shown = command.get_subcommands().filter(|command| !command.is_hide_set());
@@ -47,15 +60,11 @@ impl ManPages {
     }
 }
 
-/// Keeps the lines and columns of the text, which `man` would join into paragraphs.
-fn examples(text: &str) -> Roff {
-    let (title, text) = match text.strip_prefix("Examples:\n") {
-        Some(examples) => ("EXAMPLES", examples),
-        None => ("NOTES", text),
-    };
+/// Returns a section that keeps its lines and columns, which `man` would join into paragraphs.
+fn verbatim<'a>(title: &str, lines: impl Iterator<Item = &'a str>) -> Roff {
     let mut section = Roff::new();
     section.control("SH", [title]).control("EX", []);
-    for line in text.lines() {
+    for line in lines {
         section.text([roman(line)]);
     }
     section.control("EE", []);

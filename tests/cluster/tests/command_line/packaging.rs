@@ -36,6 +36,7 @@ fn every_command_has_a_manual_page_with_its_options_and_examples() {
     assert!(page("ferry.1").contains("ferry-api-keys(1)"));
     assert!(page("ferry-setup-renew.1").contains("--new-authority"));
     assert!(page("ferry-setup.1").contains(".SH EXAMPLES\n.EX\n  ferry setup --cluster"));
+    assert!(page("ferry-tasks-show.1").contains(".SH SYNOPSIS\n.EX\nferry tasks show [OPTIONS]"));
 
     let file = folder.join("ferry.1").display().to_string();
     let refused = ferry("", &["man-pages", &file], "");
