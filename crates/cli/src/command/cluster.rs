@@ -1,7 +1,8 @@
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use ferry_api::{AddNode, ClusterStatus, Digest, NodeRole, NodeStatus};
+use ferry_api::{AddNode, ClusterStatus, Code, Digest, NodeRole, NodeStatus};
+use ferry_client::{Client, Error};
 use ferry_types::NodeId;
 
 use crate::arguments::Global;
@@ -11,6 +12,8 @@ use crate::output::{Table, cell};
 
 /// Time limit for asking another node.
 const OTHER_NODE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Pause before the request to add a node is repeated.
+const ADD_PAUSE: Duration = Duration::from_millis(200);
 
 /// Show the cluster, add and remove nodes
 #[derive(Debug, Args)]
@@ -76,7 +79,7 @@ impl Cluster {
                 status
             }
             Action::Add { id, http, peer } => {
-                fetch(client.add_node(&AddNode { id, http, peer })).await?
+                add(&client, &AddNode { id, http, peer }, global.bulk_timeout()).await?
             }
             Action::Transfer { id } => fetch(client.transfer_leader(id)).await?,
             Action::SetTime { id } => fetch(client.set_time(id)).await?,
@@ -100,6 +103,28 @@ impl Cluster {
         };
         let nodes = status.items("nodes")?;
         global.output().show(&status, |status| text(status, &nodes))
+    }
+}
+
+/// Adds a node, which may need longer to start and to catch up than one request can take. A repeated
+/// request continues the earlier one.
+async fn add(
+    client: &Client,
+    node: &AddNode,
+    timeout: Duration,
+) -> Result<Document<ClusterStatus>, Error> {
+    let start = Instant::now();
+    loop {
+        let result = fetch(client.add_node(node)).await;
+        let is_unfinished = match &result {
+            Err(Error::Refused(problem)) => problem.code == Code::WrongState,
+            Err(Error::Unknown { .. }) => true,
+            Ok(_) | Err(_) => false,
+        };
+        if !is_unfinished || start.elapsed() + ADD_PAUSE >= timeout {
+            return result;
+        }
+        tokio::time::sleep(ADD_PAUSE).await;
     }
 }
 
