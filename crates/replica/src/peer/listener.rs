@@ -1,5 +1,5 @@
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -149,6 +149,8 @@ impl Listener {
                 time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
+            // A socket for all addresses reports those of IPv4 in the form of IPv6.
+            let from = SocketAddr::new(from.ip().to_canonical(), from.port());
             let (service, displaced) = (service.clone(), strangers.add(from.ip()));
             connections.spawn(async move {
                 let stop = service.stop.clone();
