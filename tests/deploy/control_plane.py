@@ -85,7 +85,7 @@ class Kubernetes:
         """Addresses for the next pods with these names. Such a pod waits until its one is free."""
         self.endpoints: list[str] = []
         """Addresses to which the Service sends new connections."""
-        self._engine = engine
+        self.engine = engine
         self._namespace = "default"
         self._secrets: dict[str, Document] = {}
         self._services: dict[str, Document] = {}
@@ -97,7 +97,6 @@ class Kubernetes:
         self._closed = threading.Event()
         self._proxies = {GATEWAY: Proxy(GATEWAY, lambda: self.endpoints)}
         self._thread = threading.Thread(target=self._run, daemon=True)
-        engine.share_names()
         self._thread.start()
 
     def close(self) -> None:
@@ -267,7 +266,7 @@ class Kubernetes:
         for template in self._spec()["volumeClaimTemplates"]:
             volume = template["metadata"]["name"]
             if f"{volume}-{pod}" not in self.claims:
-                self.claims[f"{volume}-{pod}"] = new_volume(self._engine)
+                self.claims[f"{volume}-{pod}"] = new_volume(self.engine)
             yield volume, self.claims[f"{volume}-{pod}"]
 
     def _start(self, pod: Pod) -> None:
@@ -282,7 +281,7 @@ class Kubernetes:
         variables = {}
         for service in self._services.values():
             variables |= links(service) if service["spec"].get("clusterIP") != "None" else {}
-        pod.start(self._engine, address, variables, self._secrets)
+        pod.start(self.engine, address, variables, self._secrets)
 
     def _selected(self, service: Document) -> dict[str, str]:
         """Returns the addresses of the pods of a Service, by their names."""
@@ -305,4 +304,4 @@ class Kubernetes:
         self._changes.append((time.monotonic(), names | {f"ferry.{domain}": [GATEWAY]}, endpoints))
         while self._changes[0][0] < time.monotonic() - LAG:
             _, names, self.endpoints = self._changes.popleft()
-            self._engine.set_names(names)
+            self.engine.set_names(names)

@@ -103,6 +103,8 @@ def operator(engine: Engine, tmp_path: Path) -> Iterator[Operator]:
 
 @contextlib.contextmanager
 def under_load(operator: Operator) -> Iterator[Load]:
+    # Otherwise the tests know no names of pods, like the machine of an operator.
+    operator.kubernetes.engine.share_names()
     with contextlib.closing(Load(ROUTES, operator.env, operator.folder)) as load:
         load.wait_for_progress()
         yield load
