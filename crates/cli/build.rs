@@ -7,7 +7,7 @@ fn main() {
     println!("cargo::rerun-if-env-changed=FERRY_COMMIT");
     let given = std::env::var("FERRY_COMMIT").ok().filter(|commit| !commit.is_empty());
     let commit = given.or_else(checked_out).unwrap_or_else(|| "unknown commit".to_owned());
-    println!("cargo::rustc-env=FERRY_COMMIT={commit}");
+    println!("cargo::rustc-env=VERSION={} ({commit})", env!("CARGO_PKG_VERSION"));
 }
 
 fn checked_out() -> Option<String> {

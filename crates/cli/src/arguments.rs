@@ -29,7 +29,6 @@ pub(crate) use values::{
     RateLimit, duration, label, millis, rate, resource, seconds, size, timestamp,
 };
 
-const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("FERRY_COMMIT"), ")");
 /// Default time limit of a single request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Default time limit of each request of a command that handles many tasks.
@@ -39,7 +38,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A replicated task queue and scheduler
 #[derive(Debug, Parser)]
-#[command(name = "ferry", version = VERSION, max_term_width = 100, after_help = EXAMPLES)]
+#[command(name = "ferry", version = env!("VERSION"), max_term_width = 100, after_help = EXAMPLES)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) global: Global,

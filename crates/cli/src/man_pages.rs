@@ -33,6 +33,7 @@ impl ManPages {
     fn write(&self, command: &Command) -> io::Result<()> {
         let man = Man::new(command.clone())
             .source(concat!("Ferry ", env!("CARGO_PKG_VERSION")))
+            // No date. Without the quotes, the next fields of the title would move up.
             .date(r#""""#)
             .manual("Ferry Manual");
         let mut page = Vec::new();
