@@ -29,10 +29,10 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: worker
-          # Sleeps for the seconds in the payload. Replace the image and the words after `--`.
-          image: ferry
+          # Takes a second for each task. Replace the image and the words after `--`.
+          image: registry.example.com/ferry:1
           imagePullPolicy: IfNotPresent
-          command: [ferry, work, mail, --slots, "10", --timeout, 5m, --, xargs, sleep]
+          command: [ferry, work, mail, --slots, "10", --timeout, 5m, --, sleep, "1"]
           env:
             - { name: FERRY_SERVER, value: "https://ferry.ferry.svc:7101" }
             - { name: FERRY_AUTHORITY, value: /etc/ferry/authority.pem }

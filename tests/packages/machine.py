@@ -20,10 +20,10 @@ def until(what: str, is_true: Callable[[], object]) -> None:
         time.sleep(0.05)
 
 
-def commands(page: str, heading: str) -> str:
-    """Returns the first block of shell commands under a heading of the manual."""
+def commands(page: str, heading: str, language: str = "sh") -> str:
+    """Returns the first block in a language under a heading of the manual."""
     text = (REPOSITORY / "docs/operate" / page).read_text()
-    found = re.search(rf"(?s)# {heading}\n.*?```sh\n(.*?)```", text)
+    found = re.search(rf"(?s)# {heading}\n.*?```{language}\n(.*?)```", text)
     assert found, heading
     return found[1]
 

@@ -52,7 +52,7 @@ def wait_for_node(machine):
 
 def back_up_with_the_timer(machine):
     machine.run(CLIENT + commands("recovery.md", "Every hour"))
-    assert "mail" in machine.run("ferry inspect /var/lib/ferry-backup/*.ferry")
+    assert "mail" in machine.run("ferry inspect /var/lib/private/ferry-backup/*.ferry")
     assert machine.run("systemctl is-active ferry-backup.timer") == "active"
 
 
@@ -82,15 +82,30 @@ def test_the_wheels_give_a_cluster_and_the_fixture(machine, packages, capsys):
     # The environment is not activated, so `ferry` is not on the PATH.
     assert "1 passed" in machine.run("venv/bin/pytest test_double.py")
 
+    machine.run("venv/bin/pip install --no-index -f . --target /lib2 'ferry-queue[server]' pytest")
+    assert "1 passed" in machine.run("PYTHONPATH=/lib2 python3 -m pytest test_double.py")
 
-def test_the_tarball_gives_a_cluster_and_backups(machine):
+
+def test_the_tarball_gives_a_cluster_with_backups_and_a_disk_of_its_own(machine):
     install(machine, "Tarball")
     start_cluster(machine)
     finish_a_task(machine, CLIENT)
     back_up_with_the_timer(machine)
-    # This machine has no database of time zones.
-    machine.run("rm -rf /usr/share/zoneinfo && systemctl restart ferry")
+
+    # The data moves to another disk, which is missing for more starts than systemd allows by default.
+    drop_in = machine.root / "etc/systemd/system/ferry.service.d/override.conf"
+    drop_in.parent.mkdir()
+    drop_in.write_text(commands("deploy.md", "The service", "ini") + "RestartSec=100ms\n")
+    machine.run("""
+        systemctl stop ferry && systemctl daemon-reload
+        sed -i s,/var/lib/ferry,/srv/ferry, /etc/ferry/ferry.toml
+        systemctl start --no-block ferry""")
+    restarts = "systemctl show --property NRestarts --value ferry"
+    until("ten starts", lambda: int(machine.run(restarts)) >= 10)
+    machine.run("rm -rf /usr/share/zoneinfo && chown -R root: /var/lib/ferry")
+    machine.run("mv /var/lib/ferry /srv")
     wait_for_node(machine)
+    # The binary has its own time zones.
     schedule = "ferry schedules put daily --queue mail --cron @daily --timezone Europe/Berlin 1"
     machine.run(f"{CLIENT}{schedule} --server https://one:7101")
 

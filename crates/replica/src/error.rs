@@ -151,8 +151,9 @@ pub enum StartError {
     /// The id of this node was used with another disk.
     #[error(
         "node {by} has seen node {id} with another disk, and a node must not return without its data; \
-         remove node {id} from the cluster and add this one with a new id and an empty data \
-         directory, as docs/operate/cluster.md and docs/operate/kubernetes.md describe"
+         check that its disk is mounted; if the data is lost, remove node {id} from the cluster and \
+         add this one with a new id and an empty data directory, as docs/operate/cluster.md and \
+         docs/operate/kubernetes.md describe"
     )]
     UsedId {
         /// This node.

@@ -41,10 +41,13 @@ def _find_program() -> str:
 def _packaged_program() -> str | None:
     """An environment is not on the PATH unless it is activated, as in many editors."""
     try:
-        files = importlib.metadata.files("ferry-queue-server") or []
+        package = importlib.metadata.distribution("ferry-queue-server")
     except importlib.metadata.PackageNotFoundError:
         return None
-    return next((shutil.which(str(file.locate())) for file in files if file.name == "ferry"), None)
+    # `pip install --target` puts the program into bin, but records another path.
+    paths = ["bin/ferry", *(file for file in package.files or [] if file.name == "ferry")]
+    programs = (shutil.which(str(package.locate_file(path))) for path in paths)
+    return next(filter(None, programs), None)
 
 
 class Node:
