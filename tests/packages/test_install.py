@@ -92,7 +92,7 @@ def test_the_tarball_gives_a_cluster_with_backups_and_a_disk_of_its_own(machine)
     finish_a_task(machine, CLIENT)
     back_up_with_the_timer(machine)
 
-    # The data moves to another disk, which is missing for more starts than systemd allows by default.
+    # The data moves to a disk that is missing for more starts than systemd allows by default.
     drop_in = machine.root / "etc/systemd/system/ferry.service.d/override.conf"
     drop_in.parent.mkdir()
     drop_in.write_text(commands("deploy.md", "The service", "ini") + "RestartSec=100ms\n")
