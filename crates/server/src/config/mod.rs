@@ -3,12 +3,13 @@
 mod keys;
 mod protection;
 mod source;
+mod value;
 
 pub use keys::{ConfigKey, Fallback, KEYS, Kind};
 pub use protection::Protection;
 pub(crate) use protection::{Digest, operator_keys_in};
 pub use source::{ConfigProblem, ConfigProblems, ConfigSource};
-pub(crate) use source::{is_address, is_url};
+pub(crate) use value::{is_address, is_url};
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use ferry_replica::{Bootstrap, LogOptions, RejectedEntry, ReplicaOptions, StateO
 use ferry_tls::Certificates;
 use ferry_types::{ClusterId, NodeAddress, NodeId};
 
-use self::source::{Value, Values, host_names};
+use self::source::Values;
+use self::value::{Value, host_names};
 
 /// Interval at which the nodes compare their states. Each check reads the whole state from disk.
 const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
