@@ -45,7 +45,7 @@ def _packaged_program() -> str | None:
     except importlib.metadata.PackageNotFoundError:
         return None
     # `pip install --target` puts the program into bin, but records another path.
-    paths = ["bin/ferry", *(file for file in package.files or [] if file.name == "ferry")]
+    paths = ["bin/ferry", *(str(file) for file in package.files or [] if file.name == "ferry")]
     programs = (shutil.which(str(package.locate_file(path))) for path in paths)
     return next(filter(None, programs), None)
 
