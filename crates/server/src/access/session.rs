@@ -76,7 +76,7 @@ mod tests {
         let open = |session: &str, now| secret_of_session(&keys, session, now);
         assert_eq!(open(&session, now).as_deref(), Some("secret"));
         assert_eq!(open(&session, now + SESSION_TIME), None);
-        let changed = if session.ends_with('A') { 'B' } else { 'A' };
+        let changed = if session.starts_with('A') { 'B' } else { 'A' };
         assert_eq!(open(&format!("{changed}{}", &session[1..]), now), None);
         assert_eq!(open("", now), None);
 
