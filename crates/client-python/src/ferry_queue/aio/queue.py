@@ -191,7 +191,7 @@ class DistributedQueue:
 
     def _enqueue(self, item: Any) -> Operation[None]:
         with raising_queue_full():
-            yield Request.write("POST", "queues", self.name, "tasks", body=encode_payload(item))
+            yield Request.enqueue(self.name, encode_payload(item))
 
     def _enqueue_many(self, items: Iterable[Any]) -> Operation[None]:
         """Encodes all items at once, so that none is added if one of them is not JSON."""

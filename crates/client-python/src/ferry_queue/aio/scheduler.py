@@ -21,6 +21,7 @@ from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.task import Task, TaskOptions
 from ferry_queue.aio.worker import Worker, cancel_all
 from ferry_queue.running.threads import ThreadRunner
+from ferry_queue.transport.attempt import Request
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -138,7 +139,7 @@ class DistributedTaskScheduler:
         fields = (options or TaskOptions()).fields()
         payload = Arguments(args, kwargs, retry).payload()
         body = {"type": name, "payload": payload, **fields}
-        answer = await self._client.write("POST", "queues", self.queue, "tasks", body=body)
+        answer = await self._client.send(Request.enqueue(self.queue, body))
         task = Task(self._client, answer.document["id"], retry)
         task = self._feed.watch(task, answer.document["index"])
         self._tasks.add(task)

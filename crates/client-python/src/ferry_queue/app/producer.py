@@ -69,8 +69,8 @@ class Producer:
     def enqueue(self, step: Step[Any]) -> Operation[str]:
         """Enqueues a step that waits for no other, and returns the id of its task."""
         task = step.task
-        request = Request.write("POST", "queues", task.queue, "tasks", body=step.encode())
-        request.key = task.settings.get("idempotency_key") or request.key
+        request = Request.enqueue(task.queue, step.encode())
+        request.use_key(task.settings.get("idempotency_key"))
         with tracing.sending(task.name, task.queue) as request.headers:
             task_id: str = (yield request).document["id"]
         return task_id
@@ -86,7 +86,7 @@ class Producer:
         head = encode({"name": plan.name, "keep_results": True, "wait_for_retry": True})
         body = b'%s,"tasks":[%s]}' % (head[:-1], b",".join(plan.tasks()))
         request = Request.write("POST", "workflows", body=body)
-        request.key = plan.idempotency_key or request.key
+        request.use_key(plan.idempotency_key)
         with tracing.sending(plan.name, plan.steps[0].task.queue) as request.headers:
             document = (yield request).document
         return document["id"], [document["tasks"][position]["id"] for position in plan.last]

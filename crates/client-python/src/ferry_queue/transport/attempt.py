@@ -59,6 +59,10 @@ class Request:
     # Time by which the node may delay its answer, in seconds.
     wait: float = 0.0
     headers: dict[str, str] = field(default_factory=dict)
+    # True if the caller needs no payload in the answer to an enqueue.
+    is_minimal: bool = False
+    # True while nobody else knows the key: it is not the caller's, and has never been sent.
+    may_change_key: bool = False
 
     @classmethod
     def read(cls, *path: str, query: dict[str, Any] | None = None, wait: int = 0) -> Request:
@@ -70,7 +74,19 @@ class Request:
     def write(cls, method: str, *path: str, body: Any = None, wait: float = 0.0) -> Request:
         """Returns a request with a new idempotency key. `body` may be JSON in bytes."""
         content = b"" if body is None else body if isinstance(body, bytes) else encode(body)
-        return cls(method, api_path(path), content, next(keys), wait)
+        return cls(method, api_path(path), content, next(keys), wait, may_change_key=True)
+
+    @classmethod
+    def enqueue(cls, queue: str, body: Any) -> Request:
+        """Returns a write of one task or a batch. Its answer may lack the payloads."""
+        request = cls.write("POST", "queues", queue, "tasks", body=body)
+        request.is_minimal = True
+        return request
+
+    def use_key(self, key: str | None) -> None:
+        """Gives a write its final idempotency key. Does nothing without one."""
+        if key:
+            self.key, self.may_change_key = key, False
 
 
 def new_keys() -> Iterator[str]:

@@ -20,7 +20,7 @@ def enqueue_all(
     ids: list[str] = []
     for queue, batch in batches(tasks):
         body = b'{"tasks":[%s]}' % b",".join(batch)
-        request = Request.write("POST", "queues", queue, "tasks", body=body)
+        request = Request.enqueue(queue, body)
         request.headers = headers
         try:
             answer = yield request

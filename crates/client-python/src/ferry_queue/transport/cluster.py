@@ -105,6 +105,8 @@ class Cluster:
             headers["authorization"] = f"Bearer {self.api_key.secret}"
         if request.key is not None:
             headers["idempotency-key"] = request.key
+        if request.is_minimal:
+            headers["prefer"] = "return=minimal"
         if request.content:
             headers["content-type"] = "application/json"
         return self.endpoints[url].message(request.method, request.path, headers, request.content)
@@ -212,5 +214,7 @@ class Retries:
         raise ClusterUnavailable(cause + hint * servers.are_default) from None
 
     def _stay(self) -> None:
-        if self._index != self._first:
+        # Only the first of several concurrent requests fails over, so that one search follows.
+        servers = self._cluster.servers
+        if self._index % len(servers.urls) != self._first == servers.preferred:
             self._cluster.fail_over(self._index)
