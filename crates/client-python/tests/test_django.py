@@ -213,6 +213,15 @@ def backend_with(**params) -> dict:
     return {"default": {"BACKEND": f"{APP}.FerryBackend", **params}}
 
 
+def test_enqueues_go_to_the_leader(tasks, framework, cluster):
+    leader = cluster.url(cluster.get("/v1/cluster")["leader"])
+    options = {"servers": sorted(cluster.servers, key=leader.__eq__)}
+    with override_settings(TASKS=backend_with(OPTIONS=options)):
+        servers = framework.task_backends["default"].configuration.app._producer.cluster.servers
+        tasks.echo.enqueue()
+        wait_until(lambda: servers.url(servers.preferred) == leader, "the leader is found")
+
+
 @pytest.mark.parametrize(
     ("params", "code", "text"),
     [
