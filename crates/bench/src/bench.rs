@@ -5,7 +5,9 @@ use serde::Serialize;
 
 use crate::payloads::random_number;
 use crate::scenario::{backlog, failover, mixed, throughput};
-use crate::{Failover, Listener, Measurement, Plan, RequestError, Scenario, Target};
+use crate::{
+    Failover, Listener, Measurement, Options, Plan, RequestError, Scenario, Target, ThreadCost,
+};
 
 /// Runs scenarios against a target, in temporary queues.
 pub struct Bench<T: Target> {
@@ -22,6 +24,22 @@ pub enum Outcome {
     Measured(Vec<Measurement>),
     /// Downtime and lost tasks after the leader was killed.
     Failover(Failover),
+}
+
+/// The outcome of a scenario, and further results.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Findings {
+    pub outcome: Outcome,
+    /// Threads of the leader, busiest first. Empty unless the same local node led throughout.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub leader_threads: Vec<ThreadCost>,
+}
+
+impl From<Outcome> for Findings {
+    fn from(outcome: Outcome) -> Self {
+        Self { outcome, leader_threads: Vec::new() }
+    }
 }
 
 impl<T: Target> Bench<T> {
@@ -41,10 +59,24 @@ impl<T: Target> Bench<T> {
         plan: &Plan,
         listener: Listener<'_>,
     ) -> Result<Outcome, RequestError> {
-        let outcome = Box::pin(self.run_scenario(scenario, plan, listener)).await;
+        let findings = self.measure(scenario, plan, &Options::default(), listener).await;
         let deleted = self.delete_queues().await;
-        let outcome = outcome?;
+        let outcome = findings?.outcome;
         deleted.map(|()| outcome)
+    }
+
+    /// Runs a scenario, but leaves its queues until [`delete_queues`](Self::delete_queues) is called.
+    ///
+    /// # Errors
+    /// If the scenario could not be run.
+    pub async fn measure(
+        &self,
+        scenario: Scenario,
+        plan: &Plan,
+        options: &Options,
+        listener: Listener<'_>,
+    ) -> Result<Findings, RequestError> {
+        Box::pin(self.run_scenario(scenario, plan, options, listener)).await
     }
 
     /// Deletes all remaining queues. [`run`](Self::run) does this itself unless it is interrupted.
@@ -64,19 +96,21 @@ impl<T: Target> Bench<T> {
         &self,
         scenario: Scenario,
         plan: &Plan,
+        options: &Options,
         listener: Listener<'_>,
-    ) -> Result<Outcome, RequestError> {
-        let measurements = match scenario {
-            Scenario::Enqueue => throughput::enqueue(self, plan, listener).await,
-            Scenario::Batch => throughput::batch(self, plan, listener).await,
+    ) -> Result<Findings, RequestError> {
+        match scenario {
+            Scenario::Enqueue => throughput::enqueue(self, plan, options, listener).await,
+            Scenario::Batch => throughput::batch(self, plan, options, listener).await,
             Scenario::Drain => throughput::drain(self, plan, listener).await,
-            Scenario::Mixed | Scenario::Pauses => mixed::run(self, scenario, plan, listener).await,
-            Scenario::Backlog => backlog::run(self, plan, listener).await,
-            Scenario::Failover => {
-                return failover::run(self, plan, listener).await.map(Outcome::Failover);
+            Scenario::Mixed | Scenario::Pauses => {
+                mixed::run(self, scenario, plan, options, listener).await
             }
-        };
-        measurements.map(Outcome::Measured)
+            Scenario::Backlog => backlog::run(self, plan, options, listener).await,
+            Scenario::Failover => {
+                Ok(Outcome::Failover(failover::run(self, plan, listener).await?).into())
+            }
+        }
     }
 
     pub(crate) fn target(&self) -> &Arc<T> {

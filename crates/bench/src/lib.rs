@@ -18,18 +18,20 @@ mod recorder;
 mod scenario;
 mod target;
 mod task_source;
+mod threads;
 mod usage;
 
-pub use bench::{Bench, Outcome};
+pub use bench::{Bench, Findings, Outcome};
 pub use ferry::{Ferry, FerryProducer, FerryWorker, SharedClient, Transport, Workload};
 pub use latencies::Percentiles;
 pub use measurement::{CurvePoint, Failover, FailoverRound, Measurement};
 pub use pauses::{NodeActivity, Pause};
-pub use plan::{Listener, Plan, Progress};
+pub use plan::{Listener, Options, Plan, Progress};
 pub use plot::{Canvas, plot};
 pub use scenario::Scenario;
 pub use target::{Producer, RequestError, Target, Worker};
 pub use task_source::TaskSource;
+pub use threads::ThreadCost;
 pub use usage::{ServerCost, Usage};
 
 pub(crate) use latencies::Latencies;

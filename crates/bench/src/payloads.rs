@@ -32,6 +32,11 @@ impl Payloads {
         Self { pool: text.collect(), bytes, used: AtomicUsize::new(0) }
     }
 
+    /// Returns the size of each payload.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn next(&self) -> Bytes {
         let start = self.used.fetch_add(1, Ordering::Relaxed).wrapping_mul(STRIDE) % POOL_BYTES;
         self.pool.slice(start..start + self.bytes)

@@ -37,6 +37,19 @@ impl Default for Plan {
     }
 }
 
+/// Optional steps and limits of a scenario. By default, there are none.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Number of tasks after which the scenarios enqueue and batch end early.
+    pub tasks_max: Option<u64>,
+    /// Number of tasks that pass through the queue immediately before the mixed scenario. All are
+    /// enqueued first, and then drained as fast as possible.
+    pub drained_before: u64,
+    /// Time for which local nodes must be idle after the backlog scenario has filled its queue.
+    pub idle_after_filling: Duration,
+}
+
 /// Current phase of a scenario, with its progress.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Progress {

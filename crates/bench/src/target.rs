@@ -38,6 +38,11 @@ pub trait Target: Send + Sync + 'static {
     /// Returns the process ids of the nodes, or an empty list if they do not run on this machine.
     fn processes(&self) -> impl Future<Output = Vec<u32>> + Send;
 
+    /// Returns the process id of the node that leads all queues, if it runs on this machine.
+    fn leader_process(&self) -> impl Future<Output = Option<u32>> + Send {
+        async { None }
+    }
+
     /// Returns recent work of the nodes that can delay requests, if the system reports it.
     fn activities(&self) -> impl Future<Output = Result<Vec<NodeActivity>, RequestError>> + Send {
         async { Ok(Vec::new()) }

@@ -1,11 +1,14 @@
 use std::fs;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
 /// Unit of CPU times in `/proc`. Linux uses 100 ticks per second on all supported architectures.
 const CLOCK_TICKS_PER_SECOND: u64 = 100;
+/// Idle processes write less than this to disk per second, and use less than a tenth of a core.
+const IDLE_DISK_BYTES: f64 = 65_536.0;
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Total resource usage of several processes on this machine since they started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,6 +57,34 @@ impl Usage {
         Self::of(&[std::process::id()])
     }
 
+    /// Waits until the processes have been idle for `period`, and thus have finished their background
+    /// work. Returns false if they have not after `timeout`. Unreadable processes count as idle.
+    pub async fn wait_until_idle(processes: &[u32], period: Duration, timeout: Duration) -> bool {
+        let started = Instant::now();
+        let mut idle_since = started;
+        let mut before = Self::of(processes);
+        while idle_since.elapsed() < period {
+            if started.elapsed() > timeout {
+                return false;
+            }
+            tokio::time::sleep(IDLE_POLL_INTERVAL).await;
+            let now = Self::of(processes);
+            let is_busy =
+                |(now, before): (Self, Self)| now.is_busy_since(&before, IDLE_POLL_INTERVAL);
+            if now.zip(before).is_some_and(is_busy) {
+                idle_since = Instant::now();
+            }
+            before = now;
+        }
+        true
+    }
+
+    fn is_busy_since(&self, before: &Self, time: Duration) -> bool {
+        let written = self.disk_bytes.unwrap_or(0).saturating_sub(before.disk_bytes.unwrap_or(0));
+        self.cpu.saturating_sub(before.cpu) >= time / 10
+            || written as f64 >= IDLE_DISK_BYTES * time.as_secs_f64()
+    }
+
     fn of_one(process: u32) -> io::Result<Self> {
         let folder = format!("/proc/{process}");
         let stat = fs::read_to_string(format!("{folder}/stat"))?;
@@ -99,7 +130,7 @@ impl Usage {
 }
 
 /// Returns the sum of user and system time from `/proc/PID/stat`.
-fn cpu_time(stat: &str) -> Option<Duration> {
+pub(crate) fn cpu_time(stat: &str) -> Option<Duration> {
     // The second field is the name in parentheses, which can contain spaces and parentheses.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace().skip(11);
@@ -131,6 +162,17 @@ mod tests {
         assert!(own.resident_bytes > 100_000, "{own:?}");
         assert_eq!(Usage::of(&[]), None);
         assert_eq!(Usage::of(&[u32::MAX]), None);
+    }
+
+    #[test]
+    fn processes_are_busy_if_they_compute_or_write() {
+        let is_busy = |cpu_ms, disk_bytes| {
+            let cpu = Duration::from_millis(cpu_ms);
+            let usage = Usage { cpu, disk_bytes, ..Usage::default() };
+            usage.is_busy_since(&Usage::default(), Duration::from_secs(1))
+        };
+        assert!(!is_busy(90, Some(4_096)) && !is_busy(0, None));
+        assert!(is_busy(110, None) && is_busy(0, Some(1 << 20)));
     }
 
     #[test]

@@ -78,6 +78,26 @@ impl Ferry {
         Ok(Self { dev_cluster: Some(cluster), ..ferry })
     }
 
+    /// Waits until the format level is the highest that all nodes allow. A new cluster reaches it
+    /// shortly after its first election, and lacks some features until then.
+    ///
+    /// # Errors
+    /// If the level does not rise in time.
+    pub async fn wait_for_format_level(&self) -> Result<(), RequestError> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let status = self.status_with_leader().await?;
+            let highest = status.nodes.iter().filter_map(|node| node.format_level_max).min();
+            if status.format_level >= highest {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(RequestError::new("the format level did not rise"));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Returns the cluster's status and the node that reported it.
     async fn status(&self) -> Result<(ClusterStatus, &Server), RequestError> {
         let mut last_error = RequestError::new("no server URL is given");
@@ -195,6 +215,12 @@ impl Target for Ferry {
         };
         let are_local = pids.len() == status.nodes.len() && pids.iter().all(is_ferry);
         if are_local { pids.into_iter().collect() } else { Vec::new() }
+    }
+
+    async fn leader_process(&self) -> Option<u32> {
+        let (status, _) = self.status().await.ok()?;
+        let pid = status.nodes.iter().find(|node| Some(node.id) == status.leader)?.pid?;
+        self.processes().await.contains(&pid).then_some(pid)
     }
 
     async fn activities(&self) -> Result<Vec<NodeActivity>, RequestError> {

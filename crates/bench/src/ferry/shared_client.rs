@@ -79,6 +79,10 @@ impl Target for SharedClient {
         self.cluster.processes().await
     }
 
+    async fn leader_process(&self) -> Option<u32> {
+        self.cluster.leader_process().await
+    }
+
     async fn activities(&self) -> Result<Vec<NodeActivity>, RequestError> {
         self.cluster.activities().await
     }

@@ -6,28 +6,33 @@ use tokio::task::JoinSet;
 use super::load::{self, reconnected};
 use super::measure::{TaskBounds, measure};
 use crate::{
-    Bench, Listener, Measurement, Payloads, Plan, Producer, Recorder, RequestError, Target, Usage,
-    Worker,
+    Bench, Findings, Listener, Options, Payloads, Plan, Producer, Recorder, RequestError, Target,
+    Usage, Worker,
 };
 
 /// Minimum number of waiting tasks for measuring memory. The memory of fewer tasks is smaller than
 /// the normal fluctuation.
 const MEMORY_TASKS_MIN: u64 = 50_000;
 const DEQUEUE_WAIT: Duration = Duration::from_millis(100);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Runs clients that alternate between enqueuing and dequeuing a task, so that the number of
 /// waiting tasks hardly changes. The measured resource usage covers the whole life of a task.
 pub(crate) async fn run<T: Target>(
     bench: &Bench<T>,
     plan: &Plan,
+    options: &Options,
     listener: Listener<'_>,
-) -> Result<Vec<Measurement>, RequestError> {
+) -> Result<Findings, RequestError> {
     let plan = &Plan { batch: 1, ..*plan };
     let (target, queue) = (bench.target(), bench.create_queue().await?);
     let payloads = Arc::new(Payloads::new(plan.payload_bytes));
     let processes = target.processes().await;
     let empty = Usage::of(&processes);
     load::fill_queue(target, &queue, plan.waiting, &payloads, listener).await?;
+    if !Usage::wait_until_idle(&processes, options.idle_after_filling, IDLE_TIMEOUT).await {
+        return Err(RequestError::new("the nodes did not become idle after the queue was filled"));
+    }
     let full = Usage::of(&processes);
 
     let (enqueues, drains) = (Arc::new(Recorder::default()), Arc::new(Recorder::default()));
@@ -39,7 +44,7 @@ pub(crate) async fn run<T: Target>(
         loops.spawn(client.run(payloads.clone(), enqueues.clone(), drains.clone()));
     }
     let recorders = [("backlog enqueue", enqueues), ("backlog drain", drains)];
-    let mut measurements =
+    let mut measured =
         measure(target, &recorders, plan, loops, TaskBounds::default(), listener).await?;
 
     let usage = empty.zip(full).filter(|_| plan.waiting >= MEMORY_TASKS_MIN);
@@ -49,11 +54,11 @@ pub(crate) async fn run<T: Target>(
         let growth = growth.filter(|&growth| growth > 0)?;
         Some(growth as f64 / plan.waiting as f64 / processes.len() as f64)
     });
-    for measurement in &mut measurements {
+    for measurement in &mut measured.measurements {
         measurement.waiting = Some(plan.waiting);
         measurement.resident_bytes_per_waiting_task_and_node = memory;
     }
-    Ok(measurements)
+    Ok(measured.into())
 }
 
 struct Client<T: Target> {

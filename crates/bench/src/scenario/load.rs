@@ -19,9 +19,15 @@ const DEQUEUE_WAIT: Duration = Duration::from_millis(100);
 /// Number of producers that fill a queue, and number of tasks per request.
 const FILL_PRODUCERS: usize = 4;
 const FILL_BATCH: usize = 500;
+/// Bytes of payloads per request that fills a queue, unless a single one is larger.
+const FILL_BYTES_MAX: usize = 1 << 20;
 const FILL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause after a queue was filled, in which the nodes can finish background writes.
 const FILL_PAUSE: Duration = Duration::from_secs(1);
+
+/// Number of workers that empty a queue before a measurement, and number of tasks per request.
+const EMPTY_WORKERS: usize = 16;
+const EMPTY_BATCH: usize = 100;
 
 /// Starts `count` loops. Each enqueues one task at a time.
 pub(super) async fn enqueue_single<T: Target>(
@@ -153,7 +159,8 @@ pub(super) async fn fill_queue<T: Target>(
     listener: Listener<'_>,
 ) -> Result<(), RequestError> {
     let recorder = Arc::new(Recorder::default());
-    let source = TaskSource::new(payloads.clone(), FILL_BATCH, Some(tasks), recorder.clone());
+    let batch = fill_batch(payloads.bytes());
+    let source = TaskSource::new(payloads.clone(), batch, Some(tasks), recorder.clone());
     let mut loops = enqueue_all(target, queue, FILL_PRODUCERS, &source).await?;
     loop {
         if recorder.has_errors() {
@@ -174,4 +181,46 @@ pub(super) async fn fill_queue<T: Target>(
     }
     sleep(FILL_PAUSE).await;
     Ok(())
+}
+
+fn fill_batch(payload_bytes: usize) -> usize {
+    (FILL_BYTES_MAX / payload_bytes.max(1)).clamp(1, FILL_BATCH)
+}
+
+/// Dequeues and completes all `tasks` tasks of a queue before a measurement.
+///
+/// # Errors
+/// If any request failed: tasks may then be left.
+pub(super) async fn empty_queue<T: Target>(
+    target: &Arc<T>,
+    queue: &str,
+    tasks: u64,
+) -> Result<(), RequestError> {
+    let recorder = Arc::new(Recorder::default());
+    let mut loops = JoinSet::new();
+    for mut worker in workers(target, queue, EMPTY_WORKERS, EMPTY_BATCH).await? {
+        let recorder = recorder.clone();
+        loops.spawn(async move {
+            // An empty response does not end the loop, because a busy system may send one.
+            while recorder.tasks_done() < tasks {
+                recorder.done(Duration::ZERO, worker.dequeue(DEQUEUE_WAIT, &mut |_| {}).await?);
+            }
+            worker.close().await
+        });
+    }
+    while let Some(ended) = loops.join_next().await {
+        let ended = ended.map_err(RequestError::new)?;
+        ended.map_err(|error| RequestError::new(format!("cannot empty the queue: {error}")))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_payloads_fill_a_queue_in_smaller_batches() {
+        assert_eq!([0, 256, 16 << 10, 2 << 20].map(fill_batch), [500, 500, 64, 1]);
+    }
 }

@@ -8,7 +8,7 @@ use super::load::{self, reconnected};
 use super::measure::{TaskBounds, measure};
 use super::pacer::Pacer;
 use crate::{
-    Bench, Listener, Measurement, Payloads, Plan, Producer, Recorder, RequestError, Scenario,
+    Bench, Findings, Listener, Options, Payloads, Plan, Producer, Recorder, RequestError, Scenario,
     Target, Worker,
 };
 
@@ -20,13 +20,18 @@ pub(crate) async fn run<T: Target>(
     bench: &Bench<T>,
     scenario: Scenario,
     plan: &Plan,
+    options: &Options,
     listener: Listener<'_>,
-) -> Result<Vec<Measurement>, RequestError> {
+) -> Result<Findings, RequestError> {
     let payload_bytes = plan.payload_bytes.max(TIMESTAMP_DIGITS);
     let plan = &Plan { payload_bytes, ..*plan };
     let (target, queue) = (bench.target(), bench.create_queue().await?);
     let recorder = Arc::new(Recorder::default());
     let payloads = Arc::new(Payloads::new(payload_bytes));
+    if options.drained_before > 0 {
+        load::fill_queue(target, &queue, options.drained_before, &payloads, listener).await?;
+        load::empty_queue(target, &queue, options.drained_before).await?;
+    }
     let mut loops = JoinSet::new();
     let load = Load { target: target.clone(), queue: queue.clone(), recorder: recorder.clone() };
     for worker in load::workers(target, &queue, plan.concurrency, plan.batch).await? {
@@ -45,9 +50,9 @@ pub(crate) async fn run<T: Target>(
     let mut measured =
         measure(target, &recorders, plan, loops, TaskBounds::default(), listener).await?;
     if scenario == Scenario::Pauses {
-        measured[0].pauses = recorder.snapshot().pauses(&target.activities().await?);
+        measured.measurements[0].pauses = recorder.snapshot().pauses(&target.activities().await?);
     }
-    Ok(measured)
+    Ok(measured.into())
 }
 
 struct Load<T> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use ferry_bench::{
-    Bench as Runner, Ferry, Plan, Progress, RequestError, Scenario, SharedClient, Target,
+    Bench as Runner, Ferry, Options, Plan, Progress, RequestError, Scenario, SharedClient, Target,
     Transport, Workload,
 };
 use ferry_client::Client;
@@ -174,7 +174,7 @@ impl Bench {
             global.output().show(&report, Report::text)?;
         }
         if let (Some(path), Some(mut file)) = (&self.plot, plot) {
-            let written = file.write_all(ferry_bench::plot(&report.measurements).as_bytes());
+            let written = file.write_all(ferry_bench::plot(&report.measurements()).as_bytes());
             written.map_err(|error| cannot_write(path, &error))?;
         }
         outcome.and_then(|()| report.check().map_err(Failure::new))
@@ -202,7 +202,9 @@ impl Bench {
             for plan in self.plans(run) {
                 let bar = RunProgress::new(run.to_string(), plan.duration);
                 let show = |progress| bar.show(progress);
-                report.add(bench.run(run.scenario, &plan, &show).await.map_err(failed)?);
+                let findings = bench.measure(run.scenario, &plan, &Options::default(), &show).await;
+                report.add(findings.map_err(failed)?);
+                bench.delete_queues().await.map_err(failed)?;
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-use ferry_bench::{Failover, Measurement, Outcome, Pause, Percentiles};
+use ferry_bench::{Failover, Findings, Measurement, Outcome, Pause, Percentiles, ThreadCost};
 use serde::Serialize;
 
 use crate::output::{Table, cell};
@@ -10,9 +10,19 @@ pub(super) struct Report {
     /// Number of processors of this machine.
     processors: usize,
     http2: bool,
-    pub(super) measurements: Vec<Measurement>,
+    #[serde(rename = "measurements")]
+    rows: Vec<Row>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     failovers: Vec<Failover>,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    #[serde(flatten)]
+    measurement: Measurement,
+    /// Busiest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    leader_threads: Vec<ThreadCost>,
 }
 
 impl Report {
@@ -25,21 +35,27 @@ impl Report {
         }
     }
 
-    pub(super) fn add(&mut self, outcome: Outcome) {
-        match outcome {
-            Outcome::Measured(measurements) => self.measurements.extend(measurements),
+    pub(super) fn add(&mut self, findings: Findings) {
+        let row =
+            |measurement| Row { measurement, leader_threads: findings.leader_threads.clone() };
+        match findings.outcome {
+            Outcome::Measured(measurements) => self.rows.extend(measurements.into_iter().map(row)),
             Outcome::Failover(failover) => self.failovers.push(failover),
         }
     }
 
+    pub(super) fn measurements(&self) -> Vec<Measurement> {
+        self.rows.iter().map(|row| row.measurement.clone()).collect()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.measurements.is_empty() && self.failovers.is_empty()
+        self.rows.is_empty() && self.failovers.is_empty()
     }
 
     /// Returns an error message if requests failed, or tasks were lost or delivered more than once.
     pub(super) fn check(&self) -> Result<(), String> {
         let counts = [
-            ("failed requests", self.measurements.iter().map(|run| run.errors).sum::<u64>()),
+            ("failed requests", self.rows.iter().map(|row| row.measurement.errors).sum::<u64>()),
             ("lost tasks", self.failovers.iter().map(|run| run.missing).sum()),
             ("duplicated tasks", self.failovers.iter().map(|run| run.duplicated).sum()),
         ];
@@ -49,18 +65,18 @@ impl Report {
     }
 
     pub(super) fn text(&self) -> String {
-        let samples = self.measurements.iter().flat_map(|run| {
+        let measurements = self.measurements();
+        let samples = measurements.iter().flat_map(|run| {
             run.error_samples.iter().map(move |error| format!("{} failed: {error}\n", run.scenario))
         });
         let mut parts = vec![
-            performance_table(&self.measurements),
-            usage_table(&self.measurements),
+            performance_table(&measurements),
+            usage_table(&measurements),
+            thread_table(&self.rows),
             failover_table(&self.failovers),
             samples.collect(),
         ];
-        parts.extend(
-            self.measurements.iter().filter_map(|run| run.pauses.as_deref()).map(pause_table),
-        );
+        parts.extend(measurements.iter().filter_map(|run| run.pauses.as_deref()).map(pause_table));
         parts.retain(|part| !part.is_empty());
         parts.join("\n")
     }
@@ -68,7 +84,7 @@ impl Report {
 
 const RUN_HEADINGS: [&str; 4] = ["SCENARIO", "CLIENTS", "BATCH", "WAITING"];
 
-/// Returns the cells that identify a run in both tables.
+/// Returns the cells that identify a run in each table.
 fn run_cells(measurement: &Measurement) -> Vec<String> {
     let Measurement { scenario, concurrency, batch, waiting, .. } = measurement;
     vec![scenario.clone(), concurrency.to_string(), batch.to_string(), cell(*waiting)]
@@ -119,6 +135,23 @@ fn usage_table(measurements: &[Measurement]) -> String {
             cell(disk.map(|bytes| format!("{bytes:.0}"))),
             cell(server.map(|cost| cost.resident_bytes >> 20)),
             cell(waiting.map(|bytes| format!("{bytes:.0}"))),
+        ]);
+        table.row(row);
+    }
+    table.into_text()
+}
+
+fn thread_table(rows: &[Row]) -> String {
+    let headings = ["BUSIEST THREAD OF THE LEADER", "CPU S/1000 TASKS", "% OF A CORE"];
+    let mut table = Table::new(&[&RUN_HEADINGS[..], &headings].concat());
+    for Row { measurement, leader_threads } in rows {
+        let Some(thread) = leader_threads.first() else { continue };
+        let cores = thread.cpu_seconds_per_1000 * measurement.rate / 1_000.0;
+        let mut row = run_cells(measurement);
+        row.extend([
+            thread.name.clone(),
+            format!("{:.4}", thread.cpu_seconds_per_1000),
+            format!("{:.0}", cores * 100.0),
         ]);
         table.row(row);
     }

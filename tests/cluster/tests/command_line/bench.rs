@@ -43,6 +43,8 @@ fn check(measurement: &Value) {
     assert_eq!((number("/errors"), number("/server/processes")), (0.0, 3.0));
     assert!(number("/server/resident_bytes") > 1e6, "{measurement}");
     assert!(number("/server/context_switches_per_task") > 0.0, "{measurement}");
+    let busiest = number("/leader_threads/0/cpu_seconds_per_1000");
+    assert!(busiest > 0.0 && busiest < number("/server/cpu_seconds_per_1000"), "{measurement}");
     let ticks = measurement["rate_over_time"].as_array().expect("the field is a list");
     let total: f64 = ticks.iter().filter_map(Value::as_f64).map(|rate| rate / 10.0).sum();
     assert!(total <= tasks + 0.5, "{total} tasks over time: {measurement}");
@@ -107,7 +109,15 @@ async fn a_table_and_a_plot_are_written() {
     let arguments = ["enqueue", "batch", "--concurrency", "2", "--plot", path];
     let arguments: Vec<_> = arguments.into_iter().chain(SHORT).collect();
     let ran = bench(cluster.client(1).base(), &arguments).await.ok();
-    for word in ["SCENARIO", "TASKS/S", "P99.9 MS", "SERVER CPU S/1000", "enqueue", "batch"] {
+    for word in [
+        "SCENARIO",
+        "TASKS/S",
+        "P99.9 MS",
+        "SERVER CPU S/1000",
+        "BUSIEST THREAD",
+        "enqueue",
+        "batch",
+    ] {
         assert!(ran.stdout.contains(word), "{word} is missing in\n{}", ran.stdout);
     }
     assert_eq!(ran.stderr, "", "progress must be shown on terminals only");
