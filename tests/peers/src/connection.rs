@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use ferry_bench::RequestError;
+use ferry_bench::{RequestError, TaskSource};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
@@ -211,4 +211,10 @@ impl<M: Send + 'static> Pool<M> {
         }
         Err(last_error)
     }
+}
+
+/// Returns the number of messages that fit in the 4 MiB which a producer may leave unconfirmed. With
+/// more, a few bursts of confirmations would make up a whole run with large payloads.
+pub(crate) fn messages_in_flight_max(source: &TaskSource) -> usize {
+    (4 << 20) / source.payload().len().max(1)
 }

@@ -5,16 +5,19 @@
 //!    protocol; NATS and RabbitMQ clients share a connection, because that is faster for them.
 //! 2. The protocols are implemented here. The usual client libraries need several times the CPU
 //!    time, which would slow down the servers on the same machine.
-//! 3. Values are medians of several rounds, in which the systems take turns.
+//! 3. Values are medians of several rounds, in which the systems take turns. Another build of Ferry
+//!    can take part as a baseline.
 //! 4. All server processes are killed when this process ends.
 
 mod case;
 mod connection;
+mod ferry;
 mod nats;
 mod nodes;
 mod rabbitmq;
 mod report;
 mod runner;
+mod selection;
 mod system;
 
 use std::path::{Path, PathBuf};
@@ -22,10 +25,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use clap::builder::PossibleValuesParser;
 use ferry_bench::RequestError;
 
-use case::{CASES, Case};
+use case::{Case, Size};
 use runner::Runner;
+use selection::{Session, Suite};
 use system::System;
 
 /// Compares Ferry with RabbitMQ and NATS
@@ -35,22 +40,28 @@ struct Arguments {
     /// Number of times that each system is started and measured; the table shows the medians
     #[arg(long, value_name = "N", default_value = "5", value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Duration of each measurement, in seconds
-    #[arg(long, value_name = "S", default_value = "5", value_parser = clap::value_parser!(u64).range(1..=600))]
+    /// Duration of each measurement, in seconds; those of long queues have a fixed duration
+    #[arg(long, value_name = "S", default_value = "3", value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
+    /// Reduce the fixed durations and numbers of tasks to this share, for a quick look
+    #[arg(long, value_name = "N", default_value = "100", value_parser = clap::value_parser!(u32).range(1..=100))]
+    percent: u32,
+    /// Set of scenarios, each with the systems that it needs [default: peers, unless scenarios are named]
+    #[arg(long, value_enum, requires_if("summary", "baseline"))]
+    suite: Option<Suite>,
     /// Systems to measure [default: all]
     #[arg(long, value_name = "SYSTEM,...", value_delimiter = ',', value_enum)]
     systems: Vec<System>,
-    /// Scenarios to run [default: all]
-    #[arg(long, value_name = "SCENARIO,...", value_delimiter = ',', value_parser = CASES.map(|case| case.name))]
+    /// Scenarios to run [default: all of the suite]
+    #[arg(long, value_name = "SCENARIO,...", value_delimiter = ',', value_parser = PossibleValuesParser::new(Case::all().map(|case| case.name)))]
     scenarios: Vec<String>,
     /// Write the results of all runs to this file, as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Replace the results in this Markdown file, if all systems and scenarios are measured
+    /// Replace the results in this Markdown file, if the whole suite `peers` is measured
     #[arg(long, value_name = "FILE")]
     document: Option<PathBuf>,
-    /// Write a chart to this SVG file, if all systems and scenarios are measured
+    /// Write a chart to this SVG file, if the whole suite `peers` is measured
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
     /// Ferry executable
@@ -59,40 +70,59 @@ struct Arguments {
     /// Commit from which Ferry was built, shown in the results
     #[arg(long, value_name = "COMMIT")]
     revision: Option<String>,
+    /// Ferry executable to compare with
+    #[arg(
+        long = "baseline-executable",
+        value_name = "FILE",
+        required_if_eq("systems", "baseline")
+    )]
+    baseline: Option<PathBuf>,
+    /// Commit from which the baseline was built, shown in the results
+    #[arg(long, value_name = "COMMIT")]
+    baseline_revision: Option<String>,
     /// Directory of the RabbitMQ executables
     #[arg(long, value_name = "DIR", default_value = "/usr/lib/rabbitmq/bin")]
     rabbitmq: PathBuf,
     /// NATS executable
     #[arg(long, value_name = "FILE", default_value = "nats-server")]
     nats: PathBuf,
-    /// Directory for the data of RabbitMQ and NATS
+    /// Directory for the data of the servers
     #[arg(long, value_name = "DIR")]
     folder: PathBuf,
-    /// First of seven consecutive ports for RabbitMQ and NATS
+    /// First of eleven consecutive ports for RabbitMQ and NATS
     #[arg(long, value_name = "PORT", default_value = "29500", value_parser = clap::value_parser!(u16).range(1_024..=65_000))]
     first_port: u16,
 }
 
 impl Arguments {
-    fn duration(&self) -> Duration {
-        Duration::from_secs(self.seconds)
+    fn size(&self) -> Size {
+        Size { duration: Duration::from_secs(self.seconds), percent: self.percent }
     }
 
-    fn systems(&self) -> Vec<System> {
-        let is_selected =
-            |system: &System| self.systems.is_empty() || self.systems.contains(system);
-        System::ALL.into_iter().filter(is_selected).collect()
-    }
-
-    fn cases(&self) -> Vec<Case> {
-        let is_selected = |case: &Case| {
-            self.scenarios.is_empty() || self.scenarios.iter().any(|name| name == case.name)
+    fn sessions(&self) -> Vec<Session> {
+        let is_selected = |system: &System| {
+            let exists = *system != System::Baseline || self.baseline.is_some();
+            exists && (self.systems.is_empty() || self.systems.contains(system))
         };
-        CASES.into_iter().filter(is_selected).collect()
+        let systems: Vec<_> = System::ALL.into_iter().filter(is_selected).collect();
+        let suite = self.suite.or(self.scenarios.is_empty().then_some(Suite::Peers));
+        selection::sessions(suite, &systems, &self.scenarios)
+    }
+
+    /// Returns the systems that run at least one case.
+    fn systems(&self) -> Vec<System> {
+        let sessions = self.sessions();
+        let runs = |system: &System| sessions.iter().any(|session| session.system == *system);
+        System::ALL.into_iter().filter(runs).collect()
+    }
+
+    fn ferry_executable(&self, system: System) -> &Path {
+        self.baseline.as_ref().filter(|_| system == System::Baseline).unwrap_or(&self.ferry)
     }
 
     fn is_complete(&self) -> bool {
-        self.systems().len() == System::ALL.len() && self.cases().len() == CASES.len()
+        let has_all = self.systems.is_empty() && self.scenarios.is_empty() && self.percent == 100;
+        has_all && self.suite.is_none_or(|suite| suite == Suite::Peers)
     }
 }
 
@@ -114,11 +144,17 @@ async fn main() -> ExitCode {
 }
 
 async fn compare(arguments: &Arguments) -> Result<(), RequestError> {
+    if arguments.sessions().is_empty() {
+        return Err(RequestError::new("none of these systems runs one of these scenarios"));
+    }
     let conditions = report::conditions(arguments);
     let results = Runner::run(arguments).await;
-    let table = report::table(&results, &arguments.systems(), &arguments.cases());
+    let table = report::table(&results, &arguments.systems());
     let text = format!("{conditions}\n{table}");
     println!("{text}");
+    if arguments.suite == Some(Suite::Summary) {
+        println!("{}", report::summary(&results));
+    }
     if let Some(path) = &arguments.json {
         let runs = serde_json::to_string_pretty(&results).map_err(RequestError::new)?;
         write(path, &(runs + "\n"))?;

@@ -1,105 +1,102 @@
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ferry_bench::{Bench, Ferry, Outcome, RequestError, SharedClient, Target, Usage};
+use ferry_bench::{Bench, RequestError, SharedClient, Target, Usage};
 
 use crate::Arguments;
 use crate::case::{Case, Mode};
+use crate::ferry::{FerryCluster, Probe};
 use crate::nats::Nats;
 use crate::rabbitmq::RabbitMq;
-use crate::report::Results;
+use crate::report::{Observation, Results, headline};
+use crate::selection::Session;
 use crate::system::System;
 
 /// Time limit for the other phases of a scenario than its measurement, such as filling a queue.
-const CASE_TIMEOUT: Duration = Duration::from_secs(180);
+const CASE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Servers count as idle if they use less than a tenth of a core during this time.
-const IDLE_TIME: Duration = Duration::from_millis(500);
+/// A case begins when the servers have been idle for this time, or else after the timeout.
+const IDLE_TIME: Duration = Duration::from_millis(250);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Starts and measures one system after another.
+/// Starts and measures one cluster after another.
 pub(crate) struct Runner<'a> {
     arguments: &'a Arguments,
     results: Results,
+    round: u32,
+    /// End of the last run.
+    ended: Instant,
 }
 
 impl<'a> Runner<'a> {
     pub(crate) async fn run(arguments: &'a Arguments) -> Results {
-        let mut runner = Self { arguments, results: Results::default() };
+        let mut runner =
+            Self { arguments, results: Results::default(), round: 0, ended: Instant::now() };
+        let folder = arguments.folder.join("cluster");
         for round in 1..=arguments.rounds {
-            for system in arguments.systems() {
-                if let Err(error) = runner.measure(round, system).await {
-                    eprintln!("bench-peers: {}: {error}", system.title());
-                    for case in arguments.cases() {
-                        runner.results.add(round, system, &case, Err(error.clone()));
+            runner.round = round;
+            for session in arguments.sessions() {
+                if let Err(error) = runner.measure(&session, &folder).await {
+                    for case in &session.cases {
+                        runner.record(session.system, case, Err(error.clone()));
                     }
                 }
+                remove_data(&folder);
             }
         }
         runner.results
     }
 
-    async fn measure(&mut self, round: u32, system: System) -> Result<(), RequestError> {
-        eprintln!("bench-peers: round {round}: starting {}", system.title());
-        let folder = self.create_folder(round, system)?;
-        let port = self.arguments.first_port;
-        match system {
-            System::Ferry => {
-                let ferry = Arc::new(Ferry::start(&self.arguments.ferry, false).await?);
-                let client = SharedClient::new(ferry.clone(), Default::default()).await?;
-                self.run_cases(round, system, ferry, Some((Mode::SharedClient, client))).await;
+    /// Runs a session. Its servers have exited when this returns.
+    ///
+    /// # Errors
+    /// If the cluster does not start.
+    async fn measure(&mut self, session: &Session, folder: &Path) -> Result<(), RequestError> {
+        // Fails if the data of another cluster is left.
+        let created = fs::create_dir(folder);
+        created.map_err(|error| RequestError::new(format!("{}: {error}", folder.display())))?;
+        let (arguments, first) = (self.arguments, session.cases[0]);
+        let port = arguments.first_port;
+        match session.system {
+            System::Ferry | System::Baseline => {
+                let executable = arguments.ferry_executable(session.system);
+                let cluster = FerryCluster::start(executable, folder, first).await?;
+                let ferry = cluster.target.clone();
+                if first.mode == Mode::SharedClient {
+                    let client = SharedClient::new(ferry, Default::default()).await?;
+                    self.run_cases(session, Arc::new(client)).await;
+                } else {
+                    self.run_cases(session, ferry).await;
+                }
             }
             System::Rabbitmq => {
-                let cluster = RabbitMq::start(&self.arguments.rabbitmq, &folder, port).await?;
-                self.run_cases(round, system, Arc::new(cluster), None::<(_, RabbitMq)>).await;
+                let cluster = RabbitMq::start(&arguments.rabbitmq, folder, port, first.nodes);
+                self.run_cases(session, Arc::new(cluster.await?)).await;
             }
             System::Nats | System::NatsDefault => {
-                let syncs_always = system == System::Nats;
-                let nats = Nats::start(&self.arguments.nats, &folder, port, syncs_always).await?;
-                let awaiting_acks = nats.awaiting_acks();
-                self.run_cases(
-                    round,
-                    system,
-                    Arc::new(nats),
-                    Some((Mode::AwaitedAcks, awaiting_acks)),
-                )
-                .await;
+                let syncs_always = session.system == System::Nats;
+                let nats = Nats::start(&arguments.nats, folder, port, first.nodes, syncs_always);
+                let nats = nats.await?.awaiting_acks(first.mode == Mode::AwaitedAcks);
+                self.run_cases(session, Arc::new(nats)).await;
             }
         }
-        // The servers have exited and no longer write to the folder.
-        fs::remove_dir_all(&folder).map_err(|error| cannot_use(&folder, &error))
+        Ok(())
     }
 
-    /// Runs the selected cases. `variant` replaces the target in the cases of its mode.
-    async fn run_cases(
-        &mut self,
-        round: u32,
-        system: System,
-        target: Arc<impl Target>,
-        variant: Option<(Mode, impl Target)>,
-    ) {
-        let processes = target.processes().await;
-        let bench = Bench::new(target);
-        let variant = variant.map(|(mode, target)| (mode, Bench::new(Arc::new(target))));
-        for case in self.arguments.cases() {
-            wait_until_idle(&processes).await;
-            let outcome = match &variant {
-                Some((mode, bench)) if *mode == case.mode => {
-                    self.run_case(bench, system, &case).await
-                }
-                _ if case.mode == Mode::AwaitedAcks && system == System::Rabbitmq => {
-                    Err(RequestError::new("the protocol does not confirm acks"))
-                }
-                _ => self.run_case(&bench, system, &case).await,
+    async fn run_cases(&mut self, session: &Session, target: Arc<impl Target>) {
+        let bench = Bench::new(target.clone());
+        for case in &session.cases {
+            let run = async {
+                // The queues of the last case of a session disappear with the cluster.
+                bench.delete_queues().await?;
+                Usage::wait_until_idle(&target.processes().await, IDLE_TIME, IDLE_TIMEOUT).await;
+                self.run_case(&bench, session.system, case).await
             };
-            let (title, name) = (system.title(), case.name);
-            match &outcome {
-                Ok(_) => eprintln!("bench-peers: round {round}: {title}: {name} measured"),
-                Err(error) => eprintln!("bench-peers: round {round}: {title}: {name}: {error}"),
-            }
-            self.results.add(round, system, &case, outcome);
+            let observation = run.await;
+            self.record(session.system, case, observation);
         }
     }
 
@@ -108,36 +105,33 @@ impl<'a> Runner<'a> {
         bench: &Bench<T>,
         system: System,
         case: &Case,
-    ) -> Result<Outcome, RequestError> {
-        let plan = case.plan(system, self.arguments.duration());
-        let run = Box::pin(bench.run(case.scenario, &plan, &|_| {}));
-        let outcome = tokio::time::timeout(plan.duration + CASE_TIMEOUT, run).await;
-        outcome.unwrap_or_else(|_| Err(RequestError::new("the scenario took too long")))
-    }
-
-    fn create_folder(&self, round: u32, system: System) -> Result<PathBuf, RequestError> {
-        let folder = self.arguments.folder.join(format!("{system:?}-{round}"));
-        fs::create_dir_all(&folder).map_err(|error| cannot_use(&folder, &error))?;
-        Ok(folder)
-    }
-}
-
-fn cannot_use(folder: &Path, error: &std::io::Error) -> RequestError {
-    RequestError::new(format!("cannot use {}: {error}", folder.display()))
-}
-
-/// Waits until the servers have finished the background work of the last scenario, such as deleting
-/// its queue. Returns after a time limit even if they are busy.
-async fn wait_until_idle(processes: &[u32]) {
-    let deadline = Instant::now() + IDLE_TIMEOUT;
-    let mut before = Usage::of(processes);
-    while Instant::now() < deadline {
-        tokio::time::sleep(IDLE_TIME).await;
-        let after = Usage::of(processes);
-        let used = before.zip(after).map(|(before, after)| after.cpu.saturating_sub(before.cpu));
-        if used.is_none_or(|used| used < IDLE_TIME / 10) {
-            return;
+    ) -> Result<Observation, RequestError> {
+        if case.mode == Mode::AwaitedAcks && system == System::Rabbitmq {
+            return Err(RequestError::new("the protocol does not confirm acks"));
         }
-        before = after;
+        let (plan, options) = case.plan(system, self.arguments.size());
+        let probe = case.round_trip.map(Probe::start).transpose().map_err(RequestError::new)?;
+        let run = bench.measure(case.scenario, &plan, &options, &|_| {});
+        let findings = tokio::time::timeout(plan.duration + CASE_TIMEOUT, run).await;
+        let findings = findings.map_err(|_| RequestError::new("the scenario took too long"))??;
+        let round_trip_ms = probe.and_then(Probe::finish).map(|time| time.as_secs_f64() * 1_000.0);
+        Ok(Observation { findings, round_trip_ms })
     }
+
+    fn record(&mut self, system: System, case: &Case, result: Result<Observation, RequestError>) {
+        let (round, title, name) = (self.round, system.title(), case.name);
+        let seconds = std::mem::replace(&mut self.ended, Instant::now()).elapsed().as_secs();
+        let text = result.as_ref().map_or_else(ToString::to_string, headline);
+        eprintln!("bench-peers: round {round}: {title}: {name} ({seconds} s): {text}");
+        self.results.add(round, system, case, result);
+    }
+}
+
+/// Deletes the data of a cluster, and waits until the disk has finished that work.
+fn remove_data(folder: &Path) {
+    if let Err(error) = fs::remove_dir_all(folder) {
+        eprintln!("bench-peers: cannot delete {}: {error}", folder.display());
+    }
+    // Without `sync`, only the start of the next measurement can be disturbed.
+    let _ = Command::new("sync").arg("--file-system").args(folder.parent()).status();
 }

@@ -6,6 +6,8 @@ use serde::Serialize;
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum System {
     Ferry,
+    /// Another build of Ferry, usually of an earlier commit.
+    Baseline,
     Rabbitmq,
     /// NATS with a sync before each response.
     Nats,
@@ -15,11 +17,17 @@ pub(crate) enum System {
 
 impl System {
     /// All systems, in the order in which a round measures them.
-    pub(crate) const ALL: [Self; 4] = [Self::Ferry, Self::Rabbitmq, Self::Nats, Self::NatsDefault];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Ferry, Self::Baseline, Self::Rabbitmq, Self::Nats, Self::NatsDefault];
+
+    pub(crate) const fn is_ferry(self) -> bool {
+        matches!(self, Self::Ferry | Self::Baseline)
+    }
 
     pub(crate) const fn title(self) -> &'static str {
         match self {
             Self::Ferry => "Ferry",
+            Self::Baseline => "baseline",
             Self::Rabbitmq => "RabbitMQ",
             Self::Nats => "NATS, sync always",
             Self::NatsDefault => "NATS, default",
@@ -29,16 +37,16 @@ impl System {
     /// Describes what a response to an enqueue guarantees.
     pub(crate) const fn durability(self) -> &'static str {
         match self {
-            Self::Ferry => "synced on a majority of nodes before the response",
+            Self::Ferry | Self::Baseline => "synced on a majority of nodes before the response",
             Self::Rabbitmq => {
-                "quorum queue with 3 members, publisher confirms, persistent messages: synced on a \
+                "quorum queue on all nodes, publisher confirms, persistent messages: synced on a \
                  majority of nodes before the response"
             }
             Self::Nats => {
-                "stream with 3 replicas, `sync_interval: always`: synced before the response"
+                "stream on all nodes, `sync_interval: always`: synced before the response"
             }
             Self::NatsDefault => {
-                "stream with 3 replicas: **not** synced before the response, but every two minutes"
+                "stream on all nodes: **not** synced before the response, but every two minutes"
             }
         }
     }
@@ -47,8 +55,8 @@ impl System {
     /// tasks are enqueued before a drain. A much higher value would only prolong the benchmark.
     pub(crate) const fn drain_rate_max(self, is_batched: bool) -> u64 {
         match (self, is_batched) {
-            (Self::Ferry, false) => 50_000,
-            (Self::Ferry, true) => 200_000,
+            (Self::Ferry | Self::Baseline, false) => 50_000,
+            (Self::Ferry | Self::Baseline, true) => 200_000,
             (Self::Rabbitmq, false) => 18_000,
             (Self::Rabbitmq, true) => 100_000,
             (Self::Nats, false) => 20_000,

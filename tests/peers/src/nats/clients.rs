@@ -6,6 +6,7 @@ use ferry_bench::{Producer, RequestError, TaskSource, Worker};
 
 use super::protocol::Message;
 use super::session::Session;
+use crate::connection::messages_in_flight_max;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for publishing with an id. Short, because a message to a dead leader is never
@@ -47,10 +48,11 @@ impl Producer for NatsProducer {
     }
 
     async fn enqueue_all(&mut self, source: &TaskSource) -> Result<(), RequestError> {
+        let unconfirmed_max = messages_in_flight_max(source).clamp(PUBLISH_BATCH, UNCONFIRMED_MAX);
         // Send times of the unconfirmed messages. A stream confirms them in order.
         let mut unconfirmed = VecDeque::with_capacity(UNCONFIRMED_MAX);
         loop {
-            while unconfirmed.len() + PUBLISH_BATCH <= UNCONFIRMED_MAX {
+            while unconfirmed.len() + PUBLISH_BATCH <= unconfirmed_max {
                 let tasks = source.take(PUBLISH_BATCH);
                 if tasks == 0 {
                     break;

@@ -1,4 +1,4 @@
-//! NATS JetStream: a cluster of three nodes in which a queue is a stream with three replicas.
+//! NATS JetStream: a cluster in which a queue is a stream with a replica on each node.
 
 mod clients;
 mod protocol;
@@ -8,7 +8,6 @@ use std::collections::HashMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_bench::{RequestError, Target};
@@ -21,14 +20,14 @@ use clients::{NatsProducer, NatsWorker};
 use protocol::Message;
 use session::{Session, connect};
 
-const NODES: u16 = 3;
 /// Name of the consumer that all workers of a queue share.
 const CONSUMER: &str = "workers";
 const API_TIMEOUT: Duration = Duration::from_secs(5);
+const START_POLL_TIMEOUT: Duration = Duration::from_millis(200);
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Nats {
-    cluster: Arc<Cluster>,
+    cluster: Cluster,
     /// True if workers wait until their acks are confirmed.
     awaits_acks: bool,
 }
@@ -46,38 +45,51 @@ impl Nats {
         program: &Path,
         folder: &Path,
         first_port: u16,
+        nodes: u16,
         syncs_always: bool,
     ) -> Result<Self, RequestError> {
         let mut commands = Vec::new();
-        for node in 0..NODES {
+        for node in 0..nodes {
             let path = folder.join(format!("nats{node}.conf"));
-            fs::write(&path, configuration(folder, first_port, node, syncs_always))
+            fs::write(&path, configuration(folder, first_port, node, nodes, syncs_always))
                 .map_err(|error| RequestError::new(format!("{}: {error}", path.display())))?;
             let mut command = Nodes::command(program, &folder.join(format!("nats{node}.log")))?;
             command.arg("--config").arg(&path);
             commands.push(command);
         }
         let address = |node| SocketAddr::from(([127, 0, 0, 1], first_port + node));
-        let pool = Pool::new((0..NODES).map(address).collect(), u64::MAX);
+        let pool = Pool::new((0..nodes).map(address).collect(), u64::MAX);
         let cluster = Cluster { nodes: Nodes::new(commands), pool, leaders: Mutex::default() };
         cluster.nodes.start_all()?;
         retry("forming the cluster", CLUSTER_TIMEOUT, || async {
+            // Requests get no response before the first election.
+            cluster
+                .session(0)
+                .await?
+                .call_api("STREAM.NAMES", &json!({}), START_POLL_TIMEOUT)
+                .await?;
             cluster.create_stream("bench-test").await?;
             cluster.delete_stream("bench-test").await
         })
         .await?;
-        Ok(Self { cluster: Arc::new(cluster), awaits_acks: false })
+        Ok(Self { cluster, awaits_acks: false })
     }
 
-    /// Returns the same cluster with workers that wait until their acks are confirmed.
-    pub(crate) fn awaiting_acks(&self) -> Self {
-        Self { cluster: self.cluster.clone(), awaits_acks: true }
+    /// Chooses if workers wait until their acks are confirmed.
+    pub(crate) fn awaiting_acks(self, awaits_acks: bool) -> Self {
+        Self { awaits_acks, ..self }
     }
 }
 
-fn configuration(folder: &Path, first_port: u16, node: u16, syncs_always: bool) -> String {
-    let route_port = |node: u16| first_port + NODES + node;
-    let routes = (0..NODES).map(|node| format!("\"nats://127.0.0.1:{}\"", route_port(node)));
+fn configuration(
+    folder: &Path,
+    first_port: u16,
+    node: u16,
+    nodes: u16,
+    syncs_always: bool,
+) -> String {
+    let route_port = |node: u16| first_port + nodes + node;
+    let routes = (0..nodes).map(|node| format!("\"nats://127.0.0.1:{}\"", route_port(node)));
     let sync = if syncs_always { "sync_interval: always" } else { "" };
     format!(
         "server_name: nats{node}\n\
@@ -108,7 +120,8 @@ impl Cluster {
             let info = self.call_api(method, &json!({})).await?;
             let replicas = info["cluster"]["replicas"].as_array().cloned().unwrap_or_default();
             let are_current = replicas.iter().all(|replica| replica["current"] == true);
-            let leader = leader(&info).filter(|_| are_current && replicas.len() == 2);
+            let are_all = replicas.len() + 1 == self.nodes.count();
+            let leader = leader(&info).filter(|_| are_current && are_all);
             leader.ok_or_else(|| RequestError::new("replicas are missing"))
         });
         let leader = leader.await?;
@@ -119,7 +132,7 @@ impl Cluster {
     async fn create_stream(&self, queue: &str) -> Result<(), RequestError> {
         let config = json!({
             "name": queue, "subjects": [queue], "retention": "workqueue", "storage": "file",
-            "num_replicas": NODES,
+            "num_replicas": self.nodes.count(),
         });
         self.call_api(&format!("STREAM.CREATE.{queue}"), &config).await?;
         self.wait_for_leader(queue, &format!("STREAM.INFO.{queue}")).await.map(drop)

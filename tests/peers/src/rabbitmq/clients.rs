@@ -6,6 +6,7 @@ use ferry_bench::{Producer, RequestError, TaskSource, Worker};
 
 use super::channel::Channel;
 use super::protocol::{Event, put_ack, put_publish};
+use crate::connection::messages_in_flight_max;
 
 /// Time limit for a confirm. It is long, because if the leader fails, only the next leader confirms
 /// the message.
@@ -74,10 +75,11 @@ impl Producer for RabbitProducer {
     }
 
     async fn enqueue_all(&mut self, source: &TaskSource) -> Result<(), RequestError> {
+        let unconfirmed_max = messages_in_flight_max(source).clamp(PUBLISH_BATCH, UNCONFIRMED_MAX);
         // Send times of the unconfirmed messages by tag. Confirms may arrive in any order.
         let mut unconfirmed = BTreeMap::new();
         loop {
-            while unconfirmed.len() + PUBLISH_BATCH <= UNCONFIRMED_MAX {
+            while unconfirmed.len() + PUBLISH_BATCH <= unconfirmed_max {
                 let tasks = source.take(PUBLISH_BATCH);
                 if tasks == 0 {
                     break;

@@ -7,7 +7,6 @@ use ferry_bench::RequestError;
 
 use crate::nodes::Nodes;
 
-pub(super) const NODES: u16 = 3;
 /// Shared secret of the nodes. It protects nothing: the cluster only listens on loopback.
 const COOKIE: &str = "ferry-bench-peers";
 
@@ -19,17 +18,20 @@ pub(super) struct Configuration {
     pub(super) folder: PathBuf,
     /// First port for clients. The ports between nodes and the port of the name server follow.
     pub(super) first_port: u16,
+    pub(super) nodes: u16,
 }
 
 impl Configuration {
     /// Returns the addresses for clients.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        (0..NODES).map(|node| SocketAddr::from(([127, 0, 0, 1], self.first_port + node))).collect()
+        (0..self.nodes)
+            .map(|node| SocketAddr::from(([127, 0, 0, 1], self.first_port + node)))
+            .collect()
     }
 
     /// Returns the address of `epmd`, the name server of Erlang.
     pub(super) fn name_server_address(&self) -> SocketAddr {
-        SocketAddr::from(([127, 0, 0, 1], self.first_port + 2 * NODES))
+        SocketAddr::from(([127, 0, 0, 1], self.first_port + 2 * self.nodes))
     }
 
     /// Writes the configuration files and prepares the nodes.
@@ -38,7 +40,7 @@ impl Configuration {
         self.write("plugins", "[].\n")?;
         // Resolves `localhost` without DNS.
         self.write("inetrc", "{host, {127,0,0,1}, [\"localhost\"]}.\n{lookup, [file, native]}.\n")?;
-        let commands: Result<Vec<_>, _> = (0..NODES).map(|node| self.node(node)).collect();
+        let commands: Result<Vec<_>, _> = (0..self.nodes).map(|node| self.node(node)).collect();
         Ok(Nodes::new(commands?))
     }
 
@@ -66,7 +68,8 @@ impl Configuration {
              log.console = false\n",
             self.first_port + node,
         );
-        for other in 0..NODES {
+        // Omits the nodes that start later, because RabbitMQ 4 would wait for them.
+        for other in 0..=node {
             let member = self::name(other);
             text += &format!("cluster_formation.classic_config.nodes.{} = {member}\n", other + 1);
         }
@@ -77,17 +80,13 @@ impl Configuration {
         let data = self.folder.join(&name);
         command
             .env("RABBITMQ_NODENAME", &name)
-            .env("RABBITMQ_DIST_PORT", (self.first_port + NODES + node).to_string())
+            .env("RABBITMQ_DIST_PORT", (self.first_port + self.nodes + node).to_string())
             .env("RABBITMQ_CONFIG_FILE", configuration)
             .env("RABBITMQ_MNESIA_BASE", &data)
             .env("RABBITMQ_LOG_BASE", &data)
             // Makes the script `exec` the server, so that the process id is the server's.
             .env("RUNNING_UNDER_SYSTEMD", "true")
-            .env_remove("NOTIFY_SOCKET")
-            .env(
-                "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
-                "-kernel inet_dist_use_interface {127,0,0,1}",
-            );
+            .env_remove("NOTIFY_SOCKET");
         Ok(command)
     }
 
@@ -97,6 +96,8 @@ impl Configuration {
             .env("RABBITMQ_ERLANG_COOKIE", COOKIE)
             .env("RABBITMQ_CONF_ENV_FILE", "/dev/null")
             .env("RABBITMQ_ENABLED_PLUGINS_FILE", self.folder.join("plugins"))
+            // Also applies to the temporary Erlang nodes that the servers and tools start.
+            .env("ERL_AFLAGS", "-kernel inet_dist_use_interface {127,0,0,1}")
             .env("ERL_INETRC", self.folder.join("inetrc"))
             .env("ERL_EPMD_PORT", self.name_server_address().port().to_string())
             .env("ERL_EPMD_ADDRESS", "127.0.0.1")

@@ -1,4 +1,4 @@
-//! RabbitMQ: a cluster of three nodes in which a queue is a quorum queue with three members.
+//! RabbitMQ: a cluster in which a queue is a quorum queue with a member on each node.
 
 mod channel;
 mod clients;
@@ -18,7 +18,7 @@ use crate::connection::Pool;
 use crate::nodes::{Nodes, retry};
 use channel::{Channel, connect};
 use clients::{RabbitProducer, RabbitWorker};
-use configuration::{Configuration, NODES};
+use configuration::Configuration;
 use protocol::{
     Arguments, BASIC_CONSUME, BASIC_QOS, CONFIRM_SELECT, Event, QUEUE_DECLARE, QUEUE_DELETE,
 };
@@ -44,9 +44,10 @@ impl RabbitMq {
         programs: &Path,
         folder: &Path,
         first_port: u16,
+        nodes: u16,
     ) -> Result<Self, RequestError> {
         let (programs, folder) = (programs.to_owned(), folder.to_owned());
-        let configuration = Configuration { programs, folder, first_port };
+        let configuration = Configuration { programs, folder, first_port, nodes };
         let name_server = configuration.name_server()?;
         name_server.start_all()?;
         // `epmd` has to run first. Otherwise a node would start its own `epmd`, which nothing
@@ -75,7 +76,7 @@ impl RabbitMq {
     }
 
     async fn wait_until_all_online(&self) -> Result<(), RequestError> {
-        let arguments = ["await_online_nodes", &NODES.to_string(), "--timeout", "60"];
+        let arguments = ["await_online_nodes", &self.nodes.count().to_string(), "--timeout", "60"];
         let mut tool = self.configuration.tool(&arguments);
         tool.stdin(Stdio::null());
         let output = tokio::task::spawn_blocking(move || tool.output()).await;
@@ -108,7 +109,7 @@ impl Target for RabbitMq {
     async fn create_queue(&self, queue: &str) -> Result<(), RequestError> {
         let node = 0;
         let texts = [("x-queue-type", "quorum"), ("x-queue-leader-locator", "client-local")];
-        let numbers = [("x-quorum-initial-group-size", u32::from(NODES))];
+        let numbers = [("x-quorum-initial-group-size", u32::from(self.configuration.nodes))];
         let arguments = Arguments::default().short(0).name(queue).byte(DURABLE);
         let mut channel = self.channel(node).await?;
         channel.call(QUEUE_DECLARE, &arguments.table(&texts, &numbers)).await?;

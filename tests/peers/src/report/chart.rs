@@ -16,6 +16,8 @@ const PANELS: [(&str, &str); 6] = [
     ("16 workers that take batches", "drain-by-100"),
 ];
 
+const SYSTEMS: [System; 4] = [System::Ferry, System::Rabbitmq, System::Nats, System::NatsDefault];
+
 const MARGIN: f64 = 24.0;
 const HEADER_HEIGHT: f64 = 96.0;
 const PANEL_WIDTH: f64 = 440.0;
@@ -35,18 +37,18 @@ pub(crate) fn chart(results: &Results) -> String {
         let x = MARGIN + (index % 2) as f64 * PANEL_WIDTH;
         let y = HEADER_HEIGHT + (index / 2) as f64 * PANEL_HEIGHT;
         canvas.heading((x, y), title);
-        bars(&mut canvas, (x, y), System::ALL.map(|system| results.median(system, case, RATE)));
+        bars(&mut canvas, (x, y), SYSTEMS.map(|system| results.median(system, case, RATE)));
     }
     canvas.into_svg()
 }
 
 fn bars(canvas: &mut Canvas, (x, mut y): (f64, f64), rates: [Option<f64>; 4]) {
     let highest = rates.into_iter().flatten().fold(1.0, f64::max);
-    for (system, rate) in System::ALL.into_iter().zip(rates) {
+    for (system, rate) in SYSTEMS.into_iter().zip(rates) {
         let rate = rate.filter(|rate| *rate > 0.0);
         let (colour, stripes) = match system {
             System::Ferry => ("#1f6feb", "none"),
-            System::Rabbitmq | System::Nats => ("#8c959f", "none"),
+            System::Baseline | System::Rabbitmq | System::Nats => ("#8c959f", "none"),
             System::NatsDefault => ("#8c959f", "2 3"),
         };
         let start = x + LABEL_WIDTH;
@@ -62,12 +64,12 @@ fn bars(canvas: &mut Canvas, (x, mut y): (f64, f64), rates: [Option<f64>; 4]) {
 mod tests {
     use super::super::results::tests::outcome;
     use super::*;
-    use crate::case::CASES;
+    use crate::case::Case;
 
     #[test]
     fn each_panel_shows_the_measured_rates_and_names_missing_ones() {
         let mut results = Results::default();
-        CASES.iter().for_each(|case| results.add(1, System::Ferry, case, Ok(outcome(1_234.0))));
+        Case::all().for_each(|case| results.add(1, System::Ferry, case, Ok(outcome(1_234.0))));
         let svg = chart(&results);
         assert_eq!(svg.matches(">1,234<").count(), PANELS.len());
         assert_eq!(svg.matches(">no result<").count(), 3 * PANELS.len());

@@ -24,7 +24,7 @@ pub(crate) fn conditions(arguments: &Arguments) -> String {
     let sync_time = known(sync_time.map(|time| format!("{} us", time.as_micros())));
     let mut lines = vec![
         format!(
-            "Machine: {cores} cores ({cpu}), {memory} of memory, Linux {linux}. Three nodes and the \
+            "Machine: {cores} cores ({cpu}), {memory} of memory, Linux {linux}. The nodes and the \
              client share it and communicate over loopback."
         ),
         format!(
@@ -37,11 +37,15 @@ pub(crate) fn conditions(arguments: &Arguments) -> String {
         lines.push(format!("{}: {version}; {}.", system.title(), system.durability()));
     }
     lines.push(format!(
-        "Payload: 256 bytes. Values are medians of {} round(s) with {} s per scenario, after 1 s of \
-         warm-up.",
+        "Unless a row says otherwise: three nodes, payloads of 256 bytes, and {} s per scenario after \
+         1 s of warm-up. Values are medians of {} round(s).",
+        arguments.seconds,
         arguments.rounds,
-        arguments.duration().as_secs(),
     ));
+    if arguments.percent < 100 {
+        let percent = arguments.percent;
+        lines.push(format!("**Fixed durations and numbers of tasks are reduced to {percent} %.**"));
+    }
     lines.push(
         "Client: one thread of `ferry-bench-peers` for all systems, connected to the leader. Ferry: \
          HTTP/1.1, one connection per producer or worker, or the Rust client in the rows \
@@ -55,17 +59,23 @@ pub(crate) fn conditions(arguments: &Arguments) -> String {
 
 fn version(arguments: &Arguments, system: System) -> Option<String> {
     match system {
-        System::Ferry => {
-            let version = first_line(Command::new(&arguments.ferry).arg("--version"))?;
-            let revision = arguments.revision.as_ref();
+        System::Ferry | System::Baseline => {
+            let executable = arguments.ferry_executable(system);
+            let version = first_line(Command::new(executable).arg("--version"))?;
+            let revision = match system {
+                System::Baseline => arguments.baseline_revision.as_ref(),
+                _ => arguments.revision.as_ref(),
+            };
+            let revision = revision.filter(|revision| !version.contains(*revision));
             Some(revision.map_or(version.clone(), |revision| format!("{version} ({revision})")))
         }
         System::Rabbitmq => {
             // Read from a folder's name: running RabbitMQ to get its version would start a name
             // server, which nothing stops.
-            let folders = fs::read_dir(arguments.rabbitmq.join("../lib")).ok()?.flatten();
-            let names = folders.map(|folder| folder.file_name().to_string_lossy().into_owned());
-            names.filter_map(|name| Some(name.strip_prefix("rabbitmq_server-")?.to_owned())).max()
+            let server = fs::canonicalize(arguments.rabbitmq.join("rabbitmq-server")).ok()?;
+            let folders = fs::read_dir(server.parent()?.join("../plugins")).ok()?.flatten();
+            let mut names = folders.map(|folder| folder.file_name().to_string_lossy().into_owned());
+            names.find_map(|name| Some(name.strip_prefix("rabbit-")?.to_owned()))
         }
         System::Nats | System::NatsDefault => {
             first_line(Command::new(&arguments.nats).arg("--version"))

@@ -4,6 +4,7 @@ mod chart;
 mod conditions;
 mod results;
 mod rows;
+mod summary;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,9 +16,10 @@ use crate::case::Case;
 use crate::system::System;
 pub(crate) use chart::chart;
 pub(crate) use conditions::conditions;
-pub(crate) use results::Results;
 use results::error_count;
-use rows::ROWS;
+pub(crate) use results::{Observation, Results};
+use rows::{CPU_MICROSECONDS, DISK_BYTES, LONGEST_GAP_MS, P99_MS, RATE, ROUND_TRIP_MS, ROWS};
+pub(crate) use summary::{SUMMARY, summary};
 
 const BEGIN: &str = "<!-- peers: begin -->";
 const END: &str = "<!-- peers: end -->";
@@ -37,7 +39,7 @@ fn replace_between_markers(old: &str, text: &str) -> Option<String> {
 }
 
 /// Returns the comparison as a Markdown table, followed by notes on missing values and errors.
-pub(crate) fn table(results: &Results, systems: &[System], cases: &[Case]) -> String {
+pub(crate) fn table(results: &Results, systems: &[System]) -> String {
     let has_ferry = systems.contains(&System::Ferry);
     let is_peer = |system: &System| has_ferry && *system != System::Ferry;
     let peers: Vec<_> = systems.iter().copied().filter(is_peer).collect();
@@ -53,12 +55,26 @@ pub(crate) fn table(results: &Results, systems: &[System], cases: &[Case]) -> St
         cells.extend(peers.iter().map(ratio));
         text += &markdown_row(&cells);
     }
-    let notes = notes(results, systems, cases);
+    let notes = notes(results, systems);
     if !notes.is_empty() {
         text.push('\n');
         notes.iter().for_each(|note| text += &format!("- {note}\n"));
     }
     text
+}
+
+/// Returns the main values of a single run as one line.
+pub(crate) fn headline(observation: &Observation) -> String {
+    let values = [
+        (RATE, "tasks/s"),
+        (CPU_MICROSECONDS, "us of server CPU"),
+        (DISK_BYTES, "disk bytes"),
+        (P99_MS, "ms p99"),
+        (ROUND_TRIP_MS, "ms round trip"),
+        (LONGEST_GAP_MS, "ms gap"),
+    ];
+    let texts = values.map(|(value, unit)| Some(format!("{} {unit}", number(value(observation)?))));
+    Vec::from_iter(texts.into_iter().flatten()).join(", ")
 }
 
 fn markdown_row(cells: &[String]) -> String {
@@ -70,12 +86,12 @@ fn cell(value: Option<f64>, format: impl FnOnce(f64) -> String) -> String {
 }
 
 /// Explains missing values and lists failed requests.
-fn notes(results: &Results, systems: &[System], cases: &[Case]) -> BTreeSet<String> {
+fn notes(results: &Results, systems: &[System]) -> BTreeSet<String> {
     let mut notes = BTreeSet::new();
-    for (system, case) in systems.iter().flat_map(|system| cases.iter().map(move |c| (system, c))) {
+    for (system, case) in systems.iter().flat_map(|system| Case::all().map(move |c| (system, c))) {
         let (title, name) = (system.title(), case.name);
-        if let Some(error) = results.error(*system, name) {
-            notes.insert(format!("{title}, {name}: not measured: {error}"));
+        if let Some(failure) = results.failure(*system, name) {
+            notes.insert(format!("{title}, {name}: {failure}"));
         }
         let errors = results.sum(*system, name, error_count).unwrap_or(0.0);
         if errors > 0.0 {
@@ -101,7 +117,7 @@ fn number(value: f64) -> String {
 mod tests {
     use super::results::tests::outcome;
     use super::*;
-    use crate::case::CASES;
+    use crate::case::tests::named;
 
     #[test]
     fn only_the_text_between_the_markers_is_replaced() {
@@ -121,15 +137,14 @@ mod tests {
     #[test]
     fn the_table_has_medians_ratios_and_notes() {
         let systems = [System::Ferry, System::Rabbitmq, System::Nats];
-        let batch =
-            CASES.into_iter().find(|case| case.name == "batch").expect("there is a case `batch`");
+        let batch = named("batch");
         let mut results = Results::default();
         for (round, rate) in [(1, 90_000.0), (2, 100_000.0), (3, 110_000.0)] {
-            results.add(round, System::Ferry, &batch, Ok(outcome(rate)));
-            results.add(round, System::Rabbitmq, &batch, Ok(outcome(rate / 8.0)));
+            results.add(round, System::Ferry, batch, Ok(outcome(rate)));
+            results.add(round, System::Rabbitmq, batch, Ok(outcome(rate / 8.0)));
         }
-        results.add(1, System::Nats, &batch, Err(RequestError::new("no leader")));
-        let text = table(&results, &systems, &[batch]);
+        results.add(1, System::Nats, batch, Err(RequestError::new("no leader")));
+        let text = table(&results, &systems);
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(
             lines[2],

@@ -1,4 +1,4 @@
-use ferry_bench::{Measurement, Outcome, RequestError};
+use ferry_bench::{Findings, Measurement, Outcome, RequestError};
 use serde::Serialize;
 
 use crate::case::Case;
@@ -13,24 +13,34 @@ struct Run {
     round: u32,
     system: System,
     case: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    outcome: Option<Outcome>,
+    #[serde(flatten)]
+    outcome: Option<Observation>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
 
+/// The results of a successful run.
+#[derive(Debug, Serialize)]
+pub(crate) struct Observation {
+    #[serde(flatten)]
+    pub(crate) findings: Findings,
+    /// Measured round trip through a proxy, if the case delays the traffic between the nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) round_trip_ms: Option<f64>,
+}
+
 /// Extracts a value from the outcome of a run.
-pub(super) type Value = fn(&Outcome) -> Option<f64>;
+pub(super) type Value = fn(&Observation) -> Option<f64>;
 
 /// Returns the last measurement of an outcome. In the backlog scenario, it describes the dequeues.
-pub(super) fn measurement(outcome: &Outcome) -> Option<&Measurement> {
-    match outcome {
+pub(super) fn measurement(outcome: &Observation) -> Option<&Measurement> {
+    match &outcome.findings.outcome {
         Outcome::Measured(measurements) => measurements.last(),
         Outcome::Failover(_) => None,
     }
 }
 
-pub(super) fn error_count(outcome: &Outcome) -> Option<f64> {
+pub(super) fn error_count(outcome: &Observation) -> Option<f64> {
     Some(measurement(outcome)?.errors as f64)
 }
 
@@ -40,7 +50,7 @@ impl Results {
         round: u32,
         system: System,
         case: &Case,
-        outcome: Result<Outcome, RequestError>,
+        outcome: Result<Observation, RequestError>,
     ) {
         let error = outcome.as_ref().err().map(ToString::to_string);
         self.0.push(Run { round, system, case: case.name, outcome: outcome.ok(), error });
@@ -57,10 +67,14 @@ impl Results {
         (!values.is_empty()).then(|| values.iter().sum())
     }
 
-    /// Returns the first error if the case failed in every round.
-    pub(super) fn error(&self, system: System, case: &str) -> Option<&str> {
-        let has_failed = self.runs(system, case).all(|run| run.error.is_some());
-        self.runs(system, case).find_map(|run| run.error.as_deref()).filter(|_| has_failed)
+    /// Describes the rounds in which a case failed, with the first error.
+    pub(super) fn failure(&self, system: System, case: &str) -> Option<String> {
+        let errors: Vec<_> = self.runs(system, case).filter_map(|run| run.error.as_ref()).collect();
+        let (error, rounds) = (errors.first()?, self.runs(system, case).count());
+        Some(match errors.len() {
+            failed if failed == rounds => format!("not measured: {error}"),
+            failed => format!("failed in {failed} of {rounds} rounds: {error}"),
+        })
     }
 
     fn values(&self, system: System, case: &str, value: Value) -> Vec<f64> {
@@ -86,11 +100,11 @@ pub(super) mod tests {
     use ferry_bench::{Measurement, Percentiles};
 
     use super::*;
-    use crate::case::CASES;
+    use crate::case::tests::named;
 
     /// Returns an outcome with the given rate and one failed request.
-    pub(in super::super) fn outcome(rate: f64) -> Outcome {
-        Outcome::Measured(vec![Measurement {
+    pub(in super::super) fn outcome(rate: f64) -> Observation {
+        let outcome = Outcome::Measured(vec![Measurement {
             target: String::new(),
             scenario: String::new(),
             concurrency: 1,
@@ -110,7 +124,8 @@ pub(super) mod tests {
             pauses: None,
             latency_curve: Vec::new(),
             rate_over_time: Vec::new(),
-        }])
+        }]);
+        Observation { findings: outcome.into(), round_trip_ms: None }
     }
 
     #[test]
@@ -122,15 +137,16 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn failed_rounds_are_ignored_if_others_succeed() {
-        let (system, case) = (System::Nats, &CASES[0]);
+    fn failed_rounds_are_reported_but_do_not_count() {
+        let (system, case) = (System::Nats, named("batch"));
         let rate: Value = |outcome| Some(measurement(outcome)?.rate);
         let mut results = Results::default();
         results.add(1, system, case, Err(RequestError::new("no leader")));
-        assert_eq!(results.error(system, case.name), Some("no leader"));
+        assert_eq!(results.failure(system, case.name).as_deref(), Some("not measured: no leader"));
         assert_eq!(results.median(system, case.name, rate), None);
         results.add(2, system, case, Ok(outcome(7.0)));
-        assert_eq!(results.error(system, case.name), None);
+        let failure = results.failure(system, case.name);
+        assert_eq!(failure.as_deref(), Some("failed in 1 of 2 rounds: no leader"));
         assert_eq!(results.median(system, case.name, rate), Some(7.0));
         assert_eq!(results.median(System::Ferry, case.name, rate), None);
     }

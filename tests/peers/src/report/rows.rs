@@ -1,6 +1,6 @@
 use ferry_bench::{Failover, Outcome, ServerCost};
 
-use super::results::{Results, Value, measurement};
+use super::results::{Observation, Results, Value, measurement};
 use crate::system::System;
 use crate::system::System::Ferry;
 
@@ -15,26 +15,32 @@ pub(super) struct Row {
 
 pub(super) const RATE: Value = |outcome| Some(measurement(outcome)?.rate);
 const P50_MS: Value = |outcome| Some(measurement(outcome)?.latency_us?.p50 as f64 / 1_000.0);
-const P99_MS: Value = |outcome| Some(measurement(outcome)?.latency_us?.p99 as f64 / 1_000.0);
+pub(super) const P99_MS: Value =
+    |outcome| Some(measurement(outcome)?.latency_us?.p99 as f64 / 1_000.0);
 const P999_MS: Value = |outcome| Some(measurement(outcome)?.latency_us?.p999 as f64 / 1_000.0);
+const MAX_MS: Value = |outcome| Some(measurement(outcome)?.latency_us?.max as f64 / 1_000.0);
+pub(super) const ROUND_TRIP_MS: Value = |outcome| outcome.round_trip_ms;
+pub(super) const CPU_MICROSECONDS: Value = |outcome| Some(CPU_SECONDS(outcome)? * 1_000.0);
+const BUSIEST_THREAD_MICROSECONDS: Value =
+    |outcome| Some(outcome.findings.leader_threads.first()?.cpu_seconds_per_1000 * 1_000.0);
 const CPU_SECONDS: Value = |outcome| Some(server(outcome)?.cpu_seconds_per_1000);
 const CLIENT_CPU_SECONDS: Value = |outcome| measurement(outcome)?.client_cpu_seconds_per_1000;
 const CONTEXT_SWITCHES: Value = |outcome| Some(server(outcome)?.context_switches_per_task);
-const DISK_BYTES: Value = |outcome| server(outcome)?.disk_bytes_per_task_and_node;
+pub(super) const DISK_BYTES: Value = |outcome| server(outcome)?.disk_bytes_per_task_and_node;
 const RESIDENT_MIB: Value = |outcome| Some(server(outcome)?.resident_bytes as f64 / 1_048_576.0);
 const WAITING_TASK_BYTES: Value =
     |outcome| measurement(outcome)?.resident_bytes_per_waiting_task_and_node;
-const LONGEST_GAP_MS: Value = |outcome| Some(failover(outcome)?.longest_gap_ms);
+pub(super) const LONGEST_GAP_MS: Value = |outcome| Some(failover(outcome)?.longest_gap_ms);
 const ACKNOWLEDGED: Value = |outcome| Some(failover(outcome)?.acknowledged as f64);
 const MISSING: Value = |outcome| Some(failover(outcome)?.missing as f64);
 const DUPLICATED: Value = |outcome| Some(failover(outcome)?.duplicated as f64);
 
-fn server(outcome: &Outcome) -> Option<&ServerCost> {
+fn server(outcome: &Observation) -> Option<&ServerCost> {
     measurement(outcome)?.server.as_ref()
 }
 
-fn failover(outcome: &Outcome) -> Option<&Failover> {
-    match outcome {
+fn failover(outcome: &Observation) -> Option<&Failover> {
+    match &outcome.findings.outcome {
         Outcome::Failover(failover) => Some(failover),
         Outcome::Measured(_) => None,
     }
@@ -57,26 +63,63 @@ pub(super) const ROWS: &[Row] = &[
     row("enqueue C = 64, p50 ms", &["enqueue-64"], P50_MS),
     row("enqueue C = 64, p99 ms", &["enqueue-64"], P99_MS),
     row("enqueue C = 256, tasks/s", &["enqueue-256"], RATE),
+    row("enqueue C = 1 through one client, tasks/s", &["client-enqueue-1"], RATE),
     row("enqueue C = 64 through one client, tasks/s", &["client-enqueue-64"], RATE),
+    row("enqueue C = 1,024 through one client, tasks/s", &["client-enqueue-1024"], RATE),
     row("batch or pipeline, C = 16, tasks/s", &["batch"], RATE),
+    row("batch C = 64, tasks/s", &["batch-64"], RATE),
     row("drain C = 64 one at a time, tasks/s", &["drain-64"], RATE),
     row("drain C = 64 through one client, tasks/s", &["client-drain-64"], RATE),
     row("drain C = 16 by 100, tasks/s", &["drain-by-100"], RATE),
     row("drain C = 16 by 100, acks confirmed, tasks/s", &["drain-by-100-awaited"], RATE),
     row("mixed at 1,000 tasks/s, p50 ms", &["mixed"], P50_MS),
     row("mixed at 1,000 tasks/s, p99 ms", &["mixed"], P99_MS),
+    row("mixed at 1,000 tasks/s after a large drain, p99 ms", &["after-drain"], P99_MS),
+    row("mixed at 1,000 tasks/s after a large drain, max ms", &["after-drain"], MAX_MS),
     row("mixed at 5,000 tasks/s, p50 ms", &["mixed-5000"], P50_MS),
     row("mixed at 5,000 tasks/s, p99 ms", &["mixed-5000"], P99_MS),
     row("mixed at 5,000 tasks/s, p99.9 ms", &["mixed-5000"], P999_MS),
+    row("16 KiB: enqueue C = 64, tasks/s", &["16k-enqueue-64"], RATE),
+    row("16 KiB: batch or pipeline, C = 4, tasks/s", &["16k-batch"], RATE),
+    row("16 KiB: drain C = 64 one at a time, tasks/s", &["16k-drain-64"], RATE),
+    row("five nodes: enqueue C = 64, tasks/s", &["five-enqueue-64"], RATE),
+    row("five nodes: enqueue C = 64 through one client, tasks/s", &["five-client-enqueue-64"], RATE),
+    row("five nodes: batch or pipeline, C = 16, tasks/s", &["five-batch"], RATE),
+    row("five nodes: drain C = 64 one at a time, tasks/s", &["five-drain-64"], RATE),
+    row("1 ms between nodes: enqueue C = 1 through one client, tasks/s", &["1ms-client-enqueue-1"], RATE),
+    row("1 ms between nodes: enqueue C = 64 through one client, tasks/s", &["1ms-client-enqueue-64"], RATE),
+    row("1 ms between nodes: enqueue C = 1,024 through one client, tasks/s", &["1ms-client-enqueue-1024"], RATE),
+    row("1 ms between nodes: batch C = 16, tasks/s", &["1ms-batch"], RATE),
+    row("1 ms between nodes: batch C = 64, tasks/s", &["1ms-batch-64"], RATE),
+    row("1 ms between nodes: measured round trip with one producer, ms", &["1ms-client-enqueue-1"], ROUND_TRIP_MS),
+    row("1 ms between nodes: measured round trip with batch C = 64, ms", &["1ms-batch-64"], ROUND_TRIP_MS),
+    row("20 ms between nodes: enqueue C = 1 through one client, tasks/s", &["20ms-client-enqueue-1"], RATE),
+    row("20 ms between nodes: enqueue C = 64 through one client, tasks/s", &["20ms-client-enqueue-64"], RATE),
+    row("20 ms between nodes: enqueue C = 1,024 through one client, tasks/s", &["20ms-client-enqueue-1024"], RATE),
+    row("20 ms between nodes: batch C = 16, tasks/s", &["20ms-batch"], RATE),
+    row("20 ms between nodes: batch C = 64, tasks/s", &["20ms-batch-64"], RATE),
+    row("20 ms between nodes: measured round trip with one producer, ms", &["20ms-client-enqueue-1"], ROUND_TRIP_MS),
+    row("20 ms between nodes: measured round trip with batch C = 64, ms", &["20ms-batch-64"], ROUND_TRIP_MS),
     row("server CPU ms per task, enqueue C = 1", &["enqueue-1"], CPU_SECONDS),
     row("server CPU s per 1,000 tasks, enqueue C = 64", &["enqueue-64"], CPU_SECONDS),
+    row("server CPU s per 1,000 tasks, enqueue C = 64 through one client", &["client-enqueue-64"], CPU_SECONDS),
+    row("server CPU s per 1,000 tasks, batch or pipeline, C = 16", &["batch"], CPU_SECONDS),
     row("server CPU s per 1,000 tasks, drain C = 64", &["drain-64"], CPU_SECONDS),
+    row("leader's busiest thread, us per task, enqueue C = 64", &["enqueue-64"], BUSIEST_THREAD_MICROSECONDS),
+    row("leader's busiest thread, us per task, enqueue C = 64 through one client", &["client-enqueue-64"], BUSIEST_THREAD_MICROSECONDS),
+    row("leader's busiest thread, us per task, batch C = 16", &["batch"], BUSIEST_THREAD_MICROSECONDS),
+    row("leader's busiest thread, us per task, drain C = 64 one at a time", &["drain-64"], BUSIEST_THREAD_MICROSECONDS),
+    row("leader's busiest thread, us per task, drain C = 64 through one client", &["client-drain-64"], BUSIEST_THREAD_MICROSECONDS),
+    row("leader's busiest thread, us per task, drain C = 16 by 100", &["drain-by-100"], BUSIEST_THREAD_MICROSECONDS),
     row("client CPU s per 1,000 tasks, enqueue C = 64", &["enqueue-64"], CLIENT_CPU_SECONDS),
     row("context switches per task, enqueue C = 64", &["enqueue-64"], CONTEXT_SWITCHES),
     row("context switches per task, drain C = 64", &["drain-64"], CONTEXT_SWITCHES),
     row("disk bytes per task and node, enqueue and drain C = 64", &["enqueue-64", "drain-64"], DISK_BYTES),
+    row("disk bytes per task and node, 1,000 waiting", &["backlog-1000"], DISK_BYTES),
+    row("disk bytes per task and node, 5,000,000 waiting", &["backlog-5m"], DISK_BYTES),
     row("resident MiB of all nodes after enqueue C = 64", &["enqueue-64"], RESIDENT_MIB),
     row("resident bytes per waiting task and node, 200,000 waiting", &["memory"], WAITING_TASK_BYTES),
+    row("resident bytes per waiting task and node, 5,000,000 waiting", &["backlog-5m"], WAITING_TASK_BYTES),
     row("leader killed: longest gap, ms", &["failover"], LONGEST_GAP_MS),
     total("leader killed: acknowledged tasks", ACKNOWLEDGED),
     total("leader killed: lost tasks", MISSING),
@@ -105,16 +148,18 @@ impl Row {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::super::results::tests::outcome;
     use super::*;
-    use crate::case::CASES;
+    use crate::case::Case;
+    use crate::case::tests::named;
     use crate::system::System::{Nats, Rabbitmq};
 
     fn results(rates: &[(System, &str, f64)]) -> Results {
         let mut results = Results::default();
         for &(system, name, rate) in rates {
-            let case = CASES.iter().find(|case| case.name == name).expect("the case exists");
-            results.add(1, system, case, Ok(outcome(rate)));
+            results.add(1, system, named(name), Ok(outcome(rate)));
         }
         results
     }
@@ -130,9 +175,8 @@ mod tests {
     }
 
     #[test]
-    fn rows_refer_to_existing_cases() {
-        for case in ROWS.iter().flat_map(|row| row.cases) {
-            assert!(CASES.iter().any(|existing| existing.name == *case), "{case}");
-        }
+    fn the_rows_show_exactly_the_existing_cases() {
+        let shown: BTreeSet<_> = ROWS.iter().flat_map(|row| row.cases).copied().collect();
+        assert_eq!(shown, Case::all().map(|case| case.name).collect());
     }
 }

@@ -1,0 +1,91 @@
+//! Ferry: a cluster of any size, whose nodes can be made to seem distant from each other.
+
+mod delay;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use ferry_bench::{Ferry, RequestError, Scenario, Transport};
+use ferry_local_cluster::{Member, NodeConfig, Ports, ferry_command, is_ready, log_to};
+
+use crate::case::Case;
+use crate::nodes::{Nodes, retry};
+pub(crate) use delay::Probe;
+use delay::Proxy;
+
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The nodes stop when the value is dropped.
+pub(crate) struct FerryCluster {
+    pub(crate) target: Arc<Ferry>,
+    _servers: Option<Servers>,
+}
+
+struct Servers {
+    nodes: Nodes,
+    _proxies: Vec<Proxy>,
+    ports: Ports,
+}
+
+impl FerryCluster {
+    /// Starts the cluster for a case, with its data in `folder`, and waits until it is ready.
+    pub(crate) async fn start(
+        executable: &Path,
+        folder: &Path,
+        case: &Case,
+    ) -> Result<Self, RequestError> {
+        // The target can only kill nodes that it has started itself.
+        let (target, servers) = if case.scenario == Scenario::Failover {
+            (Ferry::start(executable, false).await?, None)
+        } else {
+            let servers = Servers::new(executable, folder, case).map_err(RequestError::new)?;
+            (servers.start().await?, Some(servers))
+        };
+        target.wait_for_format_level().await?;
+        Ok(Self { target: Arc::new(target), _servers: servers })
+    }
+}
+
+impl Servers {
+    fn new(executable: &Path, folder: &Path, case: &Case) -> io::Result<Self> {
+        let ports = Ports::reserve()?;
+        let (mut members, mut proxies) = (Vec::new(), Vec::new());
+        for id in 1..=case.nodes {
+            let mut peer = ports.addresses.peer(id);
+            if let Some(round_trip) = case.round_trip {
+                let proxy = Proxy::start(peer, round_trip)?;
+                peer = proxy.address;
+                proxies.push(proxy);
+            }
+            members.push(Member { id, http: ports.addresses.url(id), peer });
+        }
+        let mut commands = Vec::new();
+        for member in &members {
+            let folder = folder.join(format!("ferry{}", member.id));
+            let config = NodeConfig::new("bench", member.id, 0, &folder, ports.addresses);
+            let path = folder.with_extension("toml");
+            fs::write(&path, NodeConfig { members: members.clone(), ..config }.to_toml()?)?;
+            let mut command = ferry_command(executable);
+            command.args(["serve", "--peer-advertise", &member.peer.to_string()]);
+            log_to(command.arg("--config").arg(path), &folder.with_extension("log"))?;
+            commands.push(command);
+        }
+        Ok(Self { nodes: Nodes::new(commands), _proxies: proxies, ports })
+    }
+
+    async fn start(&self) -> Result<Ferry, RequestError> {
+        self.nodes.start_all()?;
+        let ids = (1..).take(self.nodes.count());
+        let urls: Vec<_> = ids.map(|id| self.ports.addresses.url(id)).collect();
+        for url in &urls {
+            retry("starting Ferry", CLUSTER_TIMEOUT, || async {
+                let not_ready = || RequestError::new(format!("{url} is not ready"));
+                is_ready(url).await.then_some(()).ok_or_else(not_ready)
+            })
+            .await?;
+        }
+        Ferry::connect(&urls, Transport::new(&urls, false, None, None)?).await
+    }
+}
