@@ -23,6 +23,7 @@ mod usage;
 
 pub use bench::{Bench, Findings, Outcome};
 pub use ferry::{Ferry, FerryProducer, FerryWorker, SharedClient, Transport, Workload};
+pub use ferry_local_cluster::die_with_parent;
 pub use latencies::Percentiles;
 pub use measurement::{CurvePoint, Failover, FailoverRound, Measurement};
 pub use pauses::{NodeActivity, Pause};
