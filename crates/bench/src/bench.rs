@@ -102,7 +102,7 @@ impl<T: Target> Bench<T> {
         match scenario {
             Scenario::Enqueue => throughput::enqueue(self, plan, options, listener).await,
             Scenario::Batch => throughput::batch(self, plan, options, listener).await,
-            Scenario::Drain => throughput::drain(self, plan, listener).await,
+            Scenario::Drain => throughput::drain(self, plan, options, listener).await,
             Scenario::Mixed | Scenario::Pauses => {
                 mixed::run(self, scenario, plan, options, listener).await
             }

@@ -46,6 +46,9 @@ pub struct Options {
     /// Number of tasks that pass through the queue immediately before the mixed scenario. All are
     /// enqueued first, and then drained as fast as possible.
     pub drained_before: u64,
+    /// Number of requests that may fail while a queue is filled. They count as errors of the
+    /// measurement, and their tasks may be missing.
+    pub fill_errors_max: u64,
     /// Time for which local nodes must be idle after the backlog scenario has filled its queue.
     pub idle_after_filling: Duration,
 }

@@ -33,6 +33,12 @@ pub(crate) struct Records {
 }
 
 impl Recorder {
+    /// Creates a recorder that also reports the errors of an earlier phase.
+    pub(crate) fn after(earlier: Records) -> Self {
+        let Records { errors, samples, .. } = earlier;
+        Self(Mutex::new(Records { errors, samples, ..Records::default() }))
+    }
+
     pub(crate) fn start(&self) {
         self.records().started = Some(Instant::now());
     }
@@ -79,8 +85,8 @@ impl Recorder {
         self.records().done
     }
 
-    pub(crate) fn has_errors(&self) -> bool {
-        self.records().errors > 0
+    pub(crate) fn errors(&self) -> u64 {
+        self.records().errors
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {

@@ -111,6 +111,8 @@ pub(crate) const FERRY_ONLY: &[Case] = &[
 const WARMUP: Duration = Duration::from_secs(1);
 /// Time without background work after which the filling of a long queue counts as finished.
 const IDLE_AFTER_FILLING: Duration = Duration::from_secs(2);
+/// Requests can time out while a system merges the files of a long queue. The report lists them.
+const FILL_ERRORS_MAX: u64 = 100;
 
 impl Case {
     pub(crate) fn all() -> impl Iterator<Item = &'static Self> {
@@ -143,6 +145,7 @@ impl Case {
         let window = self.window.map(|window| (window * size.percent / 100).max(WARMUP));
         let duration = window.unwrap_or(size.duration);
         let mut options = Options::default();
+        options.fill_errors_max = FILL_ERRORS_MAX;
         options.tasks_max = self.tasks_max.map(scaled);
         if self.scenario == Mixed {
             options.drained_before = scaled(self.backlog);

@@ -66,9 +66,10 @@ pub(crate) fn sessions(suite: Option<Suite>, systems: &[System], names: &[String
             if !can_run || suite.is_some_and(|suite| !suite.contains(system, case)) {
                 continue;
             }
-            match system {
-                System::Rabbitmq => rabbitmq.push(case),
-                _ => sessions.push(Session { system, cases: vec![case] }),
+            if system == System::Rabbitmq {
+                rabbitmq.push(case);
+            } else {
+                sessions.push(Session { system, cases: vec![case] });
             }
         }
     }

@@ -29,13 +29,14 @@ pub(crate) async fn run<T: Target>(
     let payloads = Arc::new(Payloads::new(plan.payload_bytes));
     let processes = target.processes().await;
     let empty = Usage::of(&processes);
-    load::fill_queue(target, &queue, plan.waiting, &payloads, listener).await?;
+    let filled =
+        load::fill_queue(target, &queue, plan.waiting, &payloads, options, listener).await?;
     if !Usage::wait_until_idle(&processes, options.idle_after_filling, IDLE_TIMEOUT).await {
         return Err(RequestError::new("the nodes did not become idle after the queue was filled"));
     }
     let full = Usage::of(&processes);
 
-    let (enqueues, drains) = (Arc::new(Recorder::default()), Arc::new(Recorder::default()));
+    let (enqueues, drains) = (Arc::new(Recorder::default()), Arc::new(Recorder::after(filled)));
     let mut loops = JoinSet::new();
     for _ in 0..plan.concurrency {
         let producer = target.producer(&queue).await?;

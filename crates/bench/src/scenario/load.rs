@@ -8,7 +8,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::{
-    Listener, Payloads, Producer, Progress, Recorder, RequestError, Target, TaskSource, Worker,
+    Listener, Options, Payloads, Producer, Progress, Recorder, Records, RequestError, Target,
+    TaskSource, Worker,
 };
 
 /// Pause after a failed request, so that a failing system is not overloaded with retries.
@@ -150,20 +151,21 @@ pub(super) async fn close(worker: impl Worker, recorder: &Recorder) {
 /// Enqueues `tasks` tasks before a measurement.
 ///
 /// # Errors
-/// If any request failed: the number of tasks in the queue is then unknown.
+/// If more requests failed than the options allow.
 pub(super) async fn fill_queue<T: Target>(
     target: &Arc<T>,
     queue: &str,
     tasks: u64,
     payloads: &Arc<Payloads>,
+    options: &Options,
     listener: Listener<'_>,
-) -> Result<(), RequestError> {
+) -> Result<Records, RequestError> {
     let recorder = Arc::new(Recorder::default());
     let batch = fill_batch(payloads.bytes());
     let source = TaskSource::new(payloads.clone(), batch, Some(tasks), recorder.clone());
     let mut loops = enqueue_all(target, queue, FILL_PRODUCERS, &source).await?;
     loop {
-        if recorder.has_errors() {
+        if recorder.errors() > options.fill_errors_max {
             // Stops the producers.
             recorder.close();
         }
@@ -176,34 +178,41 @@ pub(super) async fn fill_queue<T: Target>(
             () = sleep(FILL_POLL_INTERVAL) => {}
         }
     }
-    if let Some(error) = recorder.snapshot().samples.first() {
+    let records = recorder.snapshot();
+    if let Some(error) =
+        records.samples.first().filter(|_| records.errors > options.fill_errors_max)
+    {
         return Err(RequestError::new(format!("cannot fill the queue: {error}")));
     }
     sleep(FILL_PAUSE).await;
-    Ok(())
+    Ok(records)
 }
 
 fn fill_batch(payload_bytes: usize) -> usize {
     (FILL_BYTES_MAX / payload_bytes.max(1)).clamp(1, FILL_BATCH)
 }
 
-/// Dequeues and completes all `tasks` tasks of a queue before a measurement.
+/// Dequeues and completes all tasks that [`fill_queue`] has enqueued, before a measurement.
 ///
 /// # Errors
 /// If any request failed: tasks may then be left.
 pub(super) async fn empty_queue<T: Target>(
     target: &Arc<T>,
     queue: &str,
-    tasks: u64,
+    filled: &Records,
 ) -> Result<(), RequestError> {
+    // A failed request may have enqueued its tasks.
+    let (confirmed, may_have_more) = (filled.done, filled.errors > 0);
     let recorder = Arc::new(Recorder::default());
     let mut loops = JoinSet::new();
     for mut worker in workers(target, queue, EMPTY_WORKERS, EMPTY_BATCH).await? {
         let recorder = recorder.clone();
         loops.spawn(async move {
-            // An empty response does not end the loop, because a busy system may send one.
-            while recorder.tasks_done() < tasks {
-                recorder.done(Duration::ZERO, worker.dequeue(DEQUEUE_WAIT, &mut |_| {}).await?);
+            let mut tasks = 0;
+            // An empty response alone does not end the loop, because a busy system may send one.
+            while recorder.tasks_done() < confirmed || (may_have_more && tasks > 0) {
+                tasks = worker.dequeue(DEQUEUE_WAIT, &mut |_| {}).await?;
+                recorder.done(Duration::ZERO, tasks);
             }
             worker.close().await
         });

@@ -26,12 +26,16 @@ pub(crate) async fn run<T: Target>(
     let payload_bytes = plan.payload_bytes.max(TIMESTAMP_DIGITS);
     let plan = &Plan { payload_bytes, ..*plan };
     let (target, queue) = (bench.target(), bench.create_queue().await?);
-    let recorder = Arc::new(Recorder::default());
     let payloads = Arc::new(Payloads::new(payload_bytes));
-    if options.drained_before > 0 {
-        load::fill_queue(target, &queue, options.drained_before, &payloads, listener).await?;
-        load::empty_queue(target, &queue, options.drained_before).await?;
-    }
+    let recorder = Arc::new(match options.drained_before {
+        0 => Recorder::default(),
+        tasks => {
+            let filled =
+                load::fill_queue(target, &queue, tasks, &payloads, options, listener).await?;
+            load::empty_queue(target, &queue, &filled).await?;
+            Recorder::after(filled)
+        }
+    });
     let mut loops = JoinSet::new();
     let load = Load { target: target.clone(), queue: queue.clone(), recorder: recorder.clone() };
     for worker in load::workers(target, &queue, plan.concurrency, plan.batch).await? {

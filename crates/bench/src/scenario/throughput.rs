@@ -48,13 +48,14 @@ pub(crate) async fn batch<T: Target>(
 pub(crate) async fn drain<T: Target>(
     bench: &Bench<T>,
     plan: &Plan,
+    options: &Options,
     listener: Listener<'_>,
 ) -> Result<Findings, RequestError> {
     let (target, queue) = (bench.target(), bench.create_queue().await?);
     let tasks = plan.drain_tasks();
     let payloads = Arc::new(Payloads::new(plan.payload_bytes));
-    load::fill_queue(target, &queue, tasks, &payloads, listener).await?;
-    let recorder = Arc::new(Recorder::default());
+    let filled = load::fill_queue(target, &queue, tasks, &payloads, options, listener).await?;
+    let recorder = Arc::new(Recorder::after(filled));
     let loops = load::dequeue(target, &queue, plan.concurrency, plan.batch, &recorder).await?;
     // Ends before the queue is empty: the last tasks do not keep all workers busy.
     let bounds = TaskBounds { start: Some(tasks / 10), end: Some(tasks - plan.leased_tasks_max()) };

@@ -62,11 +62,10 @@ fn version(arguments: &Arguments, system: System) -> Option<String> {
         System::Ferry | System::Baseline => {
             let executable = arguments.ferry_executable(system);
             let version = first_line(Command::new(executable).arg("--version"))?;
-            let revision = match system {
-                System::Baseline => arguments.baseline_revision.as_ref(),
-                _ => arguments.revision.as_ref(),
-            };
-            let revision = revision.filter(|revision| !version.contains(*revision));
+            let is_baseline = system == System::Baseline;
+            let revision =
+                if is_baseline { &arguments.baseline_revision } else { &arguments.revision };
+            let revision = revision.as_ref().filter(|revision| !version.contains(*revision));
             Some(revision.map_or(version.clone(), |revision| format!("{version} ({revision})")))
         }
         System::Rabbitmq => {
