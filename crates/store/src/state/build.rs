@@ -13,7 +13,7 @@ use crate::{StoreError, directory};
 /// Size of the rows in a file, before compression. The index of a file is in memory until its end.
 const FILE_BYTES: usize = 64 << 20;
 
-static SETTINGS: LazyLock<Options> = LazyLock::new(db::compressed_file);
+static SETTINGS: LazyLock<Options> = LazyLock::new(db::file_settings);
 
 /// Writes rows straight to files of RocksDB, so that they need neither memory nor a compaction.
 pub(crate) struct StateBuilder {

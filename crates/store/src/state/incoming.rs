@@ -25,7 +25,7 @@ struct OpenFile {
 
 impl IncomingSnapshot {
     /// A snapshot with more files is rejected.
-    pub const FILES_MAX: usize = 1 << 16;
+    pub const FILES_MAX: usize = 1 << 20;
 
     pub(super) fn new(number: u64, dir: SnapshotDir) -> Result<Self, StoreError> {
         directory::create(&dir.files())?;
@@ -39,7 +39,8 @@ impl IncomingSnapshot {
     /// not match its announced length and checksum, or the disk fails.
     pub fn start_file(&mut self, name: &str, bytes: u64, crc32: u32) -> Result<(), StoreError> {
         self.complete_file()?;
-        if !is_file_name(name) || self.files.iter().any(|file| file.name == name) {
+        let path = self.dir.files().join(name);
+        if !is_file_name(name) || path.exists() {
             return Err(self.invalid(format!("the file name {name:?} is invalid or used twice")));
         }
         if self.files.len() == Self::FILES_MAX {
@@ -47,7 +48,6 @@ impl IncomingSnapshot {
                 self.invalid(format!("the snapshot has more than {} files", Self::FILES_MAX))
             );
         }
-        let path = self.dir.files().join(name);
         let file = File::create_new(&path).map_err(StoreError::io("create", &path))?;
         self.files.push(SnapshotFile { name: name.into(), bytes, crc32 });
         self.open = Some(OpenFile { file, left: bytes, sum: crc32fast::Hasher::new() });

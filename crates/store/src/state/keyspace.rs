@@ -76,6 +76,17 @@ impl Keyspace {
         Self::ReleasedLock,
     ];
 
+    /// Returns true if each key of this type consists of the tag and eight bytes.
+    pub(crate) const fn is_numbered(self) -> bool {
+        use Keyspace::{
+            Audit, Ended, Events, Idempotency, Payload, Report, Result, Task, Workflow,
+        };
+        matches!(
+            self,
+            Task | Payload | Result | Idempotency | Events | Ended | Workflow | Audit | Report
+        )
+    }
+
     /// Returns the type of a row from its key; `None` if the tag is unknown.
     pub(crate) fn of(key: &[u8]) -> Option<Self> {
         let tag = *key.first()?;

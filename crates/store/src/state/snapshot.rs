@@ -126,7 +126,7 @@ impl Snapshot {
     /// `Io` if the file does not exist or cannot be read.
     pub fn open(&self, name: &str) -> Result<SnapshotReader, StoreError> {
         let path = self.0.dir.files();
-        let Some(known) = self.files().iter().find(|file| file.name == name) else {
+        let Some(known) = self.file(name) else {
             return Err(StoreError::io("open a file of", &path)(io::ErrorKind::NotFound.into()));
         };
         let path = path.join(name);
@@ -149,8 +149,9 @@ impl Snapshot {
         number: u64,
         dir: SnapshotDir,
         meta: SnapshotMeta,
-        files: Vec<SnapshotFile>,
+        mut files: Vec<SnapshotFile>,
     ) -> Result<Self, StoreError> {
+        files.sort_by(|one, other| one.name.cmp(&other.name));
         let row = ManifestRow {
             last: meta.last.map(LogIdRow::from),
             membership: (&meta.membership).into(),
@@ -183,6 +184,11 @@ impl Snapshot {
             .map(|FileRow { name, bytes, crc32 }| SnapshotFile { name, bytes, crc32 })
             .collect();
         Ok(Self(Arc::new(Inner { number, dir, meta, files })))
+    }
+
+    fn file(&self, name: &str) -> Option<&SnapshotFile> {
+        let position = self.files().binary_search_by(|file| file.name.as_str().cmp(name));
+        self.files().get(position.ok()?)
     }
 
     pub(super) fn number(&self) -> u64 {
@@ -250,7 +256,7 @@ pub(super) fn list_files(
 
 fn known_crc32(before: &Snapshot, name: &str, path: &Path) -> Option<u32> {
     use std::os::unix::fs::MetadataExt;
-    let file = before.files().iter().find(|file| file.name == name)?;
+    let file = before.file(name)?;
     let old = fs::metadata(before.files_dir().join(name)).ok()?;
     let new = fs::metadata(path).ok()?;
     ((old.dev(), old.ino()) == (new.dev(), new.ino())).then_some(file.crc32)

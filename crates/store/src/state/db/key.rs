@@ -1,3 +1,5 @@
+use std::ops::{Deref, Range};
+
 /// Number of bytes of a key that fit in [`Key::head`].
 const HEAD_BYTES: usize = 15;
 
@@ -25,8 +27,70 @@ impl Key {
     }
 
     pub(super) fn to_vec(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.copy_to(&mut bytes);
+        bytes
+    }
+
+    /// Replaces the content of `bytes` with the key.
+    pub(super) fn copy_to(&self, bytes: &mut Vec<u8>) {
         let head = self.head.to_be_bytes();
-        [&head[..head[HEAD_BYTES].into()], self.tail.as_deref().unwrap_or_default()].concat()
+        bytes.clear();
+        bytes.extend_from_slice(&head[..head[HEAD_BYTES].into()]);
+        bytes.extend_from_slice(self.tail.as_deref().unwrap_or_default());
+    }
+
+    /// Returns the lowest key above this one.
+    pub(super) fn successor(&self) -> Self {
+        Self::new(&[self.to_vec(), vec![0]].concat())
+    }
+
+    /// Returns true if both keys consist of the same tag and a number, and this number is the next.
+    pub(super) fn has_number_after(&self, previous: &Self) -> bool {
+        const NUMBERED_BYTES: u8 = 9;
+        const ONE: u128 = 1 << (8 * (HEAD_BYTES as u8 + 1 - NUMBERED_BYTES));
+        let is_numbered = self.head as u8 == NUMBERED_BYTES;
+        is_numbered
+            && self.tag() == previous.tag()
+            && self.head.checked_sub(ONE) == Some(previous.head)
+    }
+}
+
+/// Sorted ranges of keys that do not overlap.
+pub(super) struct KeyRanges(Vec<Range<Key>>);
+
+impl KeyRanges {
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        self.around(key).is_some()
+    }
+
+    /// Returns the range that contains a key.
+    pub(super) fn around(&self, key: &Key) -> Option<&Range<Key>> {
+        self.get(self.partition_point(|keys| keys.end <= *key)).filter(|keys| keys.start <= *key)
+    }
+}
+
+impl Deref for KeyRanges {
+    type Target = [Range<Key>];
+
+    fn deref(&self) -> &[Range<Key>] {
+        &self.0
+    }
+}
+
+/// Joins the ranges that overlap.
+impl FromIterator<Range<Key>> for KeyRanges {
+    fn from_iter<T: IntoIterator<Item = Range<Key>>>(ranges: T) -> Self {
+        let mut ranges = Vec::from_iter(ranges);
+        ranges.sort_by(|one, other| one.start.cmp(&other.start));
+        ranges.dedup_by(|next, last| {
+            let overlaps = next.start < last.end;
+            if overlaps && next.end > last.end {
+                last.end = next.end.clone();
+            }
+            overlaps
+        });
+        Self(ranges)
     }
 }
 

@@ -1,9 +1,11 @@
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use rocksdb::Direction;
 
-use super::key::Key;
+use super::key::{Key, KeyRanges};
+use crate::state::keyspace::Keyspace;
 
 /// Memory for a row in addition to its key and value, in bytes.
 const ROW_OVERHEAD_BYTES: usize = 100;
@@ -79,6 +81,27 @@ impl Memtable {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &Option<Bytes>)> {
         self.rows.iter()
+    }
+
+    pub(super) fn range(&self, keys: Range<Key>) -> impl Iterator<Item = (&Key, &Option<Bytes>)> {
+        self.rows.range(keys)
+    }
+
+    /// Returns the range above the older tables for each type that has at least `bytes_min` there.
+    pub(super) fn appended(&self, bytes_min: usize) -> KeyRanges {
+        let above_older = |keyspace: Keyspace| {
+            let tag = keyspace as u8;
+            let start = self.older.get(&tag).map_or_else(|| Key::new(&[tag]), Key::successor);
+            start..Key::new(&[tag + 1])
+        };
+        let is_large = |keys: &Range<Key>| {
+            let mut bytes = 0;
+            self.range(keys.clone()).any(|(_, value)| {
+                bytes += ROW_OVERHEAD_BYTES + value.as_ref().map_or(0, Bytes::len);
+                bytes >= bytes_min
+            })
+        };
+        Keyspace::ALL.into_iter().map(above_older).filter(is_large).collect()
     }
 
     /// Returns the rows from `from` on that have the same type.

@@ -1,9 +1,11 @@
 //! A RocksDB database with Ferry's own memtables in front of it.
 //!
 //! Commits change the active [`memtable`] and do not call RocksDB. When the memtable is full, a
-//! thread writes it to a file and adds the file to the database ([`tables`]). Reads [`merge`] the
+//! thread writes it to files and adds them to the database ([`tables`], [`flush`]). Reads [`merge`] the
 //! memtables and the files. `docs/internals/decisions/0004-state-on-rocksdb.md` explains the reasons.
 
+mod deletions;
+mod flush;
 mod key;
 mod memtable;
 mod merge;
@@ -26,7 +28,7 @@ pub(super) use self::memtable::Memtable;
 pub(super) use self::merge::Row;
 use self::merge::{Merge, TableRow};
 use self::pacer::Pacer;
-pub(super) use self::settings::compressed_file;
+pub(super) use self::settings::new_file as file_settings;
 use self::tables::Tables;
 use super::StateOptions;
 use super::keyspace::Keyspace;
@@ -111,11 +113,11 @@ impl Db {
     }
 
     fn into_writable(mut self) -> Result<Self, StoreError> {
-        let tables = self.tables.clone();
+        let (tables, memtable_bytes) = (self.tables.clone(), self.memtable_bytes);
         new_file::remove_leftovers(self.path())?;
         tables.lock().active = Memtable::after(self.highest_keys()?);
         let thread = thread::Builder::new().name("flush".into());
-        let thread = thread.spawn(move || tables.run_flushes());
+        let thread = thread.spawn(move || tables.run_flushes(memtable_bytes));
         self.flush_thread =
             Some(thread.map_err(StoreError::io("start a thread for", self.path()))?);
         Ok(self)
@@ -355,5 +357,7 @@ fn copied((key, value): (&Key, &Option<Bytes>)) -> TableRow {
     Ok((key.to_vec(), value.clone()))
 }
 
+#[cfg(test)]
+mod file_tests;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,5 @@
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ const PAUSE: Duration = Duration::from_millis(1);
 pub(super) struct Pacer {
     /// Shared by all clones.
     is_urgent: Arc<AtomicBool>,
+    /// Shared by all clones.
+    start: Arc<Mutex<()>>,
     bytes: usize,
 }
 
@@ -21,6 +23,17 @@ impl Pacer {
     /// Turns the pauses of all clones off or on. Work is urgent if commits would soon wait for it.
     pub(super) fn set_urgent(&self, is_urgent: bool) {
         self.is_urgent.store(is_urgent, Ordering::Relaxed);
+    }
+
+    /// Keeps new work from [starting](Self::start) until the guard is dropped.
+    pub(super) fn hold(&self) -> MutexGuard<'_, ()> {
+        self.start.lock().expect("nothing panics while holding the lock")
+    }
+
+    /// Waits until new work may start, and returns its pacer.
+    pub(super) fn start(&self) -> Self {
+        drop(self.hold());
+        self.clone()
     }
 
     /// Counts a row, and pauses if it completes a step.

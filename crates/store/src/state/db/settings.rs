@@ -12,24 +12,28 @@ use crate::{ActivityKind, StateOptions};
 
 /// Number of new files that trigger a compaction.
 pub(super) const FILES_PER_COMPACTION: u8 = 8;
+/// RocksDB has seven levels by default.
+pub(super) const LAST_LEVEL: i32 = 6;
+/// Size of the level into which new files are merged, and of the files that a compaction writes.
+/// Each such merge rewrites most of that level.
+const FIRST_LEVEL_BYTES: u64 = 16 << 20;
+/// Rows are mostly read in order, and larger blocks are cheaper to write.
+const BLOCK_BYTES: usize = 16 << 10;
+/// Makes compactions write each type of row to its own files, so that no file reaches over the
+/// place of the next new rows.
+const FILES_BY_TYPE: &str =
+    "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1}";
 /// A compaction passes its output to the disk in parts of this size, so that the fsyncs of the log
 /// never wait for a large write.
 const SYNC_BYTES: u64 = 256 << 10;
 /// RocksDB logs these warnings for all files that it has not written itself.
 const EXPECTED_WARNINGS: [&str; 2] = ["Tail prefetch size", "without unique ID"];
 
-/// Returns the settings for the file of a memtable. It is not compressed, because most of its rows
-/// are soon deleted.
-pub(super) fn new_file() -> Options {
+/// Returns the settings for a file that Ferry writes. Most rows stay in their first file, so it is
+/// compressed.
+pub(in crate::state) fn new_file() -> Options {
     let mut settings = Options::default();
     settings.set_block_based_table_factory(&blocks());
-    settings.set_compression_type(DBCompressionType::None);
-    settings
-}
-
-/// Returns the settings for a file whose rows stay.
-pub(in crate::state) fn compressed_file() -> Options {
-    let mut settings = new_file();
     settings.set_compression_type(DBCompressionType::Lz4);
     settings
 }
@@ -38,6 +42,7 @@ fn blocks() -> BlockBasedOptions {
     let mut blocks = BlockBasedOptions::default();
     // Most tasks have no result. The filter avoids most of the disk reads for missing keys.
     blocks.set_bloom_filter(10.0, false);
+    blocks.set_block_size(BLOCK_BYTES);
     blocks
 }
 
@@ -56,15 +61,16 @@ pub(super) fn database(options: StateOptions, compactions: Pacer) -> Options {
     // Keeps indexes and filters in memory outside the block cache (about 2 bytes per row). They are
     // larger than a shard of the cache, so otherwise every read would load them from disk.
     blocks.set_cache_index_and_filter_blocks(false);
-    let mut settings = Options::default();
+    let settings = Options::default().get_options_from_string(FILES_BY_TYPE);
+    let mut settings = settings.expect("RocksDB has this partitioner");
     settings.set_block_based_table_factory(&blocks);
     settings.set_compression_type(DBCompressionType::Lz4);
     // Payloads are mostly read in the order of their keys, so the kernel should read ahead.
     settings.set_advise_random_on_open(false);
     settings.set_compaction_filter_factory(PacedCompactions(compactions));
     settings.set_bytes_per_sync(SYNC_BYTES);
-    // Keys begin with the type of the row, so a new file overlaps almost all others and a
-    // compaction rewrites them. Fewer compactions write less.
+    settings.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
+    settings.set_target_file_size_base(FIRST_LEVEL_BYTES);
     settings.set_level_zero_file_num_compaction_trigger(FILES_PER_COMPACTION.into());
     // `Tables` slows down flushes instead.
     settings.set_level_zero_slowdown_writes_trigger(i32::MAX);
@@ -104,7 +110,7 @@ impl CompactionFilterFactory for PacedCompactions {
     type Filter = PacedCompaction;
 
     fn create(&mut self, _: CompactionFilterContext) -> PacedCompaction {
-        PacedCompaction { pacer: self.0.clone(), _activity: ActivityKind::Compaction.start() }
+        PacedCompaction { pacer: self.0.start(), _activity: ActivityKind::Compaction.start() }
     }
 
     fn name(&self) -> &CStr {

@@ -4,17 +4,17 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use rocksdb::DB;
 use rocksdb::properties::num_files_at_level;
-use rocksdb::{DB, IngestExternalFileOptions, SstFileWriter};
 
+use super::flush::Flush;
 use super::key::Key;
 use super::memtable::Memtable;
-use super::new_file;
 use super::pacer::Pacer;
-use super::settings::{self, FILES_PER_COMPACTION};
+use super::settings::FILES_PER_COMPACTION;
 use crate::{ActivityKind, StoreError};
 
 /// Number of full memtables at which commits wait.
@@ -35,7 +35,7 @@ pub(super) struct Tables {
     /// Notified when a memtable is full or flushed, and when the database closes.
     changed: Condvar,
     flushes: Pacer,
-    compactions: Pacer,
+    pub(super) compactions: Pacer,
 }
 
 #[derive(Default)]
@@ -109,7 +109,7 @@ impl Tables {
         self.wait(|memtables| memtables.flushed >= last).map(drop)
     }
 
-    /// Makes the flush thread end after its current file.
+    /// Makes the flush thread end after its current memtable.
     pub(super) fn close(&self) {
         let mut memtables = self.lock();
         memtables.is_closed = true;
@@ -122,15 +122,16 @@ impl Tables {
     }
 
     /// Flushes full memtables until the database closes or a flush fails.
-    pub(super) fn run_flushes(&self) {
+    pub(super) fn run_flushes(&self, memtable_bytes: usize) {
         let has_work = |memtables: &Memtables| !memtables.full.is_empty() || memtables.is_closed;
         while let Ok(memtables) = self.wait(has_work)
             && !memtables.is_closed
         {
-            let (table, number) = (memtables.full[0].clone(), memtables.flushed);
+            let table = memtables.full[0].clone();
             drop(memtables);
             let _activity = ActivityKind::Flush.start();
-            let added = self.wait_for_compactions().and_then(|()| self.add_file(&table, number));
+            let flush = Flush { tables: self, memtable_bytes, pacer: self.flushes.clone() };
+            let added = self.wait_for_compactions().and_then(|()| flush.run(&table));
             let mut memtables = self.lock();
             match added {
                 Ok(()) => {
@@ -143,30 +144,32 @@ impl Tables {
         }
     }
 
+    /// Waits while new files are merged into the first level, unless commits would have to wait.
+    /// That compaction covers all keys, so a file that is added meanwhile cannot reach the last
+    /// level, and makes the next compaction longer.
+    pub(super) fn wait_for_first_level(&self) -> Result<(), rocksdb::Error> {
+        let deadline = Instant::now() + DELAY_MAX;
+        let has_time = |memtables: &Memtables| memtables.room() > 0 && !memtables.is_closed;
+        while self.new_files()? >= FILES_PER_COMPACTION.into()
+            && has_time(&self.lock())
+            && Instant::now() < deadline
+        {
+            self.compactions.set_urgent(true);
+            thread::sleep(DELAY);
+        }
+        Ok(())
+    }
+
+    /// Returns the number of files that are not merged into the first level yet.
+    fn new_files(&self) -> Result<u64, rocksdb::Error> {
+        Ok(self.files.property_int_value(num_files_at_level(0))?.unwrap_or(0))
+    }
+
     fn wait_for_compactions(&self) -> Result<(), rocksdb::Error> {
-        let new_files = self.files.property_int_value(num_files_at_level(0))?.unwrap_or(0);
+        let new_files = self.new_files()?;
         self.compactions.set_urgent(new_files >= NEW_FILES_URGENT);
         let excess = u32::try_from(new_files.saturating_sub(NEW_FILES_DELAYED));
         thread::sleep(excess.map_or(DELAY_MAX, |excess| DELAY_MAX.min(excess * DELAY)));
         Ok(())
-    }
-
-    /// Writes a memtable to a file, and adds the file to the database. It is durable on return.
-    fn add_file(&self, table: &Memtable, number: usize) -> Result<(), rocksdb::Error> {
-        let path = new_file::path(&self.path, number);
-        let (settings, mut pacer) = (settings::new_file(), self.flushes.clone());
-        let mut file = SstFileWriter::create(&settings);
-        file.open(&path)?;
-        for (key, value) in table.iter() {
-            match value {
-                Some(value) => file.put(key.to_vec(), value)?,
-                None => file.delete(key.to_vec())?,
-            }
-            pacer.row(value.as_ref().map_or(0, Bytes::len));
-        }
-        file.finish()?;
-        let mut adding = IngestExternalFileOptions::default();
-        adding.set_move_files(true);
-        self.files.ingest_external_file_opts(&adding, vec![&path])
     }
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-type Model = BTreeMap<Vec<u8>, Bytes>;
+pub(super) type Model = BTreeMap<Vec<u8>, Bytes>;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -17,7 +17,7 @@ enum Step {
 }
 
 fn key() -> impl Strategy<Value = Vec<u8>> {
-    (4..7_u8, 0..6_u8, prop_oneof![Just(1), Just(20)])
+    (Keyspace::Lane as u8..=Keyspace::Worker as u8, 0..6_u8, prop_oneof![Just(1), Just(20)])
         .prop_map(|(tag, byte, length)| [vec![tag], vec![byte; length]].concat())
 }
 
@@ -30,7 +30,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn all_rows(db: &Db) -> Model {
+pub(super) fn all_rows(db: &Db) -> Model {
     db.read_all(|| {}, |rows| rows.collect::<Result<_, _>>()).expect("the rows are readable")
 }
 
