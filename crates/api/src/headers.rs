@@ -32,6 +32,8 @@ pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 pub const LAST_EVENT_ID: &str = "last-event-id";
 /// Preferences of the client, for example `wait=SECONDS` (RFC 7240).
 pub const PREFER: &str = "prefer";
+/// The value of `Prefer` with which an enqueue does not return the payload.
+pub const RETURN_MINIMAL: &str = "return=minimal";
 /// The preferences that the server applied.
 pub const PREFERENCE_APPLIED: &str = "preference-applied";
 /// The W3C trace context, which is stored with an enqueued task.

@@ -26,7 +26,8 @@ pub struct CombinedWrite {
     /// The path of the write: `/v1/queues/{queue}/tasks`, or a path that starts with `/v1/leases/`.
     pub path: String,
     /// The idempotency key. With the same key, path and body, the write can be repeated alone or
-    /// together with any other writes.
+    /// together with any other writes. The responses to keys such as `abc#0` and `abc#1` are stored
+    /// as one, which is faster, if no earlier request has used their prefix.
     #[schemars(length(min = 1, max = IdempotencyKey::BYTES_MAX))]
     pub idempotency_key: String,
     /// The W3C trace context to store with enqueued tasks.

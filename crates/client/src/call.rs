@@ -1,20 +1,20 @@
-//! Sends a request to one node after another until one of them accepts or rejects it, and
-//! determines what is known about the outcome of each attempt.
+//! Sends a request to one node after another until one of them accepts or rejects it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferry_api::{Code, Problem, headers};
+use ferry_api::{Code, headers, routes};
 use ferry_types::{IdempotencyKey, limits};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use crate::attempt::{Attempt, CONCLUSIVE, evaluate};
 use crate::client::Shared;
 use crate::servers::Server;
-use crate::{Cause, Client, Error, outbox};
+use crate::{Cause, Client, Error, leader, outbox};
 
 /// Pause after all servers have failed; doubled after each round up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -31,6 +31,8 @@ pub(crate) struct Call {
     pub(crate) body: Option<Box<RawValue>>,
     /// True if the call may share a request with other writes.
     pub(crate) is_combinable: bool,
+    /// True if the response may lack the payload of a new task.
+    pub(crate) is_minimal: bool,
     pub(crate) retry: Retry,
     pub(crate) traceparent: Option<String>,
     /// Time that the node may wait for a task before it responds. Zero except for dequeues.
@@ -47,28 +49,28 @@ pub(crate) enum Retry {
     /// Safe, because the request only reads.
     Always,
     /// Safe, because the idempotency key ensures that the request is applied only once.
-    WithKey(IdempotencyKey),
+    /// Unless the caller has set the key, the first attempt chooses it.
+    WithKey(OnceLock<IdempotencyKey>),
     /// Only while it is certain that the request was not applied.
     IfNotApplied,
 }
 
-#[derive(Clone, Debug)]
-pub(crate) enum Attempt {
-    Success(Bytes),
-    Refused(Box<Problem>),
-    NotWritten(Cause),
-    Unknown(Cause),
+impl Retry {
+    pub(crate) const fn with_new_key() -> Self {
+        Self::WithKey(OnceLock::new())
+    }
 }
 
 impl Call {
     /// Sends the request. After a failure, retries it within the time limit if this is safe. The
     /// last attempt may exceed the limit, so that a retried dequeue can wait as long as requested.
     pub(crate) async fn run(self: &Arc<Self>, client: &Client) -> Result<Bytes, Error> {
-        let shared = &*client.shared;
+        let shared = &client.shared;
         let mut retries = Retries::new(self);
         let deadline = retries.deadline;
-        let mut server = shared.servers.preferred();
-        let mut maybe_applied = false;
+        let first = shared.servers.preferred();
+        let (mut server, mut maybe_applied) = (first, false);
+        let key = || self.key(shared).cloned();
         loop {
             let node = shared.servers.get(server);
             let attempt = if self.is_combinable && self.bytes() <= outbox::WRITE_BYTES_MAX {
@@ -85,19 +87,17 @@ impl Call {
             } else {
                 Box::pin(self.attempt(shared, &node, deadline)).await
             };
+            if server != first && matches!(attempt, Attempt::Success(_) | Attempt::Refused(_)) {
+                shared.servers.fail_over(server);
+            }
             let cause = match attempt {
-                Attempt::Success(body) => {
-                    shared.servers.prefer(server);
-                    return Ok(body);
-                }
+                Attempt::Success(body) => return Ok(body),
                 Attempt::Refused(problem) => {
-                    shared.servers.prefer(server);
-                    return Err(match &self.retry {
-                        Retry::WithKey(key)
-                            if maybe_applied && !CONCLUSIVE.contains(&problem.code) =>
-                        {
+                    let is_open = maybe_applied && !CONCLUSIVE.contains(&problem.code);
+                    return Err(match self.retry {
+                        Retry::WithKey(_) if is_open => {
                             let cause = Cause::Problem { url: node.name(), problem };
-                            Error::Unknown { key: Some(key.clone()), cause }
+                            Error::Unknown { key: key(), cause }
                         }
                         Retry::WithKey(_) | Retry::Always | Retry::IfNotApplied => {
                             Error::Refused(problem)
@@ -116,14 +116,18 @@ impl Call {
             if let Err(cause) = retries.wait(shared, cause).await {
                 return Err(match &self.retry {
                     Retry::Always => Error::Unanswered { cause },
-                    Retry::WithKey(key) if maybe_applied => {
-                        Error::Unknown { key: Some(key.clone()), cause }
-                    }
+                    Retry::WithKey(_) if maybe_applied => Error::Unknown { key: key(), cause },
                     Retry::WithKey(_) | Retry::IfNotApplied => Error::NotWritten { cause },
                 });
             }
             server += 1;
         }
+    }
+
+    /// Returns the idempotency key, if the request has one.
+    pub(crate) fn key(&self, shared: &Shared) -> Option<&IdempotencyKey> {
+        let Retry::WithKey(key) = &self.retry else { return None };
+        Some(key.get_or_init(|| shared.keys.fresh()))
     }
 
     /// Returns the size of the parts whose length the caller determines.
@@ -147,7 +151,7 @@ impl Call {
                 Err(_elapsed) => Cause::Timeout { url: url() },
                 Ok(Err(error)) => Cause::from_failed(url(), &error),
                 Ok(Ok(response)) if response.status().is_success() => {
-                    shared.servers.prefer(server);
+                    shared.servers.fail_over(server);
                     return Ok(response);
                 }
                 Ok(Ok(response)) => match evaluate(&node, response).await {
@@ -196,8 +200,11 @@ impl Call {
         if let Some(api_key) = api_key {
             request = request.header(AUTHORIZATION, api_key);
         }
-        if let Retry::WithKey(key) = &self.retry {
+        if let Some(key) = self.key(shared) {
             request = request.header(headers::IDEMPOTENCY_KEY, key.as_str());
+        }
+        if self.is_minimal {
+            request = request.header(headers::PREFER, headers::RETURN_MINIMAL);
         }
         if let Some(parent) = &self.traceparent {
             request = request.header(headers::TRACEPARENT, parent);
@@ -212,7 +219,7 @@ impl Call {
     /// Sends the request to one node, once.
     pub(crate) async fn attempt(
         &self,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         server: &Server,
         deadline: Instant,
     ) -> Attempt {
@@ -229,6 +236,9 @@ impl Call {
             }
             Err(error) => return Attempt::Unknown(Cause::from_failed(url(), &error)),
         };
+        if matches!(self.retry, Retry::WithKey(_)) || self.path == routes::WRITES.path {
+            leader::follow(shared, &response);
+        }
         evaluate(server, response).await
     }
 
@@ -302,71 +312,4 @@ impl Retries {
 fn attempt_limit(shared: &Shared, deadline: Instant) -> Duration {
     let left = deadline.saturating_duration_since(Instant::now());
     left.min(shared.try_timeout).min(limits::REQUEST_TIMEOUT_MAX).max(Duration::from_millis(1))
-}
-
-/// Determines the outcome from a response.
-async fn evaluate(server: &Server, response: Response) -> Attempt {
-    let status = response.status().as_u16();
-    match response.bytes().await {
-        Ok(body) => Attempt::from_response(server, status, body),
-        Err(error) => Attempt::Unknown(Cause::from_failed(server.name(), &error)),
-    }
-}
-
-impl Attempt {
-    pub(crate) fn from_response(server: &Server, status: u16, body: Bytes) -> Self {
-        if (200..300).contains(&status) {
-            return Self::Success(body);
-        }
-        match ferry_api::read_response::<Problem>(&body) {
-            Ok(problem) => classify(server.name(), problem),
-            Err(_) => {
-                let message = format!("status {status} without problem details");
-                Self::Unknown(Cause::Malformed { url: server.name(), message })
-            }
-        }
-    }
-}
-
-/// Codes of requests that a node has not processed.
-const NOT_PROCESSED: [Code; 5] = [
-    Code::NoLeader,
-    Code::ShuttingDown,
-    Code::TooManyConnections,
-    Code::TooManyRequests,
-    Code::RequestTimeout,
-];
-
-/// Codes that a node only sends if it has no stored response for the idempotency key. Other
-/// rejections say nothing about an earlier attempt. For example, an API key that was deleted in the
-/// meantime gets `unauthorized`, and one that has lost a queue gets `task_not_found`.
-const CONCLUSIVE: [Code; 11] = [
-    Code::QueueNotFound,
-    Code::LimitNotFound,
-    Code::ApiKeyNotFound,
-    Code::LeaseLost,
-    Code::WrongState,
-    Code::AlreadyExists,
-    Code::NotEmpty,
-    Code::IdempotencyMismatch,
-    Code::DependencyCycle,
-    Code::QueueFull,
-    Code::QuotaExceeded,
-];
-
-/// Determines the outcome of a failed attempt from the code of the problem. Codes without a special
-/// case are rejections.
-fn classify(url: String, problem: Problem) -> Attempt {
-    let (code, problem) = (problem.code, Box::new(problem));
-    if NOT_PROCESSED.contains(&code) {
-        Attempt::NotWritten(Cause::Problem { url, problem })
-    } else if code == Code::OutcomeUnknown {
-        // This may refer to an earlier attempt with the same key that is still in progress.
-        Attempt::Unknown(Cause::Problem { url, problem })
-    } else if code == Code::Unrecognized && problem.status >= 500 {
-        // Only a known code guarantees that a failure of the node has changed nothing.
-        Attempt::Unknown(Cause::Problem { url, problem })
-    } else {
-        Attempt::Refused(problem)
-    }
 }

@@ -19,7 +19,7 @@
 //! 3. [`Error`] distinguishes rejected requests, requests that were not applied, and requests whose
 //!    outcome is unknown.
 //! 4. Concurrent enqueues and settlements share requests. Use one client, or clones of it, for the
-//!    whole process.
+//!    whole process. If the leader is among the servers, requests go to it.
 //! 5. Responses of newer nodes are understood: see [`api::read_response`]. A document then lacks the
 //!    unknown parts, so a program that writes it back resets them. [`Request::send_with_json`] and
 //!    [`Request::json_body`] keep them.
@@ -29,11 +29,13 @@
 pub mod worker;
 
 mod api_key;
+mod attempt;
 mod backup;
 mod call;
 mod client;
 mod deprecated;
 mod error;
+mod leader;
 mod outbox;
 mod request;
 mod servers;

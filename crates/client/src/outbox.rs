@@ -1,18 +1,25 @@
 //! Combines concurrent writes to a node.
 //!
 //! A write is sent at once if no other is in flight. Otherwise it waits for that response, and is
-//! then sent together with all other waiting writes. There is no timer. Only single attempts are
-//! combined, so each write keeps its own idempotency key, time limit and retries.
+//! then sent together with all other waiting writes. If responses take long, a few requests are in
+//! flight at once. Only single attempts are combined, so each write keeps its own idempotency key,
+//! time limit and retries.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use ferry_api::{CombinedWrite, WriteResult, WritesRequest, WritesResponse, routes};
+use bytes::Bytes;
+use ferry_api::routes;
+use ferry_types::IdempotencyKey;
 use ferry_types::limits::WRITES_PER_REQUEST_MAX;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use tokio::sync::oneshot;
-use tokio::task::yield_now;
-use tokio::time::{Instant, timeout_at};
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::call::{Attempt, Call, NETWORK_TIME, Retry};
+use crate::attempt::Attempt;
+use crate::call::{Call, NETWORK_TIME, Retry};
 use crate::client::json;
 use crate::servers::Server;
 use crate::{Cause, Client};
@@ -21,6 +28,11 @@ use crate::{Cause, Client};
 pub(crate) const WRITE_BYTES_MAX: usize = 64 << 10;
 /// Maximum total size of the writes in a request.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of requests in flight to a node.
+const IN_FLIGHT_MAX: u32 = 4;
+/// Minimum time between two requests in flight. A near cluster answers sooner, and fewer requests
+/// cost it less.
+const INTERVAL_MIN: Duration = Duration::from_millis(5);
 
 /// Writes that wait until they can be sent to a node.
 #[derive(Debug, Default)]
@@ -64,8 +76,8 @@ impl Outbox {
         }
     }
 
-    /// Takes the writes for the next request. If there are none, the sender must end.
-    fn take(&self) -> Vec<Waiting> {
+    /// Takes the writes for the next request. If there are none, an idle sender must end.
+    fn take(&self, is_idle: bool) -> Vec<Waiting> {
         let mut state = self.lock();
         // The channel is closed if the caller has dropped its request.
         state.waiting.retain(|write| !write.result.is_closed());
@@ -76,7 +88,7 @@ impl Outbox {
         };
         let count = state.waiting.iter().take(WRITES_PER_REQUEST_MAX).take_while(fits).count();
         let writes: Vec<_> = state.waiting.drain(..count).collect();
-        state.has_sender = !writes.is_empty();
+        state.has_sender = !(is_idle && writes.is_empty());
         writes
     }
 
@@ -107,7 +119,7 @@ pub(crate) async fn attempt(
     }
 }
 
-/// Sends one request after another until the outbox is empty.
+/// Sends requests until the outbox is empty and all have their responses.
 struct Sender {
     client: Client,
     server: Arc<Server>,
@@ -116,48 +128,124 @@ struct Sender {
 
 impl Sender {
     async fn run(mut self) {
+        let (mut in_flight, mut interval) = (JoinSet::new(), INTERVAL_MIN);
         loop {
-            let writes = self.server.outbox.take();
-            let Some(deadline) = writes.iter().map(|write| write.deadline).max() else { break };
-            let attempts = match &writes[..] {
-                [write] => {
-                    vec![write.call.attempt(&self.client.shared, &self.server, deadline).await]
-                }
-                writes => self.send_together(writes, deadline).await,
-            };
-            self.server.outbox.expire(&self.server);
-            let are_several = writes.len() > 1;
-            for (write, attempt) in writes.into_iter().zip(attempts) {
-                // The caller may have stopped waiting.
-                let _ = write.result.send(attempt);
+            let writes = self.server.outbox.take(in_flight.is_empty());
+            if !writes.is_empty() {
+                in_flight.spawn(send(self.client.clone(), self.server.clone(), writes));
+            } else if in_flight.is_empty() {
+                break;
             }
-            if are_several {
-                // Lets the callers add their next writes.
-                yield_now().await;
+            let sent_at = Instant::now();
+            loop {
+                let is_full = in_flight.len() >= IN_FLIGHT_MAX as usize;
+                let patience = interval.saturating_sub(sent_at.elapsed());
+                let ended = match is_full {
+                    true => in_flight.join_next().await,
+                    false => timeout(patience, in_flight.join_next()).await.ok().flatten(),
+                };
+                let Some(Ok(round_trip)) = ended else { break };
+                interval = INTERVAL_MIN.max(round_trip / IN_FLIGHT_MAX);
             }
         }
         self.is_done = true;
     }
+}
 
-    async fn send_together(&self, writes: &[Waiting], deadline: Instant) -> Vec<Attempt> {
-        let request =
-            WritesRequest { writes: writes.iter().map(|it| combined(&it.call)).collect() };
-        let call = Call { body: Some(json(&request)), ..self.client.call(routes::WRITES, None) };
-        let attempt = call.attempt(&self.client.shared, &self.server, deadline).await;
-        let Attempt::Success(body) = attempt else { return vec![attempt; writes.len()] };
-        let message = match ferry_api::read_response(&body) {
-            Ok(WritesResponse { results }) if results.len() == writes.len() => {
-                let attempt = |WriteResult { status, body, .. }| {
-                    let body = String::from(Box::<str>::from(body));
-                    Attempt::from_response(&self.server, status, body.into())
-                };
-                return results.into_iter().map(attempt).collect();
-            }
-            Ok(_) => "the number of results differs from the number of writes".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        vec![Attempt::Unknown(Cause::Malformed { url: self.server.name(), message }); writes.len()]
+/// Sends writes in one request, and passes on their results. Returns the time that this took.
+async fn send(client: Client, server: Arc<Server>, writes: Vec<Waiting>) -> Duration {
+    let started_at = Instant::now();
+    let deadline = writes.iter().map(|write| write.deadline).max().unwrap_or(started_at);
+    let attempts = match &writes[..] {
+        [write] => vec![write.call.attempt(&client.shared, &server, deadline).await],
+        writes => send_together(&client, &server, writes, deadline).await,
+    };
+    server.outbox.expire(&server);
+    let are_several = writes.len() > 1;
+    for (write, attempt) in writes.into_iter().zip(attempts) {
+        // The caller may have stopped waiting.
+        let _ = write.result.send(attempt);
     }
+    if are_several {
+        // Lets the callers add their next writes.
+        yield_now().await;
+    }
+    started_at.elapsed()
+}
+
+/// A [`ferry_api::WritesRequest`] that copies nothing.
+#[derive(Serialize)]
+struct Writes<'a> {
+    writes: Vec<Write<'a>>,
+}
+
+#[derive(Serialize)]
+struct Write<'a> {
+    path: &'a str,
+    idempotency_key: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    traceparent: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<&'a RawValue>,
+}
+
+/// A [`ferry_api::WritesResponse`] that copies nothing.
+#[derive(Deserialize)]
+struct Results<'a> {
+    #[serde(borrow)]
+    results: Vec<WriteResult<'a>>,
+}
+
+#[derive(Deserialize)]
+struct WriteResult<'a> {
+    status: u16,
+    #[serde(borrow)]
+    body: &'a RawValue,
+}
+
+async fn send_together(
+    client: &Client,
+    server: &Server,
+    writes: &[Waiting],
+    deadline: Instant,
+) -> Vec<Attempt> {
+    let (calls, prefix) = (writes.iter().map(|write| &*write.call), client.shared.keys.fresh());
+    let request =
+        Writes { writes: (0..).zip(calls.clone()).map(|it| write(&prefix, it)).collect() };
+    let needs_echo = |call: &Call| !call.is_minimal && call.path.ends_with("/tasks");
+    let is_minimal = !calls.clone().any(needs_echo);
+    let call = Call { body: Some(json(&request)), is_minimal, ..client.call(routes::WRITES, None) };
+    let attempt = call.attempt(&client.shared, server, deadline).await;
+    let Attempt::Success(body) = attempt else { return vec![attempt; writes.len()] };
+    let attempts = read_results(server, &body).and_then(|attempts| match attempts.len() {
+        count if count == writes.len() => Ok(attempts),
+        _ => Err("the number of results differs from the number of writes".to_owned()),
+    });
+    attempts.unwrap_or_else(|message| {
+        vec![Attempt::Unknown(Cause::Malformed { url: server.name(), message }); writes.len()]
+    })
+}
+
+/// Returns a call as a part of a request. If it has no key yet, it gets a numbered one, so that the
+/// cluster stores one row for the whole request.
+fn write<'a>(prefix: &IdempotencyKey, (position, call): (u32, &'a Call)) -> Write<'a> {
+    let Retry::WithKey(key) = &call.retry else { unreachable!("combinable writes have a key") };
+    let numbered = || format!("{prefix}#{position}").parse().expect("generated keys are short");
+    Write {
+        path: &call.path,
+        idempotency_key: key.get_or_init(numbered).as_str(),
+        traceparent: call.traceparent.as_deref(),
+        body: call.body.as_deref(),
+    }
+}
+
+fn read_results(server: &Server, response: &Bytes) -> Result<Vec<Attempt>, String> {
+    let text = std::str::from_utf8(response).map_err(|error| error.to_string())?;
+    let Results { results } = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let attempt = |WriteResult { status, body }| {
+        Attempt::from_response(server, status, response.slice_ref(body.get().as_bytes()))
+    };
+    Ok(results.into_iter().map(attempt).collect())
 }
 
 impl Drop for Sender {
@@ -166,15 +254,5 @@ impl Drop for Sender {
         if !self.is_done {
             *self.server.outbox.lock() = State::default();
         }
-    }
-}
-
-fn combined(call: &Call) -> CombinedWrite {
-    let Retry::WithKey(key) = &call.retry else { unreachable!("combinable writes have a key") };
-    CombinedWrite {
-        path: call.path.clone(),
-        idempotency_key: key.as_str().to_owned(),
-        traceparent: call.traceparent.clone(),
-        body: call.body.clone(),
     }
 }

@@ -19,7 +19,13 @@ pub struct Request<T> {
     call: Call,
     /// Parses a response that has unknown fields or values.
     read_newer: Reader<T>,
+    /// The payload of a new task and the function that adds it to the response, which may lack it.
+    echo: Option<(Payload, AddPayload<T>)>,
 }
+
+/// The fields `payload` and `payload_base64` of a task.
+type Payload = (Option<Box<RawValue>>, Option<String>);
+type AddPayload<T> = fn(&mut T, Payload);
 
 type Reader<T> = fn(&[u8]) -> serde_json::Result<T>;
 
@@ -43,7 +49,7 @@ impl<T: DeserializeOwned> Response for T {
 
 impl<T: Response> Request<T> {
     pub(crate) fn new(client: Client, call: Call, read_newer: Reader<T>) -> Self {
-        Self { client, call, read_newer }
+        Self { client, call, read_newer, echo: None }
     }
 
     /// Sets the time that the node may wait for a task before it responds.
@@ -58,11 +64,16 @@ impl<T: Response> Request<T> {
         self
     }
 
+    /// Lets the node leave the payload out of its response. `add` puts it back.
+    pub(crate) fn without_echo(self, payload: Payload, add: AddPayload<T>) -> Self {
+        Self { echo: Some((payload, add)), ..self }
+    }
+
     /// Uses this idempotency key, so that the program can retry the write after a restart. Has no
     /// effect on reads and on changes to the cluster's nodes.
     pub fn key(mut self, key: IdempotencyKey) -> Self {
         if let Retry::WithKey(generated) = &mut self.call.retry {
-            *generated = key;
+            *generated = key.into();
         }
         self
     }
@@ -82,7 +93,7 @@ impl<T: Response> Request<T> {
 
     /// Replaces the body of a write, for example to keep settings that this library does not know.
     pub fn json_body(mut self, body: Box<RawValue>) -> Self {
-        self.call.body = Some(body);
+        (self.call.body, self.echo) = (Some(body), None);
         self
     }
 
@@ -91,8 +102,14 @@ impl<T: Response> Request<T> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn send(self) -> Result<T, Error> {
-        self.send_and_read(|_| Ok(())).await.map(|(response, ())| response)
+    pub async fn send(mut self) -> Result<T, Error> {
+        let echo = self.echo.take();
+        self.call.is_minimal = echo.is_some();
+        let (mut response, ()) = self.send_and_read(|_| Ok(())).await?;
+        if let Some((payload, add)) = echo {
+            add(&mut response, payload);
+        }
+        Ok(response)
     }
 
     /// Sends the request like [`send`](Self::send), and also returns the response as the node sent
@@ -115,10 +132,11 @@ impl<T: Response> Request<T> {
         response.and_then(|response| Ok((response, read_more(&body)?))).map_err(|message| {
             let url = self.client.shared.servers.current().name();
             let cause = Cause::Malformed { url, message };
-            match call.retry.clone() {
+            match call.retry {
                 Retry::Always => Error::Unanswered { cause },
-                Retry::WithKey(key) => Error::Unknown { key: Some(key), cause },
-                Retry::IfNotApplied => Error::Unknown { key: None, cause },
+                Retry::WithKey(_) | Retry::IfNotApplied => {
+                    Error::Unknown { key: call.key(&self.client.shared).cloned(), cause }
+                }
             }
         })
     }

@@ -22,7 +22,8 @@ impl Server {
     }
 }
 
-/// URLs of the nodes. Each request is first sent to the node that responded last.
+/// URLs of the nodes. Each request is first sent to the leader, or to the node that responded when
+/// another one did not.
 #[derive(Debug)]
 pub(crate) struct Servers {
     state: Mutex<State>,
@@ -33,6 +34,8 @@ struct State {
     servers: Vec<Arc<Server>>,
     /// Index of the server to try first.
     preferred: usize,
+    /// Id of the node that has processed the last write.
+    leader: Option<u64>,
 }
 
 impl Servers {
@@ -43,7 +46,7 @@ impl Servers {
             return Err(Error::Invalid("no server URL is given".to_owned()));
         }
         let servers = urls.into_iter().map(Server::new).collect();
-        Ok(Self { state: Mutex::new(State { servers, preferred: 0 }) })
+        Ok(Self { state: Mutex::new(State { servers, preferred: 0, leader: None }) })
     }
 
     pub(crate) fn preferred(&self) -> usize {
@@ -65,9 +68,27 @@ impl Servers {
         self.get(self.preferred())
     }
 
-    pub(crate) fn prefer(&self, index: usize) {
+    /// Prefers a server after others have failed, until the leader is found again.
+    pub(crate) fn fail_over(&self, index: usize) {
         let mut state = self.lock();
-        state.preferred = index % state.servers.len();
+        let index = index % state.servers.len();
+        if std::mem::replace(&mut state.preferred, index) != index {
+            state.leader = None;
+        }
+    }
+
+    /// Records the id of the leader. Returns true if its server has to be found.
+    pub(crate) fn note_leader(&self, leader: u64) -> bool {
+        let mut state = self.lock();
+        state.servers.len() > 1 && state.leader.replace(leader) != Some(leader)
+    }
+
+    /// Prefers the server of a leader, unless there is a newer one.
+    pub(crate) fn prefer_leader(&self, index: usize, leader: u64) {
+        let mut state = self.lock();
+        if state.leader == Some(leader) {
+            state.preferred = index % state.servers.len();
+        }
     }
 
     /// Returns true if a server has an `https` URL.
@@ -85,6 +106,7 @@ impl Servers {
                 state.servers.iter().any(|known| known.url.scheme() == url.scheme());
             if has_known_scheme && state.servers.iter().all(|known| known.url != url) {
                 state.servers.push(Server::new(url));
+                state.leader = None;
             }
         }
     }
@@ -128,7 +150,7 @@ mod tests {
         let servers = Servers::new(&["http://a:1".to_owned()]).expect("valid");
         servers.add(["http://a:1/", "http://b:2", "https://c:3", "nonsense"].into_iter());
         assert_eq!(servers.count(), 2);
-        servers.prefer(3);
+        servers.fail_over(3);
         assert_eq!(servers.current().url.as_str(), "http://b:2/");
     }
 

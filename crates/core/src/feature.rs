@@ -52,6 +52,8 @@ pub enum Feature {
     WorkflowOptions,
     /// A rate limit can be any fraction. Without it, it is a whole number of thousandths per second.
     ExactRates,
+    /// The small replies of an entry to keys that differ only in their numbers share a row.
+    NumberedKeys,
 }
 
 impl Feature {
@@ -72,6 +74,7 @@ impl Feature {
             | Self::Import
             | Self::BackupTime
             | Self::ExactRates
+            | Self::NumberedKeys
             | Self::FailureDetails
             | Self::WorkflowOptions => 2,
         }
@@ -95,6 +98,7 @@ impl fmt::Display for Feature {
             Self::WorkerOwners => "separating the workers of API keys",
             Self::Import => "importing tasks",
             Self::ExactRates => "a rate that is not a multiple of 0.001 per second",
+            Self::NumberedKeys => "storing several responses in one row",
             Self::BackupTime => "recording the time of a backup",
             Self::FailureDetails => "status codes and examples in the table of failures",
             Self::WorkflowOptions => "a workflow with options",

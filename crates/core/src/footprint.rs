@@ -92,6 +92,7 @@ impl Reply {
             Self::Dequeued(dequeued) => items(dequeued.leases.len() + dequeued.settled.len()),
             Self::Settled(settled) => items(settled.items.len()),
             Self::Assigned(assigned) => items(assigned.items.len()),
+            Self::Numbered(replies) => items(replies.numbers.len()),
             Self::TaskChanged(changed) => changed.row.footprint(),
             Self::Transacted(all) => all.results.iter().map(OperationResult::footprint).sum(),
             Self::WorkerPut(put) => worker(put.status.as_deref()),

@@ -2,6 +2,7 @@
 //! meaning.
 
 mod api_key;
+mod numbered;
 mod schedule;
 mod worker;
 mod workflow;
@@ -11,6 +12,8 @@ use crate::rejection::{Rejection, StateCounts};
 use crate::row::TaskRow;
 
 pub use api_key::{ApiKeyDeleted, ApiKeyPut, ChangeRecorded};
+pub(crate) use numbered::NumberedKey;
+pub use numbered::NumberedReplies;
 pub use schedule::{Fired, ScheduleDeleted, SchedulePut};
 pub use worker::{
     Assigned, AssignedItem, AssignmentOutcome, NotAssigned, NotAssignedReason, SessionsEnded,
@@ -93,6 +96,9 @@ pub enum Reply {
     /// Reply to `RecordChange` and `RecordBackup`.
     #[prost(message, tag = "25")]
     ChangeRecorded(ChangeRecorded),
+    /// Only in stored rows, from format level 2.
+    #[prost(message, tag = "26")]
+    Numbered(NumberedReplies),
 }
 
 /// The tasks were added, or existed already.

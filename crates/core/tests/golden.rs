@@ -16,12 +16,12 @@ use ferry_core::command::{
     TableLimits, TaskIdentity, WorkflowOptions, WorkflowTask,
 };
 use ferry_core::rejection::{Deferred, TableFull};
-use ferry_core::reply::{Refused, WorkflowView};
+use ferry_core::reply::{NumberedReplies, Refused, WorkflowView};
 use ferry_core::row::{
-    CountersRow, FailureRow, OldKeyRules, QueueRow, ReleasedLockRow, TaskRow, TimeOffset, WaitRow,
-    WorkflowRow,
+    CountersRow, FailureRow, OldKeyRules, QueueRow, ReleasedLockRow, StoredReply, TaskRow,
+    TimeOffset, WaitRow, WorkflowRow,
 };
-use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal, Rejection};
+use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal, Rejection, Reply};
 use prost::Message;
 use samples::{
     api_keys, commands, order, rejections, replies, rows, schedule, tick, workers, workflows,
@@ -115,6 +115,7 @@ fn encodings_have_not_changed() {
     check_recovery(&mut golden);
     check_workflow_options(&mut golden);
     check_exact_rates(&mut golden);
+    check_numbered_keys(&mut golden);
     golden.finish();
 }
 
@@ -232,6 +233,12 @@ fn check_exact_rates(golden: &mut Golden) {
         let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];
         golden.check((name, Entry { proposals, ..tick().1 }));
     }
+}
+
+fn check_numbered_keys(golden: &mut Golden) {
+    let (numbers, fingerprints, ends) = (vec![0, 601], vec![602, 603], vec![2, 4]);
+    let replies = NumberedReplies { numbers, fingerprints, ends, replies: vec![10, 0, 26, 0] };
+    golden.check(("reply-numbered", StoredReply { reply: Some(Reply::Numbered(replies)) }));
 }
 
 fn check_bounds(golden: &mut Golden) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_core::row::{AuditRow, EventRow, ReportRow};
-use ferry_core::{Command, Machine, Proposal};
+use ferry_core::{Command, Feature, Machine, Proposal};
 use ferry_store::{Log, State, StoreError};
 use ferry_types::{LogIndex, NodeAddress, NodeId, TaskId};
 use openraft::async_runtime::WatchReceiver;
@@ -113,14 +113,33 @@ impl Replica {
         proposal: Proposal,
         timeout: Duration,
     ) -> Result<Answer, ProposeError> {
+        self.may_propose(proposal.command.as_ref().and_then(Command::feature)).await?;
+        self.inner.proposer.propose(proposal, timeout).await
+    }
+
+    /// Like [`propose`](Self::propose), for independent commands that should share an entry. Returns
+    /// their results in order.
+    pub async fn propose_all(
+        &self,
+        proposals: Vec<Proposal>,
+        timeout: Duration,
+    ) -> Vec<Result<Answer, ProposeError>> {
+        let features = proposals.iter().filter_map(|it| it.command.as_ref()?.feature());
+        match self.may_propose(features.max_by_key(|feature| feature.level())).await {
+            Ok(()) => self.inner.proposer.propose_all(proposals, timeout).await,
+            Err(error) => vec![Err(error); proposals.len()],
+        }
+    }
+
+    async fn may_propose(&self, feature: Option<Feature>) -> Result<(), ProposeError> {
         if !self.inner.reads.leader.is_this_node() {
             let leader = self.leader().borrow().as_ref().map(|(id, _)| *id);
             return Err(ProposeError::NotLeader { leader });
         }
-        if let Some(feature) = proposal.command.as_ref().and_then(Command::feature) {
+        if let Some(feature) = feature {
             Box::pin(self.inner.level.require(feature)).await?;
         }
-        self.inner.proposer.propose(proposal, timeout).await
+        Ok(())
     }
 
     /// Returns a receiver for the current leader. It contains `None` while this node knows no

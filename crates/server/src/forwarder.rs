@@ -26,16 +26,17 @@ use crate::request::ApiRequest;
 use crate::response;
 
 /// Request headers that the leader needs.
-const REQUEST_HEADERS: [HeaderName; 6] = [
+const REQUEST_HEADERS: [HeaderName; 7] = [
     ACCEPT,
     AUTHORIZATION,
     CONTENT_TYPE,
     CONTENT_ENCODING,
     HeaderName::from_static(names::IDEMPOTENCY_KEY),
+    HeaderName::from_static(names::PREFER),
     HeaderName::from_static(names::TRACEPARENT),
 ];
 /// Response headers that the client needs.
-const RESPONSE_HEADERS: [HeaderName; 9] = [
+const RESPONSE_HEADERS: [HeaderName; 10] = [
     CONTENT_TYPE,
     ALLOW,
     LOCATION,
@@ -43,6 +44,7 @@ const RESPONSE_HEADERS: [HeaderName; 9] = [
     WWW_AUTHENTICATE,
     response::INDEX,
     response::NODE,
+    response::PREFERENCE_APPLIED,
     response::REPLAYED,
     response::STALE_MS,
 ];

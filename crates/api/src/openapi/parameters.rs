@@ -71,6 +71,13 @@ pub(super) struct EnqueueHeaders {
 }
 
 #[derive(JsonSchema)]
+pub(super) struct MinimalHeaders {
+    /// `return=minimal`: the response does not repeat the payload of a task (RFC 7240).
+    #[schemars(rename = "Prefer")]
+    prefer: Option<String>,
+}
+
+#[derive(JsonSchema)]
 pub(super) struct ResultHeaders {
     /// `wait=SECONDS`: the maximum time to wait until the task ends (RFC 7240). More than 60 counts
     /// as 60.
@@ -129,7 +136,7 @@ pub(super) fn response_headers() -> Value {
             "schema": { "type": "integer", "minimum": 0 },
         },
         "Preference-Applied": {
-            "description": "`wait=SECONDS`, if the request asked for it with `Prefer`.",
+            "description": "`wait=SECONDS` or `return=minimal`, if the request asked for it with `Prefer`.",
             "schema": { "type": "string" },
         },
     })

@@ -43,7 +43,7 @@ pub(crate) struct Shared {
     pub(crate) timeout: Duration,
     connect_timeout: Duration,
     pub(crate) has_stale_reads: bool,
-    keys: Keys,
+    pub(crate) keys: Keys,
 }
 
 /// Configures a [`Client`].
@@ -81,7 +81,7 @@ impl ClientBuilder {
         self.servers([url])
     }
 
-    /// Adds the URLs of several nodes, which are tried in this order.
+    /// Adds the URLs of several nodes, which are tried in this order until the leader is known.
     #[must_use]
     pub fn servers<T: Into<String>>(mut self, urls: impl IntoIterator<Item = T>) -> Self {
         self.servers.extend(urls.into_iter().map(Into::into));
@@ -222,17 +222,13 @@ impl Client {
         body: &impl Serialize,
     ) -> Request<T> {
         let call = self.call(route, parameter);
-        self.request(Call { body: Some(json(body)), retry: self.new_key(), ..call })
+        self.request(Call { body: Some(json(body)), retry: Retry::with_new_key(), ..call })
     }
 
     /// Builds a write without a body, with a new idempotency key.
     fn act<T: DeserializeOwned + JsonSchema>(&self, route: Route, parameter: &str) -> Request<T> {
         let call = self.call(route, Some(parameter));
-        self.request(Call { retry: self.new_key(), ..call })
-    }
-
-    fn new_key(&self) -> Retry {
-        Retry::WithKey(self.shared.keys.fresh())
+        self.request(Call { retry: Retry::with_new_key(), ..call })
     }
 
     /// Builds a call without a query, a body or a key. `parameter` replaces the placeholder of the
@@ -242,6 +238,7 @@ impl Client {
             method: method(route.method),
             path: route.path_with(parameter.unwrap_or_default()),
             is_combinable: routes::COMBINABLE.contains(&route),
+            is_minimal: false,
             query: Vec::new(),
             body: None,
             retry: Retry::IfNotApplied,

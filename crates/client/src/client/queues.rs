@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::Client;
 use crate::Request;
-use crate::call::Call;
+use crate::call::{Call, Retry};
 
 /// Queues, limits and schedules.
 impl Client {
@@ -41,7 +41,11 @@ impl Client {
     pub fn delete_queue(&self, queue: &QueueName, force: bool) -> Request<()> {
         let query = force.then(|| ("force".to_owned(), "true".to_owned()));
         let call = self.call(routes::DELETE_QUEUE, Some(queue.as_str()));
-        self.request(Call { query: query.into_iter().collect(), retry: self.new_key(), ..call })
+        self.request(Call {
+            query: query.into_iter().collect(),
+            retry: Retry::with_new_key(),
+            ..call
+        })
     }
 
     /// Pauses a queue: none of its tasks are leased until it is resumed.

@@ -19,7 +19,12 @@ impl Client {
     pub fn enqueue(&self, queue: &QueueName, task: NewTask) -> Request<TaskDocument> {
         let request = self.write(routes::ENQUEUE, Some(queue.as_str()), &task);
         // Only a separate request returns the payload of a task that exists already.
-        if task.unique.is_some() { request.alone() } else { request }
+        if task.unique.is_some() {
+            return request.alone();
+        }
+        request.without_echo((task.payload, task.payload_base64), |document, payload| {
+            (document.payload, document.payload_base64) = payload;
+        })
     }
 
     /// Enqueues 1 to 1,000 tasks atomically.

@@ -1,12 +1,15 @@
 //! Concurrent writes share requests, but not their outcomes.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ferry_api::{AckRequest, Code, Problem, Settled, WritesRequest};
+use ferry_api::{AckRequest, Code, NewTask, Problem, Settled, WritesRequest};
 use ferry_client::{Client, Error, Request};
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
-use crate::fake_server::{FakeServer, Reply};
+use crate::fake_server::{FakeServer, Reply, dead_url};
 
 fn client(server: &FakeServer) -> Client {
     Client::builder().server(&server.url).build().expect("the URL is valid")
@@ -36,23 +39,87 @@ async fn concurrent_writes_share_a_request_and_keep_their_keys_in_a_retry() {
     let [sent, repeated] = &server.seen()[..] else { panic!("{:?}", server.seen()) };
     assert_eq!((&*sent.line, &sent.key, &sent.body), ("POST /v1/writes", &None, &repeated.body));
     let WritesRequest { writes } = serde_json::from_str(&sent.body).expect("the body is valid");
-    assert_ne!(writes[0].idempotency_key, writes[1].idempotency_key);
+    let prefix = writes[0].idempotency_key.strip_suffix("#0").expect("the keys are numbered");
+    assert_eq!(writes[1].idempotency_key, format!("{prefix}#1"));
 }
 
 #[tokio::test]
-async fn a_write_that_times_out_behind_another_is_not_written() {
+async fn four_requests_wait_for_a_slow_node_and_further_writes_are_not_written() {
     let (received, mut is_received) = tokio::sync::mpsc::unbounded_channel();
     let server = FakeServer::start(move |_, _| {
         received.send(()).expect("the test is waiting");
         Reply::Hang
     });
     let server = server.await;
+    let (client, mut hanging) = (client(&server), JoinSet::new());
+    for task in 1..=4 {
+        hanging.spawn(ack(&client, task).send());
+        is_received.recv().await;
+    }
+    let fifth = ack(&client, 5).timeout(Duration::from_millis(10)).await;
+    assert!(matches!(fifth, Err(Error::NotWritten { .. })), "{fifth:?}");
+    assert_eq!(server.seen().len(), 4);
+}
+
+#[tokio::test]
+async fn an_unknown_outcome_names_the_key_that_was_sent() {
+    let server = FakeServer::start(|_, _| Reply::Close).await;
     let client = client(&server);
-    let _hanging = tokio::spawn(ack(&client, 1).send());
-    is_received.recv().await;
-    let second = ack(&client, 2).timeout(Duration::from_millis(10)).await;
-    assert!(matches!(second, Err(Error::NotWritten { .. })), "{second:?}");
-    assert_eq!(server.seen().len(), 1);
+    let once = |task| ack(&client, task).timeout(Duration::from_millis(40));
+    let own = once(1).key("own".parse().expect("the key is valid"));
+    let (own, generated) = tokio::join!(biased; own.send(), once(2).send());
+    let key = |outcome| match outcome {
+        Err(Error::Unknown { key: Some(key), .. }) => key.to_string(),
+        other => panic!("{other:?}"),
+    };
+    let sent = serde_json::from_str(&server.seen()[0].body);
+    let WritesRequest { writes } = sent.expect("the body is valid");
+    let sent: Vec<_> = writes.into_iter().map(|write| write.idempotency_key).collect();
+    assert_eq!(sent, [key(own), key(generated)]);
+    assert_eq!(sent[0], "own");
+}
+
+#[tokio::test]
+async fn a_task_has_its_payload_although_the_node_does_not_repeat_it() {
+    let task = json!({
+        "id": "t1", "queue": "q", "state": "ready", "priority": 5, "attempt": 0,
+        "enqueued_at": "2026-01-01T00:00:00.000Z", "index": 1,
+    });
+    let server = FakeServer::start(move |_, _| Reply::Json(201, task.to_string())).await;
+    let (client, queue) = (client(&server), "q".parse().expect("the name is valid"));
+    let enqueue = || client.enqueue(&queue, NewTask::bytes(b"abc"));
+    assert_eq!(enqueue().await.expect("accepted").payload_bytes(), Some(b"abc".into()));
+    enqueue().send_with_json().await.expect("accepted");
+    let preferences: Vec<_> = server.seen().into_iter().map(|seen| seen.prefer).collect();
+    assert_eq!(preferences, [Some("return=minimal".into()), None]);
+}
+
+#[tokio::test]
+async fn writes_follow_the_leader() {
+    let leader = Arc::new(AtomicU64::new(2));
+    let start = |id| {
+        let leader = leader.clone();
+        FakeServer::start(move |_, request| match request.line.as_str() {
+            "GET /livez" => Reply::FromNode(id, "{}".into()),
+            _ => Reply::FromNode(leader.load(Ordering::Relaxed), settled("t1").to_string()),
+        })
+    };
+    let nodes = [start(1).await, start(2).await];
+    let urls = [nodes[0].url.clone(), dead_url().await, nodes[1].url.clone()];
+    let client = Client::builder().servers(urls).build().expect("the URLs are valid");
+    for (id, node) in [(2, &nodes[1]), (1, &nodes[0])] {
+        leader.store(id, Ordering::Relaxed);
+        let writes = || node.seen().iter().filter(|seen| seen.key.is_some()).count();
+        let before = writes();
+        let follow = async {
+            while writes() < before + 100 {
+                ack(&client, 1).await.expect("accepted");
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), follow).await.expect("the leader is found");
+    }
+    let probes = |node: &FakeServer| node.seen().iter().filter(|seen| seen.key.is_none()).count();
+    assert_eq!(nodes.each_ref().map(probes), [2, 2]);
 }
 
 #[tokio::test]

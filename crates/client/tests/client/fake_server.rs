@@ -16,6 +16,8 @@ pub(crate) struct Seen {
     pub(crate) key: Option<String>,
     /// Value of the `Authorization` header.
     pub(crate) authorization: Option<String>,
+    /// Value of the `Prefer` header.
+    pub(crate) prefer: Option<String>,
     pub(crate) body: String,
 }
 
@@ -23,6 +25,8 @@ pub(crate) struct Seen {
 pub(crate) enum Reply {
     /// Responds with this status and JSON.
     Json(u16, String),
+    /// Responds with this JSON in the name of a node.
+    FromNode(u64, String),
     /// Closes the connection without a response.
     Close,
     /// Keeps the connection open without a response.
@@ -112,17 +116,17 @@ async fn serve(
             log.push(request.clone());
             log.len() - 1
         };
-        match script(number, &request) {
-            Reply::Json(status, body) => {
-                let length = body.len();
-                let response =
-                    format!("HTTP/1.1 {status} X\r\ncontent-length: {length}\r\n\r\n{body}");
-                if stream.write_all(response.as_bytes()).await.is_err() {
-                    return;
-                }
-            }
+        let (status, node, body) = match script(number, &request) {
+            Reply::Json(status, body) => (status, String::new(), body),
+            Reply::FromNode(node, body) => (200, format!("ferry-node: {node}\r\n"), body),
             Reply::Close => return,
             Reply::Hang => std::future::pending().await,
+        };
+        let length = body.len();
+        let response =
+            format!("HTTP/1.1 {status} X\r\n{node}content-length: {length}\r\n\r\n{body}");
+        if stream.write_all(response.as_bytes()).await.is_err() {
+            return;
         }
     }
 }
@@ -151,5 +155,5 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Option<Seen> {
     let line = text.lines().next().unwrap_or_default().trim_end_matches(" HTTP/1.1").to_owned();
     let body = String::from_utf8(bytes[head..].to_vec()).expect("the client writes UTF-8");
     let (key, authorization) = (header("idempotency-key"), header("authorization"));
-    Some(Seen { line, key, authorization, body })
+    Some(Seen { line, key, authorization, prefer: header("prefer"), body })
 }

@@ -81,7 +81,7 @@ impl Machine {
     /// Returns true if a reply is cached under an idempotency key. `forwarded` is true for keys
     /// that a forwarding node generated, and false for keys of clients.
     pub fn has_cached_reply(&self, key: &str, forwarded: bool) -> bool {
-        self.idempotency.namespace(forwarded).find(key).is_some()
+        self.idempotency.namespace(forwarded).has(key)
     }
 
     /// Returns the number of cached replies for keys of clients, and for keys of forwarding nodes.

@@ -373,6 +373,7 @@ fn has_effect(reply: &Reply) -> bool {
         | Reply::ApiKeyPut(_)
         | Reply::ApiKeyDeleted(_)
         | Reply::ChangeRecorded(_)
+        | Reply::Numbered(_)
         | Reply::Transacted(_) => true,
     }
 }

@@ -82,7 +82,7 @@ fn reply_text(reply: &Reply) -> String {
         Reply::Fired(fired) => schedule::fired(fired),
         Reply::ApiKeyPut(put) => (if put.created { "created" } else { "replaced" }).into(),
         Reply::ApiKeyDeleted(_) => "deleted".into(),
-        Reply::ChangeRecorded(_) => "recorded".into(),
+        Reply::ChangeRecorded(_) | Reply::Numbered(_) => "recorded".into(),
         Reply::TasksChanged(swept) => format!("changed {}", self::swept(swept)),
         Reply::WorkflowSubmitted(submitted) => workflows::submitted(submitted),
         Reply::WorkflowCancelled(cancelled) => workflows::cancelled(cancelled),

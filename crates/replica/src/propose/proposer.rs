@@ -15,6 +15,7 @@ use openraft::raft::ClientWriteResult;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::yield_now;
+use tokio::time::{Instant, timeout_at};
 
 use super::clock::SharedClock;
 use super::deferred::Deferred;
@@ -30,6 +31,7 @@ const QUEUE_MAX: usize = 65_536;
 const IN_FLIGHT_MAX: u32 = 3;
 
 type ProposeResult = Result<Answer, ProposeError>;
+type Receiver<T> = oneshot::Receiver<Result<T, ProposeError>>;
 type TickResult = Result<(), ProposeError>;
 
 enum Request {
@@ -70,10 +72,33 @@ impl Proposer {
         (Self { queue }, run(raft, level, clock, limits, node, requests))
     }
 
-    /// Proposes a command and waits until it is applied.
-    pub(crate) async fn propose(&self, proposal: Proposal, timeout: Duration) -> ProposeResult {
+    /// Proposes a command at once. The future waits until it is applied.
+    pub(crate) fn propose(
+        &self,
+        proposal: Proposal,
+        timeout: Duration,
+    ) -> impl Future<Output = ProposeResult> {
         let (result, receiver) = oneshot::channel();
-        self.send(Request::Propose(proposal, result), receiver, timeout).await
+        self.send(Request::Propose(proposal, result), receiver, timeout)
+    }
+
+    /// Proposes commands one after another, and waits until all are applied.
+    pub(crate) async fn propose_all(
+        &self,
+        proposals: Vec<Proposal>,
+        timeout: Duration,
+    ) -> Vec<ProposeResult> {
+        let deadline = Instant::now() + timeout;
+        let queue = |proposal| {
+            let (result, receiver) = oneshot::channel();
+            self.queue(Request::Propose(proposal, result)).map(|()| receiver)
+        };
+        let queued: Vec<_> = proposals.into_iter().map(queue).collect();
+        let mut results = Vec::with_capacity(queued.len());
+        for receiver in queued {
+            results.push(wait(receiver, deadline).await);
+        }
+        results
     }
 
     /// Moves replicated time forward with the next entry, or with a separate entry if no other is
@@ -95,21 +120,32 @@ impl Proposer {
         self.send(Request::Offset(offset_ms, result), receiver, timeout).await
     }
 
-    async fn send<T>(
+    fn send<T>(
         &self,
         request: Request,
-        receiver: oneshot::Receiver<Result<T, ProposeError>>,
+        receiver: Receiver<T>,
         timeout: Duration,
-    ) -> Result<T, ProposeError> {
+    ) -> impl Future<Output = Result<T, ProposeError>> + use<T> {
+        wait(self.queue(request).map(|()| receiver), Instant::now() + timeout)
+    }
+
+    fn queue(&self, request: Request) -> Result<(), ProposeError> {
         self.queue.try_send(request).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ProposeError::Overloaded,
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
-        })?;
-        match tokio::time::timeout(timeout, receiver).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_dropped)) => Err(ProposeError::Stopped),
-            Err(_elapsed) => Err(ProposeError::OutcomeUnknown),
-        }
+        })
+    }
+}
+
+/// Waits for the result of a request, unless it could not be queued.
+async fn wait<T>(
+    queued: Result<Receiver<T>, ProposeError>,
+    deadline: Instant,
+) -> Result<T, ProposeError> {
+    match timeout_at(deadline, queued?).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(_dropped)) => Err(ProposeError::Stopped),
+        Err(_elapsed) => Err(ProposeError::OutcomeUnknown),
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) async fn admit(
     }
     services.election_time_left()?;
     // The API key may have been created or changed after the last entry that this node has applied.
-    services.catch_up.run(&services.replica).await?;
+    Box::pin(services.catch_up.run(&services.replica)).await?;
     find()
 }
 

@@ -51,7 +51,7 @@ pub(crate) async fn authorize(
     };
     if !check(false)? {
         // A new leader may still have to apply the entries of the previous one.
-        services.replica.linearize(patience).await?;
+        Box::pin(services.replica.linearize(patience)).await?;
         check(true)?;
     }
     Ok(())

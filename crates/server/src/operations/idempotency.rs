@@ -2,6 +2,7 @@
 //! key (G5).
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_api::routes;
@@ -47,11 +48,11 @@ fn step_key(caller: &Caller, key: &IdempotencyKey, step: ProposalStep) -> String
 /// the leader, and if a reply was stored with them.
 fn without_quotes<'a>(
     services: &Services,
-    request: &ApiRequest,
+    caller: &Caller,
     key: &'a IdempotencyKey,
 ) -> Cow<'a, IdempotencyKey> {
     let is_stored = || {
-        let key = step_key(&request.caller, key, ProposalStep::First);
+        let key = step_key(caller, key, ProposalStep::First);
         services.replica.view(|_, machine| machine.has_cached_reply(&key, false))
     };
     let unquoted = key.unquoted().filter(|_| services.replica.format_level() > 1 && !is_stored());
@@ -77,7 +78,7 @@ fn stored_key(
         let key = unquoted.as_ref().unwrap_or(key);
         return command::Idempotency::key_of(&format!("{owner}+import"), key.as_str());
     }
-    step_key(&request.caller, &without_quotes(services, request, key), step)
+    step_key(&request.caller, &without_quotes(services, &request.caller, key), step)
 }
 
 /// Returns the idempotency data of a proposal, or `None` if the request has no key.
@@ -96,9 +97,29 @@ pub(super) fn for_proposal(
     Some(command::Idempotency {
         key: stored_key(services, request, key, step),
         fingerprint: fingerprint(&request.method, path, query, &request.body),
-        retention_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
+        retention_ms: millis(retention),
         forwarded: by_node,
     })
+}
+
+/// Returns the idempotency data of a combined write, which is that of the same write alone.
+pub(super) fn for_write(
+    services: &Services,
+    caller: &Caller,
+    key: &IdempotencyKey,
+    path: &str,
+    body: &[u8],
+) -> command::Idempotency {
+    command::Idempotency {
+        key: step_key(caller, &without_quotes(services, caller, key), ProposalStep::First),
+        fingerprint: fingerprint(&Method::POST, path, None, body),
+        retention_ms: millis(services.config.idempotency_retention),
+        forwarded: false,
+    }
+}
+
+fn millis(retention: Duration) -> u64 {
+    u64::try_from(retention.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns true if the state on this node contains the reply to an earlier attempt.

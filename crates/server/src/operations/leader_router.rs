@@ -115,9 +115,8 @@ impl<'a> LeaderRouter<'a> {
                 other => other.clone(),
             };
             match leader {
-                // The node that forwarded the request looks for the leader again. So does the request
-                // that contains this one.
-                _ if self.request.forwarded.is_some() || self.request.part_of.is_some() => {
+                // The node that forwarded the request looks for the leader again.
+                _ if self.request.forwarded.is_some() => {
                     return Err(self.final_error(ApiError::no_leader().retry_after_ms(1)).into());
                 }
                 _ if !self.request.may_forward && self.kind == RequestKind::Read => {
@@ -130,7 +129,8 @@ impl<'a> LeaderRouter<'a> {
                     return Err(Exit::Forwarded(self.redirect(&address)));
                 }
                 Some((id, _)) => {
-                    if let Some(response) = self.forward(id).await? {
+                    // Boxed, so that the requests of the leader need no memory for it.
+                    if let Some(response) = Box::pin(self.forward(id)).await? {
                         return Err(Exit::Forwarded(response));
                     }
                     // The leader may have died together with the majority, or removed this node.

@@ -5,6 +5,7 @@
 //! The leader's response then ends the handler as [`Exit::Forwarded`](crate::response::Exit).
 
 mod cluster_change;
+mod combined;
 mod dequeue;
 mod event_stream;
 mod find_tasks;
@@ -19,6 +20,7 @@ mod typed_command;
 mod write;
 
 pub(crate) use cluster_change::{ClusterChange, change_cluster};
+pub(crate) use combined::CombinedProposals;
 pub(crate) use dequeue::DequeueOperation;
 pub(crate) use event_stream::TaskEventStream;
 pub(crate) use find_tasks::find_tasks;
@@ -30,4 +32,4 @@ pub(crate) use task_documents::{task_document, task_documents};
 pub(crate) use typed_command::TypedCommand;
 #[cfg(test)]
 pub(crate) use write::explain_rejection;
-pub(crate) use write::{propose, propose_with};
+pub(crate) use write::{Applied, propose, propose_with};

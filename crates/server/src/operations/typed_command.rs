@@ -15,6 +15,19 @@ pub(crate) trait TypedCommand {
     fn unpack(reply: Reply) -> Result<Self::Reply, ApiError>;
 }
 
+/// For callers that propose several kinds of commands.
+impl TypedCommand for Command {
+    type Reply = Reply;
+
+    fn into_command(self) -> Command {
+        self
+    }
+
+    fn unpack(reply: Reply) -> Result<Reply, ApiError> {
+        Ok(reply)
+    }
+}
+
 /// Each line names a command, and the variant of [`Reply`] with which the state machine answers it.
 macro_rules! typed_commands {
     ($($command:ident => $variant:ident($reply:ty),)*) => {$(

@@ -1,3 +1,6 @@
+use std::pin::pin;
+use std::task::Poll;
+
 use axum::response::Response;
 use ferry_core::command::{NewTask, Operation, Step};
 use ferry_core::{Command, FORMAT_LEVELS, Proposal, Rejection};
@@ -14,6 +17,7 @@ use crate::access;
 use crate::request::ApiRequest;
 use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
+use crate::workers::SettlementGuard;
 
 /// The log entry in which a command was applied.
 pub(crate) struct Applied {
@@ -73,7 +77,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
         if let Err(exit) = router.route().await {
             if let Some(status) = exit.forwarded_status() {
                 let command = || build().ok().map(|(command, _)| command);
-                explain_rejection(&services.replica, status, command).await?;
+                Box::pin(explain_rejection(&services.replica, status, command)).await?;
             }
             return Err(exit);
         }
@@ -83,7 +87,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
         if needs_space(&command)
             && let Some((node, shortage)) = services.resources.shortage()
         {
-            match find_stored_reply(services, request, router, step).await? {
+            match Box::pin(find_stored_reply(services, request, router, step)).await? {
                 StoredReply::Found => {}
                 StoredReply::Missing => {
                     return Err(router.final_error(ApiError::out_of_space(node, &shortage)).into());
@@ -92,8 +96,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
             }
         }
         let idempotency = idempotency::for_proposal(services, request, step);
-        let queue = queue_with_new_task(&command);
-        let settlements = services.workers.announce_settlements(&command);
+        let announcements = Announcements::of(services, [&command]);
         // The steps of a sweep are one change.
         let audit = match step {
             ProposalStep::First => access::audit(services, request, &command),
@@ -101,13 +104,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
         };
         let proposal = Proposal { command: Some(command), idempotency, audit };
         let proposed = services.replica.propose(proposal, router.remaining());
-        // Polled after the proposal, so that dequeues and assignments that the announcement
-        // triggers come after the proposal in the log.
-        let announced = async {
-            queue.iter().for_each(|queue| services.waiters.announce(queue));
-            settlements.iter().for_each(|_| services.workers.wake_scheduler());
-        };
-        match futures::join!(proposed, announced).0 {
+        match announcements.follow(proposed).await {
             Ok(Answer { index, outcome, .. }) => {
                 let applied = Applied { index, is_replayed: outcome.replayed };
                 match outcome.result {
@@ -118,6 +115,42 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
                 }
             }
             Err(error) => router.retry_proposal(&error).await?,
+        }
+    }
+}
+
+/// Lets waiting dequeues and assignments share the log entry of proposed commands.
+pub(super) struct Announcements<'a> {
+    services: &'a Services,
+    queues: Vec<QueueName>,
+    settlements: Vec<SettlementGuard<'a>>,
+}
+
+impl<'a> Announcements<'a> {
+    pub(super) fn of<'c>(
+        services: &'a Services,
+        commands: impl IntoIterator<Item = &'c Command>,
+    ) -> Self {
+        let (mut queues, mut settlements) = (Vec::new(), Vec::new());
+        for command in commands {
+            queues.extend(queue_with_new_task(command));
+            settlements.extend(services.workers.announce_settlements(command));
+        }
+        Self { services, queues, settlements }
+    }
+
+    /// Awaits `proposed`, and announces the commands once it has proposed them. The dequeues and
+    /// assignments that this triggers then come after them in the log.
+    pub(super) async fn follow<T>(self, proposed: impl Future<Output = T>) -> T {
+        let mut proposed = pin!(proposed);
+        let first_poll = futures::poll!(&mut proposed);
+        self.queues.iter().for_each(|queue| self.services.waiters.announce(queue));
+        if !self.settlements.is_empty() {
+            self.services.workers.wake_scheduler();
+        }
+        match first_poll {
+            Poll::Ready(result) => result,
+            Poll::Pending => proposed.await,
         }
     }
 }
@@ -180,7 +213,7 @@ fn queue_with_new_task(command: &Command) -> Option<QueueName> {
 /// Returns true if the command must be rejected during a shortage of disk space or memory, because
 /// it adds tasks, payloads, or a large schedule or registration. Ordinary workers are needed to end
 /// the shortage. Firings also add tasks, but `schedules` proposes none during a shortage.
-fn needs_space(command: &Command) -> bool {
+pub(super) fn needs_space(command: &Command) -> bool {
     match command {
         Command::Enqueue(_) | Command::SubmitWorkflow(_) | Command::Import(_) => true,
         Command::ChangeTask(change) => change.payload.is_some(),

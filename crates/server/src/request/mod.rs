@@ -24,8 +24,8 @@ use std::time::Duration;
 use axum::extract::Request;
 use bytes::Bytes;
 use ferry_api::InvalidField;
+use ferry_api::headers as names;
 use ferry_api::routes::{self, Access};
-use ferry_api::{CombinedWrite, headers as names};
 use ferry_types::{IdempotencyKey, limits};
 use hyper::{HeaderMap, Method, Uri};
 use serde::de::DeserializeOwned;
@@ -73,8 +73,6 @@ pub(crate) struct ApiRequest {
     pub(crate) forwarded: Option<ForwardedHeaders>,
     /// False if the client sent `forward=false`.
     pub(crate) may_forward: bool,
-    /// Number of the combined writes that this is one of. They are only forwarded together.
-    pub(crate) part_of: Option<usize>,
     pub(crate) received_at: Instant,
     /// Time limit of the request, excluding the time that a dequeue waits for tasks.
     pub(crate) timeout: Duration,
@@ -121,43 +119,9 @@ impl ApiRequest {
             access,
             forwarded,
             may_forward,
-            part_of: None,
             received_at,
             timeout,
             _body_memory: reservation,
-        })
-    }
-
-    /// Returns one of the combined writes in this request as a request of its own.
-    pub(crate) fn part(
-        &self,
-        write: CombinedWrite,
-        writes: usize,
-        access: Access,
-    ) -> Result<Self, ApiError> {
-        let CombinedWrite { path, idempotency_key, traceparent, body } = write;
-        let key = idempotency_key.parse();
-        let key = key.map_err(|invalid| ApiError::invalid_name("idempotency_key", &invalid))?;
-        let mut headers = HeaderMap::new();
-        if let Some(traceparent) = traceparent.and_then(|text| text.try_into().ok()) {
-            headers.insert(names::TRACEPARENT, traceparent);
-        }
-        Ok(Self {
-            method: Method::POST,
-            uri: path
-                .try_into()
-                .map_err(|_| ApiError::invalid("path", "must be a valid URL path"))?,
-            headers,
-            body: body.map(|body| String::from(Box::<str>::from(body))).unwrap_or_default().into(),
-            client: self.client.clone(),
-            query: Query::default(),
-            key: RequestKey::new(Some(key), None),
-            caller: self.caller.clone(),
-            access,
-            forwarded: None,
-            part_of: Some(writes),
-            _body_memory: None,
-            ..*self
         })
     }
 
@@ -177,26 +141,17 @@ impl ApiRequest {
 
     /// Parses the body, which is required.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        self.parse_body(json::parse)
+        parse_body(&self.body)
     }
 
     /// Parses a body that contains the bodies of other requests. These are checked when they are
     /// parsed themselves, so that one invalid payload does not affect the others.
     pub(crate) fn json_with_bodies<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        self.parse_body(|body| match serde_json::from_slice(body) {
+        aside_if_large(&self.body, |body| match serde_json::from_slice(body) {
             Ok(parsed) if body.trim_ascii_start().starts_with(b"{") => Ok(parsed),
             // Explains the error.
             Ok(_) | Err(_) => json::parse(body),
         })
-    }
-
-    fn parse_body<T>(&self, parse: impl FnOnce(&[u8]) -> T) -> T {
-        let is_large = self.body.len() >= PARSED_ASIDE_BYTES_MIN;
-        // Only this runtime has other threads.
-        if is_large && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
-            return block_in_place(|| parse(&self.body));
-        }
-        parse(&self.body)
     }
 
     /// Changes the fields of `current` that the body names (JSON merge patch, RFC 7396).
@@ -209,13 +164,35 @@ impl ApiRequest {
 
     /// Parses the body, or returns the default if there is none.
     pub(crate) fn json_or_default<T: DeserializeOwned + Default>(&self) -> Result<T, ApiError> {
-        if self.body.is_empty() { Ok(T::default()) } else { self.json() }
+        parse_body_or_default(&self.body)
     }
 
     /// Rejects a body unless it is empty or `{}`.
     pub(crate) fn expect_no_fields(&self) -> Result<(), ApiError> {
         self.json_or_default::<NoFields>().map(|NoFields {}| ())
     }
+}
+
+/// Parses a body, which is required.
+pub(crate) fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    aside_if_large(body, json::parse)
+}
+
+/// Parses a body, or returns the default if it is empty.
+pub(crate) fn parse_body_or_default<T>(body: &[u8]) -> Result<T, ApiError>
+where
+    T: DeserializeOwned + Default,
+{
+    if body.is_empty() { Ok(T::default()) } else { parse_body(body) }
+}
+
+fn aside_if_large<T>(body: &[u8], parse: impl FnOnce(&[u8]) -> T) -> T {
+    let is_large = body.len() >= PARSED_ASIDE_BYTES_MIN;
+    // Only this runtime has other threads.
+    if is_large && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+        return block_in_place(|| parse(body));
+    }
+    parse(body)
 }
 
 /// Checks a payload in a body that was parsed with [`ApiRequest::json_with_bodies`].

@@ -62,15 +62,24 @@ fn has_zero_weight(parameters: &str) -> bool {
 /// Returns the time in `Prefer: wait=SECONDS` (RFC 7240), reduced to the maximum. If there are
 /// several, the first one counts. Other preferences are ignored.
 pub(crate) fn preferred_wait(headers: &HeaderMap) -> Result<Option<Duration>, ApiError> {
-    let values = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok());
-    let mut preferences = values.flat_map(|text| text.split(',')).map(preference);
-    let wait = preferences.find(|(name, _)| name.eq_ignore_ascii_case("wait"));
-    let Some((_, seconds)) = wait else { return Ok(None) };
+    let Some(seconds) = preference_for(headers, "wait") else { return Ok(None) };
     match seconds.parse::<u64>() {
         Ok(seconds) => Ok(Some(Duration::from_secs(seconds).min(RESULT_WAIT_MAX))),
         Err(error) if *error.kind() == IntErrorKind::PosOverflow => Ok(Some(RESULT_WAIT_MAX)),
         Err(_) => Err(ApiError::invalid(PREFER, "must be wait=SECONDS, with a whole number")),
     }
+}
+
+/// Returns true for `Prefer: return=minimal` (RFC 7240).
+pub(crate) fn prefers_minimal(headers: &HeaderMap) -> bool {
+    preference_for(headers, "return").is_some_and(|value| value.eq_ignore_ascii_case("minimal"))
+}
+
+/// Returns the value of the first preference with a name.
+fn preference_for<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+    let values = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok());
+    let mut preferences = values.flat_map(|text| text.split(',')).map(preference);
+    preferences.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
 }
 
 /// Splits a preference into its name and value. Removes parameters, spaces and quotes.

@@ -135,7 +135,12 @@ impl ApiError {
         self.problem.retry_after_ms.map(|millis| millis.div_ceil(1_000).max(1))
     }
 
-    fn status(&self) -> StatusCode {
+    /// Returns the log index of the state that the error reflects.
+    pub(crate) fn index(&self) -> Option<LogIndex> {
+        self.headers.get(INDEX)?.to_str().ok()?.parse().ok().map(LogIndex::new)
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 

@@ -33,6 +33,9 @@ pub(crate) const INDEX: HeaderName = HeaderName::from_static(headers::FERRY_INDE
 pub(crate) const NODE: HeaderName = HeaderName::from_static(headers::FERRY_NODE);
 /// Present if an earlier request with the same idempotency key got the same response.
 pub(crate) const REPLAYED: HeaderName = HeaderName::from_static(headers::FERRY_REPLAYED);
+/// The preferences of the client that the node has followed.
+pub(crate) const PREFERENCE_APPLIED: HeaderName =
+    HeaderName::from_static(headers::PREFERENCE_APPLIED);
 /// Maximum age of the state in a stale response, in milliseconds.
 pub(crate) const STALE_MS: HeaderName = HeaderName::from_static(headers::FERRY_STALE_MS);
 
@@ -84,11 +87,6 @@ pub(crate) fn json<T: Serialize>(status: StatusCode, index: LogIndex, body: &T) 
 pub(crate) fn json_text(status: StatusCode, index: LogIndex, text: Vec<u8>) -> Response {
     let json = HeaderValue::from_static(JSON);
     (status, [(CONTENT_TYPE, json), (INDEX, index.get().into())], Body::from(text)).into_response()
-}
-
-/// Returns the index of the state that a response reflects.
-pub(crate) fn index(response: &Response) -> Option<LogIndex> {
-    response.headers().get(INDEX)?.to_str().ok()?.parse().ok().map(LogIndex::new)
 }
 
 /// Returns a response with status 204 that reflects the state at `index`.

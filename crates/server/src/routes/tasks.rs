@@ -4,21 +4,20 @@ pub(super) mod import;
 
 use axum::response::Response;
 use bytes::Bytes;
-use ferry_api::headers::{PREFERENCE_APPLIED, TRACEPARENT};
+use ferry_api::headers::TRACEPARENT;
 use ferry_api::{
-    ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, Code, EnqueueRequest, EnqueuedTask,
-    EnqueuedTasks, FailureList, TaskDocument,
+    ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, Code, FailureList, TaskDocument,
 };
-use ferry_core::command::{Cancel, ChangeTasks, Enqueue, OnConflict, Retry, RunNow, Unique};
+use ferry_core::command::{Cancel, ChangeTasks, Retry, RunNow};
 use ferry_core::rejection::QueueNotFound;
 use ferry_core::reply::TaskChanged;
 use ferry_core::{Machine, Rejection, TaskView};
-use ferry_types::limits::BODY_BYTES_MAX;
 use ferry_types::{LogIndex, Permission, QueueName, TaskId};
 use hyper::StatusCode;
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::HeaderValue;
 use tokio::time::{Instant, timeout_at};
 
+use super::writes::Write;
 use crate::access::{self, Grants};
 use crate::operations::{
     TypedCommand, change_tasks, count_tasks, find_tasks, prepare_local_read, prepare_read,
@@ -29,52 +28,13 @@ use crate::response::{self, ApiError, Exit};
 use crate::state::{NodeServices, Services};
 use crate::translate::{self, TaskSearch};
 
-const APPLIED_PREFERENCE: HeaderName = HeaderName::from_static(PREFERENCE_APPLIED);
-
 /// `POST /v1/queues/{queue}/tasks`: returns 201 when a majority of the nodes has stored the tasks.
 pub(super) async fn enqueue(
     PathParam(queue): PathParam<QueueName>,
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    let build = || {
-        let traceparent = traceparent(&request);
-        let (now, offset) = (services.replica.real_now(), services.replica.time_offset());
-        let (tasks, single) = match request.json()? {
-            EnqueueRequest::One(task) => {
-                let task = translate::new_task(task.check(now)?, traceparent, offset);
-                (vec![task.clone()], Some(task))
-            }
-            EnqueueRequest::Many(batch) => {
-                let new_task = |task| translate::new_task(task, traceparent.clone(), offset);
-                (batch.check(now)?.into_iter().map(new_task).collect(), None)
-            }
-        };
-        let create_queue = services.config.auto_create_queues;
-        Ok((Enqueue { queue: queue.as_str().into(), tasks, create_queue }, single))
-    };
-    let (applied, mut enqueued, single) = propose_with(&services, &request, build).await?;
-    let is_created = enqueued.tasks > 0;
-    let Some(task) = single else {
-        let tasks = enqueued.ids().map(|(id, existed)| EnqueuedTask { id, existed }).collect();
-        return Ok(applied.created_or_ok(is_created, &EnqueuedTasks { tasks }));
-    };
-    let document = match enqueued.existing.first_mut().and_then(|existing| existing.row.take()) {
-        Some(row) => {
-            let replaces = |unique: &Unique| unique.on_conflict() == OnConflict::Replace;
-            let payload =
-                task.options.unique.as_deref().is_some_and(replaces).then_some(task.payload);
-            let view = TaskView::new(queue, *row);
-            let document = changed_task(&services, &request, applied.index, view, payload).await?;
-            TaskDocument { existed: true, ..document }
-        }
-        None => {
-            let payload = Some(task.payload.clone());
-            let view = enqueued.task(queue, task);
-            translate::task_document(view, payload, None, services.replica.time_offset())
-        }
-    };
-    Ok(applied.created_or_ok(is_created, &document))
+    Write::Enqueue(queue).serve(services, request).await
 }
 
 /// `GET /v1/tasks/{task}`.
@@ -137,7 +97,10 @@ pub(super) async fn change_many(services: Services, request: ApiRequest) -> Resu
 /// Returns the trace context of a request. A malformed header is ignored, as W3C Trace Context
 /// requires.
 pub(super) fn traceparent(request: &ApiRequest) -> Option<String> {
-    let text = request.headers.get(TRACEPARENT)?.to_str().ok()?;
+    checked_traceparent(request.headers.get(TRACEPARENT)?.to_str().ok()?)
+}
+
+pub(super) fn checked_traceparent(text: &str) -> Option<String> {
     let is_valid =
         (55..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
     is_valid.then(|| text.to_owned())
@@ -230,7 +193,7 @@ pub(super) async fn result(
     if let Some(wait) = wait {
         let applied = HeaderValue::from_str(&format!("wait={}", wait.as_secs()));
         let applied = applied.expect("digits are valid in a header");
-        response.headers_mut().insert(APPLIED_PREFERENCE, applied);
+        response.headers_mut().insert(response::PREFERENCE_APPLIED, applied);
     }
     Ok(response)
 }
@@ -309,19 +272,14 @@ async fn propose_change<C: TypedCommand<Reply = Box<TaskChanged>>>(
 }
 
 /// Returns the task after a change. Reads its payload from disk if the request has not replaced it.
-async fn changed_task(
+pub(super) async fn changed_task(
     services: &Services,
     request: &ApiRequest,
     index: LogIndex,
-    mut view: TaskView,
+    view: TaskView,
     payload: Option<Bytes>,
 ) -> Result<TaskDocument, ApiError> {
-    // With their payloads and lists, the response to a small request with many writes could have a
-    // gigabyte.
-    if request.part_of.is_some_and(|writes| view.lists_bytes() > (BODY_BYTES_MAX / writes) as u64) {
-        view.clear_lists();
-    }
-    if payload.is_some() || request.part_of.is_some() {
+    if payload.is_some() {
         return Ok(translate::task_document(view, payload, None, services.replica.time_offset()));
     }
     // The change was made, so the response must not say that nothing was written.

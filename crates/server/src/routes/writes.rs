@@ -1,26 +1,31 @@
-//! Combined writes. Each write goes through the handler of its own route, so it has the same checks,
-//! permissions and idempotency as a separate request.
+//! Combined writes. Each has the same checks, permissions and idempotency as a separate request.
 
-use std::io::Write;
+mod write;
 
-use axum::body::to_bytes;
-use axum::response::{IntoResponse, Response};
-use ferry_api::routes::{self, Route};
+use axum::response::Response;
+use ferry_api::headers::RETURN_MINIMAL;
 use ferry_api::{CombinedWrite, WritesRequest};
-use ferry_types::limits::{ENTRY_BYTES_MAX, WRITES_PER_REQUEST_MAX};
-use futures::future::{BoxFuture, FutureExt, err, join_all};
+use ferry_core::{Proposal, Reply};
+use ferry_types::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, WRITES_PER_REQUEST_MAX};
+use ferry_types::{IdempotencyKey, LogIndex};
 use hyper::StatusCode;
+use hyper::header::HeaderValue;
 use tokio::time::timeout;
 
-use super::{leases, tasks};
-use crate::operations::{LeaderRouter, RequestKind};
-use crate::request::{ApiRequest, PathParam};
+pub(super) use self::write::Write;
+use self::write::{Pending, append, write_existing};
+use super::tasks::checked_traceparent;
+use crate::operations::{Applied, CombinedProposals, LeaderRouter, RequestKind};
+use crate::request::{ApiRequest, negotiation};
 use crate::response::{self, ApiError, Exit};
 use crate::shares::Share;
 use crate::state::Services;
+use crate::translate;
 
 /// Size of the shortest valid write in a request.
 const WRITE_BYTES_MIN: usize = 50;
+/// Size of the result of an enqueue without a payload.
+const RESULT_BYTES_USUAL: usize = 256;
 
 /// `POST /v1/writes`: executes independent writes, and responds when all of them have a final
 /// result. If the leader changes, all writes are repeated with their keys (G5, G9).
@@ -31,23 +36,21 @@ pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Resp
     loop {
         router.route().await?;
         let writes = request.json_with_bodies::<WritesRequest>()?.check()?;
-        let responses = execute(&services, &request, writes).await;
+        let results = execute(&services, &request, writes).await;
         // A write is rejected for lack of space or of a permission even if an earlier attempt is in
         // the log, or on its way there (G12).
         let is_retry = request.forwarded.as_ref().is_some_and(|forwarded| forwarded.is_retry);
-        let is_inconclusive = |response: &Response| {
-            let status = response.status();
-            status == StatusCode::INSUFFICIENT_STORAGE || request.caller.may_be_denied(status)
+        let is_inconclusive = |status: &StatusCode| {
+            *status == StatusCode::INSUFFICIENT_STORAGE || request.caller.may_be_denied(*status)
         };
-        if (is_retry || router.may_have_written()) && responses.iter().any(is_inconclusive) {
+        let statuses = &results.statuses;
+        if (is_retry || router.may_have_written()) && statuses.iter().any(is_inconclusive) {
             return Err(ApiError::outcome_unknown().into());
         }
-        if responses.iter().all(is_final) {
-            let index = responses.iter().filter_map(response::index).max();
-            let index = index.unwrap_or_else(|| services.replica.applied_index());
-            return Ok(response::json_text(StatusCode::OK, index, results(responses).await));
+        if statuses.iter().all(is_final) {
+            return Ok(results.into_response(&services));
         }
-        if responses.iter().any(|response| response.status() != StatusCode::SERVICE_UNAVAILABLE) {
+        if statuses.iter().any(|status| *status != StatusCode::SERVICE_UNAVAILABLE) {
             router.mark_written();
         }
         router.pause().await;
@@ -65,71 +68,130 @@ async fn reserve(services: &Services, request: &ApiRequest) -> Result<Option<Sha
 
 /// Executes writes in groups of the size of a log entry, so that parsing them does not delay other
 /// requests for long.
-async fn execute(
-    services: &Services,
-    request: &ApiRequest,
-    writes: Vec<CombinedWrite>,
-) -> Vec<Response> {
-    let mut responses = Vec::with_capacity(writes.len());
-    let (count, mut writes) = (writes.len(), writes.into_iter());
+async fn execute(services: &Services, request: &ApiRequest, writes: Vec<CombinedWrite>) -> Results {
+    let mut results = Results::new(writes.len(), negotiation::prefers_minimal(&request.headers));
+    let (mut proposals, mut writes) = (CombinedProposals::new(services, request), writes.iter());
     while writes.len() > 0 {
-        let (mut group, mut bytes) = (Vec::new(), 0);
+        let (mut group, mut pending, mut bytes) = (Vec::new(), Vec::new(), 0);
         while bytes < ENTRY_BYTES_MAX
             && let Some(write) = writes.next()
         {
-            bytes += write.body.as_ref().map_or(0, |body| body.get().len());
-            let started = start(services.clone(), request, write, count);
-            group.push(started.unwrap_or_else(|error| err(error.into()).boxed()));
+            bytes += body(write).len();
+            pending.push(prepare(services, &mut proposals, write).await.map(|(proposal, rest)| {
+                group.push(proposal);
+                rest
+            }));
         }
-        responses.extend(join_all(group).await.into_iter().map(IntoResponse::into_response));
+        let mut replies = proposals.propose(group).await.into_iter();
+        for pending in pending {
+            let reply =
+                |pending| Ok((pending, replies.next().expect("each proposal has a result")?));
+            results.add(services, pending.and_then(reply));
+        }
     }
-    responses
+    results
 }
 
-/// Calls the handler of a write.
-fn start(
-    services: Services,
-    combined: &ApiRequest,
-    write: CombinedWrite,
-    writes: usize,
-) -> Result<BoxFuture<'static, Result<Response, Exit>>, ApiError> {
-    let find = |route: &Route| Some((*route, route.parameter_in(&write.path)?.to_owned()));
-    let Some((route, parameter)) = routes::COMBINABLE.iter().find_map(find) else {
-        let paths = routes::COMBINABLE.map(|route| route.path).join(", ");
-        return Err(ApiError::invalid("path", format!("must be one of {paths}")));
-    };
-    let request = combined.part(write, writes, route.access)?;
-    let lease = || PathParam::parse(&parameter);
-    Ok(match route {
-        routes::ENQUEUE => tasks::enqueue(PathParam::parse(&parameter)?, services, request).boxed(),
-        routes::ACK => leases::ack(lease()?, services, request).boxed(),
-        routes::NACK => leases::nack(lease()?, services, request).boxed(),
-        routes::EXTEND => leases::extend(lease()?, services, request).boxed(),
-        routes::RELEASE => leases::release(lease()?, services, request).boxed(),
-        routes::SETTLE => leases::settle(services, request).boxed(),
-        _ => unreachable!("{route} is combinable, but has no handler here"),
-    })
+fn body(write: &CombinedWrite) -> &[u8] {
+    write.body.as_ref().map_or(&[], |body| body.get().as_bytes())
+}
+
+async fn prepare(
+    services: &Services,
+    proposals: &mut CombinedProposals<'_>,
+    combined: &CombinedWrite,
+) -> Result<(Proposal, Pending), ApiError> {
+    let (write, route) = Write::find(&combined.path)?;
+    let key = combined.idempotency_key.parse::<IdempotencyKey>();
+    let key = key.map_err(|invalid| ApiError::invalid_name("idempotency_key", &invalid))?;
+    let traceparent = combined.traceparent.as_deref().and_then(checked_traceparent);
+    let (command, pending) = write.build(services, body(combined), traceparent)?;
+    let proposal = proposals.prepare(command, route.access, &key, &combined.path, body(combined));
+    Ok((proposal.await?, pending))
 }
 
 /// Returns false if the write has to be repeated, because there is no leader or its outcome is
 /// unknown.
-fn is_final(response: &Response) -> bool {
-    !matches!(response.status(), StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT)
+fn is_final(status: &StatusCode) -> bool {
+    !matches!(*status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT)
 }
 
-/// Writes a [`ferry_api::WritesResponse`] without parsing the bodies again.
-async fn results(responses: Vec<Response>) -> Vec<u8> {
-    let mut text = Vec::with_capacity(responses.len() * response::BODY_BYTES_USUAL);
-    text.extend_from_slice(br#"{"results":["#);
-    for (number, response) in responses.into_iter().enumerate() {
-        let (comma, status) = (if number == 0 { "" } else { "," }, response.status().as_u16());
-        let is_replayed = response.headers().contains_key(response::REPLAYED);
-        let replayed = if is_replayed { r#""replayed":true,"# } else { "" };
-        write!(text, r#"{comma}{{"status":{status},{replayed}"body":"#).expect("a vector grows");
-        let body = to_bytes(response.into_body(), usize::MAX).await;
-        text.extend_from_slice(&body.expect("the body is in memory"));
-        text.push(b'}');
+/// A [`ferry_api::WritesResponse`] that is written as its results arrive.
+struct Results {
+    text: Vec<u8>,
+    statuses: Vec<StatusCode>,
+    /// The highest index that a result reflects.
+    index: Option<LogIndex>,
+    is_minimal: bool,
+    /// Size above which an existing task is returned without its lists. With them, the response to
+    /// a small request with many writes could have a gigabyte.
+    lists_bytes_max: u64,
+}
+
+impl Results {
+    fn new(writes: usize, is_minimal: bool) -> Self {
+        let mut text = Vec::with_capacity(writes * RESULT_BYTES_USUAL);
+        text.extend_from_slice(br#"{"results":["#);
+        let lists_bytes_max = (BODY_BYTES_MAX / writes) as u64;
+        Self {
+            text,
+            statuses: Vec::with_capacity(writes),
+            index: None,
+            is_minimal,
+            lists_bytes_max,
+        }
     }
-    text.extend_from_slice(b"]}");
-    text
+
+    fn add(&mut self, services: &Services, result: Result<(Pending, (Applied, Reply)), ApiError>) {
+        if !self.statuses.is_empty() {
+            self.text.push(b',');
+        }
+        // The status comes first, but is known last.
+        self.text.extend_from_slice(br#"{"status":000,"#);
+        let status_at = self.text.len() - "000,".len();
+        if result.as_ref().is_ok_and(|(_, (applied, _))| applied.is_replayed) {
+            self.text.extend_from_slice(br#""replayed":true,"#);
+        }
+        self.text.extend_from_slice(br#""body":"#);
+        let written = result.and_then(|(pending, (applied, reply))| {
+            self.index = self.index.max(Some(applied.index));
+            self.write_body(services, pending, reply, applied.index)
+        });
+        let status = written.unwrap_or_else(|error| {
+            self.index = self.index.max(error.index());
+            append(&mut self.text, error.problem());
+            error.status()
+        });
+        self.text[status_at..][..3].copy_from_slice(status.as_str().as_bytes());
+        self.text.push(b'}');
+        self.statuses.push(status);
+    }
+
+    fn write_body(
+        &mut self,
+        services: &Services,
+        pending: Pending,
+        mut reply: Reply,
+        index: LogIndex,
+    ) -> Result<StatusCode, ApiError> {
+        let Some((mut view, payload)) = pending.take_existing(&mut reply) else {
+            return pending.write(services, reply, index, self.is_minimal, &mut self.text);
+        };
+        if view.lists_bytes() > self.lists_bytes_max {
+            view.clear_lists();
+        }
+        let task = translate::task_document(view, payload, None, services.replica.time_offset());
+        Ok(write_existing(task, self.is_minimal, &mut self.text))
+    }
+
+    fn into_response(mut self, services: &Services) -> Response {
+        self.text.extend_from_slice(b"]}");
+        let index = self.index.unwrap_or_else(|| services.replica.applied_index());
+        let mut response = response::json_text(StatusCode::OK, index, self.text);
+        if self.is_minimal {
+            let minimal = HeaderValue::from_static(RETURN_MINIMAL);
+            response.headers_mut().insert(response::PREFERENCE_APPLIED, minimal);
+        }
+        response
+    }
 }

@@ -29,7 +29,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use assignment_stream::{AssignmentStream, StreamFormat};
-use pending_settlements::{PendingSettlements, SettlementGuard};
+use pending_settlements::PendingSettlements;
+pub(crate) use pending_settlements::SettlementGuard;
 use sessions::Sessions;
 use streams::Streams;
 

@@ -67,6 +67,28 @@ async fn each_write_has_its_own_result_and_can_be_repeated_alone_or_with_others(
 }
 
 #[tokio::test]
+async fn numbered_keys_share_a_stored_response_and_payloads_are_not_repeated() {
+    let mut cluster = Cluster::start(3).await;
+    let client = cluster.client(cluster.others(cluster.leader().await)[0]);
+    let body = |number: usize| json!({"payload": number, "priority": number});
+    let writes: Vec<_> = (7..12).map(|it| write(TASKS, &format!("k#{it}"), body(it))).collect();
+    let minimal = |path| client.request("POST", path).header("prefer", "return=minimal");
+    let first = minimal("/v1/writes").json(&json!({"writes": writes})).send().await.expect(200);
+    assert_eq!(statuses(&first), [201, 201, 201, 400, 400]);
+    let alone = minimal(TASKS).key("k#8").json(&body(8)).send().await;
+    assert_eq!(alone.header("preference-applied"), Some("return=minimal"));
+    let mut task = alone.expect(201);
+    assert_eq!((&task, task.get("payload")), (&first["results"][1]["body"], None));
+
+    let client = cluster.kill_leader().await;
+    let repeat = |key, number| client.request("POST", TASKS).key(key).json(&body(number)).send();
+    task["payload"] = json!(8);
+    assert_eq!(repeat("k#8", 8).await.expect(201), task);
+    repeat("k#8", 9).await.expect_problem(422, "idempotency_mismatch");
+    assert_eq!(client.count("mail", "ready").await, 3);
+}
+
+#[tokio::test]
 async fn an_invalid_request_writes_nothing() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

@@ -3,7 +3,9 @@
 use schemars::JsonSchema;
 
 use super::{Kind, Operation, local, read, write};
-use crate::openapi::parameters::{EnqueueHeaders, EventsHeaders, EventsQuery, ResultHeaders};
+use crate::openapi::parameters::{
+    EnqueueHeaders, EventsHeaders, EventsQuery, MinimalHeaders, ResultHeaders,
+};
 use crate::routes::*;
 use crate::*;
 
@@ -42,6 +44,7 @@ pub(super) fn tasks() -> Vec<Operation> {
              if all tasks existed already (see `unique.on_conflict`).",
         )
         .headers::<EnqueueHeaders>()
+        .headers::<MinimalHeaders>()
         .body::<EnqueueRequest, EnqueueRequest>(
             r#"{"payload": {"to": "ada@example.com"}, "priority": 7, "labels": {"tenant": "acme"}}"#,
         )
@@ -226,6 +229,7 @@ pub(super) fn writes() -> Vec<Operation> {
                 status and response.";
     vec![
         Operation::new(Kind::Repeatable, WRITES, "combineWrites", text)
+            .headers::<MinimalHeaders>()
             .body::<WritesRequest, WritesRequest>(example)
             .returns::<WritesResponse>(200),
     ]

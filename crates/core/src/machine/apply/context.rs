@@ -1,6 +1,7 @@
 use ferry_types::limits::{DUE_PER_ENTRY_MAX, WORK_STEPS_MAX};
 use ferry_types::{LogIndex, QueueName, TaskId};
 
+use super::cached_reply::NewNumberedReplies;
 use super::change_set::{ChangeSet, StoredChanges};
 use super::dependencies::has_failed;
 use super::events::{Events, task_event};
@@ -29,6 +30,7 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) events: Events,
     pub(crate) deleted_queues: Vec<QueueName>,
     pub(crate) work: Work,
+    pub(super) numbered: NewNumberedReplies,
     has_new_leader: bool,
 }
 
@@ -48,6 +50,7 @@ impl<'a> ApplyContext<'a> {
             events,
             deleted_queues: Vec::new(),
             work: Work::default(),
+            numbered: NewNumberedReplies::new(),
             has_new_leader,
         }
     }
@@ -55,6 +58,7 @@ impl<'a> ApplyContext<'a> {
     /// Does what the commands of this entry and of earlier ones have left to do, as far as the steps
     /// allow.
     pub(crate) fn follow_up(&mut self) {
+        self.cache_numbered_replies();
         if !self.machine.counters.deadlines_held {
             self.begin_part();
             self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::resolve_next_dependent);

@@ -8,7 +8,7 @@ use ferry_types::Timestamp;
 
 use super::shares::Shares;
 use crate::command::Idempotency;
-use crate::reply::Reply;
+use crate::reply::{NumberedKey, NumberedReplies, Reply};
 use crate::row::{IdempotencyRow, StoredReply};
 
 /// Separate namespaces for the keys of clients and the keys that forwarding nodes generate.
@@ -79,6 +79,21 @@ impl IdempotencyCache {
 impl KeyNamespace {
     pub(crate) fn find(&self, key: &str) -> Option<&CachedReply> {
         self.numbers.get(key).and_then(|number| self.replies.get(number))
+    }
+
+    /// Returns the replies to the numbered keys with a prefix, and the time at which they expire.
+    pub(crate) fn find_numbered(&self, prefix: &str) -> Option<(&NumberedReplies, Timestamp)> {
+        let cached = self.find(&NumberedKey::row_key(prefix))?;
+        let Reply::Numbered(replies) = &cached.reply else { return None };
+        Some((replies, cached.expires_at))
+    }
+
+    /// Returns true if a key has its own row or a part of one.
+    pub(crate) fn has(&self, key: &str) -> bool {
+        let is_part = |key: NumberedKey<'_>| {
+            self.find_numbered(key.prefix).is_some_and(|(replies, _)| replies.contains(key.number))
+        };
+        self.find(key).is_some() || NumberedKey::parse(key).is_some_and(is_part)
     }
 
     pub(crate) fn len(&self) -> u64 {

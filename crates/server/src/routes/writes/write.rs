@@ -1,0 +1,227 @@
+//! Enqueues and settlements, which have the same effect and response alone as in a combined request.
+
+use axum::response::Response;
+use bytes::Bytes;
+use ferry_api::headers::RETURN_MINIMAL;
+use ferry_api::routes::{self, Route};
+use ferry_api::{
+    AckRequest, Action, EnqueueRequest, EnqueuedTask, EnqueuedTasks, ExtendRequest, NackRequest,
+    ReleaseRequest, SettleRequest, SettleResponse, Settlement, TaskDocument,
+};
+use ferry_core::command::{Enqueue, NewTask, OnConflict, Settle, Unique};
+use ferry_core::{Command, Reply, TaskView};
+use ferry_types::{LeaseId, LogIndex, QueueName};
+use hyper::StatusCode;
+use hyper::header::HeaderValue;
+use serde::Serialize;
+
+use crate::operations::{LeaseHolders, TypedCommand, propose_with};
+use crate::request::{ApiRequest, PathParam, negotiation, parse_body, parse_body_or_default};
+use crate::response::{self, ApiError, Exit};
+use crate::routes::tasks::{changed_task, traceparent};
+use crate::state::Services;
+use crate::translate;
+
+/// The route of a write, with the parameter of its path.
+pub(in crate::routes) enum Write {
+    Enqueue(QueueName),
+    Ack(LeaseId),
+    Nack(LeaseId),
+    Extend(LeaseId),
+    Release(LeaseId),
+    Settle,
+}
+
+/// The parts of a write that its response needs.
+pub(super) enum Pending {
+    Task { queue: QueueName, task: Box<NewTask> },
+    Batch,
+    Lease { lease: LeaseId, holders: LeaseHolders, is_extension: bool },
+    Leases { leases: Vec<LeaseId>, holders: LeaseHolders },
+}
+
+impl Write {
+    /// Returns the write with a path, and its route.
+    pub(super) fn find(path: &str) -> Result<(Self, Route), ApiError> {
+        let find = |route: &Route| Some((*route, route.parameter_in(path)?));
+        let Some((route, parameter)) = routes::COMBINABLE.iter().find_map(find) else {
+            let paths = routes::COMBINABLE.map(|route| route.path).join(", ");
+            return Err(ApiError::invalid("path", format!("must be one of {paths}")));
+        };
+        let lease = || PathParam::parse(parameter).map(|PathParam(lease)| lease);
+        let write = match route {
+            routes::ENQUEUE => Self::Enqueue(PathParam::parse(parameter)?.0),
+            routes::ACK => Self::Ack(lease()?),
+            routes::NACK => Self::Nack(lease()?),
+            routes::EXTEND => Self::Extend(lease()?),
+            routes::RELEASE => Self::Release(lease()?),
+            routes::SETTLE => Self::Settle,
+            _ => unreachable!("{route} is combinable, but is not a write"),
+        };
+        Ok((write, route))
+    }
+
+    /// Serves a request that consists of this write.
+    pub(in crate::routes) async fn serve(
+        self,
+        services: Services,
+        request: ApiRequest,
+    ) -> Result<Response, Exit> {
+        let build = || self.build(&services, &request.body, traceparent(&request));
+        let (applied, mut reply, pending) = propose_with(&services, &request, build).await?;
+        let is_minimal = matches!(pending, Pending::Task { .. })
+            && negotiation::prefers_minimal(&request.headers);
+        let mut text = Vec::with_capacity(response::BODY_BYTES_USUAL);
+        let status = match pending.take_existing(&mut reply) {
+            Some((view, payload)) => {
+                let read = changed_task(&services, &request, applied.index, view, payload);
+                write_existing(Box::pin(read).await?, is_minimal, &mut text)
+            }
+            None => pending.write(&services, reply, applied.index, is_minimal, &mut text)?,
+        };
+        let mut response = response::json_text(status, applied.index, text);
+        if is_minimal {
+            let minimal = HeaderValue::from_static(RETURN_MINIMAL);
+            response.headers_mut().insert(response::PREFERENCE_APPLIED, minimal);
+        }
+        Ok(response::mark_replayed(response, applied.is_replayed))
+    }
+
+    /// Parses and checks the body of the write.
+    pub(super) fn build(
+        &self,
+        services: &Services,
+        body: &[u8],
+        traceparent: Option<String>,
+    ) -> Result<(Command, Pending), ApiError> {
+        let (lease, action) = match self {
+            Self::Enqueue(queue) => return enqueue(services, queue, body, traceparent),
+            Self::Settle => return settle(services, body),
+            Self::Ack(lease) => {
+                (*lease, Action::Ack(parse_body_or_default::<AckRequest>(body)?.check()?))
+            }
+            Self::Nack(lease) => {
+                (*lease, Action::Nack(parse_body_or_default::<NackRequest>(body)?.check()?))
+            }
+            Self::Extend(lease) => {
+                (*lease, Action::Extend(parse_body_or_default::<ExtendRequest>(body)?.check()?))
+            }
+            Self::Release(lease) => {
+                (*lease, Action::Release(parse_body_or_default::<ReleaseRequest>(body)?.check()?))
+            }
+        };
+        let holders = LeaseHolders::find(services, [lease].into_iter());
+        let pending =
+            Pending::Lease { lease, holders, is_extension: matches!(self, Self::Extend(_)) };
+        let items = vec![translate::settlement(Settlement { lease, action })];
+        Ok((Command::Settle(Settle { items }), pending))
+    }
+}
+
+fn enqueue(
+    services: &Services,
+    queue: &QueueName,
+    body: &[u8],
+    traceparent: Option<String>,
+) -> Result<(Command, Pending), ApiError> {
+    let (now, offset) = (services.replica.real_now(), services.replica.time_offset());
+    let (tasks, pending) = match parse_body(body)? {
+        EnqueueRequest::One(task) => {
+            let task = Box::new(translate::new_task(task.check(now)?, traceparent, offset));
+            (vec![(*task).clone()], Pending::Task { queue: queue.clone(), task })
+        }
+        EnqueueRequest::Many(batch) => {
+            let new_task = |task| translate::new_task(task, traceparent.clone(), offset);
+            (batch.check(now)?.into_iter().map(new_task).collect(), Pending::Batch)
+        }
+    };
+    let create_queue = services.config.auto_create_queues;
+    Ok((Command::Enqueue(Enqueue { queue: queue.as_str().into(), tasks, create_queue }), pending))
+}
+
+fn settle(services: &Services, body: &[u8]) -> Result<(Command, Pending), ApiError> {
+    let items = parse_body::<SettleRequest>(body)?.check()?;
+    let leases: Vec<LeaseId> = items.iter().map(|item| item.lease).collect();
+    let holders = LeaseHolders::find(services, leases.iter().copied());
+    let items = items.into_iter().map(translate::settlement).collect();
+    Ok((Command::Settle(Settle { items }), Pending::Leases { leases, holders }))
+}
+
+impl Pending {
+    /// Returns the task that owns the unique key of an enqueue, and its payload if the enqueue has
+    /// replaced it.
+    pub(super) fn take_existing(&self, reply: &mut Reply) -> Option<(TaskView, Option<Bytes>)> {
+        let (Self::Task { queue, task }, Reply::Enqueued(enqueued)) = (self, reply) else {
+            return None;
+        };
+        let row = enqueued.existing.first_mut()?.row.take()?;
+        let replaces = |unique: &Unique| unique.on_conflict() == OnConflict::Replace;
+        let is_replaced = task.options.unique.as_deref().is_some_and(replaces);
+        Some((TaskView::new(queue.clone(), *row), is_replaced.then(|| task.payload.clone())))
+    }
+
+    /// Appends the body of the response to `text`, and returns its status. Appends nothing after an
+    /// error.
+    pub(super) fn write(
+        self,
+        services: &Services,
+        reply: Reply,
+        index: LogIndex,
+        is_minimal: bool,
+        text: &mut Vec<u8>,
+    ) -> Result<StatusCode, ApiError> {
+        let offset = services.replica.time_offset();
+        match self {
+            Self::Task { queue, task } => {
+                let payload = (!is_minimal).then(|| task.payload.clone());
+                let view = Enqueue::unpack(reply)?.task(queue, *task);
+                append(text, &translate::task_document(view, payload, None, offset));
+                return Ok(StatusCode::CREATED);
+            }
+            Self::Batch => {
+                let enqueued = Enqueue::unpack(reply)?;
+                let task = |(id, existed)| EnqueuedTask { id, existed };
+                append(text, &EnqueuedTasks { tasks: enqueued.ids().map(task).collect() });
+                if enqueued.tasks > 0 {
+                    return Ok(StatusCode::CREATED);
+                }
+            }
+            Self::Lease { lease, holders, is_extension } => {
+                let mut items = Settle::unpack(reply)?.items;
+                holders.record_accepted(services, &items);
+                let item = items.pop().ok_or_else(ApiError::outcome_unknown)?;
+                match translate::outcome(lease, item) {
+                    Ok(accepted) if is_extension => {
+                        append(text, &translate::extended(&accepted, offset));
+                    }
+                    Ok(accepted) => append(text, &translate::settled(&accepted)),
+                    Err(rejection) => return Err(ApiError::rejected(&rejection, index)),
+                }
+            }
+            Self::Leases { leases, holders } => {
+                let items = Settle::unpack(reply)?.items;
+                holders.record_accepted(services, &items);
+                let settled = translate::settled_items(leases.into_iter(), items, offset);
+                append(text, &SettleResponse { settled });
+            }
+        }
+        Ok(StatusCode::OK)
+    }
+}
+
+/// Appends a task that existed already to `text`, and returns the status of the response.
+pub(super) fn write_existing(
+    mut task: TaskDocument,
+    is_minimal: bool,
+    text: &mut Vec<u8>,
+) -> StatusCode {
+    if is_minimal {
+        (task.payload, task.payload_base64) = (None, None);
+    }
+    append(text, &TaskDocument { existed: true, ..task });
+    StatusCode::OK
+}
+
+pub(super) fn append(text: &mut Vec<u8>, body: &impl Serialize) {
+    serde_json::to_writer(text, body).expect("API types can be written as JSON");
+}
