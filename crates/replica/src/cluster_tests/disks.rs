@@ -175,7 +175,9 @@ async fn slow_network(
 async fn start_with_purged_log() -> Cluster {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let large: &'static str = "x".repeat(200 << 10).leak();
+    // Snapshots are compressed, so the text must not repeat itself.
+    let part = |number: u64| format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let large: &'static str = (0..(200 << 10) / 16).map(part).collect::<String>().leak();
     for _ in 0..10 {
         leader.propose(enqueue(large), TIMEOUT).await.expect("the task is enqueued");
     }
