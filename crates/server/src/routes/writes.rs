@@ -3,13 +3,11 @@
 mod write;
 
 use axum::response::Response;
-use ferry_api::headers::RETURN_MINIMAL;
 use ferry_api::{CombinedWrite, WritesRequest};
 use ferry_core::{Proposal, Reply};
 use ferry_types::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, WRITES_PER_REQUEST_MAX};
 use ferry_types::{IdempotencyKey, LogIndex};
 use hyper::StatusCode;
-use hyper::header::HeaderValue;
 use tokio::time::timeout;
 
 pub(super) use self::write::Write;
@@ -187,11 +185,9 @@ impl Results {
     fn into_response(mut self, services: &Services) -> Response {
         self.text.extend_from_slice(b"]}");
         let index = self.index.unwrap_or_else(|| services.replica.applied_index());
-        let mut response = response::json_text(StatusCode::OK, index, self.text);
-        if self.is_minimal {
-            let minimal = HeaderValue::from_static(RETURN_MINIMAL);
-            response.headers_mut().insert(response::PREFERENCE_APPLIED, minimal);
-        }
-        response
+        response::mark_minimal(
+            response::json_text(StatusCode::OK, index, self.text),
+            self.is_minimal,
+        )
     }
 }

@@ -2,7 +2,6 @@
 
 use axum::response::Response;
 use bytes::Bytes;
-use ferry_api::headers::RETURN_MINIMAL;
 use ferry_api::routes::{self, Route};
 use ferry_api::{
     AckRequest, Action, EnqueueRequest, EnqueuedTask, EnqueuedTasks, ExtendRequest, NackRequest,
@@ -12,7 +11,6 @@ use ferry_core::command::{Enqueue, NewTask, OnConflict, Settle, Unique};
 use ferry_core::{Command, Reply, TaskView};
 use ferry_types::{LeaseId, LogIndex, QueueName};
 use hyper::StatusCode;
-use hyper::header::HeaderValue;
 use serde::Serialize;
 
 use crate::operations::{LeaseHolders, TypedCommand, propose_with};
@@ -79,11 +77,8 @@ impl Write {
             }
             None => pending.write(&services, reply, applied.index, is_minimal, &mut text)?,
         };
-        let mut response = response::json_text(status, applied.index, text);
-        if is_minimal {
-            let minimal = HeaderValue::from_static(RETURN_MINIMAL);
-            response.headers_mut().insert(response::PREFERENCE_APPLIED, minimal);
-        }
+        let response = response::json_text(status, applied.index, text);
+        let response = response::mark_minimal(response, is_minimal);
         Ok(response::mark_replayed(response, applied.is_replayed))
     }
 
