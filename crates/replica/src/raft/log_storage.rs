@@ -35,13 +35,18 @@ impl LogStorage {
         Self { log, identity, commit, hides_committed: false }
     }
 
-    fn read(
+    async fn read(
         &self,
         from: u64,
         to: u64,
         bytes_max: Option<usize>,
     ) -> io::Result<Vec<EntryOf<Config>>> {
-        let entries = self.log.read(from, to, bytes_max).map_err(io::Error::other)?;
+        let entries = if self.log.is_cached_from(from) {
+            self.log.read(from, to, bytes_max).map_err(io::Error::other)?
+        } else {
+            let log = self.log.clone();
+            run_blocking(move || log.read(from, to, bytes_max)).await?
+        };
         entries.into_iter().map(convert::entry).collect()
     }
 }
@@ -74,7 +79,7 @@ impl RaftLogReader<Config> for LogStorage {
             Bound::Excluded(to) => *to,
             Bound::Unbounded => u64::MAX,
         };
-        self.read(from, to, None)
+        self.read(from, to, None).await
     }
 
     async fn limited_get_log_entries(
@@ -82,7 +87,7 @@ impl RaftLogReader<Config> for LogStorage {
         start: u64,
         end: u64,
     ) -> io::Result<Vec<EntryOf<Config>>> {
-        self.read(start, end, Some(APPEND_BYTES_MAX))
+        self.read(start, end, Some(APPEND_BYTES_MAX)).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Config>>> {

@@ -1,5 +1,4 @@
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,9 +7,10 @@ use std::time::Instant;
 use bytes::BytesMut;
 
 use super::entry_cache::EntryCache;
-use super::entry_index::{EntryIndex, Lookup, RecordLocation, StoredEntry};
+use super::entry_index::{EntryIndex, Lookup, RecordLocation, StoredEntries};
+use super::segments::page_file::{PAGE_BYTES, PageFile};
 use super::segments::record::{Record, SegmentHead};
-use super::segments::sector::{BODY_BYTES, PAGE_BODY_BYTES, PAGE_BYTES, SECTOR_BYTES};
+use super::segments::sector::{self, BODY_BYTES, PAGE_BODY_BYTES, SECTOR_BYTES};
 use super::{Flushed, LogOptions, LogState};
 use crate::{LogEntry, LogId, Vote};
 
@@ -35,7 +35,7 @@ pub(super) struct LogBuffer {
 }
 
 struct SegmentFile {
-    file: Option<Arc<File>>,
+    file: Option<Arc<PageFile>>,
     bytes: u64,
 }
 
@@ -157,12 +157,12 @@ impl LogBuffer {
 
     /// Returns the total size of the segment files, excluding spare files.
     pub(super) fn disk_bytes(&self) -> u64 {
-        let length = |file: &Arc<File>| file.metadata().map_or(0, |file| file.len());
+        let length = |file: &Arc<PageFile>| file.bytes().unwrap_or(0);
         self.segments.values().filter_map(|segment| segment.file.as_ref()).map(length).sum()
     }
 
     /// Sets the file of a segment after the writer has created it.
-    pub(super) fn set_file(&mut self, number: u32, file: Arc<File>) {
+    pub(super) fn set_file(&mut self, number: u32, file: Arc<PageFile>) {
         if let Some(segment) = self.segments.get_mut(&number) {
             segment.file = Some(file);
         }
@@ -197,10 +197,15 @@ impl LogBuffer {
         for index in range.start.max(self.index.first())..range.end.min(self.index.end()) {
             let location =
                 self.index.get(index).ok_or_else(|| broken(index, "is missing from the index"))?;
-            found.push(match self.cache.get(index) {
-                Some(entry) => Lookup::Cached(entry.clone()),
-                None => Lookup::OnDisk(self.stored(index, location)?),
-            });
+            match (self.cache.get(index), found.last_mut()) {
+                (Some(entry), _) => found.push(Lookup::Cached(entry.clone())),
+                (None, Some(Lookup::OnDisk(stored)))
+                    if stored.locations[0].segment == location.segment =>
+                {
+                    stored.locations.push(location);
+                }
+                (None, _) => found.push(Lookup::OnDisk(self.stored(index, location)?)),
+            }
             bytes += Record::body_bytes(location.bytes as usize);
             if bytes_max.is_some_and(|max| bytes >= max) {
                 break;
@@ -209,15 +214,20 @@ impl LogBuffer {
         Ok(found)
     }
 
-    fn stored(&self, index: u64, location: RecordLocation) -> io::Result<StoredEntry> {
+    fn stored(&self, index: u64, location: RecordLocation) -> io::Result<StoredEntries> {
         let file = self.segments.get(&location.segment).and_then(|segment| segment.file.clone());
         let file = file.ok_or_else(|| broken(index, "has no file"))?;
-        Ok(StoredEntry { index, location, file })
+        Ok(StoredEntries { first: index, locations: vec![location], file })
     }
 
-    /// Returns true if the entry is still at the location where it was found.
-    pub(super) fn is_current(&self, stored: &StoredEntry) -> bool {
-        self.index.get(stored.index) == Some(stored.location)
+    /// Returns true if the entries are still at the locations where they were found.
+    pub(super) fn is_current(&self, stored: &StoredEntries) -> bool {
+        let mut entries = (stored.first..).zip(&stored.locations);
+        entries.all(|(index, location)| self.index.get(index) == Some(*location))
+    }
+
+    pub(super) fn is_cached_from(&self, index: u64) -> bool {
+        index >= self.cache.first().unwrap_or(self.index.end())
     }
 
     fn is_next(&self, id: LogId) -> bool {
@@ -237,9 +247,7 @@ impl LogBuffer {
     fn begin_segment(&mut self, first_record_bytes: usize) {
         let head = SegmentHead { previous_bytes: self.tail.end, state: self.state };
         let head = Record::Head(head).encode();
-        let body = BODY_BYTES as u64;
-        let needed = (head.len() + first_record_bytes) as u64;
-        let needed = needed.div_ceil(body) * SECTOR_BYTES as u64;
+        let needed = sector::bytes_for(head.len() + first_record_bytes) as u64;
         let bytes = self.options.file_bytes().max(needed.next_multiple_of(PAGE_BYTES as u64));
         self.enter_segment(self.tail.number + 1, bytes, None, 0);
         self.reserve(&head);
@@ -250,7 +258,7 @@ impl LogBuffer {
         &mut self,
         number: u32,
         bytes: u64,
-        file: Option<Arc<File>>,
+        file: Option<Arc<PageFile>>,
         end: u64,
     ) {
         let capacity = bytes / SECTOR_BYTES as u64 * BODY_BYTES as u64;

@@ -1,10 +1,9 @@
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
+use super::segments::page_file::PageFile;
 use super::segments::record::Record;
 use super::segments::segment;
 use crate::LogEntry;
@@ -21,6 +20,10 @@ pub(super) struct RecordLocation {
 impl RecordLocation {
     pub(super) fn end(self) -> u64 {
         u64::from(self.at) + u64::from(self.bytes)
+    }
+
+    fn range(self) -> Range<usize> {
+        self.at as usize..self.at as usize + self.bytes as usize
     }
 }
 
@@ -79,31 +82,38 @@ impl EntryIndex {
     }
 }
 
-/// An entry from the cache, or the position from which to read it.
+/// An entry from the cache, or the positions from which to read entries.
 pub(super) enum Lookup {
     Cached(LogEntry),
-    OnDisk(StoredEntry),
+    OnDisk(StoredEntries),
 }
 
-/// Position of an entry that must be read from disk.
-pub(super) struct StoredEntry {
-    pub(super) index: u64,
-    pub(super) location: RecordLocation,
-    pub(super) file: Arc<File>,
+/// Consecutive entries of one segment that must be read from disk.
+pub(super) struct StoredEntries {
+    /// Index of the first entry.
+    pub(super) first: u64,
+    /// Not empty.
+    pub(super) locations: Vec<RecordLocation>,
+    pub(super) file: Arc<PageFile>,
 }
 
-impl StoredEntry {
-    /// Reads the entry. If it was purged in the meantime, its file may have been overwritten; this
-    /// is detected and returned as an error.
-    pub(super) fn read(&self) -> io::Result<LogEntry> {
-        let RecordLocation { segment, at, bytes } = self.location;
-        let record = segment::read(&self.file, segment, at.into(), bytes as usize)?;
-        match Record::take(&mut Bytes::from(record)) {
-            Ok(Some(Record::Entry(entry))) if entry.id.index.get() == self.index => Ok(entry),
-            _ => {
-                let what = format!("entry {} is damaged", self.index);
-                Err(io::Error::new(io::ErrorKind::InvalidData, what))
+impl StoredEntries {
+    /// Reads the entries at once. If they were purged in the meantime, their file may have been
+    /// overwritten; this is detected and returned as an error.
+    pub(super) fn read(&self) -> io::Result<Vec<LogEntry>> {
+        let (first, last) = (self.locations[0], self.locations[self.locations.len() - 1]);
+        let start = first.range().start;
+        let records = segment::read(&self.file, first.segment, start..last.range().end)?;
+        let entry = |(index, location): (u64, &RecordLocation)| {
+            let range = location.range();
+            match Record::take(&mut records.slice(range.start - start..range.end - start)) {
+                Ok(Some(Record::Entry(entry))) if entry.id.index.get() == index => Ok(entry),
+                _ => {
+                    let what = format!("entry {index} is damaged");
+                    Err(io::Error::new(io::ErrorKind::InvalidData, what))
+                }
             }
-        }
+        };
+        (self.first..).zip(&self.locations).map(entry).collect()
     }
 }

@@ -57,7 +57,7 @@ fn stream_of(records: &[RawRecord]) -> Vec<u8> {
 /// Replaces the records of a log, and opens it.
 fn open_with(dir: &Path, stream: &[u8]) -> Result<Log, StoreError> {
     let segment = dir.join("segments/0000000001.log");
-    fs::write(segment, sector::encode(1, 0, 0, stream)).expect("the directory is writable");
+    fs::write(segment, &*sector::encode(1, 0, 0, stream, 0)).expect("the directory is writable");
     Log::open(dir, LogOptions::default())
 }
 

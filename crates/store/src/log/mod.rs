@@ -36,7 +36,7 @@ pub use self::fsync_times::FsyncTimes;
 
 use self::buffer::LogBuffer;
 use self::poison::Poison;
-use self::segments::sector::PAGE_BYTES;
+use self::segments::page_file::PAGE_BYTES;
 use self::segments::segment_files::LastSegment;
 use self::writer::{Shared, Writer};
 use crate::directory::DirLock;
@@ -60,7 +60,7 @@ impl LogOptions {
 
 impl Default for LogOptions {
     fn default() -> Self {
-        Self { cache_bytes: 2 << 20, segment_bytes: 16 << 20 }
+        Self { cache_bytes: 8 << 20, segment_bytes: 16 << 20 }
     }
 }
 
@@ -193,6 +193,11 @@ impl Log {
     ) -> Result<Vec<LogEntry>, StoreError> {
         let result = self.shared.read(from..to_exclusive, bytes_max);
         self.shared.poison.guard("read", result)
+    }
+
+    /// Returns true if the entries from this index on can be read without waiting for the disk.
+    pub fn is_cached_from(&self, index: u64) -> bool {
+        self.shared.buffer().is_cached_from(index)
     }
 
     /// Returns the total size of the segment files, excluding spare files.

@@ -1,16 +1,15 @@
 //! Opens a log. An incomplete write at its end, as left by a crash, is removed; any other damage is
 //! an error.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
 use super::buffer::LogBuffer;
+use super::segments::page_file::{PAGE_BYTES, PageFile};
 use super::segments::record::{Record, SegmentHead};
-use super::segments::sector::{self, PAGE_BODY_BYTES, PAGE_BYTES, SECTOR_BYTES, Sector};
+use super::segments::sector::{self, PAGE_BODY_BYTES, SECTOR_BYTES, Sector};
 use super::segments::segment::Segment;
 use super::segments::segment_files::{LastSegment, SegmentFiles};
 use super::writer::SegmentWriter;
@@ -104,7 +103,7 @@ fn check_files(
 struct ScannedSegment {
     number: u32,
     path: PathBuf,
-    file: Arc<File>,
+    file: Arc<PageFile>,
     file_bytes: u64,
     /// Records in the sectors before the first missing sector.
     stream: Bytes,
@@ -194,7 +193,7 @@ impl ScannedSegment {
     /// Continues after the last complete record. Anything later was never reported as durable.
     fn resume(self, buffer: &mut LogBuffer, file_bytes: u64) -> Result<Segment, StoreError> {
         let is_torn = self.stream[to_usize(self.end)..].iter().any(|byte| *byte != 0)
-            || self.written > sectors_of(self.end);
+            || to_usize(self.written) > sector::bytes_for(to_usize(self.end));
         if is_torn {
             let path = self.path.display();
             tracing::warn!(%path, bytes = self.end, "incomplete write at the end of the log removed");
@@ -223,10 +222,9 @@ impl ScannedSegment {
         let durable_bytes = u32::try_from(self.durable).map_err(std::io::Error::other)?;
         let position = u32::try_from(at / SECTOR_BYTES as u64).map_err(std::io::Error::other)?;
         let tail = self.records_from_page_of(self.durable);
-        let mut pages = sector::encode(self.number, position, durable_bytes, tail);
         let written = to_usize(self.written.saturating_sub(at));
-        pages.resize(pages.len().max(written.next_multiple_of(PAGE_BYTES)), 0);
-        self.file.write_all_at(&pages, at)?;
+        let pages = sector::encode(self.number, position, durable_bytes, tail, written);
+        self.file.write(&pages, at)?;
         self.file.sync_data()
     }
 
@@ -241,9 +239,4 @@ impl ScannedSegment {
 /// memory.
 fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).expect("the segment was read into memory")
-}
-
-/// Returns the size of the sectors that contain this many bytes of records.
-fn sectors_of(records: u64) -> u64 {
-    records.div_ceil(sector::BODY_BYTES as u64) * SECTOR_BYTES as u64
 }

@@ -53,8 +53,8 @@ impl Shared {
                 match found {
                     Lookup::Cached(entry) => entries.push(entry),
                     Lookup::OnDisk(stored) => match stored.read() {
-                        Ok(entry) => entries.push(entry),
-                        // The entry was purged in the meantime, and its file was reused.
+                        Ok(read) => entries.extend(read),
+                        // The entries were purged in the meantime, and their file was reused.
                         Err(_) if !self.buffer().is_current(&stored) => continue 'again,
                         Err(error) => return Err(error),
                     },

@@ -57,8 +57,10 @@ replace! { real;
         0
     }
 
-    /// Ignores flags. A duplicate of a descriptor has the same number.
-    fn fcntl(id: c_int, command: c_int, argument: c_long) -> c_int where (is_simulated(id)) {
+    /// Ignores flags, so files use the page cache, which has more ways to fail than direct I/O. A
+    /// duplicate of a descriptor has the same number.
+    fn fcntl(id: c_int, command: c_int, argument: c_long) -> c_int
+    where (is_simulated(id) || command == libc::F_SETFL) {
         if command == libc::F_DUPFD_CLOEXEC { id } else { 0 }
     }
 

@@ -8,12 +8,12 @@
 
 use std::io;
 
+use super::page_file::{PAGE_BYTES, Pages};
+
 /// Unit that a disk writes completely or not at all.
 pub(crate) const SECTOR_BYTES: usize = 512;
 /// Bytes of records in a sector, after the checksum, the segment's number and the durable length.
 pub(crate) const BODY_BYTES: usize = SECTOR_BYTES - HEADER_BYTES;
-/// Alignment of writes. The kernel does not have to read a page that is overwritten completely.
-pub(crate) const PAGE_BYTES: usize = 4096;
 /// Bytes of records in a page.
 pub(crate) const PAGE_BODY_BYTES: usize = PAGE_BYTES / SECTOR_BYTES * BODY_BYTES;
 
@@ -61,22 +61,29 @@ fn checksum(position: u32, content: &[u8]) -> u32 {
     crc.finalize()
 }
 
-/// Encodes records as whole pages, beginning with the sector at `position`.
-pub(crate) fn encode(number: u32, position: u32, durable_bytes: u32, records: &[u8]) -> Vec<u8> {
-    let sectors = records.len().div_ceil(BODY_BYTES);
-    let bytes = (sectors * SECTOR_BYTES).next_multiple_of(PAGE_BYTES);
-    let mut pages = Vec::with_capacity(bytes);
-    for (body, position) in records.chunks(BODY_BYTES).zip(position..) {
-        let start = pages.len();
-        pages.extend_from_slice(&[0; CRC_BYTES]);
-        pages.extend_from_slice(&number.to_be_bytes());
-        pages.extend_from_slice(&durable_bytes.to_be_bytes());
-        pages.extend_from_slice(body);
-        pages.resize(start + SECTOR_BYTES, 0);
-        let crc = checksum(position, &pages[start + CRC_BYTES..]);
-        pages[start..start + CRC_BYTES].copy_from_slice(&crc.to_be_bytes());
+/// Returns the size of the sectors that contain this many bytes of records.
+pub(crate) fn bytes_for(record_bytes: usize) -> usize {
+    record_bytes.div_ceil(BODY_BYTES) * SECTOR_BYTES
+}
+
+/// Encodes records as whole pages, beginning with the sector at `position`. Adds zeros up to
+/// `bytes_min`.
+pub(crate) fn encode(
+    number: u32,
+    position: u32,
+    durable_bytes: u32,
+    records: &[u8],
+    bytes_min: usize,
+) -> Pages {
+    let mut pages = Pages::zeroed(bytes_for(records.len()).max(bytes_min));
+    let sectors = pages.chunks_exact_mut(SECTOR_BYTES).zip(position..);
+    for (body, (sector, position)) in records.chunks(BODY_BYTES).zip(sectors) {
+        let (crc, content) = sector.split_at_mut(CRC_BYTES);
+        content[..4].copy_from_slice(&number.to_be_bytes());
+        content[4..8].copy_from_slice(&durable_bytes.to_be_bytes());
+        content[8..][..body.len()].copy_from_slice(body);
+        crc.copy_from_slice(&checksum(position, content).to_be_bytes());
     }
-    pages.resize(bytes, 0);
     pages
 }
 
@@ -106,9 +113,9 @@ mod tests {
     fn records_can_be_read_from_encoded_pages() {
         for bytes in [1, BODY_BYTES, BODY_BYTES + 1, PAGE_BODY_BYTES, PAGE_BODY_BYTES + 1] {
             let sent: Vec<u8> = (0..bytes).map(|byte| byte as u8 | 1).collect();
-            let pages = encode(7, 8, 9, &sent);
+            let pages = encode(7, 8, 9, &sent, 0);
             assert_eq!(pages.len() % PAGE_BYTES, 0);
-            let sectors = bytes.div_ceil(BODY_BYTES) * SECTOR_BYTES;
+            let sectors = bytes_for(bytes);
             let mut found =
                 decode(7, 8, &pages[..sectors]).expect("all sectors belong to the segment");
             found.truncate(bytes);
@@ -120,7 +127,7 @@ mod tests {
 
     #[test]
     fn sectors_of_earlier_segments_are_old_and_of_later_ones_damaged() {
-        let pages = encode(7, 5, 0, b"hello");
+        let pages = encode(7, 5, 0, b"hello", 0);
         let sector = &pages[..SECTOR_BYTES];
         assert!(matches!(read(7, 5, sector), Sector::Current { durable_bytes: 0, .. }));
         assert_eq!(read(8, 5, sector), Sector::Old);
@@ -129,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_misplaced_sector_is_damaged() {
-        let pages = encode(7, 5, 0, b"hello");
+        let pages = encode(7, 5, 0, b"hello", 0);
         for position in (0..100).filter(|position| *position != 5) {
             assert_eq!(
                 read(7, position, &pages[..SECTOR_BYTES]),
@@ -141,7 +148,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_detected() {
-        for sector in [&encode(7, 5, 3, b"hello")[..SECTOR_BYTES], &[0; SECTOR_BYTES]] {
+        for sector in [&encode(7, 5, 3, b"hello", 0)[..SECTOR_BYTES], &[0; SECTOR_BYTES]] {
             for bit in 0..SECTOR_BYTES * 8 {
                 let mut flipped = sector.to_vec();
                 flipped[bit / 8] ^= 1 << (bit % 8);

@@ -1,19 +1,23 @@
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::ops::Range;
 use std::sync::Arc;
 
-use super::sector::{self, BODY_BYTES, PAGE_BODY_BYTES, PAGE_BYTES, SECTOR_BYTES};
+use bytes::Bytes;
 
-/// Number of zero bytes by which a new file grows at a time. Later writes overwrite them and do not
-/// change the length of the file, which halves the time of an fsync. Larger steps are not faster on
-/// average, but delay the write that causes them by several milliseconds.
-const FILL_BYTES: u64 = 64 << 10;
+use super::page_file::{PAGE_BYTES, PageFile, Pages};
+use super::sector::{self, BODY_BYTES, PAGE_BODY_BYTES, SECTOR_BYTES};
+
+/// Size to which a small write is filled with zeros if it extends a file. Later writes overwrite
+/// them and do not change the length of the file, which halves the time of an fsync. Larger steps
+/// are not faster on average, but delay the write that causes them.
+const FILL_BYTES: usize = 256 << 10;
+/// For larger writes, the zeros would cost more than they save.
+const SMALL_WRITE_BYTES_MAX: usize = FILL_BYTES / 4;
 
 /// The segment that records are appended to.
 pub(crate) struct Segment {
     number: u32,
-    file: Arc<File>,
+    file: Arc<PageFile>,
     /// Current length of the file.
     filled: u64,
     /// Final length of the file.
@@ -31,12 +35,12 @@ impl Segment {
     /// the records since the beginning of the last page.
     pub(crate) fn new(
         number: u32,
-        file: Arc<File>,
+        file: Arc<PageFile>,
         file_bytes: u64,
         end: u64,
         page: Vec<u8>,
     ) -> io::Result<Self> {
-        let filled = file.metadata()?.len();
+        let filled = file.bytes()?;
         Ok(Self { number, file, filled, file_bytes, end, durable: end, page })
     }
 
@@ -54,9 +58,9 @@ impl Segment {
         self.page.extend_from_slice(records);
         let durable_bytes = u32::try_from(self.durable).map_err(io::Error::other)?;
         let position = u32::try_from(at / SECTOR_BYTES as u64).map_err(io::Error::other)?;
-        let pages = sector::encode(self.number, position, durable_bytes, &self.page);
-        self.preallocate(at + pages.len() as u64)?;
-        self.file.write_all_at(&pages, at)?;
+        let pages = sector::encode(self.number, position, durable_bytes, &self.page, self.fill(at));
+        self.file.write(&pages, at)?;
+        self.filled = self.filled.max(at + pages.len() as u64);
         self.end += records.len() as u64;
         let full = self.page.len() / PAGE_BODY_BYTES * PAGE_BODY_BYTES;
         // `split_off` allocates a new vector, which releases the memory of a large write.
@@ -64,18 +68,13 @@ impl Segment {
         Ok(())
     }
 
-    /// Extends the file if it is shorter than `needed`.
-    fn preallocate(&mut self, needed: u64) -> io::Result<()> {
-        if needed <= self.filled {
-            return Ok(());
+    /// Returns the size to which the write of `page` at offset `at` is filled with zeros.
+    fn fill(&self, at: u64) -> usize {
+        let bytes = sector::bytes_for(self.page.len());
+        if at + bytes as u64 <= self.filled || bytes > SMALL_WRITE_BYTES_MAX {
+            return 0;
         }
-        self.filled = needed.next_multiple_of(FILL_BYTES).min(self.file_bytes).max(needed);
-        // Writes one page at a time. For larger writes, Linux would use large folios, and later
-        // count a whole folio as written even if only one of its pages has changed.
-        for at in (needed..self.filled).step_by(PAGE_BYTES) {
-            self.file.write_all_at(&[0; PAGE_BYTES], at)?;
-        }
-        Ok(())
+        self.file_bytes.saturating_sub(at).min(FILL_BYTES as u64) as usize
     }
 
     pub(crate) fn fsync(&mut self) -> io::Result<()> {
@@ -85,17 +84,15 @@ impl Segment {
     }
 }
 
-/// Reads `bytes` bytes of a segment's records from offset `at`.
-pub(crate) fn read(file: &File, number: u32, at: u64, bytes: usize) -> io::Result<Vec<u8>> {
-    let body = BODY_BYTES as u64;
-    let first = at / body;
-    let sectors = (at + bytes as u64).div_ceil(body) - first;
-    let mut found = vec![0; usize::try_from(sectors).map_err(io::Error::other)? * SECTOR_BYTES];
-    file.read_exact_at(&mut found, first * SECTOR_BYTES as u64)?;
+/// Reads a range of a segment's records.
+pub(crate) fn read(file: &PageFile, number: u32, range: Range<usize>) -> io::Result<Bytes> {
+    let first = range.start / BODY_BYTES;
+    let sectors = first * SECTOR_BYTES..sector::bytes_for(range.end);
+    let at = sectors.start / PAGE_BYTES * PAGE_BYTES;
+    let mut pages = Pages::zeroed(sectors.end - at);
+    file.read(&mut pages, at as u64)?;
     let position = u32::try_from(first).map_err(io::Error::other)?;
-    let mut records = sector::decode(number, position, &found)?;
-    let skipped = usize::try_from(at - first * body).map_err(io::Error::other)?;
-    records.drain(..skipped);
-    records.truncate(bytes);
-    Ok(records)
+    let records = sector::decode(number, position, &pages[sectors.start - at..sectors.end - at])?;
+    let skipped = range.start % BODY_BYTES;
+    Ok(Bytes::from(records).slice(skipped..skipped + range.len()))
 }

@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::page_file::PageFile;
 use crate::{StoreError, atomic_file, directory};
 
 /// Number of spare files to keep. Further unneeded files are deleted.
@@ -43,7 +44,7 @@ impl SegmentFiles {
 
     /// Creates the file of a new segment. Its name is durable on return; a reused file still has
     /// its old content.
-    pub(crate) fn create(&mut self, number: u32) -> Result<File, StoreError> {
+    pub(crate) fn create(&mut self, number: u32) -> Result<PageFile, StoreError> {
         let path = self.path(number);
         if let Some(spare) = self.spares.pop() {
             fs::rename(&spare, &path).map_err(StoreError::io("reuse", &spare))?;
@@ -53,7 +54,7 @@ impl SegmentFiles {
         Ok(file)
     }
 
-    pub(crate) fn open_segment(&self, number: u32) -> Result<File, StoreError> {
+    pub(crate) fn open_segment(&self, number: u32) -> Result<PageFile, StoreError> {
         open(&self.path(number), false)
     }
 
@@ -82,10 +83,8 @@ impl SegmentFiles {
     }
 }
 
-fn open(path: &Path, create: bool) -> Result<File, StoreError> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(create).truncate(false);
-    options.open(path).map_err(StoreError::io("open", path))
+fn open(path: &Path, create: bool) -> Result<PageFile, StoreError> {
+    PageFile::open(path, create).map_err(StoreError::io("open", path))
 }
 
 /// The file `newest`, which records the last segment of the log. Without it, recovery could not
