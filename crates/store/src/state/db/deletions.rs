@@ -27,9 +27,14 @@ pub(super) struct Deletions {
 }
 
 impl Deletions {
-    /// Finds the deletions of a memtable. `files` must contain all earlier memtables.
-    pub(super) fn find(table: &Memtable, files: &DB) -> Result<Self, rocksdb::Error> {
-        let runs = runs(table);
+    /// Finds the deletions of a memtable. `files` must contain all earlier memtables. The
+    /// `appended` ranges have no deletions.
+    pub(super) fn find(
+        table: &Memtable,
+        appended: &KeyRanges,
+        files: &DB,
+    ) -> Result<Self, rocksdb::Error> {
+        let runs = runs(table, appended);
         let mut emptied = Vec::new();
         let whole = |keys: &RangeInclusive<Key>| keys.start().clone()..keys.end().successor();
         for keys in files.live_files()?.iter().filter_map(keys_on_last_level) {
@@ -48,9 +53,9 @@ impl Deletions {
 }
 
 /// Returns the long runs of deleted rows with consecutive numbers. No other key lies between them.
-fn runs(table: &Memtable) -> KeyRanges {
+fn runs(table: &Memtable, appended: &KeyRanges) -> KeyRanges {
     let is_numbered = |key: &Key| Keyspace::of(&[key.tag()]).is_some_and(Keyspace::is_numbered);
-    let deleted = table.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
+    let deleted = table.outside(appended).filter(|(_, value)| value.is_none()).map(|(key, _)| key);
     let deleted: Vec<&Key> = deleted.collect();
     let runs = deleted.chunk_by(|key, next| next.has_number_after(key));
     let long = runs.filter(|run| run.len() >= RUN_ROWS_MIN && is_numbered(run[0]));

@@ -33,13 +33,13 @@ impl Flush<'_> {
     pub(super) fn run(mut self, table: &Memtable) -> Result<(), rocksdb::Error> {
         let files = &self.tables.files;
         let appended = table.appended(self.memtable_bytes / OWN_FILE_PART);
-        let deletions = Deletions::find(table, files)?;
+        let deletions = Deletions::find(table, &appended, files)?;
         let mut paths = Vec::new();
         for keys in appended.iter() {
             self.write(&mut paths, table.range(keys.clone()), &[])?;
         }
-        let is_left = |key: &Key| !appended.contains(key) && !deletions.ranges.contains(key);
-        let mut rest = table.iter().filter(|(key, _)| is_left(key)).peekable();
+        let rest = table.outside(&appended);
+        let mut rest = rest.filter(|(key, _)| !deletions.ranges.contains(key)).peekable();
         if rest.peek().is_some() || !deletions.ranges.is_empty() {
             // Comes last, because RocksDB puts a file above the earlier ones that it overlaps.
             self.write(&mut paths, rest, &deletions.ranges)?;

@@ -13,6 +13,9 @@ pub(super) struct Key {
 }
 
 impl Key {
+    pub(super) const ALL: Range<Self> =
+        Self { head: 0, tail: None }..Self { head: u128::MAX, tail: None };
+
     pub(super) fn new(bytes: &[u8]) -> Self {
         let (first, tail) = bytes.split_at(bytes.len().min(HEAD_BYTES));
         let mut head = [0; HEAD_BYTES + 1];
@@ -36,8 +39,11 @@ impl Key {
     pub(super) fn copy_to(&self, bytes: &mut Vec<u8>) {
         let head = self.head.to_be_bytes();
         bytes.clear();
-        bytes.extend_from_slice(&head[..head[HEAD_BYTES].into()]);
-        bytes.extend_from_slice(self.tail.as_deref().unwrap_or_default());
+        bytes.extend_from_slice(&head);
+        bytes.truncate(head[HEAD_BYTES].into());
+        if let Some(tail) = &self.tail {
+            bytes.extend_from_slice(tail);
+        }
     }
 
     /// Returns the lowest key above this one.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use rocksdb::Direction;
 
 use super::key::{Key, KeyRanges};
+use super::sorted_rows::SortedRows;
 use crate::state::keyspace::Keyspace;
 
 /// Memory for a row in addition to its key and value, in bytes.
@@ -17,7 +18,7 @@ pub(super) type HighestKeys = BTreeMap<u8, Key>;
 /// removed altogether, so a task that ends soon after its enqueue leaves nothing to write.
 #[derive(Default)]
 pub(in crate::state) struct Memtable {
-    rows: BTreeMap<Key, Option<Bytes>>,
+    rows: SortedRows,
     /// Memory that the rows use.
     bytes: usize,
     /// The highest keys in the older tables. Rows above them exist only in this table.
@@ -33,12 +34,12 @@ impl Memtable {
     /// Creates the table that follows this one.
     pub(super) fn next(&self) -> Self {
         let mut older = self.older.clone();
-        let mut last = self.rows.last_key_value();
+        let mut last = self.rows.range(Key::ALL).next_back();
         while let Some((key, _)) = last {
             if !self.may_be_in_older(key) {
                 older.insert(key.tag(), key.clone());
             }
-            last = self.rows.range(..Key::new(&[key.tag()])).next_back();
+            last = self.rows.range(Key::ALL.start..Key::new(&[key.tag()])).next_back();
         }
         Self::after(older)
     }
@@ -80,11 +81,22 @@ impl Memtable {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &Option<Bytes>)> {
-        self.rows.iter()
+        self.rows.range(Key::ALL)
     }
 
     pub(super) fn range(&self, keys: Range<Key>) -> impl Iterator<Item = (&Key, &Option<Bytes>)> {
         self.rows.range(keys)
+    }
+
+    /// Returns the rows that lie in none of the ranges, without visiting the others.
+    pub(super) fn outside<'a>(
+        &'a self,
+        ranges: &'a KeyRanges,
+    ) -> impl Iterator<Item = (&'a Key, &'a Option<Bytes>)> {
+        let starts = ranges.iter().map(|keys| keys.end.clone());
+        let ends = ranges.iter().map(|keys| keys.start.clone());
+        let gaps = [Key::ALL.start].into_iter().chain(starts).zip(ends.chain([Key::ALL.end]));
+        gaps.flat_map(|(start, end)| self.rows.range(start..end))
     }
 
     /// Returns the range above the older tables for each type that has at least `bytes_min` there.
@@ -113,7 +125,9 @@ impl Memtable {
         let (first, end) = (Key::new(&from[..1]), Key::new(&[from[0] + 1]));
         match direction {
             Direction::Forward => Box::new(self.rows.range(Key::new(from)..end)),
-            Direction::Reverse => Box::new(self.rows.range(first..=Key::new(from)).rev()),
+            Direction::Reverse => {
+                Box::new(self.rows.range(first..Key::new(from).successor()).rev())
+            }
         }
     }
 }

@@ -12,6 +12,7 @@ mod merge;
 mod new_file;
 mod pacer;
 mod settings;
+mod sorted_rows;
 mod tables;
 
 use std::path::Path;

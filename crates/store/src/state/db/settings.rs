@@ -19,6 +19,8 @@ pub(super) const LAST_LEVEL: i32 = 6;
 const FIRST_LEVEL_BYTES: u64 = 16 << 20;
 /// Rows are mostly read in order, and larger blocks are cheaper to write.
 const BLOCK_BYTES: usize = 16 << 10;
+/// Makes LZ4 skip data without repetitions sooner, at the price of slightly larger files.
+const LZ4_ACCELERATION: i32 = 4;
 /// Makes compactions write each type of row to its own files, so that no file reaches over the
 /// place of the next new rows.
 const FILES_BY_TYPE: &str =
@@ -35,6 +37,8 @@ pub(in crate::state) fn new_file() -> Options {
     let mut settings = Options::default();
     settings.set_block_based_table_factory(&blocks());
     settings.set_compression_type(DBCompressionType::Lz4);
+    // The other arguments are RocksDB's defaults.
+    settings.set_compression_options(-14, -LZ4_ACCELERATION, 0, 0);
     settings
 }
 
