@@ -21,7 +21,8 @@ pub(super) struct AppliedBatch {
     pub(super) last: LogId,
     pub(super) answers: Vec<(AnswerCallback, LogIndex, Vec<Outcome>)>,
     pub(super) effects: Vec<Effect>,
-    pub(super) changes: Vec<Change>,
+    /// The changes of each entry. They are too large to be copied into one list.
+    pub(super) changes: Vec<Vec<Change>>,
     pub(super) membership: Option<(Option<LogId>, Membership)>,
     pub(super) bytes: u64,
     pub(super) steps: u64,
@@ -66,8 +67,10 @@ impl StateWriter {
         if batch.majority_digest.is_some() {
             self.checks.majority.send_replace(batch.majority_digest);
         }
-        self.task_waiters.wake(&changes);
-        log_audits(&changes);
+        for changes in &changes {
+            self.task_waiters.wake(changes);
+            log_audits(changes);
+        }
         if !effects.is_empty() {
             // The receiver is gone if the server has stopped before this thread.
             let _ = self.effects.send(effects);

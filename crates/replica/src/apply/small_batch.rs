@@ -6,10 +6,10 @@ use ferry_store::Payload;
 use super::applier::CommittedEntry;
 
 /// Maximum total size of the commands.
-const BYTES_MAX: usize = 32 << 10;
+const BYTES_MAX: usize = 64 << 10;
 /// Maximum number of tasks that the commands change. With more, the node gains from serving
 /// requests and appends while the apply thread works.
-const TASKS_MAX: usize = 32;
+const TASKS_MAX: usize = 64;
 
 /// Decodes the first entries, as long as they contain commands and are not too large together.
 pub(super) fn decode(entries: &[CommittedEntry], format_level_max: u32) -> Vec<Entry> {

@@ -171,7 +171,8 @@ impl StateWriter {
     ) -> io::Result<AppliedBatch> {
         let batch = self.apply_entries(entries, decoded, end)?;
         self.activity.set(Some(Step::Disk));
-        let stored = self.store.commit(batch.last, batch.membership.as_ref(), &batch.changes);
+        let changes = batch.changes.iter().flatten();
+        let stored = self.store.commit(batch.last, batch.membership.as_ref(), changes);
         stored.map(|()| batch).map_err(io::Error::other)
     }
 
@@ -215,7 +216,7 @@ impl StateWriter {
                     let before = state.machine.now();
                     let outcomes = match is_rejected {
                         true => {
-                            batch.changes.extend(state.machine.reject(&entry));
+                            batch.changes.push(state.machine.reject(&entry));
                             Vec::new()
                         }
                         false => apply_commands(&mut state.machine, id.index, entry, &mut batch),
@@ -292,12 +293,7 @@ fn apply_commands(
     crate::cluster_tests::rejected_entry::fail_if_poisoned(machine, &entry);
     let applied = machine.apply(index, entry);
     batch.steps += applied.steps;
-    // Most batches have one entry, whose rows then need not be copied.
-    if batch.changes.is_empty() {
-        batch.changes = applied.changes;
-    } else {
-        batch.changes.extend(applied.changes);
-    }
+    batch.changes.push(applied.changes);
     batch.effects.extend(applied.effects);
     applied.outcomes
 }

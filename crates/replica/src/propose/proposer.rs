@@ -188,8 +188,9 @@ async fn run(
             rest.into_iter().for_each(|request| deferred.put_back(request));
             (proposals, callers)
         } else {
+            let count = (requests.len() + 1).min(ENTRY_COMMANDS_MAX);
             let next = || left_over.take().or_else(|| requests.try_recv().ok());
-            let (proposals, callers, rest) = fill(ENTRY_COMMANDS_MAX, next);
+            let (proposals, callers, rest) = fill(count, next);
             left_over = rest;
             (proposals, callers)
         };
@@ -224,7 +225,8 @@ fn fill(
     count: usize,
     mut next: impl FnMut() -> Option<Request>,
 ) -> (Vec<Proposal>, Callers, Option<Request>) {
-    let (mut proposals, mut callers, mut bytes) = (Vec::new(), Callers::default(), 0);
+    let (mut proposals, mut callers, mut bytes) =
+        (Vec::with_capacity(count), Callers::default(), 0);
     while proposals.len() < count
         && let Some(request) = next()
     {

@@ -28,6 +28,10 @@ use crate::wire::{AppendReply, AppendRequest, Body, Frame, FrameCodec};
 /// Time for which a message that only reports a commit waits for the next append. The delay is
 /// harmless, because the follower only applies entries a little later.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
+/// The same after a large append. The next one takes longer, because the leader first has to answer
+/// the callers and read their next requests.
+const COMMIT_DELAY_AFTER_LARGE: Duration = Duration::from_millis(5);
+const LARGE_APPEND_BYTES: usize = 8 << 10;
 
 type AppendResult = Result<StreamAppendResult<Config>, RPCError<Config>>;
 type Frames = Framed<PeerStream, FrameCodec>;
@@ -101,17 +105,20 @@ where
     S: Stream<Item = AppendEntriesRequest<Config>> + Send + Unpin + 'static,
 {
     let mut requests = requests.fuse();
-    let mut next = requests.next().await;
+    let (mut next, mut commit_delay) = (requests.next().await, COMMIT_DELAY);
     while let Some(mut request) = next {
         if request.entries.is_empty()
-            && let Ok(Some(later)) = time::timeout(COMMIT_DELAY, requests.next()).await
+            && let Ok(Some(later)) = time::timeout(commit_delay, requests.next()).await
         {
             // The later request includes the commit, and its reply covers both.
             request = later;
         }
         // Recorded before the request is sent, because the reply may arrive immediately.
         sent.lock().push_back(Instant::now());
-        sink.feed(encode_frame(Body::Append(append_request(request, clock.now())))).await?;
+        let frame = encode_frame(Body::Append(append_request(request, clock.now())));
+        let is_large = frame.body.len() >= LARGE_APPEND_BYTES;
+        commit_delay = if is_large { COMMIT_DELAY_AFTER_LARGE } else { COMMIT_DELAY };
+        sink.feed(frame).await?;
         next = match requests.next().now_or_never() {
             Some(ready) => ready,
             None => {

@@ -15,11 +15,11 @@ use crate::{LogId, Membership};
 
 /// Writes the changes of one or more log entries: the changed rows, the id of the last entry and, if
 /// it changed, the membership.
-pub(super) fn write(
+pub(super) fn write<'a>(
     table: &mut Memtable,
     applied: LogId,
     membership: Option<&(Option<LogId>, Membership)>,
-    changes: &[Change],
+    changes: impl IntoIterator<Item = &'a Change>,
 ) {
     for change in changes {
         add(table, change);

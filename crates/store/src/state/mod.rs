@@ -147,11 +147,11 @@ impl State {
     ///
     /// # Errors
     /// The database has failed; stop the node.
-    pub fn commit(
+    pub fn commit<'a>(
         &self,
         applied: LogId,
         membership: Option<&(Option<LogId>, Membership)>,
-        changes: &[Change],
+        changes: impl IntoIterator<Item = &'a Change>,
     ) -> Result<(), StoreError> {
         self.db().write(|table| changes::write(table, applied, membership, changes))
     }

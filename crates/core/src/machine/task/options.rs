@@ -2,6 +2,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use ferry_types::Timestamp;
+use prost::Message;
 
 use super::Task;
 use super::relations::TaskRelations;
@@ -35,7 +36,10 @@ impl PackedTime {
 impl ActiveOptions {
     /// Boxes the options, or returns `None` if all are unset.
     pub(crate) fn boxed(self) -> Option<Box<Self>> {
-        (self != Self::default()).then(|| Box::new(self))
+        let Self { options, requirements, ttl_ends_at, relations } = &self;
+        let is_unset = requirements.is_none() && ttl_ends_at.is_none() && relations.is_none();
+        // A comparison with the default would call `memcmp`, which is slow for empty lists.
+        (!is_unset || options.encoded_len() > 0).then(|| Box::new(self))
     }
 }
 
