@@ -25,6 +25,7 @@ use super::connection::{ConnectionActivity, HEAD_TIMEOUT, IDLE_TIMEOUT};
 use super::offload::Offload;
 use crate::request::ForwardedByNode;
 use crate::response::{self, ApiError, StreamingBody};
+use crate::routes::DirectWrite;
 use crate::shares::Client;
 use crate::state::ProcessState;
 
@@ -83,7 +84,7 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
         let service = self.clone();
         Box::pin(async move {
             let guard = InFlightGuard::new(service);
-            let mut response = guard.0.serve(request).await;
+            let mut response = guard.0.serve(request.map(Body::new)).await;
             Ok(match response.extensions_mut().remove::<StreamingBody>() {
                 Some(StreamingBody) => response.map(|body| keep_in_flight(body, guard)),
                 None => response,
@@ -106,7 +107,7 @@ impl HttpService {
         if self.reserved().is_some() { HEAD_TIMEOUT } else { IDLE_TIMEOUT }
     }
 
-    async fn serve(&self, mut request: Request<Incoming>) -> Response {
+    async fn serve(&self, mut request: Request<Body>) -> Response {
         let started_at = Instant::now();
         let path = request.uri().path().to_owned();
         let is_http1 = request.version() < Version::HTTP_2;
@@ -123,7 +124,10 @@ impl HttpService {
                 // Boxed, so that the other requests need no memory for it.
                 Box::pin(self.offload.run(client.as_ref(), self.handle(request))).await
             }
-            Ok(()) => self.handle(request).await,
+            Ok(()) => match DirectWrite::find(&request) {
+                Some(write) => write.serve(request, &self.process).await.into_response(),
+                None => self.handle(request).await,
+            },
         };
         self.add_headers(&mut response, is_http1);
         let status = response.status().as_u16();
@@ -131,8 +135,8 @@ impl HttpService {
         response
     }
 
-    fn handle(&self, request: Request<Incoming>) -> impl Future<Output = Response> {
-        self.router.clone().call(request.map(Body::new)).map(|Ok(response)| response)
+    fn handle(&self, request: Request<Body>) -> impl Future<Output = Response> {
+        self.router.clone().call(request).map(|Ok(response)| response)
     }
 
     /// Checks the sender, and adds it to the request.

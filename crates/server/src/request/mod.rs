@@ -27,6 +27,7 @@ use ferry_api::InvalidField;
 use ferry_api::headers as names;
 use ferry_api::routes::{self, Access};
 use ferry_types::{IdempotencyKey, limits};
+use hyper::header::HeaderName;
 use hyper::{HeaderMap, Method, Uri};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -220,7 +221,8 @@ impl LocalRequest {
 
 /// Reads `Ferry-Timeout-Ms`, or returns the default.
 pub(crate) fn timeout(headers: &HeaderMap) -> Result<Duration, ApiError> {
-    let Some(value) = headers.get(names::FERRY_TIMEOUT_MS) else {
+    let Some(value) = headers.get(const { HeaderName::from_static(names::FERRY_TIMEOUT_MS) })
+    else {
         return Ok(limits::REQUEST_TIMEOUT);
     };
     let max = limits::REQUEST_TIMEOUT_MAX.as_millis();
@@ -246,7 +248,8 @@ fn media_types(path: &str) -> &'static [&'static str] {
 
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, ApiError> {
     let name = names::IDEMPOTENCY_KEY;
-    let mut values = headers.get_all(name).iter();
+    let mut values =
+        headers.get_all(const { HeaderName::from_static(names::IDEMPOTENCY_KEY) }).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
         return Err(ApiError::invalid(name, "must be sent only once"));

@@ -42,7 +42,7 @@ pub(super) async fn ack(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    Write::Ack(lease).serve(services, request).await
+    Write::Ack(lease).serve(&services, &request).await
 }
 
 /// `POST /v1/leases/{lease}/nack`.
@@ -51,7 +51,7 @@ pub(super) async fn nack(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    Write::Nack(lease).serve(services, request).await
+    Write::Nack(lease).serve(&services, &request).await
 }
 
 /// `POST /v1/leases/{lease}/extend`.
@@ -60,7 +60,7 @@ pub(super) async fn extend(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    Write::Extend(lease).serve(services, request).await
+    Write::Extend(lease).serve(&services, &request).await
 }
 
 /// `POST /v1/leases/{lease}/release`.
@@ -69,11 +69,11 @@ pub(super) async fn release(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    Write::Release(lease).serve(services, request).await
+    Write::Release(lease).serve(&services, &request).await
 }
 
 /// `POST /v1/leases/settle`: settles several leases. Returns an outcome for each, in the same
 /// order.
 pub(super) async fn settle(services: Services, request: ApiRequest) -> Result<Response, Exit> {
-    Write::Settle.serve(services, request).await
+    Write::Settle.serve(&services, &request).await
 }

@@ -27,6 +27,7 @@ use hyper::{Method, Uri};
 
 use crate::response::ApiError;
 use crate::state::ProcessState;
+pub(crate) use register::DirectWrite;
 use register::Register;
 
 pub(crate) fn router(process: Arc<ProcessState>) -> Router {

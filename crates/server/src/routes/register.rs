@@ -8,15 +8,17 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::handler::Handler;
+use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use ferry_api::openapi::query_parameters;
 use ferry_api::routes::{Access, Method, Route};
 use hyper::http::Extensions;
 use hyper::http::request::Parts;
 
+use super::writes::Write;
 use crate::access;
 use crate::request::{self, ApiRequest, Caller, ForwardedByNode, LocalRequest, Query};
-use crate::response::ApiError;
+use crate::response::{ApiError, Exit};
 use crate::state::{ProcessState, Services};
 
 type State = Arc<ProcessState>;
@@ -53,6 +55,18 @@ impl RouteRules {
     fn of(extensions: &Extensions) -> Self {
         extensions.get().copied().expect("each handler is registered with its route")
     }
+
+    async fn read(self, request: Request, process: &State) -> Result<ApiRequest, ApiError> {
+        // The node that forwarded the request has checked the key. This node, which executes the
+        // request, checks the permissions.
+        let caller = match request.extensions().get::<ForwardedByNode>() {
+            Some(_) => Caller::from_node(request.headers())?,
+            None => access::admit(process, request.headers(), self.access).await?,
+        };
+        let request = ApiRequest::read(request, caller, self.access, &process.body_memory).await?;
+        request.query.allow(self.parameters)?;
+        Ok(request)
+    }
 }
 
 /// Adds the rules of the route to each request.
@@ -83,16 +97,30 @@ impl FromRequest<State> for ApiRequest {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, process: &State) -> Result<Self, ApiError> {
-        let rules = RouteRules::of(request.extensions());
-        // The node that forwarded the request has checked the key. This node, which executes the
-        // request, checks the permissions.
-        let caller = match request.extensions().get::<ForwardedByNode>() {
-            Some(_) => Caller::from_node(request.headers())?,
-            None => access::admit(process, request.headers(), rules.access).await?,
-        };
-        let request = Self::read(request, caller, rules.access, &process.body_memory).await?;
-        request.query.allow(rules.parameters)?;
-        Ok(request)
+        RouteRules::of(request.extensions()).read(request, process).await
+    }
+}
+
+/// An enqueue or a settlement without a query. These are so frequent that they skip the router.
+pub(crate) struct DirectWrite {
+    write: Write,
+    rules: RouteRules,
+}
+
+impl DirectWrite {
+    /// Returns `None` for all other requests, also if the path needs decoding or is invalid.
+    pub(crate) fn find(request: &Request) -> Option<Self> {
+        if request.method() != hyper::Method::POST || request.uri().query().is_some() {
+            return None;
+        }
+        let (write, route) = Write::find(request.uri().path())?.ok()?;
+        Some(Self { write, rules: RouteRules { access: route.access, parameters: &[] } })
+    }
+
+    pub(crate) async fn serve(self, request: Request, process: &State) -> Result<Response, Exit> {
+        let services = process.services(request::timeout(request.headers())?).await?;
+        let request = self.rules.read(request, process).await?;
+        self.write.serve(services, &request).await
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) async fn enqueue(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    Write::Enqueue(queue).serve(services, request).await
+    Write::Enqueue(queue).serve(&services, &request).await
 }
 
 /// `GET /v1/tasks/{task}`.

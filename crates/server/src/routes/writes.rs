@@ -3,7 +3,7 @@
 mod write;
 
 use axum::response::Response;
-use ferry_api::{CombinedWrite, WritesRequest};
+use ferry_api::{CombinedWrite, WritesRequest, routes};
 use ferry_core::{Proposal, Reply};
 use ferry_types::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, WRITES_PER_REQUEST_MAX};
 use ferry_types::{IdempotencyKey, LogIndex};
@@ -99,7 +99,10 @@ async fn prepare(
     proposals: &mut CombinedProposals<'_>,
     combined: &CombinedWrite,
 ) -> Result<(Proposal, Pending), ApiError> {
-    let (write, route) = Write::find(&combined.path)?;
+    let (write, route) = Write::find(&combined.path).unwrap_or_else(|| {
+        let paths = routes::COMBINABLE.map(|route| route.path).join(", ");
+        Err(ApiError::invalid("path", format!("must be one of {paths}")))
+    })?;
     let key = combined.idempotency_key.parse::<IdempotencyKey>();
     let key = key.map_err(|invalid| ApiError::invalid_name("idempotency_key", &invalid))?;
     let traceparent = combined.traceparent.as_deref().and_then(checked_traceparent);

@@ -39,15 +39,16 @@ pub(super) enum Pending {
 }
 
 impl Write {
-    /// Returns the write with a path, and its route.
-    pub(super) fn find(path: &str) -> Result<(Self, Route), ApiError> {
+    /// Returns the write with a path and its route, or `None` if no write has such a path.
+    pub(in crate::routes) fn find(path: &str) -> Option<Result<(Self, Route), ApiError>> {
         let find = |route: &Route| Some((*route, route.parameter_in(path)?));
-        let Some((route, parameter)) = routes::COMBINABLE.iter().find_map(find) else {
-            let paths = routes::COMBINABLE.map(|route| route.path).join(", ");
-            return Err(ApiError::invalid("path", format!("must be one of {paths}")));
-        };
+        let (route, parameter) = routes::COMBINABLE.iter().find_map(find)?;
+        Some(Self::parse(route, parameter).map(|write| (write, route)))
+    }
+
+    fn parse(route: Route, parameter: &str) -> Result<Self, ApiError> {
         let lease = || PathParam::parse(parameter).map(|PathParam(lease)| lease);
-        let write = match route {
+        Ok(match route {
             routes::ENQUEUE => Self::Enqueue(PathParam::parse(parameter)?.0),
             routes::ACK => Self::Ack(lease()?),
             routes::NACK => Self::Nack(lease()?),
@@ -55,27 +56,26 @@ impl Write {
             routes::RELEASE => Self::Release(lease()?),
             routes::SETTLE => Self::Settle,
             _ => unreachable!("{route} is combinable, but is not a write"),
-        };
-        Ok((write, route))
+        })
     }
 
     /// Serves a request that consists of this write.
     pub(in crate::routes) async fn serve(
         self,
-        services: Services,
-        request: ApiRequest,
+        services: &Services,
+        request: &ApiRequest,
     ) -> Result<Response, Exit> {
-        let build = || self.build(&services, &request.body, traceparent(&request));
-        let (applied, mut reply, pending) = propose_with(&services, &request, build).await?;
+        let build = || self.build(services, &request.body, traceparent(request));
+        let (applied, mut reply, pending) = propose_with(services, request, build).await?;
         let is_minimal = matches!(pending, Pending::Task { .. })
             && negotiation::prefers_minimal(&request.headers);
         let mut text = Vec::with_capacity(response::BODY_BYTES_USUAL);
         let status = match pending.take_existing(&mut reply) {
             Some((view, payload)) => {
-                let read = changed_task(&services, &request, applied.index, view, payload);
+                let read = changed_task(services, request, applied.index, view, payload);
                 write_existing(Box::pin(read).await?, is_minimal, &mut text)
             }
-            None => pending.write(&services, reply, applied.index, is_minimal, &mut text)?,
+            None => pending.write(services, reply, applied.index, is_minimal, &mut text)?,
         };
         let response = response::json_text(status, applied.index, text);
         let response = response::mark_minimal(response, is_minimal);
