@@ -1,5 +1,8 @@
 //! Replaces the binaries of three nodes under load.
 
+use std::fs::DirEntry;
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use ferry_prove::{AttemptResult, Outcome};
@@ -170,6 +173,56 @@ async fn all_nodes_go_back_while_the_level_is_held() {
         assert_eq!(upgrade.level().await, 1.0);
     }
     upgrade.finish().await;
+}
+
+/// Returns the size of the files of the state that a node uses now.
+fn state_bytes(dir: &Path) -> u64 {
+    let bytes = |entry: io::Result<DirEntry>| {
+        let path = entry.expect("the directory is readable").path();
+        let is_table = path.extension().is_some_and(|extension| extension == "sst");
+        match path.metadata() {
+            Ok(found) if found.is_dir() => state_bytes(&path),
+            Ok(found) if is_table && path.iter().any(|name| name == "state") => found.len(),
+            Ok(_) | Err(_) => 0,
+        }
+    };
+    dir.read_dir().map_or(0, |entries| entries.map(bytes).sum())
+}
+
+#[tokio::test]
+async fn the_old_binary_reads_a_state_from_which_a_drain_has_dropped_files() {
+    let mut cluster = Cluster::builder(1).prepare();
+    start(&mut cluster, 1, Binary::NewAtLevel1);
+    cluster.wait_all_ready().await;
+    let (client, mut random) = (cluster.client(1), fastrand::Rng::with_seed(1));
+    client.put_queue("mail", json!({"result_retention_ms": 0})).await;
+    let mut text = || json!(String::from_iter((0..8_000).map(|_| random.alphanumeric())));
+    let payloads: Vec<_> = (0..4_000).map(|_| text()).collect();
+    for payloads in payloads.chunks(100) {
+        let tasks: Vec<_> = payloads.iter().map(|payload| json!({"payload": payload})).collect();
+        client.post("/v1/queues/mail/tasks", json!({"tasks": tasks})).await.expect(201);
+    }
+    client.post("/v1/cluster/snapshot", json!({})).await.expect(200);
+    let full = state_bytes(&cluster.node(1).data_dir());
+
+    for _ in 0..30 {
+        let leases = client.dequeue("mail", json!({"max": 100})).await;
+        let acks: Vec<_> =
+            leases.iter().map(|it| json!({"lease": it.id, "action": "ack"})).collect();
+        client.post("/v1/leases/settle", json!({"settle": acks})).await.expect(200);
+    }
+    client.post("/v1/cluster/snapshot", json!({})).await.expect(200);
+    let dir = cluster.node(1).data_dir();
+    wait::until("dropped files", async || state_bytes(&dir) < full * 2 / 3).await;
+    cluster.kill_all();
+
+    start(&mut cluster, 1, Binary::Release(LEVEL_1));
+    cluster.wait_all_ready().await;
+    let mut left = Vec::new();
+    while client.count("mail", "ready").await > 0 {
+        left.extend(client.dequeue_payloads("mail").await);
+    }
+    assert!(left == payloads[3_000..], "{} tasks are left", left.len());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -51,6 +51,19 @@ fn the_page_of_the_next_write_is_not_read() {
     assert_eq!(all(&log), entries(1, 0..30));
 }
 
+#[test]
+fn a_reader_knows_which_entries_need_the_disk() {
+    let dir = disk::scratch();
+    let log = Log::open(dir.path(), LogOptions { cache_bytes: 8192, ..COLD }).expect("a log");
+    assert!(log.is_cached_from(0));
+    append(&log, entries(1, 0..100));
+    disk::segments(dir.path()).iter().for_each(|segment| disk::flip_all(segment));
+
+    let first = (0..100).find(|index| log.is_cached_from(*index)).expect("the last are cached");
+    assert_eq!(log.read(first, 100, None).expect("they are in memory"), entries(1, first..100));
+    log.read(first - 1, 100, None).expect_err("the file is damaged");
+}
+
 /// Reads the whole log repeatedly and returns the number of entries read.
 fn read_until(log: &Log, is_over: &AtomicBool) -> u64 {
     let mut count = 0;
