@@ -1,9 +1,9 @@
 //! Combines concurrent writes to a node.
 //!
 //! A write is sent at once if no other is in flight. Otherwise it waits for that response, and is
-//! then sent together with all other waiting writes. If responses take long, a few requests are in
-//! flight at once. Only single attempts are combined, so each write keeps its own idempotency key,
-//! time limit and retries.
+//! then sent together with all other waiting writes. If responses take long or requests are full, a
+//! few are in flight at once. Only single attempts are combined, so each write keeps its own
+//! idempotency key, time limit and retries.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferry_api::routes;
 use ferry_types::IdempotencyKey;
-use ferry_types::limits::WRITES_PER_REQUEST_MAX;
+use ferry_types::limits::{ENTRY_BYTES_MAX, WRITES_PER_REQUEST_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
@@ -26,8 +26,9 @@ use crate::{Cause, Client};
 
 /// Size above which a write is sent separately, so that it does not delay others.
 pub(crate) const WRITE_BYTES_MAX: usize = 64 << 10;
-/// Maximum total size of the writes in a request.
-const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// Maximum total size of the writes in a request. With their keys, they fit in one log entry. The
+/// leader would execute a larger request in several parts, one after another.
+const REQUEST_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 /// Maximum number of requests in flight to a node.
 const IN_FLIGHT_MAX: u32 = 4;
 /// Minimum time between two requests in flight. A near cluster answers sooner, and fewer requests
@@ -42,6 +43,18 @@ pub(crate) struct Outbox(Mutex<State>);
 struct State {
     waiting: Vec<Waiting>,
     has_sender: bool,
+}
+
+impl State {
+    /// Returns the number of waiting writes that fit in the next request.
+    fn fitting(&self) -> usize {
+        let mut bytes = 0;
+        let fits = |write: &&Waiting| {
+            bytes += write.call.bytes();
+            bytes <= REQUEST_BYTES_MAX
+        };
+        self.waiting.iter().take(WRITES_PER_REQUEST_MAX).take_while(fits).count()
+    }
 }
 
 #[derive(Debug)]
@@ -81,15 +94,15 @@ impl Outbox {
         let mut state = self.lock();
         // The channel is closed if the caller has dropped its request.
         state.waiting.retain(|write| !write.result.is_closed());
-        let mut bytes = 0;
-        let fits = |write: &&Waiting| {
-            bytes += write.call.bytes();
-            bytes <= REQUEST_BYTES_MAX
-        };
-        let count = state.waiting.iter().take(WRITES_PER_REQUEST_MAX).take_while(fits).count();
+        let count = state.fitting();
         let writes: Vec<_> = state.waiting.drain(..count).collect();
         state.has_sender = !(is_idle && writes.is_empty());
         writes
+    }
+
+    fn has_full_request(&self) -> bool {
+        let state = self.lock();
+        state.fitting() < state.waiting.len()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -142,6 +155,7 @@ impl Sender {
                 let patience = interval.saturating_sub(sent_at.elapsed());
                 let ended = match is_full {
                     true => in_flight.join_next().await,
+                    false if self.server.outbox.has_full_request() => None,
                     false => timeout(patience, in_flight.join_next()).await.ok().flatten(),
                 };
                 let Some(Ok(round_trip)) = ended else { break };

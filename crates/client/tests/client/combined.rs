@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ferry_api::{AckRequest, Code, NewTask, Problem, Settled, WritesRequest};
 use ferry_client::{Client, Error, Request};
+use ferry_types::limits::ENTRY_BYTES_MAX;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -59,6 +60,26 @@ async fn four_requests_wait_for_a_slow_node_and_further_writes_are_not_written()
     let fifth = ack(&client, 5).timeout(Duration::from_millis(10)).await;
     assert!(matches!(fifth, Err(Error::NotWritten { .. })), "{fifth:?}");
     assert_eq!(server.seen().len(), 4);
+}
+
+#[tokio::test]
+async fn many_writes_are_divided_into_requests_that_fit_in_a_log_entry() {
+    let (received, mut sizes) = tokio::sync::mpsc::unbounded_channel();
+    let server = FakeServer::start(move |_, seen| {
+        received.send(seen.body.len()).expect("the test is waiting");
+        Reply::Hang
+    });
+    let server = server.await;
+    let (client, mut hanging) = (client(&server), JoinSet::new());
+    let (queue, payload) = ("mail".parse().expect("the name is valid"), "x".repeat(250));
+    for _ in 0..3_000 {
+        let task = NewTask::json(ferry_api::raw_json(&payload).expect("a string is JSON"));
+        hanging.spawn(client.enqueue(&queue, task).send());
+    }
+    for _ in 0..4 {
+        let bytes = sizes.recv().await.expect("the server is running");
+        assert!(bytes <= ENTRY_BYTES_MAX, "a request has {bytes} bytes");
+    }
 }
 
 #[tokio::test]

@@ -23,8 +23,8 @@ from ferry_queue.transport.documents import encode
 COMBINABLE = re.compile(r"/v1/(queues/[\w.-]{1,80}/tasks|leases/[\w./]+)")
 # Size above which a write is sent separately, so that it does not delay others.
 WRITE_BYTES_MAX = 64 << 10
-# Limits of a request with combined writes.
-REQUEST_BYTES_MAX = 1 << 20
+# Limits of a request with combined writes. With their keys, they fit in one log entry.
+REQUEST_BYTES_MAX = 128 << 10
 WRITES_MAX = 1_000
 IN_FLIGHT_MAX = 4
 # Time after which the next request no longer waits for a response, in seconds. A cluster nearby
