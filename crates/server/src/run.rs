@@ -20,7 +20,7 @@ use crate::http::{HttpServer, listener, nodes};
 use crate::key_catch_up::CatchUp;
 use crate::observability::resources::ResourceMonitor;
 use crate::observability::{History, history, logging};
-use crate::routes::router;
+use crate::routes::{handler, router};
 use crate::schedules::{self, FiringMetrics};
 use crate::shares::Shares;
 use crate::state::{NodeServices, ProcessState};
@@ -95,7 +95,7 @@ pub async fn run_with(
     let (replica, effects, requests) = Replica::start(replica_options).await?;
     let http_for_nodes = tokio::spawn(nodes::serve(
         Arc::clone(&process),
-        router(Arc::clone(&process)),
+        handler(Arc::clone(&process), router(Arc::clone(&process))),
         requests,
         closing.clone(),
         DRAIN_TIMEOUT,
@@ -184,7 +184,8 @@ async fn listen(
         .await
         .map_err(|source| ServeError::Listen { address: config.http_listen.clone(), source })?;
     let router = with_dashboard(router(Arc::clone(process)), Arc::clone(process));
-    let server = HttpServer::new(Arc::clone(process), router, config.connections_max);
+    let handler = handler(Arc::clone(process), router);
+    let server = HttpServer::new(Arc::clone(process), handler, config.connections_max);
     Ok(tokio::spawn(server.serve(listener, closing.clone(), DRAIN_TIMEOUT)))
 }
 

@@ -28,8 +28,8 @@ use crate::wire::{AppendReply, AppendRequest, Body, Frame, FrameCodec};
 /// Time for which a message that only reports a commit waits for the next append. The delay is
 /// harmless, because the follower only applies entries a little later.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
-/// The same after a large append. The next one takes longer, because the leader first has to answer
-/// the callers and read their next requests.
+/// Delay after a large append. The next one takes longer, because the leader first has to answer the
+/// callers and read their next requests.
 const COMMIT_DELAY_AFTER_LARGE: Duration = Duration::from_millis(5);
 const LARGE_APPEND_BYTES: usize = 8 << 10;
 

@@ -14,8 +14,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use axum::Router;
+use axum::extract::Request;
+use axum::response::Response;
 use ferry_types::NodeId;
+use futures::future::BoxFuture;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -56,11 +58,14 @@ const HELD_CONNECTIONS: usize = 1_000;
 /// again immediately, and opening connections costs much more than keeping them.
 const REJECTION_DELAY: Duration = Duration::from_secs(1);
 
+/// Answers the requests that have passed the checks of this module.
+pub(crate) type Handler = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>;
+
 type ConnectionPermit = (OwnedSemaphorePermit, Share);
 
 pub(crate) struct HttpServer {
     process: Arc<ProcessState>,
-    router: Router,
+    handler: Handler,
     offload: Arc<Offload>,
     connections: Arc<Semaphore>,
     reserved_connections: Arc<Semaphore>,
@@ -73,13 +78,17 @@ pub(crate) struct HttpServer {
 }
 
 impl HttpServer {
-    pub(crate) fn new(process: Arc<ProcessState>, router: Router, connections_max: usize) -> Self {
+    pub(crate) fn new(
+        process: Arc<ProcessState>,
+        handler: Handler,
+        connections_max: usize,
+    ) -> Self {
         let permits = connections_max.min(Semaphore::MAX_PERMITS);
         let connections = Arc::new(Semaphore::new(permits));
         let reserved_connections = Arc::new(Semaphore::new(RESERVED_CONNECTIONS));
         Self {
             process,
-            router,
+            handler,
             offload: Arc::default(),
             connections,
             reserved_connections,
@@ -136,7 +145,7 @@ impl HttpServer {
         let _ = stream.set_nodelay(true);
         let service = HttpService {
             process: Arc::clone(&self.process),
-            router: self.router.clone(),
+            handler: Arc::clone(&self.handler),
             offload: Arc::clone(&self.offload),
             activity: Arc::new(ConnectionActivity::default()),
             sender: Sender::Client { client, reserved },

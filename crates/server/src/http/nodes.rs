@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use ferry_replica::RequestConnection;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -15,16 +14,16 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::BUFFER_BYTES_MAX;
 use super::connection::ConnectionActivity;
 use super::service::{HttpService, Sender};
+use super::{BUFFER_BYTES_MAX, Handler};
 use crate::state::ProcessState;
 
 /// Serves connections until `closing` is cancelled, then waits up to `drain_timeout` for the
 /// requests in flight.
 pub(crate) async fn serve(
     process: Arc<ProcessState>,
-    router: Router,
+    handler: Handler,
     mut connections: mpsc::Receiver<RequestConnection>,
     closing: CancellationToken,
     drain_timeout: Duration,
@@ -34,7 +33,7 @@ pub(crate) async fn serve(
     while let Some(Some(connection)) = closing.run_until_cancelled(connections.recv()).await {
         let service = HttpService {
             process: Arc::clone(&process),
-            router: router.clone(),
+            handler: Arc::clone(&handler),
             offload: Arc::clone(&offload),
             activity: Arc::new(ConnectionActivity::default()),
             sender: Sender::Node,

@@ -8,24 +8,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use ferry_api::{Code, routes};
 use ferry_types::limits::URI_BYTES_MAX;
-use futures::{FutureExt, StreamExt};
+use futures::StreamExt;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONNECTION, HOST, HeaderValue};
 use hyper::{Method, Request, Version};
 use tokio::time::sleep;
-use tower::Service;
 
-use super::REJECTION_DELAY;
 use super::connection::{ConnectionActivity, HEAD_TIMEOUT, IDLE_TIMEOUT};
 use super::offload::Offload;
+use super::{Handler, REJECTION_DELAY};
 use crate::request::ForwardedByNode;
 use crate::response::{self, ApiError, StreamingBody};
-use crate::routes::DirectWrite;
 use crate::shares::Client;
 use crate::state::ProcessState;
 
@@ -37,7 +34,7 @@ const HEADER_BYTES_MAX: usize = 16 << 10;
 #[derive(Clone)]
 pub(super) struct HttpService {
     pub(super) process: Arc<ProcessState>,
-    pub(super) router: Router,
+    pub(super) handler: Handler,
     pub(super) offload: Arc<Offload>,
     pub(super) activity: Arc<ConnectionActivity>,
     pub(super) sender: Sender,
@@ -122,21 +119,14 @@ impl HttpService {
             Ok(()) if Offload::applies_to(&request) => {
                 let client = request.extensions().get::<Client>().cloned();
                 // Boxed, so that the other requests need no memory for it.
-                Box::pin(self.offload.run(client.as_ref(), self.handle(request))).await
+                Box::pin(self.offload.run(client.as_ref(), (self.handler)(request))).await
             }
-            Ok(()) => match DirectWrite::find(&request) {
-                Some(write) => write.serve(request, &self.process).await.into_response(),
-                None => self.handle(request).await,
-            },
+            Ok(()) => (self.handler)(request).await,
         };
         self.add_headers(&mut response, is_http1);
         let status = response.status().as_u16();
         self.process.metrics.request_finished(&path, status, started_at.elapsed());
         response
-    }
-
-    fn handle(&self, request: Request<Body>) -> impl Future<Output = Response> {
-        self.router.clone().call(request).map(|Ok(response)| response)
     }
 
     /// Checks the sender, and adds it to the request.

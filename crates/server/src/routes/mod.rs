@@ -27,8 +27,8 @@ use hyper::{Method, Uri};
 
 use crate::response::ApiError;
 use crate::state::ProcessState;
-pub(crate) use register::DirectWrite;
 use register::Register;
+pub(crate) use register::dispatch::handler;
 
 pub(crate) fn router(process: Arc<ProcessState>) -> Router {
     Router::new()

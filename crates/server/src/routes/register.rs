@@ -3,22 +3,22 @@
 //! Building an `ApiRequest` or a `LocalRequest` checks the API key and the names of the query
 //! parameters. Each handler must therefore take one, even if it reads nothing from it.
 
+pub(super) mod dispatch;
+
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::handler::Handler;
-use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use ferry_api::openapi::query_parameters;
 use ferry_api::routes::{Access, Method, Route};
 use hyper::http::Extensions;
 use hyper::http::request::Parts;
 
-use super::writes::Write;
 use crate::access;
 use crate::request::{self, ApiRequest, Caller, ForwardedByNode, LocalRequest, Query};
-use crate::response::{ApiError, Exit};
+use crate::response::ApiError;
 use crate::state::{ProcessState, Services};
 
 type State = Arc<ProcessState>;
@@ -98,29 +98,6 @@ impl FromRequest<State> for ApiRequest {
 
     async fn from_request(request: Request, process: &State) -> Result<Self, ApiError> {
         RouteRules::of(request.extensions()).read(request, process).await
-    }
-}
-
-/// An enqueue or a settlement without a query. These are so frequent that they skip the router.
-pub(crate) struct DirectWrite {
-    write: Write,
-    rules: RouteRules,
-}
-
-impl DirectWrite {
-    /// Returns `None` for all other requests, also if the path needs decoding or is invalid.
-    pub(crate) fn find(request: &Request) -> Option<Self> {
-        if request.method() != hyper::Method::POST || request.uri().query().is_some() {
-            return None;
-        }
-        let (write, route) = Write::find(request.uri().path())?.ok()?;
-        Some(Self { write, rules: RouteRules { access: route.access, parameters: &[] } })
-    }
-
-    pub(crate) async fn serve(self, request: Request, process: &State) -> Result<Response, Exit> {
-        let services = process.services(request::timeout(request.headers())?).await?;
-        let request = self.rules.read(request, process).await?;
-        self.write.serve(services, &request).await
     }
 }
 

@@ -85,7 +85,7 @@ async fn an_idle_http2_connection_is_closed() {
     let process = ProcessState::new(NodeId::new(7), Hosts::new([]), Credentials::default());
     let service = HttpService {
         offload: Arc::default(),
-        router: router(Arc::clone(&process)),
+        handler: handler(Arc::clone(&process), router(Arc::clone(&process))),
         process,
         activity: Arc::default(),
         sender: Sender::Node,

@@ -19,7 +19,7 @@ use crate::credentials::Credentials;
 use crate::hosts::Hosts;
 use crate::request::{BodyMemory, read_body};
 use crate::response::ApiError;
-use crate::routes::router;
+use crate::routes::{handler, router};
 use crate::state::ProcessState;
 
 mod connections;
@@ -50,7 +50,7 @@ async fn serve_with(
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = listener.local_addr().expect("the listener is bound");
     let closing = CancellationToken::new();
-    let server = HttpServer::new(process, routes, connections_max);
+    let server = HttpServer::new(Arc::clone(&process), handler(process, routes), connections_max);
     tokio::spawn(server.serve(listener, closing.clone(), TIMEOUT));
     (address, closing.drop_guard())
 }
