@@ -3,20 +3,32 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use ferry_store::State;
 use ferry_types::{LogIndex, NodeId};
 use openraft::async_runtime::WatchReceiver;
+use tokio::sync::watch;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::apply::applier::{Applier, Progress};
 use crate::raft::Raft;
+use crate::{Resource, Shortage};
+
+/// Time between snapshots while the disk is nearly full. Followers can be this far behind without
+/// needing a snapshot.
+const SHORTAGE_INTERVAL: Duration = Duration::from_secs(5);
+/// Free space that is enough for the flush of a snapshot.
+const SNAPSHOT_SPACE_BYTES: u64 = 64 << 20;
 
 /// Takes a snapshot when `entries` entries, or entries with a total of `bytes` bytes, were applied
-/// since the previous one. openraft keeps the last `entries_kept` entries.
+/// since the previous one. openraft keeps the last `entries_kept` entries. If entries are large,
+/// only those since the previous snapshot are kept.
 ///
 /// While a follower still needs the log since the previous snapshot, the next snapshot is delayed,
 /// but only until this part of the log is `bytes` bytes larger than the previous snapshot.
+#[derive(Clone)]
 pub(crate) struct Snapshotter {
     pub(crate) raft: Raft,
     pub(crate) applier: Applier,
@@ -36,21 +48,48 @@ impl Snapshotter {
         loop {
             let snapshot_bytes = self.state.current_snapshot().map_or(0, |it| it.bytes());
             let bytes_max = self.bytes + snapshot_bytes;
+            let is_large = |now: &Progress| now.bytes - last.bytes >= self.bytes;
             let due = progress.wait_for(|now| {
-                let bytes = now.bytes - last.bytes;
                 let entries = now.index.get().saturating_sub(last.index.get());
-                let purged = now.index.get().saturating_sub(self.entries_kept);
-                (bytes >= self.bytes || entries >= self.entries)
-                    && (bytes >= bytes_max || !self.receivers.need(purged, &self.raft))
+                let kept = if is_large(now) { entries.saturating_sub(1) } else { u64::MAX };
+                let purged = now.index.get().saturating_sub(self.entries_kept.min(kept));
+                (is_large(now) || entries >= self.entries)
+                    && (now.bytes - last.bytes >= bytes_max
+                        || !self.receivers.need(purged, &self.raft))
             });
             let reached = tokio::select! {
                 () = stop.cancelled() => return,
                 due = due => due.map(|progress| *progress),
             };
             let Ok(now) = reached else { return };
+            if is_large(&now) && self.raft.trigger().purge_log(last.index.get()).await.is_err() {
+                return;
+            }
             last = now;
             self.receivers.clear();
             if self.raft.trigger().snapshot().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Takes snapshots and purges the whole log while the disk is nearly full. The space of removed
+    /// tasks returns only after a snapshot, and without new tasks none may ever be due.
+    pub(crate) async fn free_space(self, mut shortage: watch::Receiver<Option<Shortage>>) {
+        let is_short = |shortage: &Option<Shortage>| {
+            shortage.is_some_and(|shortage| {
+                shortage.resource() == Resource::Disk && shortage.free_bytes >= SNAPSHOT_SPACE_BYTES
+            })
+        };
+        while shortage.wait_for(is_short).await.is_ok() {
+            let index = self.applier.progress().borrow().index.get();
+            let may_purge = || index > 0 && !self.receivers.need(index, &self.raft);
+            if may_purge() && self.raft.trigger().snapshot().await.is_err() {
+                return;
+            }
+            sleep(SHORTAGE_INTERVAL).await;
+            let is_needed = is_short(&shortage.borrow()) && may_purge();
+            if is_needed && self.raft.trigger().purge_log(index).await.is_err() {
                 return;
             }
         }

@@ -255,6 +255,8 @@ fn spawn_maintenance_loops(inner: &Inner, digests: CheckedDigests, receivers: Sn
         bytes: options.snapshot_bytes,
         entries_kept: options.log_entries_kept,
     };
+    let free_space = snapshotter.clone().free_space(inner.shortage.subscribe());
+    loops.spawn("free space", stop.clone().run_until_cancelled_owned(free_space));
     loops.spawn("snapshot", snapshotter.run(stop.clone()));
     let divergence = DivergenceMonitor {
         raft: raft.clone(),

@@ -287,7 +287,7 @@ pub const KEYS: &[ConfigKey] = &[
         "log_entries_kept",
         (0, u32::MAX as u64),
         1_000,
-        "Log entries that are kept after a snapshot for nodes that are behind.",
+        "Log entries that are kept after a snapshot for nodes that are behind. Of large entries, only about `snapshot_bytes` are kept.",
     ),
     integer(
         "disk_free_min_bytes",

@@ -27,7 +27,7 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
         Rejection::QueueNotEmpty(QueueNotEmpty { queue, counts: tasks }) => {
             let problem = with(
                 Code::NotEmpty,
-                "wait for its tasks, purge them, or delete the queue with force=true",
+                "wait for its tasks, purge them, or delete the queue with force=true (--force on the command line)",
             );
             let queue = Some(QueueName::from_stored(queue.as_str()));
             Problem { queue, counts: Some(counts(tasks)), ..problem }

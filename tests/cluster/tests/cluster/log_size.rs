@@ -13,12 +13,8 @@ const SEGMENTS_BYTES: u64 = 2 * (16 << 20) + (4 << 20);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_lease_does_not_prevent_log_truncation() {
-    let mut cluster = Cluster::builder(3)
-        .setting("snapshot_entries", 100)
-        .setting("snapshot_bytes", 1 << 20)
-        .setting("log_entries_kept", 20)
-        .start()
-        .await;
+    // All entries of this test are among the last `log_entries_kept`, but they are too large to keep.
+    let mut cluster = Cluster::builder(3).setting("snapshot_bytes", 1 << 20).start().await;
     let client = cluster.client(1);
     client.put_queue("mail", json!({"result_retention_ms": 1_000})).await;
     client.enqueue("long", json!({"payload": "a long task"})).await;
@@ -72,11 +68,6 @@ async fn complete_tasks(client: &Client, batches: usize) {
         let acks: Vec<_> =
             leases.iter().map(|lease| json!({"lease": lease.id, "action": "ack"})).collect();
         client.post("/v1/leases/settle", json!({"settle": acks})).await.expect(200);
-        // Adds small entries, because log truncation depends on both the number of entries and
-        // their size.
-        for number in 0..10 {
-            client.put_queue("mail", json!({"result_retention_ms": 1_000 + number})).await;
-        }
     }
 }
 

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use ferry_tests::{Answer, Client, Cluster, assert_replicas_equal, ferry_command, wait};
+use ferry_tests::{
+    Answer, Client, Cluster, assert_replicas_equal, bytes_under, ferry_command, log_segments, wait,
+};
 use serde_json::{Value, json};
 
 const TASKS: &str = "/v1/queues/mail/tasks";
@@ -108,6 +110,32 @@ async fn existing_tasks_can_be_completed_on_a_full_disk() {
         );
         assert_eq!(lines, (1, 0), "node {node} must report the shortage once");
     }
+}
+
+/// No regular snapshot is due, because the log hardly grows without new tasks.
+#[tokio::test]
+async fn a_full_disk_gets_the_space_of_deleted_tasks_back() {
+    const PAYLOADS_BYTES: u64 = 36_000_000;
+    let mut cluster = Cluster::start(1).await;
+    let (client, mut random) = (cluster.client(1), fastrand::Rng::with_seed(1));
+    // Too long for the compression to find its repetitions.
+    let task = json!({"payload": String::from_iter((0..100_000).map(|_| random.alphanumeric()))});
+    for _ in 0..PAYLOADS_BYTES / 1_000_000 {
+        client.post(TASKS, json!({"tasks": vec![&task; 10]})).await.expect(201);
+    }
+    client.post("/v1/cluster/snapshot", json!({})).await.expect(200);
+    cluster.kill_all();
+    start_with(&mut cluster, 1, FLAG, BEYOND_ANY_DISK);
+    cluster.wait_all_ready().await;
+
+    let dir = cluster.node(1).data_dir();
+    let parts = || ["state", "snapshots"].map(|part| bytes_under(&dir.join("group-1").join(part)));
+    assert!(parts().iter().all(|bytes| *bytes > PAYLOADS_BYTES), "{:?}", parts());
+    assert!(log_segments(&dir).len() > 1);
+    client.delete("/v1/queues/mail?force=true").await.expect(204);
+    let is_freed = async || parts().iter().all(|bytes| *bytes < PAYLOADS_BYTES / 10);
+    wait::until("a small state and snapshot", is_freed).await;
+    wait::until("a short log", async || log_segments(&dir).len() == 1).await;
 }
 
 /// If the leader accepted tasks, a follower without free space could not store them and would stop.
