@@ -342,6 +342,33 @@ impl TaskDocument {
     pub fn payload_bytes(&self) -> Option<Vec<u8>> {
         BASE64_STANDARD.decode(self.payload_base64.as_ref()?).ok()
     }
+
+    /// Returns the request that enqueues a task with the same payload and options.
+    pub fn into_new_task(self) -> NewTask {
+        // Without `..Default::default()`, a new option does not compile until it is copied here.
+        NewTask {
+            payload: self.payload,
+            payload_base64: self.payload_base64,
+            priority: Some(self.priority),
+            run_at: self.run_at,
+            delay_ms: None,
+            max_attempts: self.max_attempts,
+            max_lost_leases: self.max_lost_leases,
+            lease_ms: self.lease_ms,
+            time_limit_ms: self.time_limit_ms,
+            ttl_ms: self.ttl_ms,
+            retry: self.retry,
+            task_type: self.task_type,
+            labels: self.labels,
+            key: self.key,
+            locks: self.locks,
+            unique: self.unique,
+            depends_on: self.depends_on,
+            on_dependency_failure: self.on_dependency_failure,
+            resources: self.resources,
+            selector: self.selector,
+        }
+    }
 }
 
 #[cfg(test)]

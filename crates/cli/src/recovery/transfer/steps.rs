@@ -111,33 +111,12 @@ impl<'a> Steps<'a> {
 /// Returns the payload and the options of a task that was exported at `time`, without its
 /// dependencies.
 pub(super) fn new_task(task: TaskDocument, time: Timestamp) -> NewTask {
+    let age = time.saturating_since(task.enqueued_at);
     // A later task may own a key whose time had ended.
     let is_owned = |unique: &Unique| match unique.until {
         UniqueUntil::Done => true,
-        UniqueUntil::Millis(millis) => {
-            time.saturating_since(task.enqueued_at) < Duration::from_millis(millis)
-        }
+        UniqueUntil::Millis(millis) => age < Duration::from_millis(millis),
     };
-    NewTask {
-        payload: task.payload,
-        payload_base64: task.payload_base64,
-        priority: Some(task.priority),
-        run_at: task.run_at,
-        delay_ms: None,
-        max_attempts: task.max_attempts,
-        max_lost_leases: task.max_lost_leases,
-        lease_ms: task.lease_ms,
-        time_limit_ms: task.time_limit_ms,
-        ttl_ms: task.ttl_ms,
-        retry: task.retry,
-        task_type: task.task_type,
-        labels: task.labels,
-        key: task.key,
-        locks: task.locks,
-        unique: task.unique.filter(is_owned),
-        depends_on: Vec::new(),
-        on_dependency_failure: task.on_dependency_failure,
-        resources: task.resources,
-        selector: task.selector,
-    }
+    let task = task.into_new_task();
+    NewTask { unique: task.unique.filter(is_owned), depends_on: Vec::new(), ..task }
 }
