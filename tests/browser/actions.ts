@@ -7,30 +7,10 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
-import { chromium } from "playwright-core";
 import { api } from "./api.ts";
+import { browser, confirmed, open, page, press, row } from "./person.ts";
 
-const [executablePath, node, ferry, data] = process.argv.slice(2);
-
-const browser = await chromium.launch({ executablePath, chromiumSandbox: process.getuid?.() !== 0 });
-const page = await browser.newPage();
-page.setDefaultTimeout(10_000);
-
-const open = (path: string) => page.goto(node + path);
-const row = (text: string) => page.locator("tr", { hasText: text });
-
-/** Presses a button, and the one that confirms the change if there is a question. */
-async function press(name: string, { within = page.locator("main"), confirm = name } = {}): Promise<void> {
-  await within.getByRole("button", { name, exact: true }).first().click();
-  const question = page.locator(":popover-open");
-  if (await question.count()) await question.getByRole("button", { name: confirm, exact: true }).click();
-}
-
-/** Waits until the page confirms the change. */
-async function confirmed(text: string): Promise<void> {
-  const notice = page.locator("#notice", { hasText: text }).waitFor();
-  await notice.catch(async () => assert.fail(`"${text}" is missing in: ${await page.locator("main").innerText()}`));
-}
+const [, node, ferry, data] = process.argv.slice(2);
 
 async function enqueue(queue: string, task: object): Promise<string> {
   return (await api("POST", `/v1/queues/${queue}/tasks`, task)).id;
@@ -60,7 +40,7 @@ assert.equal((await api("GET", "/v1/queues/mail")).paused, true);
 await press("Resume");
 await confirmed("The queue mail has been resumed.");
 await page.getByLabel("Attempts").fill("7");
-await page.getByLabel("Lease").fill("1.5m");
+await page.getByLabel("Lease", { exact: true }).fill("1.5m");
 await press("Save");
 await confirmed("The settings have been changed.");
 const { settings } = await api("GET", "/v1/queues/mail");
@@ -71,6 +51,8 @@ for (let count = 0; count < 3; count++) await enqueue("mail", { payload: 1, max_
 const { tasks: leased } = await api("POST", "/v1/queues/mail/dequeue", { max: 3 });
 for (const { lease } of leased) await api("POST", `/v1/leases/${lease.id}/nack`, { error: "no such mailbox" });
 await open("/tasks?queue=mail&state=dead");
+await page.getByLabel(`Select ${leased[0].id}`).check();
+await page.getByLabel("Select all that match").check();
 await press("Retry", { within: page.locator("#matching") });
 assert.equal(await page.locator("h1").innerText(), "Retry 3 tasks?");
 assert.equal((await api("GET", "/v1/queues/mail")).counts.dead, 3);
@@ -143,16 +125,16 @@ await press("Pause", { within: row("nightly") });
 await confirmed("nightly is paused.");
 await press("Resume", { within: row("nightly") });
 await confirmed("nightly has been resumed.");
-await row("nightly").getByRole("button", { name: "Change" }).click();
-await page.locator(":popover-open").getByLabel("Time zone").fill("Europe/Berlin");
-await page.locator(":popover-open").getByRole("button", { name: "Save" }).click();
+await page.getByRole("link", { name: "nightly" }).click();
+await page.locator("#settings").getByLabel("Time zone").fill("Europe/Berlin");
+await press("Save");
 await confirmed("The schedule has been saved.");
 const schedule = await api("GET", "/v1/schedules/nightly");
 assert.deepEqual([schedule.timezone, schedule.task.payload, schedule.paused], ["Europe/Berlin", { day: 1 }, false]);
 await press("Run now", { within: row("nightly") });
 await confirmed("The task of nightly was enqueued.");
-await open("/schedules");
-await press("Delete", { within: row("nightly") });
+await open("/schedules/nightly");
+await press("Delete");
 await confirmed("The schedule nightly is deleted.");
 
 // A limit.
@@ -163,13 +145,14 @@ await page.locator("#new").getByLabel("Queue").fill("mail");
 await page.locator("#new").getByLabel("Rate, at most").fill("0.5");
 await press("Save", { within: page.locator("#new") });
 await confirmed("The limit has been saved.");
-await row("smtp").getByRole("button", { name: "Change" }).click();
-await page.locator(":popover-open").getByLabel("Running tasks, at most").fill("3");
-await page.locator(":popover-open").getByRole("button", { name: "Save" }).click();
+await page.getByRole("link", { name: "smtp" }).click();
+await page.locator("#settings").getByLabel("Leased tasks, at most").fill("3");
+await press("Save");
 await confirmed("The limit has been saved.");
 const limit = await api("GET", "/v1/limits/smtp");
 assert.deepEqual([limit.match, limit.max_concurrency, limit.rate.per_second], [{ queue: "mail" }, 3, 0.5]);
-await press("Delete", { within: row("smtp") });
+await open("/limits/smtp");
+await press("Delete");
 await confirmed("The limit smtp is deleted.");
 
 // A workflow.
@@ -181,7 +164,7 @@ await confirmed(`${workflow.id} is cancelled.`);
 
 // The search field finds ids, names and payloads.
 await page.waitForLoadState();
-for (const [text, path] of [[later, `/tasks/${later}`], ["mail", "/queues/mail"], ["grace", "/tasks?payload=grace"]]) {
+for (const [text, path] of [[later, `/tasks/${later}`], ["mail", "/queues/mail"], ["grace", "/tasks?text=grace"]]) {
   await page.keyboard.press("/");
   await page.keyboard.type(text);
   await page.keyboard.press("Enter");

@@ -38,7 +38,8 @@ async function prepare(): Promise<string[]> {
     "/", "/queues", "/queues/images", "/queues/letters", "/tasks", "/tasks?state=dead", "/tasks?state=leased",
     `/tasks/${failed.id}`, `/tasks/${succeeded.id}`, `/tasks/${reporting.id}`, "/failures", "/workers",
     "/workers/resize-1", "/schedules", "/workflows", `/workflows/${workflow.id}`, "/limits", "/cluster",
-    "/start", "/login", "/tasks/t999999",
+    "/start", "/login", "/tasks/t999999", "/schedules/nightly", "/limits/thumbnails", "/?step=1m",
+    `/tasks?text=${encodeURIComponent(HOSTILE)}`, `/tasks?text=older:${encodeURIComponent(HOSTILE)}`,
   ];
 }
 
@@ -74,13 +75,15 @@ for (const { name, ...options } of looks) {
     const bytes = (await response!.body()).length;
     assert(bytes < 100_000, `${path} has ${bytes} bytes`);
     if (folder) {
-      const file = path.replaceAll(/[^a-z0-9]+/g, "-").replace(/^-|-$/g, "") || "overview";
+      const file = path.replaceAll(/[^a-z0-9]+/g, "-").replace(/^-|-$/g, "").slice(0, 40) || "overview";
       await page.screenshot({ path: `${folder}/${file}-${name}.png`, fullPage: true });
     }
     await check(page, path);
     assert.deepEqual(errors, [], path);
     const width = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
     assert(width <= 0, `${path} is ${width} pixels too wide`);
+    const scrolls = (tables: Element[]) => tables.some((table) => table.scrollWidth > table.clientWidth);
+    assert(!(await page.locator(".table").evaluateAll(scrolls)), `a table of ${path} is too wide (${name})`);
   }
   await page.close();
 }

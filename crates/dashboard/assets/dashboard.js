@@ -61,14 +61,22 @@ function show(text) {
   update(old, next);
 }
 
+/** Selected text and tasks stay where they are. */
+function isSelecting() {
+  return !getSelection().isCollapsed || document.querySelector("td input:checked") !== null;
+}
+
 async function refresh() {
   const main = document.querySelector("main[data-live]");
-  if (main && !document.hidden && getSelection().isCollapsed) {
+  if (main && !document.hidden && !isSelecting()) {
     const offline = document.querySelector("#offline");
     try {
       const response = await fetch(location.href, { signal: AbortSignal.timeout(10000) });
       if (response.redirected) location.href = response.url;
-      else if (response.ok) show(await response.text());
+      else if (response.ok) {
+        const text = await response.text();
+        if (!isSelecting()) show(text);
+      }
       offline.hidden = response.status < 500;
     } catch {
       offline.hidden = false;
@@ -90,21 +98,13 @@ document.addEventListener("keydown", (event) => {
   if (event.key === "?") help.open ? help.close() : help.showModal();
   else if (event.key === "/") {
     event.preventDefault();
-    document.querySelector("#search").focus();
+    (document.querySelector("main [type=search]") ?? document.querySelector("#search")).focus();
   } else if (event.key === "j" || event.key === "k") {
-    const links = [...document.querySelectorAll("main tbody tr a:first-of-type")];
+    const links = [...document.querySelectorAll("main tbody tr")].flatMap((row) => row.querySelector("a") ?? []);
     const step = event.key === "j" ? 1 : -1;
     const next = links[links.indexOf(document.activeElement) + step] ?? links.at(step === 1 ? 0 : -1);
     next?.focus();
   } else if (PAGES[event.key]) location.href = PAGES[event.key];
-});
-
-document.addEventListener("click", async (event) => {
-  const button = event.target.closest("[data-copy]");
-  if (button) {
-    await navigator.clipboard.writeText(button.dataset.copy);
-    button.textContent = "Copied";
-  }
 });
 
 /** Shows the values at a share of the width of a chart, or the last ones. */

@@ -1,4 +1,4 @@
-//! The style sheet, the script and the icon.
+//! The style sheet, the scripts and the icon.
 
 use bytes::Bytes;
 use http::Response;
@@ -12,7 +12,7 @@ pub(crate) struct Asset {
     text: &'static str,
 }
 
-const ASSETS: [Asset; 3] = [
+const ASSETS: [Asset; 4] = [
     Asset {
         path: "/assets/dashboard.css",
         media_type: "text/css; charset=utf-8",
@@ -22,6 +22,11 @@ const ASSETS: [Asset; 3] = [
         path: "/assets/dashboard.js",
         media_type: "text/javascript; charset=utf-8",
         text: include_str!("../assets/dashboard.js"),
+    },
+    Asset {
+        path: "/assets/controls.js",
+        media_type: "text/javascript; charset=utf-8",
+        text: include_str!("../assets/controls.js"),
     },
     Asset {
         path: "/assets/icon.svg",

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use ferry_api::{Election, HistoryDocument, Series};
+use ferry_types::values::format_duration;
 use jiff::Timestamp;
 use minijinja::value::Serde;
 use minijinja::{Error, Value};
@@ -15,6 +16,7 @@ const HEIGHT: f64 = 140.0;
 const POINTS_MAX: usize = 120;
 /// Minimum number of values that a chart shows, even if most of them are unknown.
 const POINTS_MIN: usize = 30;
+const TIME_UNITS_MS: [f64; 4] = [1_000.0, 60_000.0, 3_600_000.0, 86_400_000.0];
 
 /// Returns a chart with one line for each of `lines`, which are pairs of a label and a path in the
 /// history such as `tasks.ready`. The colours are in the style sheet.
@@ -27,7 +29,8 @@ pub(crate) fn chart(
     unit: &str,
 ) -> Result<Value, Error> {
     let history = history.0;
-    let start = lines.0.iter().map(|(_, path)| start(series(&history, path))).min().unwrap_or(0);
+    // All charts of a page show the same period.
+    let start = start(&history.tasks.ready);
     let series: Vec<_> = lines
         .0
         .iter()
@@ -38,12 +41,13 @@ pub(crate) fn chart(
         .collect();
     let highest =
         series.iter().flat_map(|(_, points)| points).flatten().copied().fold(0.0, f64::max);
-    let top = round_up(highest);
+    let middle = round_up(highest / 2.0, unit);
+    let top = 2.0 * middle;
     let period = Period::new(&history, start);
     let mut svg = String::new();
     let _ = write!(
         svg,
-        "<figure class=chart data-first={} data-length={}><figcaption>{title} <time></time></figcaption>\
+        "<figure class='chart card' data-first={} data-length={}><figcaption>{title} <time></time></figcaption>\
          <ul class=legend>",
         period.first, period.length
     );
@@ -56,9 +60,10 @@ pub(crate) fn chart(
     }
     let _ = write!(
         svg,
-        "</ul><div class=plot><span class=top>{}</span><svg viewBox='0 0 {WIDTH} {HEIGHT}' \
-         preserveAspectRatio=none role=img aria-label='{title}'>",
-        amount(top, unit)
+        "</ul><ol class=scale><li>{}<li>{}<li>0</ol><div class=plot>\
+         <svg viewBox='0 0 {WIDTH} {HEIGHT}' preserveAspectRatio=none role=img aria-label='{title}'>",
+        axis_label(top, unit),
+        axis_label(middle, unit)
     );
     elections(&mut svg, &history, period);
     for (index, (_, points)) in series.iter().enumerate() {
@@ -70,7 +75,7 @@ pub(crate) fn chart(
     };
     let _ = write!(svg, "</svg></div><ol class=times>");
     for part in 0..=4 {
-        let _ = write!(svg, "<li>{}</li>", label(part));
+        let _ = write!(svg, "<li>{}{}</li>", label(part), if part == 4 { " UTC" } else { "" });
     }
     svg.push_str("</ol></figure>");
     Ok(Value::from_safe_string(svg))
@@ -78,7 +83,9 @@ pub(crate) fn chart(
 
 /// Returns the path of a small chart without labels.
 pub(crate) fn spark(history: Serde<HistoryDocument>, path_of: &str) -> String {
-    let points = points(series(&history.0, path_of), "tasks", history.0.step_ms);
+    let series = series(&history.0, path_of);
+    let known = series.iter().position(Option::is_some).unwrap_or_default();
+    let points = points(&series[known..], "tasks", history.0.step_ms);
     let highest = points.iter().flatten().copied().fold(0.0, f64::max);
     path(&points, highest.max(1.0))
 }
@@ -190,14 +197,26 @@ fn elections(svg: &mut String, history: &HistoryDocument, period: Period) {
     }
 }
 
-/// Returns the next number that is easy to read on an axis.
-fn round_up(value: f64) -> f64 {
-    if value <= 1.0 {
-        return 1.0;
-    }
+/// Returns the next value that is easy to read on an axis.
+fn round_up(value: f64, unit: &str) -> f64 {
+    let base = match unit {
+        "ms" => TIME_UNITS_MS.into_iter().rfind(|base| *base <= value).unwrap_or(1.0),
+        "per second" if value > 0.0 => 0.1,
+        _ => 1.0,
+    };
+    let value = (value / base).max(1.0);
     let power = 10f64.powf(value.log10().floor());
-    let factor = [1.0, 2.0, 5.0, 10.0].into_iter().find(|factor| factor * power >= value);
-    factor.unwrap_or(10.0) * power
+    let factor = [1.0, 2.0, 3.0, 5.0].into_iter().find(|factor| factor * power >= value);
+    factor.unwrap_or(10.0) * power * base
+}
+
+fn axis_label(value: f64, unit: &str) -> String {
+    match unit {
+        "ms" => format_duration(value as u64),
+        "tasks" if value >= 1e6 => format!("{} M", value / 1e6),
+        "per second" if value >= 1.0 => amount(value.round(), unit),
+        _ => amount(value, unit),
+    }
 }
 
 fn amount(value: f64, unit: &str) -> String {
@@ -231,9 +250,10 @@ mod tests {
 
     #[test]
     fn axes_end_at_round_numbers() {
-        assert_eq!(
-            [0.2, 3.0, 70.0, 100.0, 1_001.0].map(round_up),
-            [1.0, 5.0, 100.0, 100.0, 2_000.0]
-        );
+        let label = |value, unit| axis_label(round_up(value, unit), unit);
+        let tasks = [0.2, 3.0, 70.0, 1_001.0, 1.5e6].map(|value| label(value, "tasks"));
+        assert_eq!(tasks, ["1", "3", "100", "2,000", "2 M"]);
+        assert_eq!([40.0, 70_000.0].map(|value| label(value, "ms")), ["50ms", "2m"]);
+        assert_eq!([0.25, 2.5].map(|value| label(value, "per second")), ["0.30/s", "3/s"]);
     }
 }

@@ -1,8 +1,7 @@
-//! Formats numbers, times and JSON for people.
+//! Formats numbers, times and errors for people.
 
 use ferry_types::values::{Frequency, format_duration, format_size};
 use jiff::Timestamp;
-use minijinja::Value;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Characters that stay as they are in a part of a URL.
@@ -10,8 +9,6 @@ const UNRESERVED: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 
 /// Maximum number of characters of an error in a table.
 const ERROR_LENGTH_MAX: usize = 200;
-/// Size above which JSON is not indented. Indentation can make deeply nested JSON 60 times as large.
-const INDENTED_BYTES_MAX: usize = 64 << 10;
 
 /// Encodes a text for a path segment, a query or a cookie.
 pub(crate) fn encode(text: &str) -> String {
@@ -104,24 +101,17 @@ pub(crate) fn clock(time: Timestamp) -> String {
     time.strftime("%H:%M").to_string()
 }
 
-/// Returns a value as JSON on one line. Unlike the filter of the template library, the result is
-/// escaped, so it can be used in attributes.
-pub(crate) fn json(value: &Value) -> String {
-    serde_json::to_string(value).unwrap_or_default()
+/// Returns the time between two times in RFC 3339.
+pub(crate) fn until(start: &str, end: &str) -> String {
+    let (Ok(start), Ok(end)) = (start.parse::<Timestamp>(), end.parse::<Timestamp>()) else {
+        return String::new();
+    };
+    duration(u64::try_from(end.as_millisecond() - start.as_millisecond()).unwrap_or_default())
 }
 
 /// Quotes a text for a shell.
 pub(crate) fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-/// Formats a JSON value on several lines.
-pub(crate) fn pretty(value: &Value) -> String {
-    let compact = json(value);
-    if compact.len() > INDENTED_BYTES_MAX {
-        return compact;
-    }
-    serde_json::to_string_pretty(value).unwrap_or_default()
 }
 
 /// Returns the line that describes an error, shortened.
@@ -155,12 +145,5 @@ mod tests {
         );
         assert_eq!(error_line(&"x".repeat(900)).len(), ERROR_LENGTH_MAX);
         assert_eq!(quote("it's"), r"'it'\''s'");
-    }
-
-    #[test]
-    fn only_small_json_is_indented() {
-        assert_eq!(pretty(&Value::from(vec![1])), "[\n  1\n]");
-        let large = Value::from(vec![1; INDENTED_BYTES_MAX]);
-        assert_eq!(pretty(&large), json(&large));
     }
 }

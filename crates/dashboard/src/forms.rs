@@ -1,18 +1,28 @@
 //! Converts forms to API requests.
 //!
-//! The fields `request`, `next` and `notice` contain the method and path, the page to show after
-//! the change, and its notice. The path can contain the value of another field, as in
-//! `/v1/tasks/{task}/retry`. If the form has several of these fields, several requests are sent.
+//! | field | content |
+//! |---|---|
+//! | `request` | The method and path. With `{task}` in the path, a request is sent for each field `task`. |
+//! | `next`, `notice` | The page to show after the change, and its notice. |
+//! | `page` | The page that shows the form again if it has a mistake. |
+//! | `base` | An existing task, schedule or limit from which the body begins, as in `task t5`. |
+//! | `@NAME` | The label that messages use for the field `NAME`. |
+//! | `=NAME` | The value that the field `NAME` had at first. A field that still has it is left out. |
 //!
 //! All other fields are the JSON body. Their names can have a type, as in `priority:number`, and
 //! name nested fields, as in `filter.queue`. The field `:json` contains the rest of the body. Empty
-//! fields are null, but those with a question mark after their type are left out. A field such
-//! as `@priority:number` contains the label that messages use for that field.
+//! fields are null, but those with a question mark after their type are left out.
+//!
+//! Browsers change line breaks in the values of a form. With `base` and `=NAME`, only what the user
+//! has edited passes through the browser.
 //!
 //! The requests do not pass the checks of a connection, so their size is limited here.
 
+pub(crate) mod base;
 mod body;
 mod labels;
+
+use std::borrow::Cow;
 
 use bytes::Bytes;
 use ferry_types::limits::{BODY_BYTES_MAX, URI_BYTES_MAX};
@@ -20,6 +30,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, StatusCode, Uri};
 use minijinja::Value;
 use minijinja::value::Serde;
+use serde_json::value::RawValue;
 
 use self::body::Body;
 use crate::format;
@@ -33,52 +44,29 @@ const REQUESTS_MAX: usize = 200;
 const FIELDS_MAX: usize = REQUESTS_MAX + 100;
 
 /// Fields that are not a part of the body.
-const CONTROL_FIELDS: [&str; 3] = ["request", "next", "notice"];
+const CONTROL_FIELDS: [&str; 5] = ["request", "next", "notice", "page", "base"];
+/// Beginning of the name of a field that contains the first value of another one.
+const FIRST: char = '=';
 /// GET is missing, because some of its responses have no end.
 const METHODS: [Method; 4] = [Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
 
 /// A submitted form.
 pub(crate) struct Form {
     fields: Vec<(String, String)>,
+}
+
+/// The API requests of a form.
+pub(crate) struct Requests {
     method: Method,
     paths: Vec<Uri>,
     body: Bytes,
-    is_dry_run: bool,
+    /// True if the requests change nothing yet. The user then has to confirm the change.
+    pub(crate) is_dry_run: bool,
 }
 
-impl Form {
-    /// # Errors
-    /// A field has an invalid value, or the form is not one of the dashboard.
-    pub(crate) fn parse(form: &Bytes) -> Result<Self, Problem> {
-        let fields = fields(form)?;
-        let request = fields.iter().find(|(name, _)| name == "request").map(|(_, value)| value);
-        let request = request.and_then(|request| request.split_once(' '));
-        let (method, path) = request.ok_or_else(|| invalid("The form has no request."))?;
-        let method = METHODS.into_iter().find(|known| known == method);
-        let method = method.ok_or_else(|| invalid("The form has an invalid method."))?;
-        let (paths, in_path) = paths(path, &fields)?;
-        let mut body = Body::default();
-        let mut in_body =
-            fields.iter().filter(|(name, _)| name != in_path && !is_control_field(name));
-        let added = in_body.try_for_each(|(name, text)| body.add(name, text.trim()));
-        let (is_dry_run, body) = (body.is_true("dry_run"), body.to_bytes());
-        let form = Self { fields, method, paths, body, is_dry_run };
-        added.map_err(|problem| form.explain(problem))?;
-        if form.body.len() * form.paths.len() > BODY_BYTES_MAX {
-            let limit = format::bytes(BODY_BYTES_MAX as u64);
-            return Err(invalid(format!("The requests of the form are larger than {limit}.")));
-        }
-        Ok(form)
-    }
-
-    /// Names the fields in a problem by their labels.
-    pub(crate) fn explain(&self, mut problem: Problem) -> Problem {
-        problem.detail = labels::with_labels(&problem.detail, &self.fields);
-        problem
-    }
-
+impl Requests {
     /// Returns at least one request.
-    pub(crate) fn requests(&self) -> impl Iterator<Item = Request<Bytes>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Request<Bytes>> {
         self.paths.iter().map(|path| {
             let mut request = Request::new(self.body.clone());
             *request.method_mut() = self.method.clone();
@@ -88,10 +76,70 @@ impl Form {
             request
         })
     }
+}
 
-    /// Returns true if the request changes nothing yet. The user then has to confirm the change.
-    pub(crate) fn is_dry_run(&self) -> bool {
-        self.is_dry_run
+impl Form {
+    /// # Errors
+    /// The form is too large.
+    pub(crate) fn parse(form: &[u8]) -> Result<Self, Problem> {
+        let fields = form_urlencoded::parse(form).take(FIELDS_MAX + 1);
+        let field = |(name, text): (Cow<'_, str>, Cow<'_, str>)| {
+            (name.into_owned(), text.replace("\r\n", "\n"))
+        };
+        let fields: Vec<_> = fields.map(field).collect();
+        if fields.len() > FIELDS_MAX {
+            return Err(invalid(format!("A form can have at most {FIELDS_MAX} fields.")));
+        }
+        for (name, text) in &fields {
+            if text.len() > URI_BYTES_MAX && is_control_field(name) {
+                return Err(invalid(format!("{name} is longer than {URI_BYTES_MAX} bytes.")));
+            }
+        }
+        Ok(Self { fields })
+    }
+
+    /// Converts the form. The edited fields are added to the JSON object `base`.
+    ///
+    /// # Errors
+    /// A field has an invalid value, or the form is not one of the dashboard.
+    pub(crate) fn requests(&self, base: Option<&RawValue>) -> Result<Requests, Problem> {
+        let request = self.field("request").and_then(|request| request.split_once(' '));
+        let (method, path) = request.ok_or_else(|| invalid("The form has no request."))?;
+        let method = METHODS.into_iter().find(|known| known == method);
+        let method = method.ok_or_else(|| invalid("The form has an invalid method."))?;
+        let (paths, in_path) = paths(path, &self.fields)?;
+        let mut body = base.and_then(Body::parse).unwrap_or_default();
+        for (name, text) in &self.fields {
+            let is_in_body = name != in_path && !is_control_field(name) && !name.starts_with(FIRST);
+            if is_in_body && !self.is_unedited(name, text) {
+                body.add(name, text.trim())?;
+            }
+        }
+        let (is_dry_run, body) = (body.is_true("dry_run"), body.to_bytes());
+        if body.len() * paths.len() > BODY_BYTES_MAX {
+            let limit = format::bytes(BODY_BYTES_MAX as u64);
+            return Err(invalid(format!("The requests of the form are larger than {limit}.")));
+        }
+        Ok(Requests { method, paths, body, is_dry_run })
+    }
+
+    fn is_unedited(&self, name: &str, text: &str) -> bool {
+        // A field with one line drops the line breaks of its value.
+        let first = self.field(&format!("{FIRST}{name}"));
+        first.is_some_and(|first| text == first || text == first.replace('\n', ""))
+    }
+
+    /// Names the fields in a problem by their labels.
+    pub(crate) fn explain(&self, problem: Problem) -> Problem {
+        let field = problem.field.as_deref().or_else(|| labels::first_name(&problem.detail));
+        let field = field.and_then(|field| labels::form_field(field, &self.fields));
+        let detail = labels::with_labels(&problem.detail, &self.fields);
+        Problem { status: problem.status, detail, field: field.map(str::to_owned) }
+    }
+
+    /// Returns all fields by name, for the page that shows the form again.
+    pub(crate) fn typed(&self) -> Value {
+        Value::from_pairs(self.fields.iter().map(|(name, text)| (name, text)))
     }
 
     /// Returns the fields without `dry_run`, for the form that confirms the change.
@@ -103,35 +151,27 @@ impl Form {
     /// Returns the page to show after the change. It can contain the `{id}` of the response.
     pub(crate) fn next(&self, response: &Value) -> String {
         let id = response.get_attr("id").unwrap_or_default();
-        self.field("next").replace("{id}", id.as_str().unwrap_or_default())
+        self.field("next").unwrap_or_default().replace("{id}", id.as_str().unwrap_or_default())
     }
 
     /// Returns the text that confirms the change, with the number of `{changed}` tasks.
-    pub(crate) fn notice(&self, changed: u64) -> String {
-        self.field("notice").replace("{changed}", &format::count(changed))
+    pub(crate) fn notice(&self, response: &Value, changed: u64) -> String {
+        let has = |name| response.get_attr(name).is_ok_and(|value| value.is_true());
+        if has("existed") {
+            return "No task was added, because this one has the same unique key.".into();
+        }
+        let notice = self.field("notice").unwrap_or_default();
+        let notice = notice.replace("{changed}", &format::count(changed));
+        if has("stopped") { format!("{notice}. The queue has no room for more.") } else { notice }
     }
 
-    fn field(&self, name: &str) -> &str {
-        let field = self.fields.iter().find(|(field, _)| field == name);
-        field.map_or("", |(_, value)| value)
+    pub(crate) fn field(&self, name: &str) -> Option<&str> {
+        self.fields.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_str())
     }
 }
 
 fn is_control_field(name: &str) -> bool {
     CONTROL_FIELDS.contains(&name) || name.starts_with(labels::PREFIX)
-}
-
-fn fields(form: &[u8]) -> Result<Vec<(String, String)>, Problem> {
-    let fields: Vec<_> = form_urlencoded::parse(form).into_owned().take(FIELDS_MAX + 1).collect();
-    if fields.len() > FIELDS_MAX {
-        return Err(invalid(format!("A form can have at most {FIELDS_MAX} fields.")));
-    }
-    for (name, text) in &fields {
-        if text.len() > URI_BYTES_MAX && is_control_field(name) {
-            return Err(invalid(format!("{name} is longer than {URI_BYTES_MAX} bytes.")));
-        }
-    }
-    Ok(fields)
 }
 
 /// Returns the paths of the requests, and the name of the field that they contain.
@@ -148,7 +188,8 @@ fn paths<'a>(path: &'a str, fields: &[(String, String)]) -> Result<(Vec<Uri>, &'
     match values.len() {
         0 => return Err(invalid("Nothing is selected.")),
         1..=REQUESTS_MAX if values.iter().any(|value| !name.is_empty() && value.is_empty()) => {
-            return Err(invalid(format!("Enter the name of the {name}.")));
+            let problem = invalid(format!("Enter the name of the {name}."));
+            return Err(Problem { field: Some(name.to_owned()), ..problem });
         }
         1..=REQUESTS_MAX => {}
         _ => return Err(invalid(format!("At most {REQUESTS_MAX} can be selected."))),
@@ -171,31 +212,41 @@ mod tests {
 
     use super::*;
 
+    fn requests(form: &str) -> Result<Requests, Problem> {
+        Form::parse(form.as_bytes())?.requests(None)
+    }
+
     #[test]
     fn fields_become_a_json_body() {
         let form = "request=POST+/v1/tasks/change&next=/tasks&filter.queue=mail&filter.key=&max:number=5\
                     &dry_run:json=true&lease_ms:duration=1.5m&payload:json=%7B%22a%22:1%7D&ttl_ms:duration?=";
-        let form = Form::parse(&Bytes::from_static(form.as_bytes())).expect("the form is valid");
+        let form = requests(form).expect("the form is valid");
         assert_eq!((form.method.as_str(), form.paths[0].path()), ("POST", "/v1/tasks/change"));
         let body = json!({ "filter": { "queue": "mail", "key": null }, "max": 5, "dry_run": true,
                            "lease_ms": 90_000, "payload": { "a": 1 } });
         assert_eq!(serde_json::from_slice(&form.body).ok(), Some(body));
-        assert!(form.is_dry_run());
+        assert!(form.is_dry_run);
     }
 
     #[test]
     fn a_form_can_change_several_tasks() {
-        let form =
-            "task=t1&task=t/2&request=POST+/v1/tasks/{task}/retry&notice={changed}+tried+again";
-        let form = Form::parse(&Bytes::from_static(form.as_bytes())).expect("the form is valid");
-        let requests = form.requests().map(|request| request.uri().path().to_owned());
-        assert_eq!(requests.collect::<Vec<_>>(), ["/v1/tasks/t1/retry", "/v1/tasks/t%2F2/retry"]);
-        assert!(form.body.is_empty());
-        assert_eq!(form.notice(2), "2 tried again");
+        let form = "task=t1&task=t/2&request=POST+/v1/tasks/{task}/retry";
+        let form = requests(form).expect("the form is valid");
+        let paths = form.iter().map(|request| request.uri().path().to_owned());
+        assert_eq!(paths.collect::<Vec<_>>(), ["/v1/tasks/t1/retry", "/v1/tasks/t%2F2/retry"]);
         for form in ["request=POST+/v1/tasks/{task}/retry", "request=PUT+/v1/limits/{limit}&limit="]
         {
-            assert!(Form::parse(&Bytes::from_static(form.as_bytes())).is_err(), "{form}");
+            assert!(requests(form).is_err(), "{form}");
         }
+    }
+
+    #[test]
+    fn a_notice_says_what_has_happened() {
+        let form = Form::parse(b"notice=Retried:+{changed}").expect("the form is valid");
+        let notice = |response| form.notice(&Value::from(Serde(response)), 2);
+        assert_eq!(notice(json!({})), "Retried: 2");
+        assert!(notice(json!({"stopped": "queue_full"})).ends_with("no room for more."));
+        assert!(notice(json!({"existed": true})).starts_with("No task was added"));
     }
 
     #[test]
@@ -208,12 +259,12 @@ mod tests {
             "request=POST+//evil.example/",
             "request=POST+/login",
         ] {
-            assert!(Form::parse(&Bytes::from_static(form.as_bytes())).is_err(), "{form}");
+            assert!(requests(form).is_err(), "{form}");
         }
         for next in ["//a.example", "/%5Ca.example", "/%09/a.example", "/{id}/a.example", "a:", ""]
         {
             let form = format!("request=POST+/v1/queues/a/pause&next={next}");
-            let form = Form::parse(&form.into()).expect("the form is valid");
+            let form = Form::parse(form.as_bytes()).expect("the form is valid");
             let response = crate::redirect(&form.next(&Value::UNDEFINED));
             assert_eq!(response.headers()["location"], "/", "{next}");
         }
@@ -223,7 +274,20 @@ mod tests {
     fn json_is_passed_on_as_it_was_typed_and_other_fields_change_it() {
         let form =
             r#"request=PUT+/v1/a&:json={"task":{"payload":1,"type":"t"}}&task.payload:json=1.10"#;
-        let form = Form::parse(&Bytes::from_static(form.as_bytes())).expect("the form is valid");
+        let form = requests(form).expect("the form is valid");
         assert_eq!(form.body, r#"{"task":{"payload":1.10,"type":"t"}}"#);
+    }
+
+    #[test]
+    fn only_edited_fields_change_the_base() {
+        let base = "{\"key\":\" a\\nb\",\"rate\":{\"burst\":1},\"task\":{\"payload\":[\r\n1e400],\"type\":\"t\"}}";
+        let base: &RawValue = serde_json::from_str(base).expect("the JSON is valid");
+        let form = "request=PUT+/v1/a&key=+ab&%3Dkey=+a%0D%0Ab&task.type=u&%3Dtask.type=t\
+                    &task.payload:json=[%0D%0A1e400]&%3Dtask.payload:json=[%0D%0A1e400]\
+                    &rate:rate=&%3Drate:rate=1/s&rate.burst:number=&%3Drate.burst:number=1";
+        let form = Form::parse(form.as_bytes()).and_then(|form| form.requests(Some(base)));
+        let expected =
+            "{\"key\":\" a\\nb\",\"rate\":null,\"task\":{\"payload\":[\r\n1e400],\"type\":\"u\"}}";
+        assert_eq!(form.expect("the form is valid").body, expected);
     }
 }

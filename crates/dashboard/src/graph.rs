@@ -7,12 +7,12 @@ use ferry_api::GraphTask;
 use minijinja::value::Serde;
 use minijinja::{HtmlEscape, Value};
 
-const BOX_WIDTH: usize = 140;
-const BOX_HEIGHT: usize = 30;
+const BOX_WIDTH: usize = 160;
+const BOX_HEIGHT: usize = 44;
 const COLUMN_WIDTH: usize = 200;
-const ROW_HEIGHT: usize = 44;
+const ROW_HEIGHT: usize = 56;
 /// Number of characters of a name that fit into a box.
-const NAME_MAX: usize = 17;
+const NAME_MAX: usize = 19;
 
 /// Returns the graph with the tasks that depend on nothing on the left.
 pub(crate) fn graph(tasks: Serde<Vec<GraphTask>>) -> Value {
@@ -22,7 +22,7 @@ pub(crate) fn graph(tasks: Serde<Vec<GraphTask>>) -> Value {
     let rows = places.values().map(|(_, row)| row + 1).max().unwrap_or(1);
     let (width, height) = (columns * COLUMN_WIDTH, rows * ROW_HEIGHT);
     let mut svg = format!(
-        "<svg class=graph viewBox='0 0 {width} {height}' role=group aria-label='Tasks and dependencies'>"
+        "<svg class=graph width={width} height={height} role=group aria-label='Tasks and dependencies'>"
     );
     for task in &tasks {
         let Some(to) = places.get(task.task_ref.as_str()) else { continue };
@@ -42,13 +42,15 @@ pub(crate) fn graph(tasks: Serde<Vec<GraphTask>>) -> Value {
             svg,
             "<a href='/tasks/{id}'><g class='{state}'><title>{full}: {state}</title>\
              <rect x='{x}' y='{y}' width='{BOX_WIDTH}' height='{BOX_HEIGHT}' rx='6'/>\
-             <text x='{text_x}' y='{text_y}'>{name}</text></g></a>",
+             <text x='{text_x}' y='{name_y}'>{name}</text>\
+             <text x='{text_x}' y='{state_y}' class=note>{state}</text></g></a>",
             id = task.id,
             state = task.state,
             full = HtmlEscape(task.task_ref.as_str()),
             name = HtmlEscape(&name),
             text_x = x + 10,
-            text_y = y + 20,
+            name_y = y + 19,
+            state_y = y + 35,
         );
     }
     svg.push_str("</svg>");

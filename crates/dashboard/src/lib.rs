@@ -4,20 +4,22 @@
 //! permissions of the user, and every form is sent to the API as a request.
 //!
 //! 1. `pages` lists the pages, and the API requests that each of them needs.
-//! 2. `templates` fills the files in `templates/`. `charts`, `format`, `graph` and `troubles` do
-//!    what templates cannot do well.
-//! 3. `forms` converts a form to API requests, and `search` finds the page of a name or an id.
+//! 2. `templates` fills the files in `templates/`. `attempts`, `charts`, `format`, `graph` and
+//!    `queues` do what templates cannot do well. `json` keeps the JSON of users as text.
+//! 3. `forms` converts a form to API requests, and `search` handles the search field.
 
 mod assets;
+mod attempts;
 mod charts;
 mod format;
 mod forms;
 mod graph;
+mod json;
 mod pages;
+mod queues;
 mod response;
 mod search;
 mod templates;
-mod troubles;
 
 use std::path::Path;
 
@@ -26,9 +28,10 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Uri};
-use minijinja::context;
+use minijinja::{Value, context};
 
 use assets::Asset;
+use forms::Form;
 use pages::Target;
 use response::Problem;
 pub use response::{SESSION_COOKIE, cookie, local_path, redirect};
@@ -113,48 +116,83 @@ impl Dashboard {
     ) -> Result<Response<Bytes>, Problem> {
         let data = target.read(request.uri().query().unwrap_or_default(), api).await?;
         let notice = response::notice(request.headers());
-        let context = context! {
-            notice => &notice,
-            origin => origin(request.uri()),
-            has_session => response::has_session(request.headers()),
-            ..data
-        };
-        let page = self.templates.page(StatusCode::OK, target.template(), context);
+        let page = self.render(
+            StatusCode::OK,
+            target.template(),
+            request,
+            context! { notice => &notice, ..data },
+        );
         Ok(if notice.is_some() { response::without_notice(page) } else { page })
     }
 
+    /// Sends a form to the API. If that fails, shows its page again with what the user has typed.
     async fn submit(
         &self,
         request: &Request<Bytes>,
         api: Api<'_>,
     ) -> Result<Response<Bytes>, Problem> {
-        let form = forms::Form::parse(request.body())?;
+        let form = Form::parse(request.body())?;
+        let problem = match self.send(&form, request, api).await {
+            Ok(response) => return Ok(response),
+            Err(problem) => form.explain(problem),
+        };
+        let Some(target) = form.field("page").and_then(Target::find) else { return Err(problem) };
+        let Ok(data) = target.read("", api).await else { return Err(problem) };
+        let mistake = context! { field => problem.field, message => problem.detail };
+        let context = context! { mistake, typed => form.typed(), ..data };
+        Ok(self.render(problem.status, target.template(), request, context))
+    }
+
+    async fn send(
+        &self,
+        form: &Form,
+        request: &Request<Bytes>,
+        api: Api<'_>,
+    ) -> Result<Response<Bytes>, Problem> {
+        let base = match form.field("base") {
+            Some(base) => Some(forms::base::read(base, api).await?),
+            None => None,
+        };
+        let requests = form.requests(base.as_deref())?;
         let (mut last, mut changed, mut problems) = (None, 0, Vec::new());
-        let requests: Vec<_> = form.requests().map(api).collect();
-        let mut responses = stream::iter(requests).buffered(CONCURRENT_REQUESTS_MAX);
+        let sent: Vec<_> = requests.iter().map(api).collect();
+        let mut responses = stream::iter(sent).buffered(CONCURRENT_REQUESTS_MAX);
         while let Some(response) = responses.next().await {
-            match response::json(response) {
+            match response::json(&response) {
                 Ok(response) => {
                     pages::wait_for_change(&response.index, api).await;
                     changed += response.changed_tasks();
                     last = Some(response.body);
                 }
-                Err(problem) => problems.push(form.explain(problem)),
+                Err(problem) => problems.push(problem),
             }
         }
         let Some(response) = last else {
             return Err(problems.swap_remove(0));
         };
-        if form.is_dry_run() {
-            let context = context! { form => form.fields(), response => response };
-            return Ok(self.templates.page(StatusCode::OK, "confirm.html", context));
+        if requests.is_dry_run {
+            let back = local_path(form.field("next").unwrap_or_default());
+            let context = context! { form => form.fields(), back, response };
+            return Ok(self.render(StatusCode::OK, "confirm.html", request, context));
         }
-        let mut notice = form.notice(changed);
+        let mut notice = form.notice(&response, changed);
         if let Some(problem) = problems.first() {
             let count = format::count(problems.len() as u64);
             notice.push_str(&format!(". Not changed: {count}. {}", problem.detail));
         }
         Ok(response::with_notice(redirect(&form.next(&response)), &notice))
+    }
+
+    fn render(
+        &self,
+        status: StatusCode,
+        template: &str,
+        request: &Request<Bytes>,
+        data: Value,
+    ) -> Response<Bytes> {
+        let has_session = response::has_session(request.headers());
+        let context = context! { origin => origin(request.uri()), has_session, ..data };
+        self.templates.page(status, template, context)
     }
 
     fn problem(&self, request: &Parts, problem: Problem) -> Response<Bytes> {

@@ -1,17 +1,10 @@
 //! The pages, and the API requests that each of them needs.
 
-use std::collections::BTreeMap;
+mod target;
 
-use bytes::Bytes;
-use ferry_api::QueueList;
-use futures::future::join_all;
-use http::{Request, Uri};
-use minijinja::value::Serde;
-use minijinja::{Value, context};
+pub(crate) use target::Target;
 
-use crate::format::encode;
-use crate::response::{self, Problem};
-use crate::{Api, troubles};
+use crate::{Api, response};
 
 /// A page of the dashboard.
 struct Page {
@@ -29,27 +22,35 @@ struct Read {
     path: &'static str,
     /// Parameters that the query of the page can set.
     query: &'static [&'static str],
+    kind: Kind,
+}
+
+/// The value that a request gives to the template.
+#[derive(Clone, Copy)]
+enum Kind {
+    /// The response.
+    Response,
+    /// A summary of all pages of the list of queues.
+    Queues,
+    /// The tasks that match the search terms of the page.
+    Search,
+    /// The queue and the body of a request that copies the task.
+    Copy,
 }
 
 const fn read(name: &'static str, path: &'static str) -> Read {
-    Read { name, path, query: &[] }
+    Read { name, path, query: &[], kind: Kind::Response }
 }
 
-/// Filters of the list of tasks.
-const TASK_FILTERS: &[&str] = &[
-    "queue",
-    "state",
-    "type",
-    "key",
-    "worker",
-    "labels",
-    "error",
-    "payload",
-    "min_age_ms",
-    "max_age_ms",
-    "order",
-    "page_token",
-];
+const QUEUES: Read =
+    Read { kind: Kind::Queues, ..read("queues", "/v1/queues?limit=1000&consistency=stale") };
+const CLUSTER: Read = read("cluster", "/v1/cluster");
+const HISTORY: Read = Read { query: &["step"], ..read("history", "/v1/history") };
+const QUEUE_HISTORY: Read =
+    Read { query: &["step"], ..read("history", "/v1/queues/{queue}/history") };
+const WORKERS: Read = read("workers", "/v1/workers?limit=1000&consistency=stale");
+const FAILURES: Read = read("failures", "/v1/failures?limit=200&consistency=stale");
+const TASK: Read = read("task", "/v1/tasks/{task}?consistency=stale");
 
 /// Reads use the state of this node, so pages also work while there is no leader.
 const PAGES: &[Page] = &[
@@ -57,65 +58,61 @@ const PAGES: &[Page] = &[
         path: "/",
         template: "overview.html",
         reads: &[
-            read("cluster", "/v1/cluster"),
-            read("queues", "/v1/queues?limit=1000&consistency=stale"),
+            CLUSTER,
+            QUEUES,
             read("failures", "/v1/failures?limit=5&consistency=stale"),
-            read("history", "/v1/history"),
-            read("workers", "/v1/workers?limit=1000&consistency=stale"),
+            HISTORY,
+            WORKERS,
         ],
     },
-    Page {
-        path: "/queues",
-        template: "queues.html",
-        reads: &[read("queues", "/v1/queues?limit=1000&consistency=stale")],
-    },
+    Page { path: "/queues", template: "queues.html", reads: &[QUEUES] },
     Page {
         path: "/queues/{queue}",
         template: "queue.html",
         reads: &[
             read("queue", "/v1/queues/{queue}?consistency=stale"),
-            read("history", "/v1/queues/{queue}/history"),
+            QUEUE_HISTORY,
             read("forecast", "/v1/queues/{queue}/forecast?consistency=stale"),
             read("failures", "/v1/failures?queue={queue}&limit=10&consistency=stale"),
             read("leased", "/v1/tasks?queue={queue}&state=leased&limit=5&consistency=stale"),
         ],
     },
-    Page {
-        path: "/queues/{queue}/chart.svg",
-        template: "chart.svg",
-        reads: &[read("history", "/v1/queues/{queue}/history")],
-    },
+    Page { path: "/queues/{queue}/chart.svg", template: "chart.svg", reads: &[QUEUE_HISTORY] },
     Page {
         path: "/tasks",
         template: "tasks.html",
         reads: &[Read {
-            name: "tasks",
-            path: "/v1/tasks?limit=50&consistency=stale",
-            query: TASK_FILTERS,
+            query: &["page_token"],
+            kind: Kind::Search,
+            ..read("search", "/v1/tasks?limit=50&consistency=stale")
         }],
     },
     Page {
         path: "/tasks/{task}",
         template: "task.html",
+        reads: &[TASK, read("history", "/v1/tasks/{task}/history?consistency=stale")],
+    },
+    Page {
+        path: "/tasks/{task}/curl.txt",
+        template: "curl.txt",
+        reads: &[Read { kind: Kind::Copy, ..TASK }],
+    },
+    Page {
+        path: "/search/terms.txt",
+        template: "terms.txt",
         reads: &[
-            read("task", "/v1/tasks/{task}?consistency=stale"),
-            read("history", "/v1/tasks/{task}/history?consistency=stale"),
+            QUEUES,
+            FAILURES,
+            WORKERS,
+            read("tasks", "/v1/tasks?limit=100&order=newest&consistency=stale"),
         ],
     },
     Page {
         path: "/failures",
         template: "failures.html",
-        reads: &[Read {
-            name: "failures",
-            path: "/v1/failures?limit=200&consistency=stale",
-            query: &["queue", "type"],
-        }],
+        reads: &[Read { query: &["queue", "type"], ..FAILURES }],
     },
-    Page {
-        path: "/workers",
-        template: "workers.html",
-        reads: &[read("workers", "/v1/workers?limit=1000&consistency=stale")],
-    },
+    Page { path: "/workers", template: "workers.html", reads: &[WORKERS] },
     Page {
         path: "/workers/{worker}",
         template: "worker.html",
@@ -124,15 +121,22 @@ const PAGES: &[Page] = &[
     Page {
         path: "/schedules",
         template: "schedules.html",
-        reads: &[read("schedules", "/v1/schedules?limit=1000&consistency=stale")],
+        reads: &[Read {
+            query: &["page_token"],
+            ..read("schedules", "/v1/schedules?limit=100&consistency=stale")
+        }],
+    },
+    Page {
+        path: "/schedules/{schedule}",
+        template: "schedule.html",
+        reads: &[read("schedule", "/v1/schedules/{schedule}?consistency=stale")],
     },
     Page {
         path: "/workflows",
         template: "workflows.html",
         reads: &[Read {
-            name: "workflows",
-            path: "/v1/workflows?limit=50&consistency=stale",
             query: &["page_token"],
+            ..read("workflows", "/v1/workflows?limit=50&consistency=stale")
         }],
     },
     Page {
@@ -149,118 +153,22 @@ const PAGES: &[Page] = &[
         ],
     },
     Page {
-        path: "/cluster",
-        template: "cluster.html",
-        reads: &[read("cluster", "/v1/cluster"), read("history", "/v1/history")],
+        path: "/limits/{limit}",
+        template: "limit.html",
+        reads: &[read("limit", "/v1/limits/{limit}?consistency=stale")],
     },
+    Page { path: "/cluster", template: "cluster.html", reads: &[CLUSTER, HISTORY] },
     Page {
         path: "/start",
         template: "start.html",
-        reads: &[
-            read("cluster", "/v1/cluster"),
-            read("tasks", "/v1/tasks?limit=1&order=newest&consistency=stale"),
-        ],
+        reads: &[CLUSTER, read("tasks", "/v1/tasks?limit=1&order=newest&consistency=stale")],
     },
 ];
-
-/// A page, with the values of the parameters in its path.
-pub(crate) struct Target<'a> {
-    page: &'static Page,
-    path: &'a str,
-    parameters: BTreeMap<&'static str, &'a str>,
-}
-
-impl<'a> Target<'a> {
-    pub(crate) fn find(path: &'a str) -> Option<Self> {
-        let find = |page: &'static Page| {
-            let parameters = parameters(page.path, path)?;
-            Some(Self { page, path, parameters })
-        };
-        PAGES.iter().find_map(find)
-    }
-
-    pub(crate) fn template(&self) -> &'static str {
-        self.page.template
-    }
-
-    /// Sends the API requests of the page, and returns the context of its template.
-    ///
-    /// # Errors
-    /// The first request has failed.
-    pub(crate) async fn read(&self, query: &str, api: Api<'_>) -> Result<Value, Problem> {
-        let here =
-            if query.is_empty() { self.path.into() } else { format!("{}?{query}", self.path) };
-        let query: BTreeMap<_, _> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        let requests = self.page.reads.iter().map(|read| {
-            let request = Request::get(self.api_path(read, &query)).body(Bytes::new());
-            api(request.expect("the path is valid, because the path of the page is"))
-        });
-        let mut data = BTreeMap::new();
-        for (index, (read, response)) in
-            self.page.reads.iter().zip(join_all(requests).await).enumerate()
-        {
-            if read.name == "queues"
-                && let Ok(list) = ferry_api::read_response::<QueueList>(response.body())
-            {
-                data.insert("ranked_queues", Value::from(Serde(troubles::ranked(list.queues))));
-            }
-            match response::json(response) {
-                Ok(json) => data.insert(read.name, json.body),
-                Err(problem) if index == 0 => return Err(problem),
-                Err(_) => None,
-            };
-        }
-        Ok(context! {
-            path => self.path,
-            here => here,
-            query => Value::from(Serde(&query)),
-            ..Value::from(data)
-        })
-    }
-
-    fn api_path(&self, read: &Read, query: &BTreeMap<String, String>) -> String {
-        let mut path = read.path.to_owned();
-        for (name, value) in &self.parameters {
-            path = path.replace(&format!("{{{name}}}"), value);
-        }
-        for name in read.query {
-            if let Some(value) = query.get(*name).filter(|value| !value.is_empty()) {
-                path.push_str(&format!("&{name}={}", encode(value)));
-            }
-        }
-        path
-    }
-}
-
-/// Returns the values of the parameters if `path` matches `pattern`.
-fn parameters<'a>(pattern: &'static str, path: &'a str) -> Option<BTreeMap<&'static str, &'a str>> {
-    let (mut left, mut right) = (pattern.split('/'), path.split('/'));
-    let mut parameters = BTreeMap::new();
-    loop {
-        match (left.next(), right.next()) {
-            (None, None) => return Some(parameters),
-            (Some(expected), Some(segment)) => {
-                let name = expected.strip_prefix('{').and_then(|name| name.strip_suffix('}'));
-                match name {
-                    Some(name) if is_value(segment) => _ = parameters.insert(name, segment),
-                    _ if expected == segment => {}
-                    _ => return None,
-                }
-            }
-            _ => return None,
-        }
-    }
-}
-
-/// Returns true if a part of a path can also be used in a query, which allows fewer characters.
-fn is_value(segment: &str) -> bool {
-    !segment.is_empty() && Uri::try_from(format!("/?{segment}")).is_ok()
-}
 
 /// Waits until this node has applied a change, so that the next page shows it.
 pub(crate) async fn wait_for_change(index: &str, api: Api<'_>) {
     let path = format!("/v1/queues?limit=1&consistency=stale&min_index={index}");
-    if let Ok(request) = Request::get(path).body(Bytes::new()) {
+    if let Ok(request) = response::get(&path) {
         api(request).await;
     }
 }

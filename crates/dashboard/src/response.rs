@@ -3,11 +3,13 @@
 use bytes::Bytes;
 use ferry_types::limits::URI_BYTES_MAX;
 use http::header::{COOKIE, HeaderMap, HeaderValue, LOCATION, SET_COOKIE};
-use http::{Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use minijinja::Value;
 use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
 
 use crate::format::encode;
+use crate::json;
 
 /// Cookie with the session of a user. The server sets it.
 pub const SESSION_COOKIE: &str = "ferry_session";
@@ -21,11 +23,13 @@ const NOTICE_LENGTH_MAX: usize = 300;
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,
     pub(crate) detail: String,
+    /// The field of the request that has caused the problem.
+    pub(crate) field: Option<String>,
 }
 
 impl Problem {
     pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
-        Self { status, detail: detail.into() }
+        Self { status, detail: detail.into(), field: None }
     }
 }
 
@@ -48,18 +52,43 @@ impl Json {
 ///
 /// # Errors
 /// The API has rejected the request.
-pub(crate) fn json(response: Response<Bytes>) -> Result<Json, Problem> {
-    let body = match response.body().is_empty() {
-        true => Value::default(),
-        false => serde_json::from_slice(response.body()).unwrap_or_default(),
+pub(crate) fn json(response: &Response<Bytes>) -> Result<Json, Problem> {
+    let body = match body(response)? {
+        [] => Value::default(),
+        text => json::parse(text).map_err(unreadable)?,
     };
+    let index = response.headers().get(ferry_api::headers::FERRY_INDEX);
+    let index = index.and_then(|index| index.to_str().ok()).unwrap_or_default().to_owned();
+    Ok(Json { body, index })
+}
+
+/// Parses an API response of this node into its type.
+///
+/// # Errors
+/// The API has rejected the request.
+pub(crate) fn document<T: DeserializeOwned>(response: &Response<Bytes>) -> Result<T, Problem> {
+    serde_json::from_slice(body(response)?).map_err(unreadable)
+}
+
+fn body(response: &Response<Bytes>) -> Result<&[u8], Problem> {
     if response.status().is_success() {
-        let index = response.headers().get(ferry_api::headers::FERRY_INDEX);
-        let index = index.and_then(|index| index.to_str().ok()).unwrap_or_default().to_owned();
-        return Ok(Json { body, index });
+        return Ok(response.body());
     }
-    let detail = body.get_attr("detail").unwrap_or_default();
-    Err(Problem::new(response.status(), detail.as_str().unwrap_or("The request failed.")))
+    let problem = json::parse(response.body()).unwrap_or_default();
+    let text = |name| problem.get_attr(name).ok()?.as_str().map(str::to_owned);
+    let detail = text("detail").unwrap_or_else(|| "The request failed.".into());
+    Err(Problem { status: response.status(), detail, field: text("field") })
+}
+
+fn unreadable(error: serde_json::Error) -> Problem {
+    let detail = format!("A response of the API cannot be read: {error}.");
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
+}
+
+/// Returns a request that reads from the API. All parts of `path` must be encoded.
+pub(crate) fn get(path: &str) -> Result<Request<Bytes>, Problem> {
+    let request = Request::get(path).body(Bytes::new());
+    request.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, "The address is too long."))
 }
 
 /// Returns `path` if it belongs to this node, and otherwise the path of the overview. Browsers

@@ -7,16 +7,21 @@ use bytes::Bytes;
 use ferry_api::{escape_json, escape_lines};
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, REFERRER_POLICY,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Response, StatusCode};
+use minijinja::syntax::SyntaxConfig;
 use minijinja::{Environment, UndefinedBehavior, Value, path_loader};
 
-use crate::{charts, format, graph};
+use crate::search::terms;
+use crate::{attempts, charts, format, graph, json};
 
 /// Pages load nothing from elsewhere, run no inline scripts and are not shown in frames.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; form-action 'self'; base-uri 'none'; \
                       frame-ancestors 'none'";
+
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
 macro_rules! embedded {
     ($($name:literal)*) => {
@@ -25,10 +30,11 @@ macro_rules! embedded {
 }
 
 const EMBEDDED: &[(&str, &str)] = &embedded! {
-    "chart.svg" "cluster.html" "confirm.html" "failures.html" "limits.html" "login.html"
-    "overview.html" "parts/base.html" "parts/failures.html" "parts/macros.html" "problem.html" "queue.html" "queues.html"
-    "reload.html" "schedules.html" "start.html" "task.html" "tasks.html" "worker.html" "workers.html"
-    "workflow.html" "workflows.html"
+    "chart.svg" "cluster.html" "confirm.html" "curl.txt" "failures.html" "limit.html" "limits.html"
+    "login.html" "overview.html" "parts/base.html" "parts/forms.html" "parts/macros.html"
+    "parts/settings.html" "parts/tables.html" "problem.html" "queue.html" "queues.html" "reload.html"
+    "schedule.html" "schedules.html" "start.html" "task.html" "tasks.html" "terms.txt" "worker.html"
+    "workers.html" "workflow.html" "workflows.html"
 };
 
 /// The templates, with their filters and functions.
@@ -38,6 +44,8 @@ impl Templates {
     pub(crate) fn new(directory: Option<&Path>) -> Self {
         let mut environment = Environment::new();
         environment.set_undefined_behavior(UndefinedBehavior::Chainable);
+        let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
+        environment.set_syntax(syntax.expect("the delimiters are the default ones"));
         match directory {
             Some(directory) => environment.set_loader(path_loader(directory)),
             None => {
@@ -58,38 +66,43 @@ impl Templates {
         environment.add_filter("exact_duration", format::exact_duration);
         environment.add_filter("exact_rate", format::exact_rate);
         environment.add_filter("exact_size", format::exact_size);
-        environment.add_filter("json", |value: &Value| json_text(&format::json(value)));
-        environment.add_filter("pretty", |value: &Value| json_text(&format::pretty(value)));
+        environment.add_filter("json_indented", json::indented);
+        environment.add_filter("json_start", json::start);
+        environment.add_filter("json_stored", |json: &str| escape_json(json).into_owned());
         environment.add_filter("quote", format::quote);
         environment.add_filter("relative", format::relative);
         environment.add_filter("since", format::since);
+        environment.add_filter("term", terms::term);
+        environment.add_filter("until", format::until);
+        environment.add_function("attempts", attempts::attempts);
         environment.add_function("chart", charts::chart);
         environment.add_function("graph", graph::graph);
         environment.add_function("spark", charts::spark);
         Self(environment)
     }
 
+    /// Returns a page, or the status 500 if its template fails.
     pub(crate) fn page(&self, status: StatusCode, name: &str, context: Value) -> Response<Bytes> {
         let text = self.0.get_template(name).and_then(|template| template.render(context));
-        let text = text.unwrap_or_else(|error| format!("The page cannot be shown: {error:#}"));
-        let mut response = Response::new(with_escaped_text(text).into());
-        *response.status_mut() = status;
-        let media_type = match name.ends_with(".svg") {
-            true => "image/svg+xml",
-            false => "text/html; charset=utf-8",
+        let (status, media_type, text) = match text {
+            Ok(text) if name.ends_with(".txt") => (status, PLAIN_TEXT, text),
+            Ok(text) if name.ends_with(".svg") => (status, "image/svg+xml", text),
+            Ok(text) => (status, "text/html; charset=utf-8", with_escaped_text(text)),
+            Err(error) => {
+                let text = format!("The page cannot be shown: {error}");
+                (StatusCode::INTERNAL_SERVER_ERROR, PLAIN_TEXT, text)
+            }
         };
+        let mut response = Response::new(text.into());
+        *response.status_mut() = status;
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
         headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+        headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(REFERRER_POLICY, HeaderValue::from_static("same-origin"));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response
     }
-}
-
-/// Escapes control characters in the way of JSON, so that a form sends the same value back.
-fn json_text(json: &str) -> String {
-    escape_json(json).into_owned()
 }
 
 /// Escapes control characters between the tags of a page. Attributes keep them, because forms send
@@ -103,4 +116,19 @@ fn with_escaped_text(page: String) -> String {
         [escape_lines(text), Cow::Borrowed(tag)]
     });
     parts.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use minijinja::context;
+
+    use super::*;
+
+    #[test]
+    fn a_template_that_fails_gives_status_500() {
+        let page =
+            Templates::new(None).page(StatusCode::OK, "chart.svg", context! { history => 1 });
+        assert_eq!(page.status(), StatusCode::INTERNAL_SERVER_ERROR);
+        assert_eq!(page.headers()[CONTENT_TYPE], PLAIN_TEXT);
+    }
 }

@@ -61,16 +61,19 @@ impl Body {
     }
 
     pub(super) fn is_true(&self, name: &str) -> bool {
-        matches!(self.0.get(name), Some(Field::Json(value)) if value.get() == "true")
+        self.is(name, "true")
     }
 
-    /// Returns no bytes if there are no fields.
+    fn is(&self, name: &str, json: &str) -> bool {
+        matches!(self.0.get(name), Some(Field::Json(value)) if value.get() == json)
+    }
+
     pub(super) fn to_bytes(&self) -> Bytes {
-        if self.0.is_empty() { Bytes::new() } else { json(self).get().to_owned().into() }
+        json(self).get().to_owned().into()
     }
 
     /// Returns `None` if the value is not an object.
-    fn parse(value: &RawValue) -> Option<Self> {
+    pub(super) fn parse(value: &RawValue) -> Option<Self> {
         let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(value.get()).ok()?;
         Some(Self(fields.into_iter().map(|(name, value)| (name, Field::Json(value))).collect()))
     }
@@ -81,6 +84,9 @@ impl Body {
             self.0.insert(name.to_owned(), Field::Json(value));
             return;
         };
+        if value.get() == "null" && self.is(outer, "null") {
+            return;
+        }
         let mut nested = match self.0.remove(outer) {
             Some(Field::Object(nested)) => nested,
             Some(Field::Json(text)) => Self::parse(&text).unwrap_or_default(),
@@ -96,7 +102,7 @@ fn value(name: &str, kind: &str, text: &str) -> Result<Box<RawValue>, Problem> {
     Ok(match kind {
         _ if text.is_empty() => RawValue::NULL.to_owned(),
         "json" => serde_json::from_str(text)
-            .map_err(|error| invalid(format!("{name} is not valid JSON: {error}.")))?,
+            .map_err(|error| invalid(format!("`{name}` is not valid JSON: {error}.")))?,
         "number" => {
             let number = text.parse::<Number>();
             json(&number.map_err(|_| invalid(format!("`{name}` must be a number, not {text}.")))?)

@@ -26,12 +26,27 @@ pub(super) fn with_labels(detail: &str, fields: &[(String, String)]) -> String {
     format!("“{label}” {rest}")
 }
 
+/// Returns the name with which a message begins.
+pub(super) fn first_name(detail: &str) -> Option<&str> {
+    Some(detail.strip_prefix('`')?.split_once('`')?.0)
+}
+
+/// Returns the name, with its type, of the labelled field that sets a field of the request.
+pub(super) fn form_field<'a>(name: &str, fields: &'a [(String, String)]) -> Option<&'a str> {
+    labelled(name, fields).map(|(field, _)| field)
+}
+
 /// Returns the label and the type of a field.
 fn find<'a>(name: &str, fields: &'a [(String, String)]) -> Option<(&'a str, &'a str)> {
+    let (field, label) = labelled(name, fields)?;
+    Some((label, field.split_once(':').map_or("", |(_, kind)| kind.trim_end_matches('?'))))
+}
+
+fn labelled<'a>(name: &str, fields: &'a [(String, String)]) -> Option<(&'a str, &'a str)> {
     let name = name.strip_suffix(".per_second").unwrap_or(name);
     fields.iter().find_map(|(field, label)| {
-        let (field, kind) = field.strip_prefix(PREFIX)?.split_once(':')?;
-        (field == name).then(|| (label.as_str(), kind.trim_end_matches('?')))
+        let field = field.strip_prefix(PREFIX)?;
+        (field.split(':').next() == Some(name)).then_some((field, label.as_str()))
     })
 }
 

@@ -136,9 +136,8 @@ async fn check_dashboard(client: &Client) {
         assert!(!text.contains(is_control), "{path}: {text:?}");
         if path == "/tasks/t3" {
             assert!(text.contains(r"\u{202e}") && text.contains(HARMLESS), "{text}");
-            // The forms send the original type and payload back.
-            assert!(page.text.contains(&format!("name=\"type\" value=\"{HOSTILE}\"")));
             let form = page.text.split_once("<textarea").expect("the payload can be changed").1;
+            let form = form.split("</textarea>").next().unwrap_or_default();
             assert!(form.contains(r"\u202e") && !form.contains(r"\u{"), "{form}");
         }
     }

@@ -58,7 +58,7 @@ async fn the_page_of_a_workflow_with_the_most_dependencies_is_shown() {
     let id = workflow["id"].as_str().expect("a workflow has an id");
     let page = client.get(&format!("/workflows/{id}")).await;
     // The 200 steps of the page form a chain.
-    assert!(page.status == 200 && page.text.contains("viewBox='0 0 40000 44'"));
+    assert!(page.status == 200 && page.text.contains("width=40000 height=56"));
 }
 
 /// The template is a pipe, so the page is not finished until the test allows it.

@@ -1,20 +1,41 @@
-//! Finds the queues that need attention, with the reasons.
+//! Sums up all queues, and finds those that need attention.
 
-use ferry_api::{QueueDocument, WaitReason};
+use std::cmp::Reverse;
+
+use ferry_api::{QueueDocument, QueueList, QueueRates, StateCounts, WaitReason};
 use serde::Serialize;
 
-use crate::format;
+use crate::response::{self, Problem};
+use crate::{Api, format};
 
+/// Maximum number of queues in a table.
+const LISTED_MAX: usize = 200;
+const BUSIEST_MAX: usize = 8;
 /// Time for which a ready task may wait before its queue counts as slow.
 const WAIT_MAX_MS: u64 = 60_000;
 /// Time for which a task may wait if none of the queue can be leased.
 const BLOCKED_MAX_MS: u64 = 5_000;
 
-/// A queue with the reason why it needs attention.
+/// All queues that the user may read.
 #[derive(Serialize)]
-pub(crate) struct RankedQueue {
-    #[serde(flatten)]
-    document: QueueDocument,
+pub(crate) struct Summary {
+    total: usize,
+    names: Vec<String>,
+    /// The number of queues that need attention.
+    troubled: usize,
+    /// The queues with the worst trouble.
+    ranked: Vec<RankedQueue>,
+    /// The queues with the highest throughput, then those with the most unfinished tasks.
+    busiest: Vec<RankedQueue>,
+}
+
+/// A queue with the reason why it needs attention.
+#[derive(Clone, Serialize)]
+struct RankedQueue {
+    queue: String,
+    paused: bool,
+    counts: StateCounts,
+    rates: QueueRates,
     /// `bad`, `warning` or `ok`.
     level: &'static str,
     /// Sentences about what is wrong.
@@ -22,7 +43,7 @@ pub(crate) struct RankedQueue {
 }
 
 /// Something that needs attention.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 struct Trouble {
     #[serde(skip)]
     weight: u64,
@@ -32,23 +53,69 @@ struct Trouble {
     state: Option<&'static str>,
 }
 
+/// Reads all pages of a list of queues.
+///
+/// # Errors
+/// The API has rejected a request.
+pub(crate) async fn read(path: &str, api: Api<'_>) -> Result<Vec<QueueDocument>, Problem> {
+    let (mut queues, mut page) = (Vec::new(), path.to_owned());
+    loop {
+        let list: QueueList = response::document(&api(response::get(&page)?).await)?;
+        queues.extend(list.queues);
+        let Some(token) = list.next_page_token else { return Ok(queues) };
+        page = format!("{path}&page_token={token}");
+    }
+}
+
+/// Sums up the queues whose names contain a text.
+pub(crate) fn summary(mut queues: Vec<QueueDocument>, text: &str) -> Summary {
+    queues.retain(|queue| queue.queue.as_str().contains(text));
+    let mut ranked = ranked(&queues);
+    let troubled = ranked.iter().filter(|queue| !queue.troubles.is_empty()).count();
+    let rate = |queue: &RankedQueue| queue.rates.enqueue_per_second + queue.rates.ack_per_second;
+    let mut busiest: Vec<_> = ranked.iter().collect();
+    busiest.sort_by(|one, other| {
+        let by_tasks = other.counts.unfinished().cmp(&one.counts.unfinished());
+        rate(other).total_cmp(&rate(one)).then(by_tasks)
+    });
+    let busiest = busiest.into_iter().take(BUSIEST_MAX).cloned().collect();
+    ranked.truncate(LISTED_MAX);
+    let names = queues.iter().map(|queue| queue.queue.to_string()).collect();
+    Summary { total: queues.len(), names, troubled, ranked, busiest }
+}
+
+/// Returns the number of tasks in each state.
+pub(crate) fn sum(queues: &[QueueDocument]) -> StateCounts {
+    let sum = |count: fn(&StateCounts) -> u64| queues.iter().map(|it| count(&it.counts)).sum();
+    StateCounts {
+        scheduled: sum(|counts| counts.scheduled),
+        blocked: sum(|counts| counts.blocked),
+        ready: sum(|counts| counts.ready),
+        leased: sum(|counts| counts.leased),
+        retrying: sum(|counts| counts.retrying),
+        succeeded: sum(|counts| counts.succeeded),
+        dead: sum(|counts| counts.dead),
+        cancelled: sum(|counts| counts.cancelled),
+        expired: sum(|counts| counts.expired),
+    }
+}
+
 /// Returns the queues, the ones with the worst trouble first.
-pub(crate) fn ranked(queues: Vec<QueueDocument>) -> Vec<RankedQueue> {
-    let mut ranked: Vec<_> = queues
-        .into_iter()
-        .map(|document| {
-            let troubles = troubles(&document);
-            let weight = troubles.iter().map(|trouble| trouble.weight).sum::<u64>();
-            let level = match weight {
-                0 => "ok",
-                1..BAD => "warning",
-                _ => "bad",
-            };
-            (weight, RankedQueue { document, level, troubles })
-        })
-        .collect();
-    let busy = |queue: &RankedQueue| queue.document.counts.unfinished();
-    ranked.sort_by_key(|(weight, queue)| std::cmp::Reverse((*weight, busy(queue))));
+fn ranked(queues: &[QueueDocument]) -> Vec<RankedQueue> {
+    let rank = |document: &QueueDocument| {
+        let troubles = troubles(document);
+        let weight = troubles.iter().map(|trouble| trouble.weight).sum::<u64>();
+        let level = match weight {
+            0 => "ok",
+            1..BAD => "warning",
+            _ => "bad",
+        };
+        let QueueDocument { paused, counts, .. } = *document;
+        let (queue, rates) = (document.queue.to_string(), document.rates.unwrap_or_default());
+        (weight, RankedQueue { queue, paused, counts, rates, level, troubles })
+    };
+    let mut ranked: Vec<_> = queues.iter().map(rank).collect();
+    ranked.sort_by_key(|(weight, queue)| Reverse((*weight, queue.counts.unfinished())));
     ranked.into_iter().map(|(_, queue)| queue).collect()
 }
 
@@ -116,9 +183,9 @@ mod tests {
             "waits_for": {"reason": "lock", "message": "The lock disk is held by task t5."}}"#;
         let dead = r#"{"queue": "dead", "counts": {"dead": 1}}"#;
         let fine = r#"{"queue": "fine", "counts": {"ready": 5}, "oldest_ready_age_ms": 20}"#;
-        let ranked = ranked([fine, dead, stuck].map(queue).into());
+        let ranked = ranked(&[fine, dead, stuck].map(queue));
         let levels: Vec<_> =
-            ranked.iter().map(|queue| (queue.document.queue.as_str(), queue.level)).collect();
+            ranked.iter().map(|queue| (queue.queue.as_str(), queue.level)).collect();
         assert_eq!(levels, [("stuck", "bad"), ("dead", "warning"), ("fine", "ok")]);
         let text = "1,200 tasks wait, the oldest for 10 min. The lock disk is held by task t5.";
         assert_eq!(ranked[0].troubles[0].text, text);
