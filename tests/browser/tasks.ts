@@ -33,7 +33,8 @@ assert.equal(await page.locator("tbody tr").first().getAttribute("id"), tasks.at
 await search("queue:shop");
 assert.deepEqual(await Promise.all(["all", "ready", "dead"].map((name) => tab(name).locator("b").innerText())), ["63", "2", "61"]);
 await tab("dead").click();
-assert.match(await row(tasks[60].id).innerText(), /charge.*\{"order":60\}.*TimeoutError: bank timeout.*dead.*\d ms/s);
+await page.waitForURL("**state=dead");
+assert.match(await row(tasks[60].id).innerText(), /charge.*\{"order":60\}.*TimeoutError: bank timeout.*dead\s+1\s+[\d.]+ m?s/s);
 
 // The field suggests terms, and explains mistakes.
 await page.getByLabel("Search tasks").fill("queue:shop type:ch");
