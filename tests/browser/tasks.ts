@@ -14,7 +14,7 @@ async function failNext(queue: string, error: string, max = 1): Promise<void> {
 }
 
 async function search(text: string): Promise<void> {
-  await page.getByLabel("Search tasks").fill(text);
+  await page.locator("#search").fill(text);
   await page.keyboard.press("Enter");
   await page.waitForURL((url) => url.searchParams.get("text") === text);
 }
@@ -37,12 +37,15 @@ await page.waitForURL("**state=dead");
 assert.match(await row(tasks[60].id).innerText(), /charge.*\{"order":60\}.*TimeoutError: bank timeout.*dead\s+1\s+[\d.]+ m?s/s);
 
 // The field suggests terms, and explains mistakes.
-await page.getByLabel("Search tasks").fill("queue:shop type:ch");
+await page.locator("#search").fill("queue:shop type:ch");
 await page.locator('#terms option[value="queue:shop type:charge"]').waitFor({ state: "attached" });
 await search("older:soon");
 assert.match(await page.locator("#mistake").innerText(), /^“older:” must/);
 await search("queue:nowhere");
 assert.match(await page.locator("#mistake").innerText(), /nowhere/);
+
+await search("type:charge error:timeout");
+assert.deepEqual(await Promise.all(["all", "ready", "dead"].map((name) => tab(name).locator("b").innerText())), ["60", "0", "60"]);
 
 // All tasks that match are changed, also those of the next page, and no others.
 await search("queue:shop type:charge label:tenant=acme error:timeout newer:1h");
@@ -62,7 +65,45 @@ const attempts = await page.locator("#attempts tr", { hasText: "till-1" }).allIn
 assert.equal(attempts.length, 2);
 for (const attempt of attempts) assert.match(attempt, /failed\s+TimeoutError: bank timeout\s+till-1\s+[\d.]+ m?s/);
 
-// The field of the menu finds types and errors too.
+// Two more clicks retry all dead tasks with that error, and no others.
+await failNext("shop", TRACEBACK.replace("line 3", "line 9"), 4);
+await page.reload();
+await press("Retry 5 dead");
+await press("Retry 5 tasks");
+await confirmed("Changed tasks: 5");
+assert.equal((await api("GET", "/v1/queues/shop")).counts.dead, 1);
+
+// A group of failures leads to its tasks, and deletes the dead ones.
+await failNext("shop", TRACEBACK, 2);
+await open("/failures");
+await row("bank timeout").getByRole("link", { name: "67" }).click();
+await tab("dead 2").waitFor();
+await open("/failures");
+await press("Delete", { within: row("bank timeout") });
+await press("Delete 2 tasks");
+await confirmed("Changed tasks: 2");
+await press("Retry", { within: row("card declined") });
+await press("Retry 1 task");
+await confirmed("Changed tasks: 1");
+assert.equal((await api("GET", "/v1/queues/shop")).counts.ready, 61);
+
+// A schedule says when it fires, and how its runs have ended. A worker that waits for them is idle.
+await api("PUT", "/v1/queues/shop-clock", { max_attempts: 1 });
+const poll = api("POST", "/v1/queues/shop-clock/dequeue", { worker: "clock-1", wait_ms: 60_000 });
+await open("/workers");
+for (let tries = 0; !(await row("clock-1").count()) && tries < 100; tries++) await page.reload();
+assert.match(await row("clock-1").innerText(), /idle.*shop-clock/s);
+await api("PUT", "/v1/schedules/clock", { cron: "*/2 * * * * *", queue: "shop-clock", task: { type: "tick", payload: 1 } });
+const [run] = (await poll).tasks;
+await api("POST", `/v1/leases/${run.lease.id}/nack`, { error: "stopped" });
+await open("/schedules");
+assert.match(await row("clock").innerText(), /tick in shop-clock\s+Every 2 seconds/);
+assert.equal(await row("clock").locator(".runs .dead").count(), 1);
+await open("/schedules/clock");
+assert.match(await row(run.id).innerText(), /dead/);
+await api("DELETE", "/v1/schedules/clock");
+
+// The search field also finds types and errors without a term.
 for (const [text, query] of [["charge", "type=charge"], ["declined", "error=declined"]]) {
   await page.locator("#search").fill(text);
   await page.keyboard.press("Enter");
@@ -89,5 +130,5 @@ assert(left && right && scale && left.y === right.y && scale.x + scale.width <= 
 await page.locator(".plot").first().hover();
 await page.locator(".chart time", { hasText: /\d\d:\d\d/ }).waitFor();
 
-for (const queue of ["shop", "shop-steps"]) await api("DELETE", `/v1/queues/${queue}?force=true`);
+for (const queue of ["shop", "shop-steps", "shop-clock"]) await api("DELETE", `/v1/queues/${queue}?force=true`);
 await browser.close();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ferry_types::limits::{
     CRON_BYTES_MAX, DELAY_MAX, SCHEDULE_EVERY_MIN, SCHEDULE_JITTER_MAX, SCHEDULE_PAYLOAD_BYTES_MAX,
+    SCHEDULE_RUNS_MAX,
 };
 use ferry_types::{QueueName, ScheduleName, TaskId, Timestamp};
 use schemars::JsonSchema;
@@ -12,7 +13,7 @@ use serde_with::skip_serializing_none;
 
 use crate::json::{self, OptionalRfc3339, Rfc3339};
 use crate::problem::invalid_field::millis;
-use crate::{CheckedTask, Due, InvalidField, NewTask, Payload};
+use crate::{CheckedTask, Due, InvalidField, NewTask, Payload, TaskState};
 
 const DEFAULT_TIMEZONE: &str = "UTC";
 
@@ -216,6 +217,11 @@ pub struct ScheduleDocument {
     pub last_task: Option<TaskId>,
     /// The latest firing that was skipped.
     pub last_skip: Option<SkippedFiring>,
+    /// `cron` in English words. Only requests with `details=true` return it.
+    pub description: Option<String>,
+    /// Up to 10 firings that enqueued a task, latest first. Only requests with `details=true` return
+    /// them.
+    pub runs: Option<Vec<ScheduleRun>>,
 }
 
 impl ScheduleDocument {
@@ -232,6 +238,30 @@ impl ScheduleDocument {
             jitter_ms: self.jitter_ms,
             paused: self.paused,
         }
+    }
+}
+
+const _: () = assert!(SCHEDULE_RUNS_MAX == 10, "update the description of `runs`");
+
+/// A firing that enqueued a task.
+#[skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ScheduleRun {
+    /// The scheduled time.
+    #[serde(with = "Rfc3339")]
+    pub at: Timestamp,
+    /// The task. It may have been removed since.
+    pub task: TaskId,
+    /// The state of the task, which outlasts its retention; left out if it was deleted before it
+    /// ended.
+    pub state: Option<TaskState>,
+}
+
+impl ScheduleRun {
+    /// Creates a run.
+    pub const fn new(at: Timestamp, task: TaskId, state: Option<TaskState>) -> Self {
+        Self { at, task, state }
     }
 }
 

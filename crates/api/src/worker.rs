@@ -71,8 +71,8 @@ impl Default for WorkerSettings {
     }
 }
 
-/// A worker with its session and load. If it is not registered, only `worker`, `draining`, `load`,
-/// `oldest_lease_at` and `leases` have a meaning.
+/// A worker with its session and load. If it is not registered, only `worker`, `queues`, `draining`,
+/// `load`, `oldest_lease_at` and `leases` have a meaning.
 #[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkerDocument {
@@ -83,7 +83,8 @@ pub struct WorkerDocument {
     pub registered: bool,
     /// The number of the session. Later sessions have larger numbers, across all workers.
     pub session: u64,
-    /// The queues from which tasks are assigned to the worker.
+    /// The queues from which tasks are assigned to the worker; if it is not registered, those of its
+    /// latest long poll.
     pub queues: Vec<QueueName>,
     /// The maximum number of tasks that the worker can lease at a time.
     pub slots: u32,

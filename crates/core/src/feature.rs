@@ -54,6 +54,10 @@ pub enum Feature {
     ExactRates,
     /// The small replies of an entry to keys that differ only in their numbers share a row.
     NumberedKeys,
+    /// A change of many tasks can select a group of failures.
+    FailureFilter,
+    /// A schedule keeps its latest runs, with the states in which their tasks were removed.
+    ScheduleRuns,
 }
 
 impl Feature {
@@ -76,6 +80,8 @@ impl Feature {
             | Self::ExactRates
             | Self::NumberedKeys
             | Self::FailureDetails
+            | Self::FailureFilter
+            | Self::ScheduleRuns
             | Self::WorkflowOptions => 2,
         }
     }
@@ -101,6 +107,8 @@ impl fmt::Display for Feature {
             Self::NumberedKeys => "storing several responses in one row",
             Self::BackupTime => "recording the time of a backup",
             Self::FailureDetails => "status codes and examples in the table of failures",
+            Self::FailureFilter => "changing the tasks of a group of failures",
+            Self::ScheduleRuns => "keeping the runs of a schedule",
             Self::WorkflowOptions => "a workflow with options",
         })
     }
@@ -125,6 +133,9 @@ impl Command {
             }
             Self::PutLimit(put) if Rate::has_divisor(put.settings.rate.as_ref()) => {
                 Some(Feature::ExactRates)
+            }
+            Self::ChangeTasks(change) if change.filter.failure.is_some() => {
+                Some(Feature::FailureFilter)
             }
             Self::RecordBackup(_) => Some(Feature::BackupTime),
             Self::SubmitWorkflow(submit) if submit.options.is_some() => {

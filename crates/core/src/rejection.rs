@@ -184,6 +184,22 @@ impl StateCounts {
     pub const fn finished(&self) -> u64 {
         self.succeeded + self.dead + self.cancelled + self.expired
     }
+
+    /// Returns the count of a state that tasks can have.
+    pub const fn of_mut(&mut self, state: StateName) -> Option<&mut u64> {
+        Some(match state {
+            StateName::Unknown => return None,
+            StateName::Scheduled => &mut self.scheduled,
+            StateName::Blocked => &mut self.blocked,
+            StateName::Ready => &mut self.ready,
+            StateName::Leased => &mut self.leased,
+            StateName::Retrying => &mut self.retrying,
+            StateName::Succeeded => &mut self.succeeded,
+            StateName::Dead => &mut self.dead,
+            StateName::Cancelled => &mut self.cancelled,
+            StateName::Expired => &mut self.expired,
+        })
+    }
 }
 
 /// The task exists, but the lease is not its current one.

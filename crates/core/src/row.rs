@@ -19,7 +19,7 @@ pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,
 };
 pub use queue::{KeyTurnRow, LimitRow, OldKeyRules, QueueRow, ReleasedLockRow};
-pub use schedule::{ScheduleRow, Skip, SkipReason};
+pub use schedule::{Run, ScheduleRow, Skip, SkipReason};
 pub use time_offset::TimeOffset;
 
 /// The replicated time, and counters for ids and other numbers. There is one such row.

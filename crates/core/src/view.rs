@@ -6,8 +6,8 @@ pub(crate) mod traffic;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::{
-    LimitName, LogIndex, NodeId, Permission, Priority, QueueName, QueuePattern, ScheduleName,
-    TaskId, TaskRef, Timestamp, WorkerName,
+    FailureId, LimitName, LogIndex, NodeId, Permission, Priority, QueueName, QueuePattern,
+    ScheduleName, TaskId, TaskRef, Timestamp, WorkerName,
 };
 
 use crate::command::{
@@ -40,6 +40,7 @@ impl Direction {
 /// Similar failures of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailureView {
+    pub id: FailureId,
     pub queue: QueueName,
     pub task_type: Option<String>,
     /// First line of the errors. Words with digits, except status codes, are replaced by `#`.

@@ -12,16 +12,16 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use ferry_core::command::{
-    DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, RecordBackup, SubmitWorkflow,
-    TableLimits, TaskIdentity, WorkflowOptions, WorkflowTask,
+    ChangeTasks, DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, RecordBackup,
+    SubmitWorkflow, TableLimits, TaskFilter, TaskIdentity, WorkflowOptions, WorkflowTask,
 };
 use ferry_core::rejection::{Deferred, TableFull};
 use ferry_core::reply::{NumberedReplies, Refused, WorkflowView};
 use ferry_core::row::{
-    CountersRow, FailureRow, OldKeyRules, QueueRow, ReleasedLockRow, StoredReply, TaskRow,
-    TimeOffset, WaitRow, WorkflowRow,
+    CountersRow, FailureRow, OldKeyRules, QueueRow, ReleasedLockRow, Run, ScheduleRow, StoredReply,
+    TaskRow, TimeOffset, WaitRow, WorkflowRow,
 };
-use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal, Rejection, Reply};
+use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal, Rejection, Reply, StateName};
 use prost::Message;
 use samples::{
     api_keys, commands, order, rejections, replies, rows, schedule, tick, workers, workflows,
@@ -116,6 +116,7 @@ fn encodings_have_not_changed() {
     check_workflow_options(&mut golden);
     check_exact_rates(&mut golden);
     check_numbered_keys(&mut golden);
+    check_failure_filter_and_runs(&mut golden);
     golden.finish();
 }
 
@@ -205,6 +206,15 @@ fn check_recovery(golden: &mut Golden) {
     let mut task = rows().task;
     task.options.imported_from = Some(Box::new(TaskIdentity { task: 609, enqueued_at_ms: 610 }));
     golden.check(("row-task-imported", task));
+}
+
+fn check_failure_filter_and_runs(golden: &mut Golden) {
+    let filter = TaskFilter { failure: Some(801), ..TaskFilter::default() };
+    let command = Command::ChangeTasks(Box::new(ChangeTasks { filter, ..ChangeTasks::default() }));
+    let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];
+    golden.check(("command-change-tasks-failure", Entry { proposals, ..tick().1 }));
+    let runs = vec![Run { at_ms: 802, task: 803, state: Some(StateName::Dead.into()) }];
+    golden.check(("row-schedule-runs", ScheduleRow { runs, ..schedule::rows().schedule }));
 }
 
 fn check_workflow_options(golden: &mut Golden) {

@@ -209,6 +209,9 @@ fn assert_same(checked: &CheckedMachine, reference: &Reference, applied: &Applie
     let limits: Vec<_> = limits.map(|limit| (limit.name.to_string(), limit.leased)).collect();
     assert_eq!(limits, reference.limit_usage());
     assert_eq!(machine.schedules(None, usize::MAX), reference.schedule_views());
+    for name in reference.schedule_views().iter().map(|view| view.name.as_str()) {
+        assert_eq!(machine.schedule_runs(name), reference.schedule_runs(name));
+    }
     assert_dependency_outcomes(machine, reference);
     assert_workers(machine, reference);
     assert_api_keys(machine, reference);

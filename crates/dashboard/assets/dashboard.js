@@ -98,7 +98,7 @@ document.addEventListener("keydown", (event) => {
   if (event.key === "?") help.open ? help.close() : help.showModal();
   else if (event.key === "/") {
     event.preventDefault();
-    (document.querySelector("main [type=search]") ?? document.querySelector("#search")).focus();
+    document.querySelector("#search").focus();
   } else if (event.key === "j" || event.key === "k") {
     const links = [...document.querySelectorAll("main tbody tr")].flatMap((row) => row.querySelector("a") ?? []);
     const step = event.key === "j" ? 1 : -1;

@@ -85,7 +85,10 @@ pub(crate) fn chart(
 pub(crate) fn spark(history: Serde<HistoryDocument>, path_of: &str) -> String {
     let series = series(&history.0, path_of);
     let known = series.iter().position(Option::is_some).unwrap_or_default();
-    let points = points(&series[known..], "tasks", history.0.step_ms);
+    let mut points = points(&series[known..], "tasks", history.0.step_ms);
+    if let [only] = points[..] {
+        points.push(only);
+    }
     let highest = points.iter().flatten().copied().fold(0.0, f64::max);
     path(&points, highest.max(1.0))
 }

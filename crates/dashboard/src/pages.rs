@@ -1,6 +1,7 @@
 //! The pages, and the API requests that each of them needs.
 
 mod target;
+mod tasks;
 
 pub(crate) use target::Target;
 
@@ -30,12 +31,16 @@ struct Read {
 enum Kind {
     /// The response.
     Response,
+    /// The response of the leader if it answers soon, and otherwise that of this node.
+    Leader,
     /// A summary of all pages of the list of queues.
     Queues,
     /// The tasks that match the search terms of the page.
     Search,
     /// The queue and the body of a request that copies the task.
     Copy,
+    /// The list of tasks that have failed like the task, with their counts.
+    Similar,
 }
 
 const fn read(name: &'static str, path: &'static str) -> Read {
@@ -48,7 +53,8 @@ const CLUSTER: Read = read("cluster", "/v1/cluster");
 const HISTORY: Read = Read { query: &["step"], ..read("history", "/v1/history") };
 const QUEUE_HISTORY: Read =
     Read { query: &["step"], ..read("history", "/v1/queues/{queue}/history") };
-const WORKERS: Read = read("workers", "/v1/workers?limit=1000&consistency=stale");
+/// Only the leader knows the idle workers that are not registered.
+const WORKERS: Read = Read { kind: Kind::Leader, ..read("workers", "/v1/workers?limit=1000") };
 const FAILURES: Read = read("failures", "/v1/failures?limit=200&consistency=stale");
 const TASK: Read = read("task", "/v1/tasks/{task}?consistency=stale");
 
@@ -62,7 +68,7 @@ const PAGES: &[Page] = &[
             QUEUES,
             read("failures", "/v1/failures?limit=5&consistency=stale"),
             HISTORY,
-            WORKERS,
+            read("workers", "/v1/workers?limit=1000&consistency=stale"),
         ],
     },
     Page { path: "/queues", template: "queues.html", reads: &[QUEUES] },
@@ -90,7 +96,11 @@ const PAGES: &[Page] = &[
     Page {
         path: "/tasks/{task}",
         template: "task.html",
-        reads: &[TASK, read("history", "/v1/tasks/{task}/history?consistency=stale")],
+        reads: &[
+            TASK,
+            read("history", "/v1/tasks/{task}/history?consistency=stale"),
+            Read { name: "similar", kind: Kind::Similar, ..TASK },
+        ],
     },
     Page {
         path: "/tasks/{task}/curl.txt",
@@ -116,20 +126,20 @@ const PAGES: &[Page] = &[
     Page {
         path: "/workers/{worker}",
         template: "worker.html",
-        reads: &[read("worker", "/v1/workers/{worker}?consistency=stale")],
+        reads: &[Read { kind: Kind::Leader, ..read("worker", "/v1/workers/{worker}") }],
     },
     Page {
         path: "/schedules",
         template: "schedules.html",
         reads: &[Read {
             query: &["page_token"],
-            ..read("schedules", "/v1/schedules?limit=100&consistency=stale")
+            ..read("schedules", "/v1/schedules?limit=100&details=true&consistency=stale")
         }],
     },
     Page {
         path: "/schedules/{schedule}",
         template: "schedule.html",
-        reads: &[read("schedule", "/v1/schedules/{schedule}?consistency=stale")],
+        reads: &[read("schedule", "/v1/schedules/{schedule}?details=true&consistency=stale")],
     },
     Page {
         path: "/workflows",

@@ -23,6 +23,19 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
+/// The states of tasks, in the order in which pages list them.
+const STATES: [&str; 9] = [
+    "ready",
+    "leased",
+    "retrying",
+    "scheduled",
+    "blocked",
+    "dead",
+    "succeeded",
+    "cancelled",
+    "expired",
+];
+
 macro_rules! embedded {
     ($($name:literal)*) => {
         [$(($name, include_str!(concat!("../templates/", $name)))),*]
@@ -55,6 +68,7 @@ impl Templates {
             }
         }
         environment.add_global("version", env!("CARGO_PKG_VERSION"));
+        environment.add_global("states", Value::from(STATES.to_vec()));
         environment.add_filter("age", format::age);
         environment.add_filter("bytes", format::bytes);
         environment.add_filter("count", format::count);

@@ -126,7 +126,8 @@ impl Site {
         client: Option<Client>,
     ) -> BoxFuture<'static, hyper::Response<Bytes>> {
         let mut request = request.map(Body::from);
-        request.headers_mut().insert(FERRY_TIMEOUT_MS, (TIMEOUT.as_millis() as u64).into());
+        let timeout = request.headers_mut().entry(FERRY_TIMEOUT_MS);
+        timeout.or_insert((TIMEOUT.as_millis() as u64).into());
         if let Some(authorization) = authorization {
             request.headers_mut().insert(AUTHORIZATION, authorization);
         }

@@ -22,5 +22,5 @@ pub use names::{
     WorkerName,
 };
 pub use permission::{Permission, QueuePattern};
-pub use task::{LeaseId, LeaseToken, Priority, TaskId, WorkflowId};
+pub use task::{FailureId, LeaseId, LeaseToken, Priority, TaskId, WorkflowId};
 pub use timestamp::Timestamp;

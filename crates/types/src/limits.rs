@@ -168,6 +168,8 @@ pub const LINES_PER_DEQUEUE_MAX: usize = 10_000;
 pub const TASKS_PER_LOOK_MAX: usize = 2_000;
 /// Maximum number of schedules in a cluster.
 pub const SCHEDULES_MAX: usize = 10_000;
+/// Number of its latest runs that a schedule keeps.
+pub const SCHEDULE_RUNS_MAX: usize = 10;
 /// Maximum size of the payload in a schedule, in bytes. Every node keeps these payloads in memory.
 pub const SCHEDULE_PAYLOAD_BYTES_MAX: usize = 64 << 10;
 /// Minimum interval of a schedule.
@@ -230,3 +232,5 @@ pub const FRAME_BYTES_MAX: usize = 64 << 20;
 pub const CONNECTIONS_MAX: usize = 30_000;
 /// Maximum number of payloads that one request searches for a text.
 pub const PAYLOADS_SEARCHED_MAX: usize = 10_000;
+/// Maximum number of tasks in one state that a search counts.
+pub const TASKS_COUNTED_MAX: usize = 1_000;

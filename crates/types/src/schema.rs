@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
 use crate::{
-    ApiKeyName, ClusterId, LeaseId, LeaseToken, LimitName, LogIndex, NodeId, QueueName,
+    ApiKeyName, ClusterId, FailureId, LeaseId, LeaseToken, LimitName, LogIndex, NodeId, QueueName,
     QueuePattern, ScheduleName, TaskId, TaskRef, WorkerName, WorkflowId,
 };
 
@@ -79,6 +79,12 @@ text!(
 );
 text!(TaskId, "Id of a task. Treat it as opaque.", "^t(0|[1-9][0-9]{0,19})$", "t42");
 text!(WorkflowId, "Id of a workflow. Treat it as opaque.", "^w(0|[1-9][0-9]{0,19})$", "w42");
+text!(
+    FailureId,
+    "Id of a group of similar failures. Treat it as opaque.",
+    "^f[0-9a-f]{16}$",
+    "f3c9a51e07b2d8846"
+);
 text!(
     LeaseId,
     "Id of a lease. Treat it as opaque.",

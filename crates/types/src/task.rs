@@ -1,4 +1,4 @@
-//! Ids of tasks, leases and workflows, and the priority of a task.
+//! Ids of tasks, leases, workflows and failures, and the priority of a task.
 
 use std::fmt;
 use std::str::FromStr;
@@ -115,6 +115,35 @@ text_id!(WorkflowId, "a workflow id", "the id of a submitted workflow, for examp
 impl fmt::Display for WorkflowId {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "w{}", self.0.get())
+    }
+}
+
+/// Id of a group of failures: a hash of its queue, task type and error. Clients see it as `f`
+/// followed by 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct FailureId(u64);
+
+impl FailureId {
+    /// Creates an id from its hash.
+    pub const fn new(hash: u64) -> Self {
+        Self(hash)
+    }
+
+    /// Returns the hash.
+    pub const fn get(self) -> u64 {
+        self.0
+    }
+}
+
+text_id!(FailureId, "a failure id", "an id from the list of failures", |text| {
+    let id = FailureId(u64::from_str_radix(text.strip_prefix('f')?, 16).ok()?);
+    (id.to_string() == text).then_some(id)
+});
+
+impl fmt::Display for FailureId {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "f{:016x}", self.0)
     }
 }
 

@@ -83,6 +83,7 @@ fn requests() -> Rows {
             "Payloads that are searched for a text per page; the next page continues the search",
             count(PAYLOADS_SEARCHED_MAX),
         ),
+        ("Tasks of one state that a search counts", count(TASKS_COUNTED_MAX)),
         (
             "Time that a request waits for the result of a task; a longer wait is shortened",
             time(RESULT_WAIT_MAX),
@@ -159,6 +160,7 @@ fn workers() -> Rows {
 fn schedules() -> Rows {
     vec![
         ("Schedules in a cluster", count(SCHEDULES_MAX)),
+        ("Latest runs that a schedule keeps", count(SCHEDULE_RUNS_MAX)),
         ("Name of a schedule", characters(ScheduleName::BYTES_MAX)),
         ("Payload of a schedule's task", bytes(SCHEDULE_PAYLOAD_BYTES_MAX)),
         ("Cron expression", bytes(CRON_BYTES_MAX)),

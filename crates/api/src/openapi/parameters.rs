@@ -64,6 +64,13 @@ pub(super) struct DeleteQuery {
     force: Option<bool>,
 }
 
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct DetailsQuery {
+    /// Adds `description` and `runs`.
+    #[schemars(extend("default" = false))]
+    details: Option<bool>,
+}
+
 #[derive(JsonSchema)]
 pub(super) struct EnqueueHeaders {
     /// The W3C trace context, which is stored with the task and returned to its worker.

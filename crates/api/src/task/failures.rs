@@ -1,5 +1,5 @@
 use ferry_types::limits::{FAILURES_MAX, LABEL_VALUE_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX};
-use ferry_types::{QueueName, TaskId, Timestamp};
+use ferry_types::{FailureId, QueueName, TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
@@ -36,6 +36,8 @@ const _: () = assert!(FAILURES_MAX == 50, "update the description of `FailureLis
 #[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureDocument {
+    /// The id of this group, by which a filter selects its tasks.
+    pub failure: Option<FailureId>,
     /// The queue of the tasks.
     pub queue: QueueName,
     /// The type of the tasks, if they have one.

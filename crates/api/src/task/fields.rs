@@ -8,7 +8,9 @@ use ferry_types::limits::{
     ATTEMPTS_MAX, DELAY_MAX, DEPENDENCIES_MAX, KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX, LEASE_MAX,
     LOCKS_MAX,
 };
-use ferry_types::{LogIndex, Priority, QueueName, TaskId, TaskRef, Timestamp, WorkflowId};
+use ferry_types::{
+    FailureId, LogIndex, Priority, QueueName, TaskId, TaskRef, Timestamp, WorkflowId,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -335,6 +337,8 @@ pub struct TaskDocument {
     pub existed: bool,
     /// The reason why the task is not leased. Only `GET /v1/tasks/{task}` returns it.
     pub waits_for: Option<WaitsFor>,
+    /// The group of failures of its last error. Only `GET /v1/tasks/{task}` returns it.
+    pub failure: Option<FailureId>,
 }
 
 impl TaskDocument {

@@ -6,7 +6,7 @@ use ferry_types::limits::{
     DELAY_MAX, ERROR_BYTES_MAX, KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX,
 };
 use ferry_types::values::format_labels;
-use ferry_types::{QueueName, TaskId, WorkerName};
+use ferry_types::{FailureId, QueueName, TaskId, WorkerName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
@@ -40,6 +40,8 @@ pub struct TaskFilter {
     /// Only tasks whose last error contains this text.
     #[schemars(length(min = 1, max = ERROR_BYTES_MAX))]
     pub error: Option<String>,
+    /// Only tasks whose last error belongs to this group of `GET /v1/failures`.
+    pub failure: Option<FailureId>,
     /// Only tasks that have been in their state for at least this time, in milliseconds.
     #[schemars(range(max = millis(DELAY_MAX)))]
     pub min_age_ms: Option<u64>,
@@ -69,6 +71,8 @@ pub struct TasksQuery {
     pub labels: Option<String>,
     /// Only tasks whose last error contains this text.
     pub error: Option<String>,
+    /// Only tasks whose last error belongs to this group of `GET /v1/failures`.
+    pub failure: Option<FailureId>,
     /// Only tasks that have been in their state for at least this time, in milliseconds.
     pub min_age_ms: Option<u64>,
     /// Only tasks that have been in their state for at most this time, in milliseconds.
@@ -76,6 +80,9 @@ pub struct TasksQuery {
     /// Only tasks whose payload contains this text. A request searches up to 10,000 payloads, and
     /// the next page continues.
     pub payload: Option<String>,
+    /// Also counts the tasks in each state that match the filters other than `state` and `payload`.
+    #[schemars(extend("default" = false))]
+    pub counts: Option<bool>,
     /// The order of the tasks, by their enqueue.
     #[schemars(extend("default" = "oldest"))]
     pub order: Option<TaskOrder>,
@@ -165,7 +172,16 @@ impl From<TaskFilter> for TasksQuery {
     fn from(filter: TaskFilter) -> Self {
         let labels = (!filter.labels.is_empty()).then(|| format_labels(&filter.labels));
         let TaskFilter {
-            queue, state, worker, task_type, key, error, min_age_ms, max_age_ms, ..
+            queue,
+            state,
+            worker,
+            task_type,
+            key,
+            error,
+            failure,
+            min_age_ms,
+            max_age_ms,
+            ..
         } = filter;
         Self {
             queue,
@@ -175,6 +191,7 @@ impl From<TaskFilter> for TasksQuery {
             key,
             labels,
             error,
+            failure,
             min_age_ms,
             max_age_ms,
             ..Self::default()

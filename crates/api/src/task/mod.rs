@@ -12,7 +12,7 @@ mod options;
 mod state;
 mod waits_for;
 
-use ferry_types::limits::LABEL_VALUE_BYTES_MAX;
+use ferry_types::limits::{LABEL_VALUE_BYTES_MAX, TASKS_COUNTED_MAX};
 use ferry_types::{LeaseId, LeaseToken, Timestamp, WorkerName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,15 @@ pub struct TaskList {
     pub next_page_token: Option<String>,
     /// The number of payloads that this request has searched; left out without a search.
     pub payloads_searched: Option<usize>,
+    /// The number of matching tasks in each state; left out without `counts=true`.
+    pub counts: Option<crate::StateCounts>,
+    /// The states whose counts are lower bounds, because a request counts only up to 1,000 tasks of
+    /// each state, and examines a bounded number of others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partly_counted: Vec<TaskState>,
 }
+
+const _: () = assert!(TASKS_COUNTED_MAX == 1_000, "update the description of `partly_counted`");
 
 /// Checks the length of a task's type.
 pub(crate) fn check_type(task_type: Option<&str>) -> Result<(), InvalidField> {

@@ -11,7 +11,8 @@ use crate::output::{Table, cell};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ferry failures
-  ferry failures --queue mail --type charge")]
+  ferry failures --queue mail --type charge
+  ferry tasks retry --failure f3c9a51e07b2d8846     the dead tasks of a row")]
 pub(crate) struct Failures {
     /// Only failures in this queue
     #[arg(long)]
@@ -34,7 +35,7 @@ impl Failures {
 }
 
 fn table(failures: &[Document<FailureDocument>]) -> String {
-    let headings = ["COUNT", "QUEUE", "TYPE", "ERROR", "FIRST", "LAST", "LAST TASK"];
+    let headings = ["COUNT", "QUEUE", "TYPE", "ERROR", "FIRST", "LAST", "LAST TASK", "ID"];
     let mut table = Table::new(&headings);
     for failure in failures {
         table.row(vec![
@@ -45,6 +46,7 @@ fn table(failures: &[Document<FailureDocument>]) -> String {
             failure.first_at.to_string(),
             failure.last_at.to_string(),
             failure.last_task.to_string(),
+            cell(failure.failure),
         ]);
     }
     table.into_text()

@@ -8,7 +8,7 @@ use ferry_api::{
     TaskState, TasksQuery, error_text,
 };
 use ferry_client::{Client, Error, Request};
-use ferry_types::{QueueName, TaskId, Timestamp, WorkerName, limits};
+use ferry_types::{FailureId, QueueName, TaskId, Timestamp, WorkerName, limits};
 
 use crate::arguments::{self, Global};
 use crate::document::{Document, fetch, indent, to_json};
@@ -81,6 +81,9 @@ pub(crate) struct Filter {
     /// Only tasks whose last error contains this text
     #[arg(long, value_name = "TEXT")]
     error: Option<String>,
+    /// Only tasks whose last error belongs to this row of `ferry failures`
+    #[arg(long, value_name = "ID")]
+    failure: Option<FailureId>,
     /// Only tasks that have been in their state for longer, for example 10m
     #[arg(long, value_name = "DURATION", value_parser = arguments::duration)]
     older_than: Option<u64>,
@@ -226,8 +229,18 @@ impl List {
 
 impl Filter {
     pub(crate) fn into_filter(self) -> TaskFilter {
-        let Self { queue, state, worker, task_type, key, labels, error, older_than, newer_than } =
-            self;
+        let Self {
+            queue,
+            state,
+            worker,
+            task_type,
+            key,
+            labels,
+            error,
+            failure,
+            older_than,
+            newer_than,
+        } = self;
         TaskFilter {
             queue,
             state,
@@ -236,6 +249,7 @@ impl Filter {
             key,
             labels: labels.into_iter().collect(),
             error,
+            failure,
             min_age_ms: older_than,
             max_age_ms: newer_than,
         }

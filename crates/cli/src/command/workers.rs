@@ -22,7 +22,7 @@ pub(crate) struct Workers {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// List all workers that are registered or have tasks (default)
+    /// List all workers that are registered, wait for tasks or have some (default)
     List,
     /// Show a worker and its leases
     Show {
@@ -60,7 +60,7 @@ impl Workers {
             Action::Drain { worker } => {
                 client.drain_worker(&worker).await?;
                 let drained = fetch(client.worker(&worker)).await?;
-                if !drained.registered && drained.load.slots == 0 {
+                if !drained.registered && drained.load.slots == 0 && drained.queues.is_empty() {
                     eprintln!("{worker} is not registered and has no tasks; check its name");
                 }
                 output.show(&drained, |drained| table(std::slice::from_ref(drained)))

@@ -108,4 +108,7 @@ pub struct TaskFilter {
     /// Selects only tasks that entered their state at this time or later.
     #[prost(uint64, optional, tag = "9")]
     pub since_at_least_ms: Option<u64>,
+    /// Selects only tasks whose queue, type and last error belong to this group of failures.
+    #[prost(fixed64, optional, tag = "10")]
+    pub failure: Option<u64>,
 }

@@ -1,14 +1,13 @@
 //! Read-only queries for other crates.
 
+mod schedules;
 mod workflows;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ferry_types::limits::BODY_BYTES_MAX;
-use ferry_types::{
-    LeaseId, LimitName, LogIndex, QueueName, ScheduleName, TaskId, Timestamp, WorkerName,
-};
+use ferry_types::{LeaseId, LimitName, LogIndex, QueueName, TaskId, Timestamp, WorkerName};
 
 use crate::Rejection;
 use crate::command::{ApiKeySettings, TaskFilter};
@@ -17,7 +16,7 @@ use crate::machine::Machine;
 use crate::machine::queue::{Limit, Queue};
 use crate::machine::search::{Found, Search};
 use crate::machine::stats::Traffic;
-use crate::machine::tables::Schedule;
+use crate::machine::tables::failure_id;
 use crate::machine::task::Task;
 use crate::machine::workers::Worker;
 use crate::row::{FailureRow, TaskRow};
@@ -25,7 +24,7 @@ use crate::state::StateName;
 use crate::view::traffic::TrafficView;
 use crate::view::{
     ApiKeyView, Direction, FailureView, HistoryView, LeaseView, LimitView, QueueLoad, QueueTotals,
-    QueueView, ScheduleView, TaskView, WorkerView,
+    QueueView, TaskView, WorkerView,
 };
 
 impl Machine {
@@ -109,16 +108,32 @@ impl Machine {
         max: usize,
         is_visible: impl Fn(&QueueName) -> bool,
     ) -> Result<(Vec<TaskView>, Option<TaskId>), Rejection> {
-        let search = Search { filter, states: &StateName::ALL, after, direction, max };
-        let is_wanted = |_, task: &Task| {
-            self.queues.get(task.queue).is_some_and(|queue| is_visible(&queue.name))
-        };
-        let Found { ids, next, .. } = self.search(&search, is_wanted)?;
+        let (ids, next) = self.task_ids(filter, direction, after, max, is_visible)?;
         let view = |id: &TaskId| self.task_view(*id, self.tasks.get(*id)?);
         let views = within_body(ids.iter().filter_map(view), TaskView::lists_bytes);
         let last = views.last().filter(|_| views.len() < ids.len());
         let next = last.map(|last| last.id).or(next);
         Ok((views, next))
+    }
+
+    /// Like [`tasks`](Self::tasks), but returns only ids.
+    ///
+    /// # Errors
+    /// `QueueNotFound` if the filter names a queue that does not exist.
+    pub fn task_ids(
+        &self,
+        filter: &TaskFilter,
+        direction: Direction,
+        after: Option<TaskId>,
+        max: usize,
+        is_visible: impl Fn(&QueueName) -> bool,
+    ) -> Result<(Vec<TaskId>, Option<TaskId>), Rejection> {
+        let search = Search { filter, states: &StateName::ALL, after, direction, max };
+        let is_wanted = |_, task: &Task| {
+            self.queues.get(task.queue).is_some_and(|queue| is_visible(&queue.name))
+        };
+        let Found { ids, next, .. } = self.search(&search, is_wanted)?;
+        Ok((ids, next))
     }
 
     pub(crate) fn task_view(&self, id: TaskId, task: &Task) -> Option<TaskView> {
@@ -265,22 +280,6 @@ impl Machine {
         open.map(|(session, worker)| worker_view(session, worker))
     }
 
-    /// Returns up to `limit` schedules whose next firing is due at `now`, earliest first.
-    pub fn due_schedules(&self, now: Timestamp, limit: usize) -> Vec<ScheduleView> {
-        let due = self.schedules.due(now).take(limit);
-        due.map(|(name, schedule)| schedule_view(name, schedule)).collect()
-    }
-
-    pub fn schedule(&self, name: &str) -> Option<ScheduleView> {
-        self.schedules.get(name).map(|schedule| schedule_view(name, schedule))
-    }
-
-    /// Returns up to `limit` schedules, sorted by name, starting after `after`.
-    pub fn schedules(&self, after: Option<&str>, limit: usize) -> Vec<ScheduleView> {
-        let schedules = self.schedules.after(after).take(limit);
-        schedules.map(|(name, schedule)| schedule_view(name, schedule)).collect()
-    }
-
     pub fn api_key(&self, name: &str) -> Option<ApiKeyView<'_>> {
         self.api_keys.get(name).map(api_key_view)
     }
@@ -293,10 +292,6 @@ impl Machine {
     /// Returns up to `limit` API keys, sorted by name, starting after `after`.
     pub fn api_keys(&self, after: Option<&str>, limit: usize) -> Vec<ApiKeyView<'_>> {
         self.api_keys.after(after).take(limit).map(api_key_view).collect()
-    }
-
-    pub fn schedule_count(&self) -> usize {
-        self.schedules.len()
     }
 }
 
@@ -317,6 +312,7 @@ const fn api_key_view<'a>((name, settings): (&'a str, &'a ApiKeySettings)) -> Ap
 
 fn failure_view((queue, row): (&QueueName, &FailureRow)) -> FailureView {
     FailureView {
+        id: failure_id(queue.as_str(), &row.task_type, &row.error),
         queue: queue.clone(),
         task_type: Some(row.task_type.clone()).filter(|task_type| !task_type.is_empty()),
         error: row.error.clone(),
@@ -325,20 +321,6 @@ fn failure_view((queue, row): (&QueueName, &FailureRow)) -> FailureView {
         first_at: Timestamp::from_millis(row.first_at_ms),
         last_at: Timestamp::from_millis(row.last_at_ms),
         last_task: TaskId::new(row.last_task),
-    }
-}
-
-fn schedule_view(name: &str, schedule: &Schedule) -> ScheduleView {
-    let schedule = schedule.clone();
-    ScheduleView {
-        name: ScheduleName::from_stored(name),
-        settings: schedule.settings,
-        generation: schedule.generation,
-        next_at: schedule.next_at,
-        resumed_at: schedule.resumed_at,
-        last_at: schedule.last_at,
-        last_task: schedule.last_task,
-        last_skip: schedule.last_skip,
     }
 }
 

@@ -344,6 +344,7 @@ impl Machine {
             last_at: row.last_at_ms.map(Timestamp::from_millis),
             last_task: row.last_task.map(TaskId::new),
             last_skip: row.last_skip,
+            runs: row.runs,
         };
         match self.schedules.insert(&name, schedule) {
             true => Ok(()),

@@ -7,17 +7,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::limits::SEARCH_STEPS_MAX;
-use ferry_types::{QueueName, TaskId};
+use ferry_types::{FailureId, QueueName, TaskId};
 
 use super::collections::{Bitmap64, IdSet};
-use super::tables::Attribute;
-use super::task::{LastLease, Task};
-use crate::Rejection;
+use super::tables::{Attribute, failure_id, without_numbers};
+use super::task::{LastLease, Task, error_line};
 use crate::command::TaskFilter;
 use crate::machine::Machine;
 use crate::rejection::QueueNotFound;
 use crate::state::StateName;
 use crate::view::{Direction, WorkerLeases};
+use crate::{Feature, Rejection};
+
+/// Steps for finding the group of a task's error, which can have thousands of lines.
+const FAILURE_STEPS: usize = 10;
 
 /// Tasks to look for.
 pub(crate) struct Search<'a> {
@@ -80,9 +83,14 @@ impl Machine {
                 steps += 1;
                 found.examined += conditions;
                 let task = self.known_task(id);
-                if task.is_some_and(|task| matches(filter, task) && is_wanted(id, task)) {
-                    found.ids.push(id);
+                let mut task = task.filter(|task| matches(filter, task) && is_wanted(id, task));
+                if let (Some(wanted), Some(candidate)) = (filter.failure, task) {
+                    let cost = last_error(candidate).map_or(0, |_| FAILURE_STEPS);
+                    steps += cost;
+                    found.examined += cost as u64;
+                    task.take_if(|task| self.failure_of(task) != Some(FailureId::new(wanted)));
                 }
+                found.ids.extend(task.map(|_| id));
                 found.next = Some(id);
             }
             steps += 1;
@@ -120,6 +128,21 @@ impl Machine {
             found.next = Some(id);
         }
         Ok(Found { next: None, ..found })
+    }
+
+    /// Returns the group of failures to which the last error of a task belongs.
+    pub fn failure_of_task(&self, id: TaskId) -> Option<FailureId> {
+        self.failure_of(self.known_task(id)?)
+    }
+
+    fn failure_of(&self, task: &Task) -> Option<FailureId> {
+        // A worker can fail an attempt without reporting an error.
+        let has_failed = matches!(task.state().name(), StateName::Retrying | StateName::Dead);
+        let error = last_error(task).or(has_failed.then_some(""))?;
+        let has_details = self.has(Feature::FailureDetails);
+        let error = without_numbers(error_line(error, has_details), has_details);
+        let queue = self.queues.get(task.queue)?.name.as_str();
+        Some(failure_id(queue, task.task_type().unwrap_or_default(), &error))
     }
 
     fn tasks_of(&self, queue: &str) -> Result<&IdSet, Rejection> {
@@ -176,12 +199,16 @@ fn attributes(filter: &TaskFilter) -> impl Iterator<Item = Attribute<'_>> {
     task_type.into_iter().chain(key).chain(labels)
 }
 
-/// Checks all fields except the queue and the state.
+fn last_error(task: &Task) -> Option<&str> {
+    task.last_lease().and_then(LastLease::error)
+}
+
+/// Checks all fields except the queue, the state and the group of failures.
 fn matches(filter: &TaskFilter, task: &Task) -> bool {
     let lease = task.lease().filter(|_| task.has_lease());
     let worker = lease.and_then(|lease| lease.worker.as_deref());
     let label = |name| task.options().and_then(|options| options.labels.get(name));
-    let error = || task.last_lease().and_then(LastLease::error).unwrap_or("");
+    let error = || last_error(task).unwrap_or("");
     let since = || task.in_state_since().as_millis();
     filter.worker.as_deref().is_none_or(|wanted| worker == Some(wanted))
         && filter.task_type.as_deref().is_none_or(|wanted| task.task_type() == Some(wanted))

@@ -1,4 +1,7 @@
+use ferry_types::TaskId;
+
 use crate::command::ScheduleSettings;
+use crate::state::StateName;
 
 /// A schedule and its progress.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -28,6 +31,29 @@ pub struct ScheduleRow {
     /// The last firing that enqueued no task.
     #[prost(message, optional, tag = "8")]
     pub last_skip: Option<Skip>,
+    /// The latest firings that enqueued a task, latest first.
+    #[prost(message, repeated, tag = "9")]
+    pub runs: Vec<Run>,
+}
+
+/// A firing that enqueued a task.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Run {
+    /// Time of the firing.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// Id of the task.
+    #[prost(uint64, tag = "2")]
+    pub task: u64,
+    /// State in which the task had ended when it was removed. Not set while it exists.
+    #[prost(enumeration = "StateName", optional, tag = "3")]
+    pub state: Option<i32>,
+}
+
+impl Run {
+    pub const fn new(at_ms: u64, task: TaskId) -> Self {
+        Self { at_ms, task: task.get(), state: None }
+    }
 }
 
 /// A firing that enqueued no task.

@@ -166,6 +166,7 @@ impl Reference {
         for id in gone {
             self.record_event(id, EventName::Removed, None);
             self.remove_from_workflow(id);
+            self.remove_from_schedule(id);
         }
         self.tasks.retain(|task| !is_gone(task));
     }

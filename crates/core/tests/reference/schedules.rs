@@ -3,8 +3,9 @@ use ferry_core::command::{
 };
 use ferry_core::rejection::{FiringOutdated, ScheduleNotFound};
 use ferry_core::reply::{Fired, ScheduleDeleted, SchedulePut};
-use ferry_core::row::{Skip, SkipReason};
+use ferry_core::row::{Run, Skip, SkipReason};
 use ferry_core::{Rejection, Reply, ScheduleView};
+use ferry_types::limits::SCHEDULE_RUNS_MAX;
 use ferry_types::{TaskId, Timestamp};
 
 use super::Reference;
@@ -19,6 +20,8 @@ pub(crate) struct Schedule {
     resumed_at: u64,
     last: Option<(u64, u64)>,
     last_skip: Option<Skip>,
+    /// All runs, oldest first.
+    runs: Vec<Run>,
 }
 
 impl Reference {
@@ -32,12 +35,14 @@ impl Reference {
             resumed_at: 0,
             last: None,
             last_skip: None,
+            runs: Vec::new(),
         };
         let position = self.schedules.iter().position(|old| old.name == put.schedule);
         if let Some(position) = position {
             let old = self.schedules.remove(position);
             schedule.last = old.last;
             schedule.last_skip = old.last_skip;
+            schedule.runs = old.runs;
             if old.settings.recurrence == schedule.settings.recurrence {
                 let resumes = old.settings.paused && !schedule.settings.paused;
                 schedule.resumed_at = if resumes { self.now } else { old.resumed_at };
@@ -101,7 +106,10 @@ impl Reference {
         let schedule = &mut self.schedules[position];
         schedule.next_at = fire.next_at_ms;
         match fired {
-            Ok(task) => schedule.last = Some((fire.last_ms, task)),
+            Ok(task) => {
+                schedule.last = Some((fire.last_ms, task));
+                schedule.runs.push(Run { at_ms: fire.last_ms, task, state: None });
+            }
             Err(reason) => {
                 let reason = reason.into();
                 schedule.last_skip = Some(Skip { at_ms: fire.last_ms, reason });
@@ -131,6 +139,26 @@ impl Reference {
             Err(Rejection::QueueNotFound(_)) => Err(SkipReason::QueueNotFound),
             Err(other) => panic!("unexpected rejection: {other}"),
         }
+    }
+
+    pub(crate) fn remove_from_schedule(&mut self, id: u64) {
+        let row = self.task(id).row.clone();
+        let Some(firing) = row.options.firing.as_ref().filter(|_| row.state().is_finished()) else {
+            return;
+        };
+        for schedule in self.schedules.iter_mut().filter(|it| it.name == firing.schedule) {
+            let runs = schedule.runs.iter_mut().filter(|run| run.task == id);
+            runs.for_each(|run| run.state = Some(row.state));
+        }
+    }
+
+    pub(crate) fn schedule_runs(&self, name: &str) -> Vec<Run> {
+        let current = |run: &Run| {
+            let task = self.find_task(run.task).ok();
+            Run { state: task.map(|task| task.row.state).or(run.state), ..*run }
+        };
+        let schedules = self.schedules.iter().filter(|schedule| schedule.name == name);
+        schedules.flat_map(|it| it.runs.iter().rev().take(SCHEDULE_RUNS_MAX)).map(current).collect()
     }
 
     /// Returns the schedules in the form that the state machine uses for queries.

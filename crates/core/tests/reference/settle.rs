@@ -190,7 +190,7 @@ impl Reference {
         self.queues[&self.task(id).queue].settings.clone()
     }
 
-    fn task(&self, id: u64) -> &Task {
+    pub(crate) fn task(&self, id: u64) -> &Task {
         self.tasks.iter().find(|task| task.row.id == id).expect("the caller has found the task")
     }
 

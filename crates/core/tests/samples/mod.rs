@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ferry_core::command::{
-    Ack, Action, AttemptLimits, Cancel, ChangeTasks, DeleteQueue, Dequeue, Enqueue, Extend,
-    Idempotency, LeaseAck, LeaseNack, Nack, NewTask, Operation, PauseQueue, PutQueue,
-    QueueSettings, Release, Require, Retry, RetryPolicy, RunNow, Settle, Settlement, Step, Sweep,
-    TableLimits, TaskAction, TaskFilter, TaskOptions, Transact,
+    Ack, Action, AttemptLimits, Cancel, DeleteQueue, Dequeue, Enqueue, Extend, Idempotency,
+    LeaseAck, LeaseNack, Nack, NewTask, Operation, PauseQueue, PutQueue, QueueSettings, Release,
+    Require, Retry, RetryPolicy, RunNow, Settle, Settlement, Step, Sweep, TableLimits, TaskOptions,
+    Transact,
 };
 use ferry_core::rejection::{
     AlreadyExists, IdempotencyMismatch, LeaseLost, LeaseNotFound, OperationRefused, QueueFull,
@@ -82,7 +82,7 @@ pub(crate) fn commands() -> impl Iterator<Item = (&'static str, Entry)> {
             "command-pause-queue",
             Command::PauseQueue(PauseQueue { queue: "q".into(), paused: true }),
         ),
-        ("command-change-tasks", Command::ChangeTasks(Box::new(change_tasks()))),
+        ("command-change-tasks", Command::ChangeTasks(Box::new(tasks::change_many()))),
         ("command-transact", Command::Transact(transact())),
         ("command-enqueue-relations", Command::Enqueue(enqueue_with_relations())),
     ];
@@ -174,22 +174,6 @@ fn transact() -> Transact {
     ];
     let operation = |step| Operation { step: Some(step) };
     Transact { operations: steps.into_iter().map(operation).collect() }
-}
-
-fn change_tasks() -> ChangeTasks {
-    let filter = TaskFilter {
-        queue: Some("q".into()),
-        state: Some(StateName::Dead.into()),
-        worker: Some("w".into()),
-        task_type: Some("type".into()),
-        key: Some("key".into()),
-        labels: [("k".into(), "v".into())].into(),
-        error: Some("boom".into()),
-        since_at_most_ms: Some(124),
-        since_at_least_ms: Some(127),
-    };
-    let action = TaskAction::Retry.into();
-    ChangeTasks { filter, action, max: Some(125), from: Some(SWEEP) }
 }
 
 fn labels() -> BTreeMap<String, String> {

@@ -106,6 +106,7 @@ pub(crate) fn rows() -> ScheduleRows {
         last_at_ms: Some(315),
         last_task: Some(316),
         last_skip: Some(skip),
+        runs: Vec::new(),
     };
     let every = settings(Recurrence::EveryMs(317));
     ScheduleRows {

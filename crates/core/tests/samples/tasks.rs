@@ -1,6 +1,9 @@
 use bytes::Bytes;
 use ferry_core::StateName;
-use ferry_core::command::{ChangeTask, OnConflict, Report, Settlement, TaskOptions, Unique};
+use ferry_core::command::{
+    ChangeTask, ChangeTasks, OnConflict, Report, Settlement, TaskAction, TaskFilter, TaskOptions,
+    Unique,
+};
 use ferry_core::reply::ExistingTask;
 use ferry_core::row::{ReportRow, TaskRow};
 
@@ -86,4 +89,21 @@ pub(super) fn change() -> ChangeTask {
 /// Returns a task that an enqueue found under its unique key.
 pub(super) fn existing() -> ExistingTask {
     ExistingTask { position: 53, task: 54, row: Some(Box::new(task())) }
+}
+
+pub(super) fn change_many() -> ChangeTasks {
+    let filter = TaskFilter {
+        queue: Some("q".into()),
+        state: Some(StateName::Dead.into()),
+        worker: Some("w".into()),
+        task_type: Some("type".into()),
+        key: Some("key".into()),
+        labels: [("k".into(), "v".into())].into(),
+        error: Some("boom".into()),
+        since_at_most_ms: Some(124),
+        since_at_least_ms: Some(127),
+        failure: None,
+    };
+    let action = TaskAction::Retry.into();
+    ChangeTasks { filter, action, max: Some(125), from: Some(super::SWEEP) }
 }

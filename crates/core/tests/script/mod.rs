@@ -112,6 +112,11 @@ fn step(session: &mut Session, name: &str, line: &str) -> Option<String> {
         "show" => Some(print::task(&session.checked, words.id())),
         "history" => Some(print::history(&session.checked.machine, words.id())),
         "failures" => Some(print::failures(&session.checked.machine, words.option("type"))),
+        "failure" => {
+            let failure = session.checked.machine.failure_of_task(words.id());
+            Some(failure.map_or_else(|| "none".into(), |id| id.to_string()))
+        }
+        "runs" => Some(schedule::runs(&session.checked.machine, &words.next())),
         "events" => Some(print::events(session.checked.events())),
         "workflow" => Some(workflows::status(&session.checked.machine, words.parsed_next())),
         "graph" => Some(workflows::graph(&session.checked.machine, words.parsed_next())),

@@ -8,7 +8,7 @@ use ferry_core::command::{
     TaskFilter, TaskOptions, Transact, Unique,
 };
 use ferry_core::{Command, Proposal};
-use ferry_types::{LeaseId, TaskId, WorkflowId};
+use ferry_types::{FailureId, LeaseId, TaskId, WorkflowId};
 
 use super::api_keys;
 use super::schedule;
@@ -258,6 +258,9 @@ pub(super) fn task_filter(words: &mut Words) -> TaskFilter {
         key: words.option("for"),
         labels: std::iter::from_fn(|| words.label()).collect(),
         error: words.option("error"),
+        failure: words
+            .option("failure")
+            .map(|id| id.parse().map(FailureId::get).expect("a failure id")),
         since_at_most_ms: words.duration("since_at_most"),
         since_at_least_ms: words.duration("since_at_least"),
     }

@@ -4,7 +4,7 @@ use ferry_core::command::{
     CatchUp, Cron, Fire, NewTask, PutSchedule, Recurrence, ScheduleSettings, TaskOptions, Unique,
 };
 use ferry_core::reply::Fired;
-use ferry_core::row::Skip;
+use ferry_core::row::{Run, Skip};
 
 use super::print::time;
 use super::words::Words;
@@ -67,6 +67,14 @@ pub(super) fn fired(fired: &Fired) -> String {
         Some(task) => format!("t{task}"),
         None => format!("skipped: {}", fired.skipped().as_str()),
     }
+}
+
+pub(super) fn runs(machine: &Machine, name: &str) -> String {
+    let run = |run: Run| {
+        let state = run.state.map_or("deleted", |_| run.state().as_str());
+        format!("{} t{} {state}", time(run.at_ms), run.task)
+    };
+    machine.schedule_runs(name).into_iter().map(run).collect::<Vec<_>>().join("; ")
 }
 
 /// Formats a schedule and its progress.

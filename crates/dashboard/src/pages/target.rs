@@ -2,20 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use ferry_api::{QueueDocument, TaskDocument};
+use ferry_api::TaskDocument;
+use ferry_api::headers::FERRY_TIMEOUT_MS;
 use futures::future::join_all;
-use http::{StatusCode, Uri};
+use http::Uri;
 use minijinja::value::Serde;
 use minijinja::{Value, context};
 
-use super::{Kind, PAGES, Page, QUEUES, Read};
+use super::tasks::{search, similar};
+use super::{Kind, PAGES, Page, Read};
 use crate::format::encode;
 use crate::forms::base;
 use crate::response::{self, Problem};
-use crate::search::terms::Filter;
 use crate::{Api, queues};
 
-type Query = BTreeMap<String, String>;
+pub(super) type Query = BTreeMap<String, String>;
+
+/// Time for which a page waits for the leader.
+const LEADER_TIMEOUT_MS: u64 = 300;
 
 /// A page, with the values of the parameters in its path.
 pub(crate) struct Target<'a> {
@@ -68,6 +72,8 @@ impl<'a> Target<'a> {
         let path = self.api_path(read, query);
         Ok(match read.kind {
             Kind::Response => response::json(&api(response::get(&path)?).await)?.body,
+            Kind::Leader => prefer_leader(&path, api).await?,
+            Kind::Similar => similar(&path, api).await?,
             Kind::Queues => {
                 let name = query.get("name").map_or("", |name| name.trim());
                 Serde(queues::summary(queues::read(&path, api).await?, name)).into()
@@ -96,51 +102,16 @@ impl<'a> Target<'a> {
     }
 }
 
-/// Lists the tasks that match. A mistake in the terms is a part of the result, so that the page can
-/// show it beside the search field.
-async fn search(path: &str, query: &Query, api: Api<'_>) -> Result<Value, Problem> {
-    let filter = match Filter::parse(query) {
-        Ok(filter) => filter,
-        Err(mistake) => {
-            return Ok(
-                context! { text => query.get("text"), state => query.get("state"), mistake },
-            );
-        }
-    };
-    let is_oldest_first = query.get("order").is_some_and(|order| order == "oldest");
-    let order = if is_oldest_first { "oldest" } else { "newest" };
-    let request = response::get(&format!("{path}&order={order}{}", filter.to_query()))?;
-    let (list, mistake) = match response::json(&api(request).await) {
-        Ok(list) => (Some(list.body), None),
-        Err(problem) if problem.status == StatusCode::UNAUTHORIZED => return Err(problem),
-        Err(problem) if problem.status.is_client_error() => (None, Some(problem.detail)),
-        Err(problem) => return Err(problem),
-    };
-    Ok(context! {
-        text => filter.to_text(),
-        state => filter.get("state"),
-        change => filter.to_json(),
-        counts => counts(&filter, api).await,
-        order,
-        list,
-        mistake,
-    })
-}
-
-/// Returns the number of matching tasks in each state. The cluster counts them only by queue.
-async fn counts(filter: &Filter, api: Api<'_>) -> Option<Value> {
-    if filter.has_other_than(&["queue", "state"]) {
-        return None;
+/// Asks the leader, and this node if the leader does not answer soon.
+async fn prefer_leader(path: &str, api: Api<'_>) -> Result<Value, Problem> {
+    let mut request = response::get(path)?;
+    request.headers_mut().insert(FERRY_TIMEOUT_MS, LEADER_TIMEOUT_MS.into());
+    let mut response = api(request).await;
+    if response.status().is_server_error() {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        response = api(response::get(&format!("{path}{separator}consistency=stale"))?).await;
     }
-    let counts = match filter.get("queue") {
-        Some(queue) => {
-            let path = format!("/v1/queues/{}?consistency=stale", encode(queue));
-            let response = api(response::get(&path).ok()?).await;
-            response::document::<QueueDocument>(&response).ok()?.counts
-        }
-        None => queues::sum(&queues::read(QUEUES.path, api).await.ok()?),
-    };
-    Some(Serde(counts).into())
+    Ok(response::json(&response)?.body)
 }
 
 /// Returns the values of the parameters if `path` matches `pattern`.

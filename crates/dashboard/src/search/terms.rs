@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::format::encode;
 
 /// The names of the terms, with the parameter of `GET /v1/tasks` that each of them sets.
-const TERMS: [(&str, &str); 10] = [
+const TERMS: [(&str, &str); 11] = [
     ("queue", "queue"),
     ("state", "state"),
     ("type", "type"),
@@ -18,6 +18,7 @@ const TERMS: [(&str, &str); 10] = [
     ("worker", "worker"),
     ("label", "labels"),
     ("error", "error"),
+    ("failure", "failure"),
     ("older", "min_age_ms"),
     ("newer", "max_age_ms"),
     ("payload", "payload"),
@@ -132,6 +133,10 @@ pub(crate) fn term(value: &str, name: &str) -> String {
         true => format!("{name}:{}", json!(value)),
         false => format!("{name}:{value}"),
     }
+}
+
+pub(crate) fn has_terms(text: &str) -> bool {
+    words(text).iter().any(|(name, _)| !name.is_empty())
 }
 
 /// Splits a text into the names and values of its terms. Other words have an empty name.

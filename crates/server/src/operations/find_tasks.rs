@@ -1,6 +1,8 @@
 use ferry_api::TaskList;
-use ferry_core::TaskView;
-use ferry_types::limits::{BODY_BYTES_MAX, PAGE_MAX, PAYLOADS_SEARCHED_MAX};
+use ferry_core::command::TaskFilter;
+use ferry_core::rejection::StateCounts;
+use ferry_core::{Direction, StateName, TaskView};
+use ferry_types::limits::{BODY_BYTES_MAX, PAGE_MAX, PAYLOADS_SEARCHED_MAX, TASKS_COUNTED_MAX};
 use ferry_types::{LogIndex, Permission, QueueName, TaskId};
 use memchr::memmem;
 
@@ -9,7 +11,10 @@ use crate::access;
 use crate::request::{ApiRequest, Page};
 use crate::response::ApiError;
 use crate::state::Services;
-use crate::translate::TaskSearch;
+use crate::translate::{self, TaskSearch};
+
+/// Number of bounded searches after which the count of a state is given up.
+const COUNT_STEPS_MAX: usize = 4;
 
 /// Returns a page of tasks. Searches in steps, so that the state is never locked for long.
 pub(crate) async fn find_tasks(
@@ -47,7 +52,44 @@ pub(crate) async fn find_tasks(
     }
     let next_page_token = next.map(|last| page.token(&last.to_string()));
     let payloads_searched = search.payload.is_some().then_some(searched);
-    Ok((index, TaskList { tasks, next_page_token, payloads_searched }))
+    let mut list = TaskList { tasks, next_page_token, payloads_searched, ..TaskList::default() };
+    if search.wants_counts {
+        add_counts(services, request, &search.filter, &mut list).await?;
+    }
+    Ok((index, list))
+}
+
+/// Counts the matching tasks in each state, with a bounded effort.
+async fn add_counts(
+    services: &Services,
+    request: &ApiRequest,
+    filter: &TaskFilter,
+    list: &mut TaskList,
+) -> Result<(), ApiError> {
+    let mut counts = StateCounts::default();
+    for state in StateName::ALL {
+        let filter = TaskFilter { state: Some(state.into()), ..filter.clone() };
+        let (mut count, mut next) = (0, None);
+        for _ in 0..COUNT_STEPS_MAX {
+            let (ids, last) = access::view(services, request, |index, machine, grants| {
+                let may_read = |queue: &QueueName| grants.allows(Permission::Read, queue.as_str());
+                let max = TASKS_COUNTED_MAX - count;
+                let found = machine.task_ids(&filter, Direction::Descending, next, max, may_read);
+                found.map_err(|rejection| ApiError::rejected(&rejection, index))
+            })?;
+            (count, next) = (count + ids.len(), last);
+            if next.is_none() || count == TASKS_COUNTED_MAX {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        if let Some(of_state) = counts.of_mut(state) {
+            *of_state = count as u64;
+        }
+        list.partly_counted.extend(next.map(|_| translate::task_state(state)));
+    }
+    list.counts = Some(translate::counts(&counts));
+    Ok(())
 }
 
 /// Returns up to `max` tasks after `next`, and moves it to the last task that was examined.

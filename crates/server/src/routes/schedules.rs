@@ -1,10 +1,11 @@
 //! Schedules: create or replace, read, list and delete.
 
 use axum::response::Response;
-use ferry_api::{ScheduleList, ScheduleSettings};
+use ferry_api::{ScheduleDocument, ScheduleList, ScheduleSettings};
 use ferry_core::command::{DeleteSchedule, PutSchedule};
 use ferry_core::rejection::{Rejection, ScheduleNotFound};
 use ferry_core::reply::SchedulePut;
+use ferry_core::row::Run;
 use ferry_core::{Machine, ScheduleView};
 use ferry_types::{Permission, ScheduleName, TaskId, Timestamp};
 
@@ -12,7 +13,7 @@ use crate::access::{self, Grants};
 use crate::operations::{propose, propose_with, respond, respond_with_page};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{ApiError, Exit};
-use crate::schedules::Occurrences;
+use crate::schedules::{Occurrences, describe};
 use crate::state::Services;
 use crate::translate;
 
@@ -35,14 +36,15 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
+    let has_details = request.query.flag("details", false)?;
     let select = |machine: &Machine, grants: &Grants<'_>| {
         let Some(view) = machine.schedule(schedule.as_str()) else { return Ok(None) };
-        Ok(grants.sees(Permission::Read, &view.settings.queue)?.then_some(view))
+        let is_visible = grants.sees(Permission::Read, &view.settings.queue)?;
+        Ok(is_visible.then(|| Selected::new(machine, view, has_details)))
     };
     let not_found = || ScheduleNotFound { schedule: schedule.as_str().into() };
-    respond(&services, &request, select, |view| {
-        let document =
-            view.map(|view| translate::schedule_document(view, services.replica.time_offset()));
+    respond(&services, &request, select, |selected| {
+        let document = selected.map(|selected| selected.into_document(&services));
         document.ok_or_else(|| Rejection::ScheduleNotFound(not_found()))
     })
     .await
@@ -61,18 +63,43 @@ pub(super) async fn delete(
 
 /// `GET /v1/schedules`.
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
-    let render = |views: Vec<ScheduleView>, next_page_token| {
-        let document = |view| translate::schedule_document(view, services.replica.time_offset());
-        let schedules = views.into_iter().map(document).collect();
+    let has_details = request.query.flag("details", false)?;
+    let render = |selected: Vec<Selected>, next_page_token| {
+        let schedules = selected.into_iter().map(|one| one.into_document(&services)).collect();
         ScheduleList { schedules, next_page_token }
     };
     let select = |machine: &Machine, grants: &Grants<'_>, after: Option<&str>, max| {
         let readable = machine
             .schedule_names(after)
             .filter(|(_, queue)| grants.allows(Permission::Read, queue));
-        readable.take(max).filter_map(|(name, _)| machine.schedule(name)).collect()
+        let views = readable.take(max).filter_map(|(name, _)| machine.schedule(name));
+        views.map(|view| Selected::new(machine, view, has_details)).collect()
     };
-    respond_with_page(&services, &request, select, |view| view.name.as_str(), render).await
+    respond_with_page(&services, &request, select, |one| one.view.name.as_str(), render).await
+}
+
+/// A schedule, with its runs if the request asks for details. They are not a part of every response,
+/// because clients write the other fields back to change a schedule.
+struct Selected {
+    view: ScheduleView,
+    runs: Option<Vec<Run>>,
+}
+
+impl Selected {
+    fn new(machine: &Machine, view: ScheduleView, has_details: bool) -> Self {
+        Self { runs: has_details.then(|| machine.schedule_runs(view.name.as_str())), view }
+    }
+
+    fn into_document(self, services: &Services) -> ScheduleDocument {
+        let offset = services.replica.time_offset();
+        let mut document = translate::schedule_document(self.view, offset);
+        if let Some(runs) = self.runs {
+            let runs = runs.into_iter().map(|run| translate::schedule_run(run, offset));
+            document.runs = Some(runs.collect());
+            document.description = document.cron.as_deref().and_then(describe);
+        }
+        document
+    }
 }
 
 /// Builds the command, including the first firing after the current time.

@@ -46,10 +46,10 @@ pub(super) async fn get(
     let freshness = prepare_read(&services, &request).await?;
     let (index, document) = find_task(&services, &request, id).await?;
     let now = services.replica.now();
-    let waits_for = access::view(&services, &request, |_, machine, grants| {
-        Ok(translate::task_waits_for(machine, grants, id, now))
+    let (waits_for, failure) = access::view(&services, &request, |_, machine, grants| {
+        Ok((translate::task_waits_for(machine, grants, id, now), machine.failure_of_task(id)))
     })?;
-    let document = TaskDocument { waits_for, ..document };
+    let document = TaskDocument { waits_for, failure, ..document };
     Ok(freshness.json(index, &document))
 }
 

@@ -18,7 +18,7 @@ use crate::request::{ApiRequest, Page, PathParam, negotiation};
 use crate::response::{self, ApiError, EVENT_STREAM, Exit, JSON_LINES};
 use crate::state::{NodeServices, Services};
 use crate::translate;
-use crate::workers::{AssignmentStream, StreamFormat};
+use crate::workers::{AssignmentStream, Poller, StreamFormat};
 
 /// `PUT /v1/workers/{worker}`: registers a worker or replaces its settings.
 pub(super) async fn put(
@@ -92,7 +92,9 @@ async fn unregistered(
             tokio::task::yield_now().await;
             continue;
         }
-        if tasks.is_empty() && !is_draining {
+        let poller = pollers(services, request, |name, _| name == worker)?.pop();
+        let (queues, is_polling) = poller.map(|(_, it)| (it.queues, it.is_polling)).unzip();
+        if tasks.is_empty() && !is_draining && is_polling != Some(true) {
             return Err(rejected(worker_not_found(worker)));
         }
         let offset = services.replica.time_offset();
@@ -101,11 +103,26 @@ async fn unregistered(
         let since = leases.iter().filter_map(|lease| lease.started_at).min();
         let held = WorkerLeases { leases: leases.len() as u64, since: since.unwrap_or_default() };
         let document = translate::unregistered_worker(worker.clone(), held, offset);
-        let leases = Some(leases);
-        let document =
-            WorkerDocument { draining: is_draining, oldest_lease_at: since, leases, ..document };
-        return Ok((index, document));
+        let (leases, queues) = (Some(leases), queues.unwrap_or_default());
+        return Ok((index, WorkerDocument { draining: is_draining, queues, leases, ..document }));
     }
+}
+
+/// Returns workers that have polled this node, with the queues that the caller may read.
+fn pollers(
+    services: &Services,
+    request: &ApiRequest,
+    is_wanted: impl Fn(&WorkerName, bool) -> bool,
+) -> Result<Vec<(WorkerName, Poller)>, ApiError> {
+    let mut pollers = services.workers.pollers.find(is_wanted);
+    access::view(services, request, |_, _, grants| {
+        pollers.retain_mut(|(_, poller)| {
+            poller.queues.retain(|queue| grants.allows(Permission::Read, queue.as_str()));
+            !poller.queues.is_empty()
+        });
+        Ok(())
+    })?;
+    Ok(pollers)
 }
 
 /// `DELETE /v1/workers/{worker}`: removes a worker and ends its leases.
@@ -152,7 +169,7 @@ async fn set_draining(
     Ok(applied.json(StatusCode::OK, &document))
 }
 
-/// `GET /v1/workers`: lists registered workers, and others that have leases or are draining.
+/// `GET /v1/workers`: lists registered workers, and others that poll, have leases or are draining.
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
     let freshness = prepare_read(&services, &request).await?;
@@ -189,6 +206,14 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
             Some(unregistered) if !document.registered => unregistered.draining = true,
             Some(_) | None => drop(workers.insert(document.worker.clone(), document)),
         }
+    }
+    let is_listed = |name: &WorkerName, is_polling| match workers.get(name) {
+        Some(document) => !document.registered,
+        None => is_polling && after.is_none_or(|after| name.as_str() > after),
+    };
+    for (name, poller) in pollers(&services, &request, is_listed)? {
+        let idle = translate::unregistered_worker(name.clone(), WorkerLeases::default(), offset);
+        workers.entry(name).or_insert(idle).queues = poller.queues;
     }
     let mut workers = workers.into_values().collect();
     let next_page_token = page.truncate(&mut workers, |document| document.worker.as_str());

@@ -145,11 +145,24 @@ impl Calendar {
     fn next_civil(&self, from: DateTime, is_included: bool) -> Option<DateTime> {
         let year = from.year();
         let last = year.saturating_add(YEARS_MAX).min(YEAR_MAX);
-        let parser = CronParser::builder().dom_and_dow(self.needs_both_days).build();
-        let cron = parser.parse(&format!("{} {year}-{last}", self.fields)).ok()?;
+        let cron = self.parser().parse(&format!("{} {year}-{last}", self.fields)).ok()?;
         let from = from.with().subsec_nanosecond(0).build().ok()?.to_zoned(TimeZone::UTC).ok()?;
         Some(cron.find_next_occurrence(&from, is_included).ok()?.datetime())
     }
+
+    fn parser(&self) -> CronParser {
+        CronParser::builder().dom_and_dow(self.needs_both_days).build()
+    }
+}
+
+/// Returns a stored expression in English words, without a full stop.
+pub(crate) fn describe(expression: &str) -> Option<String> {
+    let calendar = Calendar::stored(expression, "UTC").ok()?;
+    let words = calendar.parser().parse(&calendar.fields).ok()?.describe();
+    let words = words.trim_end_matches('.').replace("At every ", "Every ");
+    let words =
+        words.replace("Monday, Tuesday, Wednesday, Thursday, and Friday", "Monday to Friday");
+    Some(words.replace(" of every ", " every "))
 }
 
 /// Rejects the parts of a line in a crontab that do not belong to the expression.

@@ -235,3 +235,17 @@ fn errors_have_a_position() {
                  selected month";
     assert_eq!(never_fires("0 0 30 2 *").to_string(), never);
 }
+
+#[test]
+fn expressions_are_described_in_words() {
+    for (expression, words) in [
+        ("*/15 * * * *", "Every 15 minutes"),
+        ("0 9 * * MON-FRI", "At 09:00, on Monday to Friday"),
+        ("30 */2 * * *", "At minute 30, every 2 hours"),
+        ("@monthly", "At 00:00, on day 1"),
+        ("0 0 13 * 5", "At 00:00, on day 13 or Friday"),
+        ("0 0 */20 * 5", "At 00:00, on day 1 and 21 (if it is also Friday)"),
+    ] {
+        assert_eq!(describe(expression).as_deref(), Some(words));
+    }
+}

@@ -26,6 +26,7 @@ use tokio::sync::Notify;
 
 use crate::observability::Histogram;
 use crate::observability::resources::ResourceMonitor;
+pub(crate) use calendar::describe;
 pub(crate) use occurrences::Occurrences;
 
 /// Time limit for a proposal.

@@ -49,6 +49,7 @@ pub(crate) fn history_document(events: Vec<HistoryView>, offset: TimeOffset) -> 
 
 pub(crate) fn failure_document(view: FailureView, offset: TimeOffset) -> api::FailureDocument {
     api::FailureDocument {
+        failure: Some(view.id),
         queue: view.queue,
         task_type: view.task_type,
         error: view.error,

@@ -35,7 +35,7 @@ pub(crate) use queue::{
     counts, limit_document, limit_settings, queue_document, queue_document_after_write,
     queue_settings, settings_document,
 };
-pub(crate) use schedule::{schedule_document, schedule_settings};
+pub(crate) use schedule::{schedule_document, schedule_run, schedule_settings};
 pub(crate) use settlement::{
     ack, dequeue, extended, nack, outcome, settled, settled_items, settled_row, settlement,
 };
@@ -85,7 +85,7 @@ pub(crate) fn state_name(state: api::TaskState) -> StateName {
     }
 }
 
-fn task_state(state: StateName) -> api::TaskState {
+pub(crate) fn task_state(state: StateName) -> api::TaskState {
     match state {
         StateName::Unknown => unreachable!("the state machine names the state of every task"),
         StateName::Scheduled => api::TaskState::Scheduled,

@@ -1,10 +1,10 @@
 use ferry_api as api;
-use ferry_core::row::Skip;
-use ferry_core::row::TimeOffset;
+use ferry_core::row::{Run, Skip, TimeOffset};
 use ferry_core::{ScheduleView, command};
-use ferry_types::{QueueName, ScheduleName};
+use ferry_types::{QueueName, ScheduleName, TaskId};
 
 use super::task::{new_task, task_definition};
+use super::task_state;
 
 /// Converts the settings of a schedule. The cron expression is not parsed here.
 pub(crate) fn schedule_settings(
@@ -67,7 +67,14 @@ pub(crate) fn schedule_document(view: ScheduleView, offset: TimeOffset) -> api::
         last_at: view.last_at.map(|at| offset.real(at)),
         last_task: view.last_task,
         last_skip: view.last_skip.map(skipped),
+        description: None,
+        runs: None,
     }
+}
+
+pub(crate) fn schedule_run(run: Run, offset: TimeOffset) -> api::ScheduleRun {
+    let state = run.state.map(|_| task_state(run.state()));
+    api::ScheduleRun::new(offset.real_of_millis(run.at_ms), TaskId::new(run.task), state)
 }
 
 /// Returns the schedule that created a task, and the time of the firing.

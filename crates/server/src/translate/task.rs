@@ -209,6 +209,7 @@ pub(crate) fn task_document(
         index: view.index,
         existed: false,
         waits_for: None,
+        failure: None,
     }
 }
 

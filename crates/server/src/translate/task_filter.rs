@@ -4,8 +4,8 @@ use ferry_api as api;
 use ferry_api::TaskState;
 use ferry_core::Direction;
 use ferry_core::command::{TaskAction, TaskFilter};
-use ferry_types::Timestamp;
 use ferry_types::values::parse_labels;
+use ferry_types::{FailureId, Timestamp};
 
 use super::state_name;
 use crate::request::{NAME_GRAMMAR, Query};
@@ -17,6 +17,7 @@ pub(crate) struct TaskSearch {
     pub(crate) direction: Direction,
     /// Text that the payloads must contain.
     pub(crate) payload: Option<String>,
+    pub(crate) wants_counts: bool,
 }
 
 impl TaskSearch {
@@ -31,6 +32,7 @@ impl TaskSearch {
             key: text("key"),
             labels: query.get("labels").map_or_else(|| Ok(BTreeMap::new()), labels)?,
             error: text("error"),
+            failure: query.parsed("failure", "an id from GET /v1/failures")?,
             min_age_ms: age("min_age_ms")?,
             max_age_ms: age("max_age_ms")?,
         };
@@ -40,7 +42,8 @@ impl TaskSearch {
             Some("newest") => Direction::Descending,
             Some(_) => return Err(ApiError::invalid("order", "must be oldest or newest")),
         };
-        Ok(Self { filter: task_filter(filter, now), direction, payload: text("payload") })
+        let (payload, wants_counts) = (text("payload"), query.flag("counts", false)?);
+        Ok(Self { filter: task_filter(filter, now), direction, payload, wants_counts })
     }
 }
 
@@ -59,6 +62,7 @@ pub(crate) fn task_filter(filter: api::TaskFilter, now: Timestamp) -> TaskFilter
         key: filter.key,
         labels: filter.labels,
         error: filter.error,
+        failure: filter.failure.map(FailureId::get),
         since_at_most_ms: filter.min_age_ms.map(ago),
         since_at_least_ms: filter.max_age_ms.map(ago),
     }

@@ -35,7 +35,8 @@ pub(crate) fn unregistered_worker(
 ) -> api::WorkerDocument {
     let load = api::WorkerLoad { slots: held.leases, ..api::WorkerLoad::default() };
     let document = idle_worker(name, 0, command::WorkerSettings::default());
-    api::WorkerDocument { load, oldest_lease_at: Some(offset.real(held.since)), ..document }
+    let oldest_lease_at = (held.leases > 0).then(|| offset.real(held.since));
+    api::WorkerDocument { load, oldest_lease_at, ..document }
 }
 
 /// Returns a worker in its state after a command, without its leases.

@@ -12,6 +12,7 @@
 mod assignment_stream;
 mod pending_settlements;
 mod plan_assignments;
+mod pollers;
 mod projected_capacity;
 mod scheduler;
 mod session_expiry;
@@ -31,14 +32,17 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use assignment_stream::{AssignmentStream, StreamFormat};
 use pending_settlements::PendingSettlements;
 pub(crate) use pending_settlements::SettlementGuard;
+pub(crate) use pollers::Poller;
+use pollers::Pollers;
 use sessions::Sessions;
 use streams::Streams;
 
-/// State of registered workers that is not replicated.
+/// State of workers that is not replicated.
 #[derive(Default)]
 pub(crate) struct Workers {
     pub(crate) sessions: Sessions,
     pub(crate) streams: Streams,
+    pub(crate) pollers: Pollers,
     /// Assignments by this node that became leases.
     pub(crate) assigned: AtomicU64,
     /// Assignments by this node that `apply` rejected.

@@ -122,6 +122,30 @@ async fn a_schedule_survives_a_leader_change_unchanged() {
 }
 
 #[tokio::test]
+async fn details_say_how_runs_have_ended_after_their_tasks_are_gone() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.put_queue("ticks", json!({ "result_retention_ms": 0 })).await;
+    let settings = json!({"cron": "* * * * * *", "queue": "ticks", "task": {"payload": 1}});
+    client.put("/v1/schedules/s", with(settings, "overlap", json!("skip"))).await.expect(201);
+    let first = client.dequeue_one("ticks", 60_000).await;
+    client.settle(&first.id, "ack", json!({})).await.expect(200);
+    let second = client.dequeue_one("ticks", 60_000).await;
+    client.get(&format!("/v1/tasks/{}", first.task)).await.expect_problem(404, "task_not_found");
+    let document = client.get("/v1/schedules/s?details=true").await.expect(200);
+    let run =
+        |index: usize| json!([document["runs"][index]["task"], document["runs"][index]["state"]]);
+    assert_eq!(
+        [run(0), run(1)],
+        [json!([second.task, "leased"]), json!([first.task, "succeeded"])]
+    );
+    assert_eq!(document["description"], "Every second");
+    // Programs write a schedule back without the fields that they know to be no settings.
+    let plain = schedule(&client, "s").await;
+    assert_eq!((plain.get("runs"), plain.get("description")), (None, None));
+}
+
+#[tokio::test]
 async fn a_firing_is_skipped_while_the_last_task_is_unfinished() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

@@ -72,6 +72,54 @@ async fn a_bulk_change_continues_under_the_next_leader() {
 }
 
 #[tokio::test]
+async fn a_search_counts_its_matches_in_each_state() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.enqueue_many("mail", 1_500).await;
+    kill(&client, "mail", "full").await;
+    kill(&client, "mail", "gone").await;
+    let counts = async |query: &str| {
+        let list = client.get(&format!("/v1/tasks?counts=true&{query}")).await.expect(200);
+        json!([list["counts"]["ready"], list["counts"]["dead"], list["partly_counted"]])
+    };
+    assert_eq!(counts("error=full&state=ready").await, json!([0, 1, null]));
+    assert_eq!(counts("queue=mail").await, json!([1_000, 2, ["ready"]]));
+    assert_eq!(client.get("/v1/tasks?limit=1").await.expect(200).get("counts"), None);
+}
+
+#[tokio::test]
+async fn the_id_of_a_failure_selects_exactly_its_tasks() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let traceback =
+        |line| format!("Traceback (most recent call last):\n  {line}\nHTTP 404: u{line}");
+    let mut dead = Vec::new();
+    for (queue, task_type, error) in [
+        ("mail", None, traceback(1)),
+        ("mail", None, "HTTP 404: u2".to_owned()),
+        ("mail", None, "HTTP 500: u3".to_owned()),
+        ("mail", Some("send"), traceback(4)),
+        ("post", None, traceback(5)),
+        ("mail", None, traceback(6)),
+    ] {
+        client.enqueue(queue, json!({ "payload": 1, "type": task_type })).await;
+        dead.push(kill(&client, queue, &error).await);
+    }
+    let task = client.get(&format!("/v1/tasks/{}", dead[0])).await.expect(200);
+    let failure = task["failure"].as_str().expect("the task has failed");
+    let similar = [0, 1, 5].map(|index| dead[index].as_str());
+    assert_eq!(find(&client, &format!("failure={failure}")).await, similar);
+    let rows = ferry(client.base(), &["failures"], "").ok().stdout;
+    assert!(
+        rows.lines().any(|row| row.trim().starts_with("3 ") && row.ends_with(failure)),
+        "{rows}"
+    );
+    ferry(client.base(), &["tasks", "retry", "--failure", failure], "").ok();
+    assert_eq!(find(&client, "state=ready").await, similar);
+    client.get("/v1/tasks?failure=f1").await.expect_problem(400, "invalid_argument");
+}
+
+#[tokio::test]
 async fn queues_and_tasks_say_what_they_wait_for() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

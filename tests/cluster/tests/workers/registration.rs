@@ -94,6 +94,24 @@ async fn assigned_and_dequeued_tasks_respect_the_capacity_of_workers() {
     first.abort();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_worker_is_listed_on_every_node_while_it_polls() {
+    let cluster = Cluster::start(3).await;
+    let client = cluster.client(cluster.others(cluster.leader().await)[0]);
+    client.put_queue("q", json!({})).await;
+    let poll = json!({ "worker": "idle-1", "wait_ms": 60_000 });
+    let poll = tokio::spawn(client.request("POST", "/v1/queues/q/dequeue").json(&poll).send());
+    until_waiting(&cluster, 1).await;
+    let listed = client.get("/v1/workers").await.expect(200)["workers"][0].take();
+    let fields = ["worker", "registered", "queues", "oldest_lease_at"].map(|name| &listed[name]);
+    assert_eq!(json!(fields), json!(["idle-1", false, ["q"], null]));
+    assert_eq!(client.get("/v1/workers/idle-1").await.expect(200)["queues"], json!(["q"]));
+    poll.abort();
+    let is_gone = async || client.get("/v1/workers").await.expect(200)["workers"] == json!([]);
+    wait::until("the worker to leave the list", is_gone).await;
+    client.get("/v1/workers/idle-1").await.expect_problem(404, "worker_not_found");
+}
+
 /// Waits until this many dequeues are waiting in the cluster.
 async fn until_waiting(cluster: &Cluster, dequeues: u64) {
     wait::until("dequeues to wait", async || {

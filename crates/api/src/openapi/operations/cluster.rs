@@ -15,7 +15,7 @@ struct Object {}
 pub(super) fn workers() -> Vec<Operation> {
     let missing = [Code::WorkerNotFound];
     vec![
-        read(LIST_WORKERS, "listWorkers", "List all workers that are registered, have leased tasks or are draining.")
+        read(LIST_WORKERS, "listWorkers", "List all workers that are registered, wait for tasks, have leased tasks or are draining.")
             .query::<PageQuery>()
             .returns::<WorkerList>(200),
         read(GET_WORKER, "getWorker", "Get a worker with its load and leases.")

@@ -1,7 +1,7 @@
 //! Operations on queues, limits and schedules.
 
 use super::{Operation, local, read, write};
-use crate::openapi::parameters::DeleteQuery;
+use crate::openapi::parameters::{DeleteQuery, DetailsQuery};
 use crate::routes::*;
 use crate::*;
 
@@ -105,8 +105,10 @@ pub(super) fn schedules() -> Vec<Operation> {
     vec![
         read(LIST_SCHEDULES, "listSchedules", "List schedules.")
             .query::<PageQuery>()
+            .query::<DetailsQuery>()
             .returns::<ScheduleList>(200),
         read(GET_SCHEDULE, "getSchedule", "Get a schedule.")
+            .query::<DetailsQuery>()
             .returns::<ScheduleDocument>(200)
             .fails(&missing),
         write(

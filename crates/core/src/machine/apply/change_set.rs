@@ -9,7 +9,7 @@ use crate::machine::queue::ScopePart;
 use crate::machine::tables::Failure;
 use crate::machine::task::TaskState;
 use crate::row::{AuditRow, CountersRow, EndedRow, ReportRow};
-use crate::{Change, Effect};
+use crate::{Change, Effect, StateName};
 
 /// Records what an entry changes. At the end of the entry, each changed row is stored once, in its
 /// final state.
@@ -27,6 +27,8 @@ pub(crate) struct ChangeSet {
     pub(crate) idempotency: Vec<u64>,
     pub(crate) limits: BTreeSet<Box<str>>,
     pub(crate) schedules: BTreeSet<Box<str>>,
+    /// Removed tasks that are runs of a schedule, with its name and their last state.
+    pub(crate) removed_runs: Vec<(Box<str>, TaskId, StateName)>,
     pub(crate) api_keys: BTreeSet<Box<str>>,
     /// Rows of the audit log by number, or `None` if the row was removed.
     pub(crate) audit: BTreeMap<u64, Option<AuditRow>>,
@@ -69,6 +71,7 @@ pub(crate) struct Savepoint {
     reports: usize,
     completed_tasks: usize,
     failed_attempts: usize,
+    removed_runs: usize,
 }
 
 pub(crate) struct StoredChanges {
@@ -99,6 +102,7 @@ impl ChangeSet {
             reports: self.reports.len(),
             completed_tasks: self.completed_tasks.len(),
             failed_attempts: self.failed_attempts.len(),
+            removed_runs: self.removed_runs.len(),
         }
     }
 
@@ -127,6 +131,7 @@ impl ChangeSet {
         self.reports.truncate(savepoint.reports);
         self.completed_tasks.truncate(savepoint.completed_tasks);
         self.failed_attempts.truncate(savepoint.failed_attempts);
+        self.removed_runs.truncate(savepoint.removed_runs);
     }
 
     /// Returns the changed rows in their final state, and the number of tasks that can now be

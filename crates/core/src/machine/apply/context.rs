@@ -69,6 +69,7 @@ impl<'a> ApplyContext<'a> {
         self.offer_released_locks();
         self.wake_unblocked();
         self.count_failures();
+        self.store_removed_runs();
     }
 
     /// Finishes the entry. Returns the effects and the rows to store.
@@ -193,6 +194,7 @@ impl<'a> ApplyContext<'a> {
             self.changes.reports.push((id, None));
         }
         self.remove_from_workflow(&task);
+        self.note_removed_run(id, &task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(queue, key);

@@ -1,15 +1,15 @@
 use bytes::Bytes;
-use ferry_types::limits::SCHEDULES_MAX;
+use ferry_types::limits::{SCHEDULE_RUNS_MAX, SCHEDULES_MAX};
 use ferry_types::{TaskId, Timestamp};
 
-use crate::Rejection;
 use crate::command::{CatchUp, DeleteSchedule, Enqueue, Fire, Firing, PutSchedule, Recurrence};
 use crate::machine::apply::ApplyContext;
 use crate::machine::tables::Schedule;
 use crate::machine::task::Task;
 use crate::rejection::{FiringOutdated, ScheduleNotFound, TooManySchedules};
 use crate::reply::{Fired, ScheduleDeleted, SchedulePut};
-use crate::row::{Skip, SkipReason};
+use crate::row::{Run, Skip, SkipReason};
+use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
     /// Creates or replaces a schedule. Firings that were proposed for the old version are rejected,
@@ -35,6 +35,7 @@ impl ApplyContext<'_> {
             last_at: None,
             last_task: None,
             last_skip: None,
+            runs: Vec::new(),
             settings,
         };
         let created = old.is_none();
@@ -92,6 +93,10 @@ impl ApplyContext<'_> {
             Ok(task) => {
                 schedule.last_at = Some(Timestamp::from_millis(command.last_ms));
                 schedule.last_task = Some(task);
+                if self.machine.has(Feature::ScheduleRuns) {
+                    schedule.runs.truncate(SCHEDULE_RUNS_MAX - 1);
+                    schedule.runs.insert(0, Run::new(command.last_ms, task));
+                }
             }
             Err(SkipReason::None) => {}
             Err(reason) => {
@@ -103,6 +108,28 @@ impl ApplyContext<'_> {
         self.changes.schedules.insert(name.as_str().into());
         let skipped = outcome.err().unwrap_or(SkipReason::None).into();
         Ok(Fired { task: outcome.ok().map(TaskId::get), skipped })
+    }
+
+    /// Notes how a removed task had ended, if it is one of the latest runs of its schedule.
+    pub(crate) fn note_removed_run(&mut self, id: TaskId, task: &Task) {
+        let Some(firing) = task.options().and_then(|options| options.firing.as_ref()) else {
+            return;
+        };
+        let Some(schedule) = self.machine.schedules.get(&firing.schedule) else { return };
+        let state = task.state().name();
+        if state.is_finished() && schedule.runs.iter().any(|run| run.task == id.get()) {
+            self.work.add_bytes(schedule.settings.footprint());
+            self.changes.removed_runs.push((firing.schedule.as_str().into(), id, state));
+        }
+    }
+
+    /// Stores the states of the runs whose tasks this entry has removed.
+    pub(crate) fn store_removed_runs(&mut self) {
+        for (name, id, state) in std::mem::take(&mut self.changes.removed_runs) {
+            let runs = self.machine.schedules.runs_mut(&name).iter_mut();
+            runs.filter(|run| run.task == id.get()).for_each(|run| run.state = Some(state.into()));
+            self.changes.schedules.insert(name);
+        }
     }
 
     /// Returns the reason to skip a firing without trying to enqueue its task, if there is one.
@@ -146,6 +173,7 @@ impl Schedule {
     fn continue_from(&mut self, old: &Self, now: Timestamp) {
         (self.last_at, self.last_task, self.last_skip) =
             (old.last_at, old.last_task, old.last_skip);
+        self.runs.clone_from(&old.runs);
         if self.settings.recurrence != old.settings.recurrence {
             return;
         }

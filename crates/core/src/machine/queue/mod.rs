@@ -219,15 +219,5 @@ impl Queue {
 }
 
 pub(crate) fn count_of<'a>(counts: &'a mut StateCounts, state: &TaskState) -> &'a mut u64 {
-    match state {
-        TaskState::Scheduled => &mut counts.scheduled,
-        TaskState::Blocked => &mut counts.blocked,
-        TaskState::Ready => &mut counts.ready,
-        TaskState::Leased(_) => &mut counts.leased,
-        TaskState::Retrying => &mut counts.retrying,
-        TaskState::Succeeded { .. } => &mut counts.succeeded,
-        TaskState::Dead { .. } => &mut counts.dead,
-        TaskState::Cancelled { .. } => &mut counts.cancelled,
-        TaskState::Expired { .. } => &mut counts.expired,
-    }
+    counts.of_mut(state.name()).expect("every task has a state")
 }

@@ -1,7 +1,9 @@
 use std::collections::BTreeMap;
 
+use ferry_types::FailureId;
 use ferry_types::limits::FAILURES_MAX;
 
+use crate::machine::collections::FixedHash;
 use crate::row::FailureRow;
 
 /// Words after which a short number is a status code. Part of the format: a change needs a feature.
@@ -91,8 +93,13 @@ impl Failures {
     }
 }
 
+/// Returns the id of a group. `error` has no numbers. Part of the format: a change needs a feature.
+pub(crate) fn failure_id(queue: &str, task_type: &str, error: &str) -> FailureId {
+    FailureId::new(FixedHash::default().text(queue).text(task_type).text(error).finish())
+}
+
 /// Replaces each word that contains a digit by `#`, so that errors about different ids are equal.
-fn without_numbers(error: &str, keeps_status_codes: bool) -> String {
+pub(crate) fn without_numbers(error: &str, keeps_status_codes: bool) -> String {
     let mut text = String::with_capacity(error.len());
     let mut rest = error;
     let mut expects_code = false;

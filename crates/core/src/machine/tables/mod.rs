@@ -16,7 +16,7 @@ mod workflows;
 pub(crate) use api_keys::ApiKeys;
 pub(crate) use attributes::Attribute;
 pub(crate) use audit_log::AuditLog;
-pub(crate) use failures::{Failure, Failures};
+pub(crate) use failures::{Failure, Failures, failure_id, without_numbers};
 pub(crate) use idempotency::{CachedReply, IdempotencyCache};
 pub(crate) use leaders::Leaders;
 pub(crate) use schedules::{Schedule, Schedules};

@@ -5,7 +5,7 @@ use ferry_types::{TaskId, Timestamp};
 
 use crate::command::ScheduleSettings;
 use crate::footprint::counted;
-use crate::row::{ScheduleRow, Skip};
+use crate::row::{Run, ScheduleRow, Skip};
 
 /// All schedules, with an index of their next firings.
 #[derive(Debug, Default, PartialEq)]
@@ -33,6 +33,8 @@ pub(crate) struct Schedule {
     pub(crate) last_task: Option<TaskId>,
     /// The last firing that enqueued no task.
     pub(crate) last_skip: Option<Skip>,
+    /// The latest firings that enqueued a task, latest first.
+    pub(crate) runs: Vec<Run>,
 }
 
 impl Schedules {
@@ -46,6 +48,10 @@ impl Schedules {
 
     pub(crate) fn get(&self, name: &str) -> Option<&Schedule> {
         self.all.get(name)
+    }
+
+    pub(crate) fn runs_mut(&mut self, name: &str) -> &mut [Run] {
+        self.all.get_mut(name).map_or(&mut [], |schedule| &mut schedule.runs)
     }
 
     /// Returns the schedules, sorted by name, starting after `after`.
@@ -103,6 +109,7 @@ impl Schedules {
             last_at_ms: schedule.last_at.map(Timestamp::as_millis),
             last_task: schedule.last_task.map(TaskId::get),
             last_skip: schedule.last_skip,
+            runs: schedule.runs.clone(),
         })
     }
 }

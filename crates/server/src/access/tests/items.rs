@@ -22,6 +22,16 @@ async fn lists_contain_only_readable_items_and_a_deleted_key_is_rejected() {
         assert!(status == 200 && !items.is_empty(), "{route}: {response}");
         assert!(items.iter().all(|item| item[name] == "own"), "{route}: {response}");
     }
+    let (_, counted) = get(routes::LIST_TASKS, "/v1/tasks?counts=true").await;
+    let counts = counted["counts"].as_object().expect("the response has counts").values();
+    let listed = counted["tasks"].as_array().map(|tasks| tasks.len() as u64);
+    assert_eq!(counts.map(Value::as_u64).sum::<Option<u64>>(), listed);
+    let poll = json!({ "worker": "idle", "wait_ms": 1 });
+    node.as_operator(routes::PUT_QUEUE, "empty", json!({})).await;
+    node.as_operator(routes::DEQUEUE_FROM_QUEUE, "empty", poll).await;
+    let (_, workers) = get(routes::LIST_WORKERS, routes::LIST_WORKERS.path).await;
+    assert!(!workers.to_string().contains("idle"), "{workers}");
+    assert_eq!(get(routes::GET_WORKER, "/v1/workers/idle").await.0, 404);
     // The responses for a hidden task and for a missing one differ only in the id.
     let task = |id: &str| routes::GET_TASK.path_with(id);
     assert_eq!(get(routes::GET_TASK, &task(&own.task)).await.0, 200);
