@@ -10,12 +10,12 @@ const newest = async (query: string) => {
   const response = await fetch(`${node}/v1/tasks?${query}&order=newest&limit=1`);
   return (await response.json()).tasks[0];
 };
-const dead = await newest("queue=webhooks&state=dead");
+const dead = await newest("queue=mail&state=dead");
 const pages: Record<string, string> = {
   overview: "/",
   task: `/tasks/${dead.id}`,
   "task-succeeded": `/tasks/${(await newest("type=print_label&state=succeeded")).id}`,
-  "task-blocked": `/tasks/${(await newest("state=blocked")).id}`,
+  "task-blocked": `/tasks/${(await newest("type=print_label&state=blocked&min_age_ms=30000")).id}`,
   "task-leased": `/tasks/${(await newest("queue=reports")).id}`,
   "tasks-dead": "/tasks?text=error:Error&state=dead",
   queue: "/queues/images",

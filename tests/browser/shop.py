@@ -39,7 +39,9 @@ def work(seconds: float) -> None:
 def deliver(to: str) -> None:
     work(0.15)
     if to.endswith(".invalid"):
-        raise smtplib.SMTPDataError(550, f"no such mailbox: user {random.randrange(9999)}")
+        raise smtplib.SMTPDataError(
+            550, f"no such mailbox: user {random.randrange(9999)}"
+        )
 
 
 @app.task(retry=Retry(attempts=3, delay=5))
@@ -58,7 +60,9 @@ def charge_card(order: Order) -> Order:
     if order.order % 97 == 0:
         raise CardDeclined(f"order {order.order}: insufficient funds")
     if random.random() < 0.03:
-        raise TimeoutError(f"the bank did not answer in {random.randrange(5000, 9000)} ms")
+        raise TimeoutError(
+            f"the bank did not answer in {random.randrange(5000, 9000)} ms"
+        )
     return order
 
 
@@ -126,7 +130,10 @@ def visit(number: int) -> None:
         send_welcome.options(delay=120).enqueue(address, language="en")
     shop = "legacy" if number % 83 == 0 else random.choice(["north", "south"])
     post = post_webhook.options(labels={"partner": shop})
-    post.enqueue(f"https://{shop}.example.com/hooks", {"type": "order.viewed", "order": order.order})
+    post.enqueue(
+        f"https://{shop}.example.com/hooks",
+        {"type": "order.viewed", "order": order.order},
+    )
 
 
 def main(seconds: float) -> None:
@@ -138,7 +145,9 @@ def main(seconds: float) -> None:
         time.sleep(random.expovariate(8 + 4 * math.sin(elapsed / 45)))
         # A merchant uploads a whole catalogue.
         if number % 1500 == 0:
-            app.enqueue_many(resize_image.step(f"import/{n}.jpg", [320]) for n in range(150))
+            app.enqueue_many(
+                resize_image.step(f"import/{n}.jpg", [320]) for n in range(150)
+            )
 
 
 if __name__ == "__main__":

@@ -114,8 +114,11 @@ for (const [text, query] of [["charge", "type=charge"], ["declined", "error=decl
 const step = (ref: string, depends_on: string[]) => ({ ref, queue: "shop-steps", payload: 1, max_attempts: 1, depends_on });
 const workflow = await api("POST", "/v1/workflows", { name: "order", wait_for_retry: true, tasks: [step("pay", []), step("ship", ["pay"])] });
 await failNext("shop-steps", "no money");
-await open(`/workflows/${workflow.id}`);
-assert.match(await page.locator("main .message.bad").innerText(), /^This step is dead: pay\./);
+await open("/workflows?state=succeeded");
+assert.equal(await row(workflow.id).count(), 0);
+await tab("stalled").click();
+await page.getByRole("link", { name: `order ${workflow.id}` }).click();
+assert.match(await page.locator("main .message.bad").innerText(), /^This step is dead: pay\..*no money/s);
 await press("Retry and continue");
 await confirmed("Retried steps: 1");
 assert.equal((await api("GET", `/v1/tasks/${workflow.tasks[0].id}`)).state, "ready");

@@ -61,9 +61,15 @@ function show(text) {
   update(old, next);
 }
 
-/** Selected text and tasks stay where they are. */
+let pointedAt = -Infinity;
+document.addEventListener("pointermove", ({ target }) => {
+  pointedAt = target.closest?.("tbody") ? performance.now() : -Infinity;
+});
+
+/** Selected text and tasks stay where they are, and so do rows while the pointer moves over them. */
 function isSelecting() {
-  return !getSelection().isCollapsed || document.querySelector("td input:checked") !== null;
+  const isPointing = performance.now() - pointedAt < INTERVAL_MS;
+  return isPointing || !getSelection().isCollapsed || document.querySelector("td input:checked") !== null;
 }
 
 async function refresh() {

@@ -11,6 +11,8 @@ use minijinja::{Error, Value};
 use crate::format;
 
 const WIDTH: f64 = 720.0;
+/// Lowest top of a small chart, so that a single task is not a peak.
+const SPARK_TOP_MIN: f64 = 10.0;
 const HEIGHT: f64 = 140.0;
 /// Maximum number of points of a line.
 const POINTS_MAX: usize = 120;
@@ -58,6 +60,10 @@ pub(crate) fn chart(
         let all = all.join("|");
         let _ = write!(svg, "<li class=c{index} data-points='{all}'>{label} <b>{last}</b></li>");
     }
+    let elections = elections(&history, period);
+    if !elections.is_empty() {
+        svg.push_str("<li class=election>New leader</li>");
+    }
     let _ = write!(
         svg,
         "</ul><ol class=scale><li>{}<li>{}<li>0</ol><div class=plot>\
@@ -65,7 +71,7 @@ pub(crate) fn chart(
         axis_label(top, unit),
         axis_label(middle, unit)
     );
-    elections(&mut svg, &history, period);
+    svg.push_str(&elections);
     for (index, (_, points)) in series.iter().enumerate() {
         let _ = write!(svg, "<path class='line c{index}' d='{}'/>", path(points, top));
     }
@@ -90,7 +96,7 @@ pub(crate) fn spark(history: Serde<HistoryDocument>, path_of: &str) -> String {
         points.push(only);
     }
     let highest = points.iter().flatten().copied().fold(0.0, f64::max);
-    path(&points, highest.max(1.0))
+    path(&points, highest.max(SPARK_TOP_MIN))
 }
 
 fn series<'a>(history: &'a HistoryDocument, path: &str) -> &'a [Option<u32>] {
@@ -182,7 +188,8 @@ fn start(series: &[Option<u32>]) -> usize {
 }
 
 /// Marks the elections.
-fn elections(svg: &mut String, history: &HistoryDocument, period: Period) {
+fn elections(history: &HistoryDocument, period: Period) -> String {
+    let mut svg = String::new();
     let Period { first, length } = period;
     for Election { at, leader, without_leader_ms } in &history.elections {
         let Some(after) = at.as_millis().checked_sub(first).filter(|after| *after <= length) else {
@@ -198,6 +205,7 @@ fn elections(svg: &mut String, history: &HistoryDocument, period: Period) {
              <path d='M{x:.0} 0V{HEIGHT}'/></g>"
         );
     }
+    svg
 }
 
 /// Returns the next value that is easy to read on an axis.

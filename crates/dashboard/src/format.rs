@@ -80,8 +80,13 @@ pub(crate) fn exact_rate(per_second: f64) -> String {
 pub(crate) fn relative(time: &str) -> String {
     let Ok(time) = time.parse::<Timestamp>() else { return String::new() };
     let age = Timestamp::now().as_millisecond() - time.as_millisecond();
-    let length = duration(age.unsigned_abs());
-    if age < 0 { format!("in {length}") } else { format!("{length} ago") }
+    // Smaller units would change with every update of the page.
+    let length = duration(age.unsigned_abs() / 1_000 * 1_000);
+    match age {
+        ..=-1_000 => format!("in {length}"),
+        1_000.. => format!("{length} ago"),
+        _ => "now".into(),
+    }
 }
 
 /// Returns the milliseconds since a time in RFC 3339.

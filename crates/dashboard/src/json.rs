@@ -1,9 +1,11 @@
 //! Keeps the JSON of users as text. Parsing it would round numbers and reorder fields.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use ferry_api::escape_json;
 use minijinja::Value;
+use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -39,12 +41,29 @@ pub(crate) fn indented(json: &str) -> String {
     escape_json(&text).into_owned()
 }
 
-/// Returns the beginning of JSON on one line.
+/// Returns the beginning of JSON on one line. The arguments of a Python function look like its call.
 pub(crate) fn start(json: &str) -> String {
+    let call = as_call(json);
+    let json = call.as_deref().unwrap_or(json);
     let mut characters = compact(json).map(|(character, _)| character);
     let mut text: String = characters.by_ref().take(START_LENGTH).collect();
     text.extend(characters.next().map(|_| '…'));
     escape_json(&text).into_owned()
+}
+
+fn as_call(json: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Call<'a> {
+        #[serde(borrow)]
+        args: Vec<&'a RawValue>,
+        kwargs: BTreeMap<String, &'a RawValue>,
+    }
+    let is_short = json.len() <= INDENTED_BYTES_MAX;
+    let call = Some(json).filter(|json| is_short && json.starts_with(r#"{"args":"#))?;
+    let Call { args, kwargs } = serde_json::from_str(call).ok()?;
+    let named = kwargs.iter().map(|(name, value)| format!("{}={value}", name.escape_debug()));
+    let arguments: Vec<_> = args.iter().map(ToString::to_string).chain(named).collect();
+    Some(format!("({})", arguments.join(",")))
 }
 
 /// Returns the characters without the white space between tokens, and true for those outside strings.
@@ -140,6 +159,15 @@ mod tests {
     use super::*;
 
     const PAYLOAD: &str = r#"{"z" : [25000000000000000001,1.10, 1e400],"a":{},"s":"{ \\\" ,\\"}"#;
+
+    #[test]
+    fn arguments_look_like_a_call() {
+        assert_eq!(
+            start(r#"{"args":[1.10, "a b"],"kwargs":{"to":1e400}}"#),
+            r#"(1.10,"a b",to=1e400)"#
+        );
+        assert_eq!(start(r#"{"args":[1]}"#), r#"{"args":[1]}"#);
+    }
 
     #[test]
     fn the_json_of_users_stays_text() {

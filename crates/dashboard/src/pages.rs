@@ -41,6 +41,8 @@ enum Kind {
     Copy,
     /// The list of tasks that have failed like the task, with their counts.
     Similar,
+    /// The first dead task of the workflow.
+    DeadStep,
 }
 
 const fn read(name: &'static str, path: &'static str) -> Read {
@@ -56,6 +58,7 @@ const QUEUE_HISTORY: Read =
 /// Only the leader knows the idle workers that are not registered.
 const WORKERS: Read = Read { kind: Kind::Leader, ..read("workers", "/v1/workers?limit=1000") };
 const FAILURES: Read = read("failures", "/v1/failures?limit=200&consistency=stale");
+const WORKFLOW: Read = read("workflow", "/v1/workflows/{workflow}?limit=200&consistency=stale");
 const TASK: Read = read("task", "/v1/tasks/{task}?consistency=stale");
 
 /// Reads use the state of this node, so pages also work while there is no leader.
@@ -145,14 +148,14 @@ const PAGES: &[Page] = &[
         path: "/workflows",
         template: "workflows.html",
         reads: &[Read {
-            query: &["page_token"],
+            query: &["page_token", "state", "stalled"],
             ..read("workflows", "/v1/workflows?limit=50&consistency=stale")
         }],
     },
     Page {
         path: "/workflows/{workflow}",
         template: "workflow.html",
-        reads: &[read("workflow", "/v1/workflows/{workflow}?limit=200&consistency=stale")],
+        reads: &[WORKFLOW, Read { name: "dead_step", kind: Kind::DeadStep, ..WORKFLOW }],
     },
     Page {
         path: "/limits",

@@ -71,6 +71,14 @@ pub(super) struct DetailsQuery {
     details: Option<bool>,
 }
 
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct WorkflowFilter {
+    /// Only workflows in this state.
+    state: Option<crate::WorkflowState>,
+    /// Only workflows that are stalled, or only others.
+    stalled: Option<bool>,
+}
+
 #[derive(JsonSchema)]
 pub(super) struct EnqueueHeaders {
     /// The W3C trace context, which is stored with the task and returned to its worker.

@@ -1,6 +1,6 @@
-//! Lists and counts the tasks that a page searches for.
+//! Finds and counts tasks, where one request of the API is not enough.
 
-use ferry_api::{QueueDocument, TaskDocument};
+use ferry_api::{QueueDocument, TaskDocument, TaskState, WorkflowDocument};
 use http::StatusCode;
 use minijinja::value::Serde;
 use minijinja::{Value, context};
@@ -69,4 +69,13 @@ pub(super) async fn similar(path: &str, api: Api<'_>) -> Result<Value, Problem> 
     // Only the counts are needed. No blocked task has failed, so the list is empty.
     let path = format!("/v1/tasks?{filter}&state=blocked&limit=1&counts=true&consistency=stale");
     Ok(response::json(&api(response::get(&path)?).await)?.body)
+}
+
+/// Returns the first dead task of the workflow at `path`.
+pub(super) async fn dead_step(path: &str, api: Api<'_>) -> Result<Value, Problem> {
+    let workflow: WorkflowDocument = response::document(&api(response::get(path)?).await)?;
+    let dead = workflow.graph.tasks.iter().find(|task| task.state == TaskState::Dead);
+    let Some(dead) = dead else { return Ok(Value::UNDEFINED) };
+    let request = response::get(&format!("/v1/tasks/{}?consistency=stale", dead.id))?;
+    Ok(response::json(&api(request).await)?.body)
 }

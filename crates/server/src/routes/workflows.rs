@@ -6,18 +6,19 @@ use axum::response::Response;
 use ferry_api::routes::Access;
 use ferry_api::{
     CheckedWorkflowTask, NewWorkflow, SubmittedTask, SubmittedWorkflow, WorkflowDocument,
-    WorkflowGraph, WorkflowList, WorkflowStatus,
+    WorkflowGraph, WorkflowList, WorkflowState, WorkflowStatus,
 };
 use ferry_core::Machine;
 use ferry_core::command::{CancelWorkflow, SubmitWorkflow, WorkflowTask};
 use ferry_core::rejection::{Rejection, WorkflowNotFound};
 use ferry_core::row::TimeOffset;
+use ferry_types::limits::PAGE_MAX;
 use ferry_types::{Permission, TaskId, TaskRef, WorkflowId};
 use hyper::StatusCode;
 
 use super::tasks::traceparent;
-use crate::access::Grants;
-use crate::operations::{propose_with, respond, run_in_steps};
+use crate::access::{self, Grants};
+use crate::operations::{prepare_read, propose_with, respond, run_in_steps};
 use crate::request::{ApiRequest, Page, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
@@ -61,19 +62,37 @@ fn workflow_task(
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
     let before = page.after.as_deref().map(str::parse::<WorkflowId>).transpose();
-    let before = before.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
-    let select = |machine: &Machine, _: &Grants<'_>| {
-        let views = machine.workflows(before).take(page.limit + 1);
-        Ok(views.map(|view| translate::workflow_status(&view, machine.time_offset())).collect())
+    let mut before = before.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
+    let states = "running, succeeded, failed or cancelled";
+    let state = request.query.get("state").map(|name| serde_json::from_value(name.into()));
+    let state: Option<WorkflowState> =
+        state.transpose().map_err(|_| ApiError::invalid("state", format!("must be {states}")))?;
+    let stalled = request.query.parsed::<bool>("stalled", "true or false")?;
+    let is_wanted = |workflow: &WorkflowStatus| {
+        state.is_none_or(|state| workflow.state == state)
+            && stalled.is_none_or(|stalled| workflow.stalled == stalled)
     };
-    respond(&services, &request, select, |mut workflows: Vec<WorkflowStatus>| {
-        let has_more = workflows.len() > page.limit;
-        workflows.truncate(page.limit);
-        let last = workflows.last().filter(|_| has_more);
-        let next_page_token = last.map(|last| page.token(&last.id.to_string()));
-        Ok(WorkflowList { workflows, next_page_token })
-    })
-    .await
+    let freshness = prepare_read(&services, &request).await?;
+    let mut workflows = Vec::new();
+    // Searches in steps, so that the state is never locked for long.
+    let index = loop {
+        let (index, step) = access::view(&services, &request, |index, machine, _| {
+            let views = machine.workflows(before).take(PAGE_MAX + 1);
+            let step = views.map(|view| translate::workflow_status(&view, machine.time_offset()));
+            Ok((index, step.collect::<Vec<_>>()))
+        })?;
+        before = step.last().map(|last| last.id);
+        workflows.extend(step.into_iter().filter(is_wanted));
+        if before.is_none() || workflows.len() > page.limit {
+            break index;
+        }
+        tokio::task::yield_now().await;
+    };
+    let has_more = workflows.len() > page.limit;
+    workflows.truncate(page.limit);
+    let last = workflows.last().filter(|_| has_more);
+    let next_page_token = last.map(|last| page.token(&last.id.to_string()));
+    Ok(freshness.json(index, &WorkflowList { workflows, next_page_token }))
 }
 
 /// `GET /v1/workflows/{workflow}`: returns the progress and a page of the graph.

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 
 use super::{Kind, Operation, local, read, write};
 use crate::openapi::parameters::{
-    EnqueueHeaders, EventsHeaders, EventsQuery, MinimalHeaders, ResultHeaders,
+    EnqueueHeaders, EventsHeaders, EventsQuery, MinimalHeaders, ResultHeaders, WorkflowFilter,
 };
 use crate::routes::*;
 use crate::*;
@@ -244,6 +244,7 @@ pub(super) fn workflows() -> Vec<Operation> {
     vec![
         read(LIST_WORKFLOWS, "listWorkflows", "List workflows, newest first.")
             .query::<PageQuery>()
+            .query::<WorkflowFilter>()
             .returns::<WorkflowList>(200),
         write(
             SUBMIT_WORKFLOW,
