@@ -57,7 +57,7 @@ await press("Retry", { within: page.locator("#matching") });
 assert.equal(await page.locator("h1").innerText(), "Retry 3 tasks?");
 assert.equal((await api("GET", "/v1/queues/mail")).counts.dead, 3);
 await press("Retry 3 tasks");
-await confirmed("Changed tasks: 3");
+await confirmed("Retried tasks: 3");
 assert.equal((await api("GET", "/v1/queues/mail")).counts.dead, 0);
 
 // Selected tasks. One of them has ended in the meantime.
@@ -211,5 +211,12 @@ await ready.filter({ hasText: /^20$/ }).waitFor();
 await page.goto(`${other}/cluster`);
 assert.match(await page.locator("main").innerText(), /Node \d\s+\d+ ms/, "the election is not shown");
 assert.equal(others.exitCode, null, "the load has ended early");
+
+// Without a majority, a page that needs the leader still opens, and warns.
+const third = nodes.find((it: { id: number; http: string }) => it.id !== leader && it.http !== other).id;
+execFileSync(ferry, ["dev", "--data-dir", data, "kill", String(third)]);
+await page.goto(`${other}/workers`);
+await page.locator("#outdated").waitFor();
+assert.equal(await page.locator("h1").innerText(), "Workers");
 await browser.close();
 process.exit();

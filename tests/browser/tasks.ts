@@ -53,7 +53,7 @@ await page.getByLabel("Select all tasks of this page").check();
 await page.getByLabel("Select all that match").check();
 await press("Retry", { within: page.locator("#matching") });
 await press("Retry 60 tasks");
-await confirmed("Changed tasks: 60");
+await confirmed("Retried tasks: 60");
 assert.equal((await api("GET", "/v1/queues/shop")).counts.dead, 1);
 
 // The overview leads to the latest traceback. Each attempt is a row.
@@ -70,7 +70,7 @@ await failNext("shop", TRACEBACK.replace("line 3", "line 9"), 4);
 await page.reload();
 await press("Retry 5 dead");
 await press("Retry 5 tasks");
-await confirmed("Changed tasks: 5");
+await confirmed("Retried tasks: 5");
 assert.equal((await api("GET", "/v1/queues/shop")).counts.dead, 1);
 
 // A group of failures leads to its tasks, and deletes the dead ones.
@@ -80,12 +80,30 @@ await row("bank timeout").getByRole("link", { name: "67" }).click();
 await tab("dead 2").waitFor();
 await open("/failures");
 await press("Delete", { within: row("bank timeout") });
+await page.getByRole("button", { name: "Delete 2 tasks" }).waitFor();
+await failNext("shop", TRACEBACK, 3);
 await press("Delete 2 tasks");
-await confirmed("Changed tasks: 2");
+await confirmed("Deleted tasks: 2");
 await press("Retry", { within: row("card declined") });
 await press("Retry 1 task");
+await confirmed("Retried tasks: 1");
+assert.equal((await api("GET", "/v1/queues/shop")).counts.ready, 58);
+
+// Of the three tasks that have died after the question, two are deleted one by one.
+await open("/tasks?queue=shop&state=dead");
+await page.locator("td input").first().check();
+await press("Delete", { within: page.locator("#selected"), confirm: "Delete them" });
 await confirmed("Changed tasks: 1");
-assert.equal((await api("GET", "/v1/queues/shop")).counts.ready, 61);
+await page.locator("tbody a").first().click();
+await press("Delete");
+await confirmed("is deleted.");
+assert.equal((await api("GET", "/v1/queues/shop")).counts.dead, 1);
+
+// A double click makes one copy.
+await open(`/tasks/${tasks.at(-1).id}`);
+await page.getByRole("button", { name: "Enqueue again" }).dblclick({ delay: 20 });
+await confirmed("This is a copy");
+assert.equal((await api("GET", "/v1/queues/shop")).counts.ready, 59);
 
 // A schedule says when it fires, and how its runs have ended. A worker that waits for them is idle.
 await api("PUT", "/v1/queues/shop-clock", { max_attempts: 1 });
@@ -101,6 +119,12 @@ assert.match(await row("clock").innerText(), /tick in shop-clock\s+Every 2 secon
 assert.equal(await row("clock").locator(".runs .dead").count(), 1);
 await open("/schedules/clock");
 assert.match(await row(run.id).innerText(), /dead/);
+await open("/schedules");
+await page.getByText("New schedule").click();
+for (const [label, text] of [["Name", "clock"], ["Interval", "1h"], ["Queue", "shop"]]) await page.locator("#new").getByLabel(label).fill(text);
+await press("Save");
+assert.equal(await page.locator("#mistake").innerText(), "This name is taken.");
+assert.equal((await api("GET", "/v1/schedules/clock")).queue, "shop-clock");
 await api("DELETE", "/v1/schedules/clock");
 
 // The search field also finds types and errors without a term.

@@ -152,6 +152,9 @@ routes! {
     "/v1/tasks/{task}/run-now" {
         RUN_NOW = Post, Queue(Manage);
     }
+    "/v1/tasks/{task}/delete" {
+        DELETE_TASK = Post, Queue(Manage);
+    }
     "/v1/tasks/{task}/history" {
         GET_TASK_HISTORY = Get, Queue(Read);
     }

@@ -1,6 +1,7 @@
 // Suggests search terms, selects all tasks of a page, and copies commands.
 
 const SUGGESTIONS_MAX = 12;
+const DOUBLE_CLICK_MS = 1000;
 
 /** The terms of this cluster. They are loaded when a search field is first used. */
 let terms;
@@ -50,6 +51,14 @@ document.addEventListener("click", async (event) => {
   } catch {
     location.href = link.href;
   }
+});
+
+// A double click sends a change only once.
+let sentAt = -Infinity;
+document.addEventListener("submit", (event) => {
+  if (event.target.method !== "post") return;
+  if (event.timeStamp - sentAt < DOUBLE_CLICK_MS) event.preventDefault();
+  else sentAt = event.timeStamp;
 });
 
 // A form with a mistake is shown at the address to which it was sent.

@@ -6,6 +6,7 @@
 //! | `next`, `notice` | The page to show after the change, and its notice. |
 //! | `page` | The page that shows the form again if it has a mistake. |
 //! | `base` | An existing task, schedule or limit from which the body begins, as in `task t5`. |
+//! | `new` | The field with the name of an item that must not exist yet. |
 //! | `@NAME` | The label that messages use for the field `NAME`. |
 //! | `=NAME` | The value that the field `NAME` had at first. A field that still has it is left out. |
 //!
@@ -33,8 +34,8 @@ use minijinja::value::Serde;
 use serde_json::value::RawValue;
 
 use self::body::Body;
-use crate::format;
-use crate::response::Problem;
+use crate::response::{self, Problem};
+use crate::{Api, format};
 
 /// Path to which all forms are sent.
 pub(crate) const PATH: &str = "/forms";
@@ -44,7 +45,7 @@ const REQUESTS_MAX: usize = 200;
 const FIELDS_MAX: usize = REQUESTS_MAX + 100;
 
 /// Fields that are not a part of the body.
-const CONTROL_FIELDS: [&str; 5] = ["request", "next", "notice", "page", "base"];
+const CONTROL_FIELDS: [&str; 6] = ["request", "next", "notice", "page", "base", "new"];
 /// Beginning of the name of a field that contains the first value of another one.
 const FIRST: char = '=';
 /// GET is missing, because some of its responses have no end.
@@ -75,6 +76,16 @@ impl Requests {
             request.headers_mut().insert(CONTENT_TYPE, json);
             request
         })
+    }
+
+    /// # Errors
+    /// The item that the request would replace exists. `field` contains its name.
+    pub(crate) async fn check_new(&self, field: &str, api: Api<'_>) -> Result<(), Problem> {
+        if !api(response::get(self.paths[0].path())?).await.status().is_success() {
+            return Ok(());
+        }
+        let problem = Problem::new(StatusCode::CONFLICT, "This name is taken.");
+        Err(Problem { field: Some(field.to_owned()), ..problem })
     }
 }
 

@@ -116,6 +116,7 @@ impl Dashboard {
     ) -> Result<Response<Bytes>, Problem> {
         let data = target.read(request.uri().query().unwrap_or_default(), api).await?;
         let notice = response::notice(request.headers());
+        let data = context! { outdated_ms => pages::outdated_ms(api).await, ..data };
         let page = self.render(
             StatusCode::OK,
             target.template(),
@@ -154,6 +155,9 @@ impl Dashboard {
             None => None,
         };
         let requests = form.requests(base.as_deref())?;
+        if let Some(field) = form.field("new") {
+            requests.check_new(field, api).await?;
+        }
         let (mut last, mut changed, mut problems) = (None, 0, Vec::new());
         let sent: Vec<_> = requests.iter().map(api).collect();
         let mut responses = stream::iter(sent).buffered(CONCURRENT_REQUESTS_MAX);

@@ -5,7 +5,12 @@ mod tasks;
 
 pub(crate) use target::Target;
 
+use ferry_api::headers::FERRY_STALE_MS;
+
 use crate::{Api, response};
+
+/// Age of the state from which pages warn. Elections take less time.
+const OUTDATED_MS: u64 = 3_000;
 
 /// A page of the dashboard.
 struct Page {
@@ -184,4 +189,11 @@ pub(crate) async fn wait_for_change(index: &str, api: Api<'_>) {
     if let Ok(request) = response::get(&path) {
         api(request).await;
     }
+}
+
+/// Returns the age of the state of this node, if it has had no contact with a leader for a while.
+pub(crate) async fn outdated_ms(api: Api<'_>) -> Option<u64> {
+    let response = api(response::get("/v1/queues?limit=1&consistency=stale").ok()?).await;
+    let age = response.headers().get(FERRY_STALE_MS)?.to_str().ok()?.parse().ok();
+    age.filter(|age| *age > OUTDATED_MS)
 }

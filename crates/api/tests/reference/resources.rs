@@ -24,6 +24,7 @@ pub(crate) const RESOURCES: &[Resource] = &[
             CANCEL,
             RETRY,
             RUN_NOW,
+            DELETE_TASK,
             CHANGE_TASK,
             CHANGE_TASKS,
             IMPORT_TASKS,

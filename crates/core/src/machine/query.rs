@@ -128,7 +128,8 @@ impl Machine {
         max: usize,
         is_visible: impl Fn(&QueueName) -> bool,
     ) -> Result<(Vec<TaskId>, Option<TaskId>), Rejection> {
-        let search = Search { filter, states: &StateName::ALL, after, direction, max };
+        let needs_error = filter.error.as_ref().is_some_and(|text| !text.is_empty());
+        let search = Search { filter, states: &StateName::ALL, after, direction, max, needs_error };
         let is_wanted = |_, task: &Task| {
             self.queues.get(task.queue).is_some_and(|queue| is_visible(&queue.name))
         };

@@ -11,7 +11,7 @@ use ferry_types::{FailureId, QueueName, TaskId};
 
 use super::collections::{Bitmap64, IdSet};
 use super::tables::{Attribute, failure_id, without_numbers};
-use super::task::{LastLease, Task, error_line};
+use super::task::{Task, error_line};
 use crate::command::TaskFilter;
 use crate::machine::Machine;
 use crate::rejection::QueueNotFound;
@@ -32,6 +32,9 @@ pub(crate) struct Search<'a> {
     pub(crate) direction: Direction,
     /// Maximum number of tasks to return.
     pub(crate) max: usize,
+    /// True to visit only tasks that have an error. Commands visit all, because the number of visited
+    /// tasks decides where their steps end.
+    pub(crate) needs_error: bool,
 }
 
 #[derive(Default)]
@@ -54,7 +57,7 @@ impl Machine {
         search: &Search<'_>,
         is_wanted: impl Fn(TaskId, &Task) -> bool,
     ) -> Result<Found, Rejection> {
-        let Search { filter, states, after, direction, max } = *search;
+        let Search { filter, states, after, direction, max, needs_error } = *search;
         let mut sets = Vec::new();
         if let Some(name) = &filter.queue {
             sets.push(self.tasks_of(name)?);
@@ -71,7 +74,10 @@ impl Machine {
         let mut found = Found::default();
         let (mut steps, conditions) = (0, 1 + sets.len() as u64);
         for number in self.blocks(&sets, after.map(Bitmap64::number), direction) {
-            let all = self.tasks.table().block(number, &states);
+            let mut all = self.tasks.table().block(number, &states);
+            if needs_error {
+                all = all.and(self.tasks.table().with_errors(number));
+            }
             let ids = sets.iter().fold(all, |ids, set| ids.and(set.block(number)));
             for id in ids.ordered(number, direction) {
                 if after.is_some_and(|after| !direction.is_after(id, after)) {
@@ -85,7 +91,7 @@ impl Machine {
                 let task = self.known_task(id);
                 let mut task = task.filter(|task| matches(filter, task) && is_wanted(id, task));
                 if let (Some(wanted), Some(candidate)) = (filter.failure, task) {
-                    let cost = last_error(candidate).map_or(0, |_| FAILURE_STEPS);
+                    let cost = candidate.last_error().map_or(0, |_| FAILURE_STEPS);
                     steps += cost;
                     found.examined += cost as u64;
                     task.take_if(|task| self.failure_of(task) != Some(FailureId::new(wanted)));
@@ -138,7 +144,7 @@ impl Machine {
     fn failure_of(&self, task: &Task) -> Option<FailureId> {
         // A worker can fail an attempt without reporting an error.
         let has_failed = matches!(task.state().name(), StateName::Retrying | StateName::Dead);
-        let error = last_error(task).or(has_failed.then_some(""))?;
+        let error = task.last_error().or(has_failed.then_some(""))?;
         let has_details = self.has(Feature::FailureDetails);
         let error = without_numbers(error_line(error, has_details), has_details);
         let queue = self.queues.get(task.queue)?.name.as_str();
@@ -161,7 +167,14 @@ impl Machine {
     ) -> Option<TaskId> {
         let filter = TaskFilter::default();
         let (states, direction) = (&[StateName::Leased], Direction::Ascending);
-        let search = Search { filter: &filter, states, after, direction, max: SEARCH_STEPS_MAX };
+        let search = Search {
+            filter: &filter,
+            states,
+            after,
+            direction,
+            max: SEARCH_STEPS_MAX,
+            needs_error: false,
+        };
         let is_wanted = |_, task: &Task| {
             let is_visible =
                 self.queues.get(task.queue).is_some_and(|queue| is_visible(&queue.name));
@@ -199,16 +212,12 @@ fn attributes(filter: &TaskFilter) -> impl Iterator<Item = Attribute<'_>> {
     task_type.into_iter().chain(key).chain(labels)
 }
 
-fn last_error(task: &Task) -> Option<&str> {
-    task.last_lease().and_then(LastLease::error)
-}
-
 /// Checks all fields except the queue, the state and the group of failures.
 fn matches(filter: &TaskFilter, task: &Task) -> bool {
     let lease = task.lease().filter(|_| task.has_lease());
     let worker = lease.and_then(|lease| lease.worker.as_deref());
     let label = |name| task.options().and_then(|options| options.labels.get(name));
-    let error = || last_error(task).unwrap_or("");
+    let error = || task.last_error().unwrap_or("");
     let since = || task.in_state_since().as_millis();
     filter.worker.as_deref().is_none_or(|wanted| worker == Some(wanted))
         && filter.task_type.as_deref().is_none_or(|wanted| task.task_type() == Some(wanted))

@@ -126,12 +126,18 @@ async fn with_payload(
     reader.applied(index, request.timeout).await?;
     let search = move || {
         let finder = memmem::Finder::new(&text);
-        // One payload at a time, because they can be large.
-        views.retain(|view| {
-            let payloads = reader.payloads(&[view.id]);
-            let mut payloads = payloads.into_iter().flatten().flatten();
-            payloads.any(|payload| finder.find(&payload).is_some())
-        });
+        let mut found = Vec::with_capacity(views.len());
+        // Payloads can be large, so only small ones are read together.
+        let are_small = |one: &TaskView, other: &TaskView| {
+            one.payload_bytes.max(other.payload_bytes) <= (BODY_BYTES_MAX / PAGE_MAX) as u64
+        };
+        for group in views.chunk_by(are_small) {
+            let ids: Vec<_> = group.iter().map(|view| view.id).collect();
+            let payloads = reader.payloads(&ids).unwrap_or_else(|_| vec![None; ids.len()]);
+            found.extend(payloads.iter().map(|it| it.as_ref().and_then(|it| finder.find(it))));
+        }
+        let mut found = found.into_iter();
+        views.retain(|_| found.next().flatten().is_some());
         views
     };
     tokio::task::spawn_blocking(search).await.map_err(|_| ApiError::shutting_down())

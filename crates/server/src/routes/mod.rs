@@ -53,6 +53,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::CHANGE_TASK, tasks::change)
         .on(routes::CANCEL, tasks::cancel)
         .on(routes::RETRY, tasks::retry)
+        .on(routes::DELETE_TASK, tasks::delete::post)
         .on(routes::RUN_NOW, tasks::run_now)
         .on(routes::GET_TASK_HISTORY, tasks::history)
         .on(routes::GET_TASK_RESULT, tasks::result)

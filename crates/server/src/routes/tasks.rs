@@ -1,5 +1,6 @@
 //! Tasks: enqueue, read, find, cancel, retry and run now.
 
+pub(super) mod delete;
 pub(super) mod import;
 
 use axum::response::Response;

@@ -120,6 +120,19 @@ async fn the_id_of_a_failure_selects_exactly_its_tasks() {
 }
 
 #[tokio::test]
+async fn one_task_is_deleted_unless_it_is_leased() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    let ids = client.enqueue_many("mail", 3).await;
+    client.dequeue_one("mail", 600_000).await;
+    let delete = async |id: &str| client.post(&format!("/v1/tasks/{id}/delete"), json!({})).await;
+    delete(&ids[0]).await.expect_problem(409, "wrong_state");
+    delete(&ids[1]).await.expect(204);
+    delete(&ids[1]).await.expect_problem(404, "task_not_found");
+    assert_eq!(find(&client, "").await, [ids[0].as_str(), &ids[2]]);
+}
+
+#[tokio::test]
 async fn queues_and_tasks_say_what_they_wait_for() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

@@ -138,6 +138,9 @@ pub(super) fn tasks() -> Vec<Operation> {
             .returns::<TaskDocument>(200)
             .fails(OF_TASK)
             .fails(&[Code::QueueFull]),
+        write(DELETE_TASK, "deleteTask", "Delete a task that is not leased, with its result and history.")
+            .returns_nothing()
+            .fails(OF_TASK),
         write(RUN_NOW, "runNow", "Make a scheduled or retrying task ready now.")
             .returns::<TaskDocument>(200)
             .fails(OF_TASK),

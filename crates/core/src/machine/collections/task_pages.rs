@@ -23,6 +23,7 @@ pub(crate) struct TaskPages {
 struct Page {
     ids: Bitmap64,
     states: States,
+    with_errors: Bitmap64,
     /// In the order of `ids`.
     tasks: Vec<Task>,
 }
@@ -42,6 +43,11 @@ impl TaskPages {
     /// Returns the ids of a block whose tasks are in one of these states.
     pub(crate) fn block(&self, number: u64, states: &[StateName]) -> Bitmap64 {
         self.pages.get(number).map_or_else(Bitmap64::default, |page| page.states.find(states))
+    }
+
+    /// Returns the ids of a block whose tasks have a last error.
+    pub(crate) fn with_errors(&self, number: u64) -> Bitmap64 {
+        self.pages.get(number).map_or_else(Bitmap64::default, |page| page.with_errors)
     }
 
     /// Returns the numbers of the blocks that contain tasks, from `start` on.
@@ -66,6 +72,7 @@ impl TaskPages {
         let is_new = page.ids.insert(id);
         if is_new {
             page.states.set(id, task.state().name());
+            page.with_errors.set(id, task.last_error().is_some());
             page.tasks.insert(page.ids.rank(id), task);
         }
         is_new
@@ -78,6 +85,7 @@ impl TaskPages {
             return None;
         }
         page.states.set(id, StateName::Unknown);
+        page.with_errors.set(id, false);
         let task = page.tasks.remove(page.ids.rank(id));
         if page.ids.is_empty() {
             self.pages.remove(number);
@@ -111,8 +119,9 @@ impl DerefMut for TaskMut<'_> {
 
 impl Drop for TaskMut<'_> {
     fn drop(&mut self) {
-        let state = self.state().name();
+        let (state, has_error) = (self.state().name(), self.last_error().is_some());
         self.page.states.set(self.id, state);
+        self.page.with_errors.set(self.id, has_error);
     }
 }
 

@@ -120,6 +120,7 @@ impl Machine {
             after: Some(TaskId::new(from.after)),
             direction: Direction::Ascending,
             max: SWEPT_TASKS_PER_ENTRY_MAX.min(usize::try_from(left).unwrap_or(usize::MAX)),
+            needs_error: false,
         };
         if !self.has(Feature::Search) {
             return self.scan(&search, from.before);

@@ -116,6 +116,10 @@ impl Task {
         self.details.as_ref().and_then(|details| details.last_lease.as_ref())
     }
 
+    pub(crate) fn last_error(&self) -> Option<&str> {
+        self.last_lease().and_then(LastLease::error)
+    }
+
     pub(crate) fn is_out_of_attempts(&self, settings: &QueueSettings) -> bool {
         let own = self.options().and_then(|options| options.max_attempts);
         let max_attempts = own.unwrap_or(settings.max_attempts);

@@ -42,7 +42,7 @@ async fn every_change_by_an_administrator_is_in_the_audit_log() {
             routes::RETRY => {
                 node.as_operator(routes::NACK, lease, json!({ "dead": true })).await;
             }
-            routes::RUN_NOW | routes::CHANGE_TASK => {
+            routes::RUN_NOW | routes::CHANGE_TASK | routes::DELETE_TASK => {
                 node.as_operator(routes::RELEASE, lease, Value::Null).await;
             }
             routes::DELETE_API_KEY => node.create_key(target.queue, json!({})).await,

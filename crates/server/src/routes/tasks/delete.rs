@@ -1,0 +1,48 @@
+//! Deletes one task, as a change of many tasks whose range contains only this one.
+
+use axum::response::Response;
+use ferry_core::command::{ChangeTasks, Sweep, TaskAction, TaskFilter};
+use ferry_core::rejection::{Rejection, WrongState};
+use ferry_types::{Permission, TaskId};
+
+use crate::access;
+use crate::operations::propose;
+use crate::request::{ApiRequest, PathParam};
+use crate::response::{ApiError, Exit};
+use crate::state::Services;
+
+/// `POST /v1/tasks/{task}/delete`.
+pub(in crate::routes) async fn post(
+    PathParam(id): PathParam<TaskId>,
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    request.expect_no_fields()?;
+    let find = || {
+        access::view(&services, &request, |_, machine, grants| {
+            let Some(task) = machine.task(id) else { return Ok(None) };
+            Ok(grants.sees(Permission::Manage, task.queue.as_str())?.then_some(task))
+        })
+    };
+    let build = || {
+        // Without a queue, the command needs the permission for all of them.
+        let queue = find()?.map(|task| task.queue.as_str().into());
+        if queue.is_none() && request.caller.restricted().is_some() {
+            return Err(ApiError::task_not_found(id));
+        }
+        let (after, before) = (id.get().saturating_sub(1), id.get().saturating_add(1));
+        Ok(ChangeTasks {
+            filter: TaskFilter { queue, ..TaskFilter::default() },
+            action: TaskAction::Delete.into(),
+            max: Some(1),
+            from: Some(Sweep { after, before, done: 0 }),
+        })
+    };
+    let (applied, swept) = propose(&services, &request, build).await?;
+    if swept.tasks == 1 {
+        return Ok(applied.no_content());
+    }
+    let task = find()?.ok_or_else(|| ApiError::task_not_found(id).at(applied.index))?;
+    let rejection = Rejection::WrongState(WrongState { task: id.get(), state: task.state.into() });
+    Err(ApiError::rejected(&rejection, applied.index).into())
+}
