@@ -9,6 +9,7 @@ const [executablePath, node] = process.argv.slice(2);
 
 /** Runs in a web page. Returns everything that the page could read. */
 async function attack(node: string): Promise<string[]> {
+  const SQS = "/?Action=CreateQueue&QueueName=evil";
   const found: string[] = [];
   const body = JSON.stringify({ payload: "evil" });
   const reads = ["/v1/queues", "/v1/tasks", "/v1/cluster", "/openapi.json", "/metrics"];
@@ -28,6 +29,8 @@ async function attack(node: string): Promise<string[]> {
       }
     }
   }
+  await request(SQS, { mode: "no-cors" });
+  await request("/", { mode: "no-cors", method: "POST", body: new URLSearchParams(SQS.slice(2)) });
   await request("/v1/queues/evil", { method: "PUT", body: "{}" });
   await request("/v1/queues/mail?force=true", { method: "DELETE" });
 
@@ -88,7 +91,7 @@ async function visit(origin: string, target: string): Promise<[string[], Set<num
   await page.evaluate((url) => location.assign(url), `${target}/v1/queues`);
   await opened;
   await page.close();
-  return [found.filter((text) => text && !text.includes('"code":"forbidden"')), statuses];
+  return [found.filter((text) => text && !/"code":"forbidden"|<Code>AccessDenied/.test(text)), statuses];
 }
 
 async function digest(): Promise<unknown> {

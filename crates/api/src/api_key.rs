@@ -1,5 +1,7 @@
 //! API keys, and the log of changes by administrators.
 
+use std::fmt;
+
 use ferry_types::limits::{API_KEY_QUEUES_MAX, API_KEY_SECRETS_MAX};
 use ferry_types::{ApiKeyName, LogIndex, NodeId, QueuePattern, Timestamp};
 use schemars::JsonSchema;
@@ -48,6 +50,61 @@ pub struct ApiKeySettings {
     /// Allows everything, including changes of the cluster and of API keys.
     #[serde(deserialize_with = "json::or_default")]
     pub admin: bool,
+    /// New credentials for signed requests, which the SQS endpoint accepts. Nodes store their secrets.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = API_KEY_SECRETS_MAX))]
+    pub signing_keys: Vec<SigningKey>,
+    /// The number of earlier signing keys that stay valid, newest first. By default, as many as
+    /// fit: an API key has at most two.
+    #[schemars(range(max = API_KEY_SECRETS_MAX))]
+    pub keep_signing_keys: Option<u32>,
+}
+
+/// Credentials for signed requests. They have the permissions and the expiry of their API key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SigningKey {
+    /// The access key id: `FERRY`, followed by 15 capital letters and digits.
+    pub id: String,
+    /// The secret access key: 32 to 128 visible ASCII characters. No route returns it.
+    pub secret: String,
+}
+
+impl SigningKey {
+    /// The beginning of every id.
+    pub const ID_PREFIX: &str = "FERRY";
+
+    /// Creates a key without checking it.
+    pub const fn new(id: String, secret: String) -> Self {
+        Self { id, secret }
+    }
+
+    /// Returns true if a text has the form of an id.
+    pub fn is_id(text: &str) -> bool {
+        let is_valid = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit();
+        text.len() == 20 && text.starts_with(Self::ID_PREFIX) && text.bytes().all(is_valid)
+    }
+
+    fn check(&self) -> Result<(), InvalidField> {
+        if !Self::is_id(&self.id) {
+            return Err(InvalidField::new("id", "must be FERRY and 15 capital letters or digits"));
+        }
+        match (32..=128).contains(&self.secret.len())
+            && self.secret.bytes().all(|it| it.is_ascii_graphic())
+        {
+            true => Ok(()),
+            false => {
+                Err(InvalidField::new("secret", "must have 32 to 128 visible ASCII characters"))
+            }
+        }
+    }
+}
+
+impl fmt::Debug for SigningKey {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("SigningKey").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 impl ApiKeySettings {
@@ -59,6 +116,15 @@ impl ApiKeySettings {
         let max = API_KEY_SECRETS_MAX;
         InvalidField::check_length("secret_sha256", self.secret_sha256.len(), max, "items")?;
         InvalidField::check_range("keep_secrets", self.keep_secrets, 0..=max as u32)?;
+        InvalidField::check_length("signing_keys", self.signing_keys.len(), max, "items")?;
+        InvalidField::check_range(
+            "keep_signing_keys",
+            self.keep_signing_keys.unwrap_or(0),
+            0..=max as u32,
+        )?;
+        for (index, key) in self.signing_keys.iter().enumerate() {
+            key.check().map_err(|invalid| invalid.within(format_args!("signing_keys[{index}]")))?;
+        }
         for (field, queues) in [
             ("produce", &self.produce),
             ("consume", &self.consume),
@@ -114,6 +180,9 @@ pub struct ApiKeyDocument {
     pub read: Vec<QueuePattern>,
     /// True if it can do everything.
     pub admin: bool,
+    /// The ids of its signing keys, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signing_key_ids: Vec<String>,
 }
 
 /// A page of API keys, sorted by name.

@@ -120,6 +120,9 @@ routes! {
     "/v1/queues/{queue}/redrive" {
         REDRIVE = Post, Queue(Manage);
     }
+    "/v1/queues/{queue}/move" {
+        MOVE_TASKS = Post, Queue(Manage);
+    }
     "/v1/queues/{queue}/forecast" {
         FORECAST = Get, Queue(Read);
     }

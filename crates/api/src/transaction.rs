@@ -163,9 +163,10 @@ impl Operation {
                 let EnqueueOperation { queue, task } = *enqueue;
                 CheckedOperation::Enqueue(queue, Box::new(task.check(now)?))
             }
-            Self::Ack(AckOperation { lease, result }) => {
-                CheckedOperation::Ack(lease, AckRequest { result, report: None }.check()?)
-            }
+            Self::Ack(AckOperation { lease, result }) => CheckedOperation::Ack(
+                lease,
+                AckRequest { result, ..AckRequest::default() }.check()?,
+            ),
             Self::Nack(NackOperation { lease, error, delay_ms, dead }) => {
                 let nack = NackRequest { error, delay_ms, dead, report: None };
                 CheckedOperation::Nack(lease, nack.check()?)

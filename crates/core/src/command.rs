@@ -23,7 +23,7 @@ mod workflow;
 use bytes::Bytes;
 use ferry_types::limits::TABLE_BYTES_MAX;
 
-pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey};
+pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey, SigningKey};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
 pub use audit::{Audit, RecordBackup, RecordChange};
 pub use dequeue::Dequeue;

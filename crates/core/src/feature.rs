@@ -11,7 +11,7 @@
 use std::fmt;
 
 use crate::Command;
-use crate::command::Rate;
+use crate::command::{Action, Dequeue, Rate, Settle, Settlement, TaskAction};
 
 /// Content or behaviour that entries have from some format level on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +58,22 @@ pub enum Feature {
     FailureFilter,
     /// A schedule keeps its latest runs, with the states in which their tasks were removed.
     ScheduleRuns,
+    /// A queue can have annotations.
+    Annotations,
+    /// A queue can pass its dead tasks to another one, and tasks can be moved between queues.
+    MovedTasks,
+    /// An ack can be late, and a release can count as a lost lease.
+    SettlementOptions,
+    /// A dequeue can lease several tasks of a key that has one lease at a time.
+    KeyBatches,
+    /// A task keeps the start of its first lease.
+    FirstStart,
+    /// A queue can be created only if it does not exist.
+    QueueIfAbsent,
+    /// Deleting many tasks can include leased ones.
+    ForcedDelete,
+    /// An API key can have secrets for signed requests.
+    SigningKeys,
 }
 
 impl Feature {
@@ -82,6 +98,14 @@ impl Feature {
             | Self::FailureDetails
             | Self::FailureFilter
             | Self::ScheduleRuns
+            | Self::Annotations
+            | Self::MovedTasks
+            | Self::SettlementOptions
+            | Self::KeyBatches
+            | Self::FirstStart
+            | Self::QueueIfAbsent
+            | Self::ForcedDelete
+            | Self::SigningKeys
             | Self::WorkflowOptions => 2,
         }
     }
@@ -109,6 +133,14 @@ impl fmt::Display for Feature {
             Self::FailureDetails => "status codes and examples in the table of failures",
             Self::FailureFilter => "changing the tasks of a group of failures",
             Self::ScheduleRuns => "keeping the runs of a schedule",
+            Self::Annotations => "annotating a queue",
+            Self::MovedTasks => "moving tasks to another queue",
+            Self::SettlementOptions => "a late ack or a release that counts as lost",
+            Self::KeyBatches => "leasing several tasks of a key",
+            Self::FirstStart => "keeping the start of the first attempt",
+            Self::QueueIfAbsent => "creating a queue only if it is absent",
+            Self::ForcedDelete => "deleting leased tasks",
+            Self::SigningKeys => "a signing key",
             Self::WorkflowOptions => "a workflow with options",
         })
     }
@@ -120,8 +152,28 @@ impl Command {
     ///
     /// The list must be complete from level 2 on, which `tests/golden.rs` checks. No cluster writes
     /// entries below level 1.
-    pub const fn feature(&self) -> Option<Feature> {
+    pub fn feature(&self) -> Option<Feature> {
         match self {
+            Self::PutApiKey(put) if !put.settings.signing_keys.is_empty() => {
+                Some(Feature::SigningKeys)
+            }
+            Self::PutQueue(put) if !put.settings.annotations.is_empty() => {
+                Some(Feature::Annotations)
+            }
+            Self::PutQueue(put) if put.settings.dead_letter_queue.is_some() => {
+                Some(Feature::MovedTasks)
+            }
+            Self::PutQueue(put) if put.if_absent => Some(Feature::QueueIfAbsent),
+            Self::ChangeTasks(change) if change.action() == TaskAction::Move => {
+                Some(Feature::MovedTasks)
+            }
+            Self::ChangeTasks(change) if change.force => Some(Feature::ForcedDelete),
+            Self::Dequeue(dequeue) if dequeue.key_batch => Some(Feature::KeyBatches),
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().any(has_options) =>
+            {
+                Some(Feature::SettlementOptions)
+            }
             Self::PutApiKey(_) | Self::DeleteApiKey(_) => Some(Feature::ApiKeys),
             Self::ChangeTask(_) => Some(Feature::TaskChanges),
             Self::Fire(fire) if fire.only_moves => Some(Feature::TimeOffset),
@@ -166,5 +218,13 @@ impl Command {
             | Self::Fire(_)
             | Self::RecordChange(_) => None,
         }
+    }
+}
+
+fn has_options(settlement: &Settlement) -> bool {
+    match &settlement.action {
+        Some(Action::Ack(ack)) => ack.late,
+        Some(Action::Release(release)) => release.lost,
+        Some(Action::Nack(_) | Action::Extend(_)) | None => false,
     }
 }

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use ferry_types::limits::LARGE_ROW_BYTES;
 
 use crate::Reply;
-use crate::command::{Requirements, ScheduleSettings, TaskOptions, WorkerSettings};
-use crate::reply::{Done, Enqueued, OperationResult, WorkerStatus};
+use crate::command::{QueueSettings, Requirements, ScheduleSettings, TaskOptions, WorkerSettings};
+use crate::reply::{Done, Enqueued, OperationResult, QueueStatus, WorkerStatus};
 use crate::row::TaskRow;
 
 /// Memory of a string without its text.
@@ -73,6 +73,13 @@ impl WorkerSettings {
     }
 }
 
+impl QueueSettings {
+    /// Returns the memory of the annotations, in bytes.
+    pub(crate) fn footprint(&self) -> u64 {
+        pairs(&self.annotations)
+    }
+}
+
 impl ScheduleSettings {
     /// Returns the memory of the settings, in bytes.
     pub fn footprint(&self) -> u64 {
@@ -87,7 +94,10 @@ impl Reply {
         let worker = |status: Option<&WorkerStatus>| {
             status.map_or(0, |it| it.row.settings.footprint() + strings(it.used.keys()))
         };
+        let queue = |status: Option<&QueueStatus>| status.map_or(0, |it| it.settings.footprint());
         match self {
+            Self::QueuePut(put) => queue(put.status.as_deref()),
+            Self::QueuePaused(paused) => queue(paused.status.as_deref()),
             Self::Enqueued(enqueued) => enqueued.footprint(),
             Self::Dequeued(dequeued) => items(dequeued.leases.len() + dequeued.settled.len()),
             Self::Settled(settled) => items(settled.items.len()),
@@ -97,9 +107,7 @@ impl Reply {
             Self::Transacted(all) => all.results.iter().map(OperationResult::footprint).sum(),
             Self::WorkerPut(put) => worker(put.status.as_deref()),
             Self::WorkerDrained(drained) => worker(drained.status.as_deref()),
-            Self::QueuePut(_)
-            | Self::QueueDeleted(_)
-            | Self::QueuePaused(_)
+            Self::QueueDeleted(_)
             | Self::TasksChanged(_)
             | Self::LimitPut(_)
             | Self::LimitDeleted(_)

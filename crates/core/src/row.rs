@@ -205,6 +205,26 @@ pub struct TaskRow {
     /// Time at which its workflow stopped keeping results, and its retention began.
     #[prost(uint64, optional, tag = "35")]
     pub kept_from_ms: Option<u64>,
+    /// Start of the first lease, if there was a later one.
+    #[prost(uint64, optional, tag = "36")]
+    pub first_started_at_ms: Option<u64>,
+    /// Set if the task has moved to its queue after a lease in another one.
+    #[prost(message, optional, boxed, tag = "37")]
+    pub moved: Option<Box<Moved>>,
+}
+
+/// The past of a task in other queues.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Moved {
+    /// The queue in which it died, if this is its dead-letter queue.
+    #[prost(string, optional, tag = "1")]
+    pub from: Option<String>,
+    /// Number of its attempts before it came to this dead-letter queue.
+    #[prost(uint32, tag = "2")]
+    pub attempts: u32,
+    /// Leases with lower tokens were taken in other queues.
+    #[prost(uint64, tag = "3")]
+    pub first_token: u64,
 }
 
 /// The last report of a task's worker. Deleted with the task.

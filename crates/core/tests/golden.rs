@@ -117,6 +117,8 @@ fn encodings_have_not_changed() {
     check_exact_rates(&mut golden);
     check_numbered_keys(&mut golden);
     check_failure_filter_and_runs(&mut golden);
+    samples::moves::commands().into_iter().for_each(|sample| golden.check(sample));
+    golden.check(("row-task-moved", samples::moves::task()));
     golden.finish();
 }
 

@@ -56,7 +56,7 @@ impl Test {
     fn put_queue(&mut self, queue: &str, change: impl FnOnce(&mut QueueSettings)) {
         let mut settings = QueueSettings::standard();
         change(&mut settings);
-        let put = PutQueue { queue: queue.into(), settings, expected: None };
+        let put = PutQueue { queue: queue.into(), settings, expected: None, if_absent: false };
         self.apply(Command::PutQueue(Box::new(put))).expect("the settings are valid");
     }
 

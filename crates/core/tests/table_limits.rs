@@ -25,6 +25,7 @@ fn put(number: usize) -> Command {
         queue,
         settings: QueueSettings::standard(),
         expected: None,
+        if_absent: false,
     }))
 }
 
@@ -114,6 +115,7 @@ fn key_settings_cannot_change_with_too_many_keys() {
         queue: "q0".into(),
         settings: fair,
         expected: None,
+        if_absent: false,
     }));
 
     apply(&mut machine, vec![enqueue(0..KEYS_SETTLED_MAX + 1)]);

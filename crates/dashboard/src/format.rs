@@ -1,5 +1,6 @@
 //! Formats numbers, times and errors for people.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use ferry_types::values::{Frequency, format_duration, format_size};
 use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -13,6 +14,12 @@ const ERROR_LENGTH_MAX: usize = 200;
 /// Encodes a text for a path segment, a query or a cookie.
 pub(crate) fn encode(text: &str) -> String {
     utf8_percent_encode(text, &UNRESERVED).to_string()
+}
+
+/// Returns a binary payload as text, if it is one.
+pub(crate) fn decoded(base64: &str) -> Option<String> {
+    let text = String::from_utf8(BASE64_STANDARD.decode(base64).ok()?).ok()?;
+    text.chars().all(|it| !it.is_control() || it.is_ascii_whitespace()).then_some(text)
 }
 
 /// Separates groups of three digits.

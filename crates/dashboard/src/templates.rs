@@ -73,6 +73,7 @@ impl Templates {
         environment.add_filter("bytes", format::bytes);
         environment.add_filter("count", format::count);
         environment.add_filter("decimal", format::decimal);
+        environment.add_filter("decoded", format::decoded);
         environment.add_filter("duration", format::duration);
         environment.add_filter("encode", format::encode);
         environment.add_filter("error_line", format::error_line);

@@ -15,13 +15,14 @@ use ferry_api::routes::Access;
 use ferry_dashboard::{Dashboard, FORM_BYTES_MAX, LOGIN, LOGOUT, SESSION_COOKIE, cookie, redirect};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use hyper::header::{AUTHORIZATION, HOST, HeaderValue, SET_COOKIE};
+use hyper::header::{AUTHORIZATION, HeaderValue, SET_COOKIE};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Uri};
 use tokio::time::timeout;
 use tower::Service;
 
 use crate::access::{self, SESSION_TIME, new_session, secret_of_session};
+use crate::hosts;
 use crate::request::{Caller, ReceivedBody, read_body};
 use crate::response::ApiError;
 use crate::shares::{Client, Turns};
@@ -177,7 +178,8 @@ impl Site {
         session: &str,
         time: Duration,
     ) -> hyper::Response<Bytes> {
-        let secure = if self.uses_tls(request) { "; Secure" } else { "" };
+        let secure =
+            if hosts::uses_tls(request, self.has_certificates()) { "; Secure" } else { "" };
         let options = "Path=/; HttpOnly; SameSite=Strict";
         let seconds = time.as_secs();
         let cookie = format!("{SESSION_COOKIE}={session}; {options}; Max-Age={seconds}{secure}");
@@ -186,28 +188,17 @@ impl Site {
         response
     }
 
-    /// Returns true if the browser uses TLS, to this node or to a proxy. Clients that forge the
-    /// headers only restrict their own cookie.
-    fn uses_tls(&self, request: &Parts) -> bool {
-        let says_https = |name| {
-            let scheme = request.headers.get(name).and_then(|value| value.as_bytes().get(..5));
-            scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
-        };
-        self.process.credentials.certificates.is_some()
-            || says_https("x-forwarded-proto")
-            || says_https("origin")
-    }
-
     /// Adds the address with which the user has opened the page.
     fn add_origin(&self, parts: &mut Parts) {
-        let scheme = if self.uses_tls(parts) { "https" } else { "http" };
-        let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
-        let Some(host) = host.or(parts.uri.authority().map(|host| host.as_str())) else { return };
+        let Some(origin) = hosts::origin(parts, self.has_certificates()) else { return };
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-        if let Ok(uri) = Uri::builder().scheme(scheme).authority(host).path_and_query(path).build()
-        {
+        if let Ok(uri) = Uri::try_from(origin + path) {
             parts.uri = uri;
         }
+    }
+
+    fn has_certificates(&self) -> bool {
+        self.process.credentials.certificates.is_some()
     }
 }
 

@@ -13,6 +13,7 @@ use ferry_dashboard::Dashboard;
 use ferry_replica::Bootstrap;
 use ferry_types::NodeAddress;
 use hyper::header::{HOST, HeaderName, ORIGIN};
+use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Request};
 
 use crate::config::Config;
@@ -99,6 +100,24 @@ fn is_link_to_page<B>(request: &Request<B>) -> bool {
         && is(SEC_FETCH_MODE, "navigate")
         && is(SEC_FETCH_DEST, "document")
         && Dashboard::has(request.uri().path())
+        && !ferry_sqs::is_sqs(request.method(), request.uri(), request.headers())
+}
+
+/// Returns true if the client uses TLS, to this node or to a proxy. Clients that forge the headers
+/// only affect their own responses.
+pub(crate) fn uses_tls(request: &Parts, has_certificates: bool) -> bool {
+    let says_https = |name| {
+        let scheme = request.headers.get(name).and_then(|value| value.as_bytes().get(..5));
+        scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
+    };
+    has_certificates || says_https("x-forwarded-proto") || says_https("origin")
+}
+
+/// Returns the scheme and the host under which the client knows this node.
+pub(crate) fn origin(request: &Parts, has_certificates: bool) -> Option<String> {
+    let scheme = if uses_tls(request, has_certificates) { "https" } else { "http" };
+    let host = request.headers.get(HOST).and_then(|host| host.to_str().ok());
+    Some(format!("{scheme}://{}", host.or(request.uri.authority().map(|host| host.as_str()))?))
 }
 
 /// Removes the port, and the brackets around an IPv6 address.

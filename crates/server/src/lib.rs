@@ -30,6 +30,7 @@ mod routes;
 mod run;
 mod schedules;
 mod shares;
+mod sqs;
 mod state;
 mod translate;
 mod waiters;

@@ -14,7 +14,6 @@ use ferry_types::limits::{PAGE_DEFAULT, QUEUES_MAX};
 use ferry_types::{TaskId, Timestamp, WorkflowId};
 
 use crate::config::Config;
-pub use crate::request::check_json;
 use crate::response::ApiError;
 use crate::{request, translate};
 

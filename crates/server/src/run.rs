@@ -23,6 +23,7 @@ use crate::observability::{History, history, logging};
 use crate::routes::{handler, router};
 use crate::schedules::{self, FiringMetrics};
 use crate::shares::Shares;
+use crate::sqs::with_sqs;
 use crate::state::{NodeServices, ProcessState};
 use crate::waiters::Waiters;
 use crate::workers::{self, Workers};
@@ -184,7 +185,7 @@ async fn listen(
         .await
         .map_err(|source| ServeError::Listen { address: config.http_listen.clone(), source })?;
     let router = with_dashboard(router(Arc::clone(process)), Arc::clone(process));
-    let handler = handler(Arc::clone(process), router);
+    let handler = with_sqs(handler(Arc::clone(process), router), Arc::clone(process));
     let server = HttpServer::new(Arc::clone(process), handler, config.connections_max);
     Ok(tokio::spawn(server.serve(listener, closing.clone(), DRAIN_TIMEOUT)))
 }

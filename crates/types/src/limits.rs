@@ -166,6 +166,10 @@ pub const LINES_PER_PICK_MAX: usize = 1_000;
 pub const LINES_PER_DEQUEUE_MAX: usize = 10_000;
 /// Maximum number of ready tasks of a queue that are examined in one search for tasks to assign.
 pub const TASKS_PER_LOOK_MAX: usize = 2_000;
+/// Maximum number of annotations of a queue.
+pub const ANNOTATIONS_MAX: usize = 100;
+/// Maximum total size of the names and values of a queue's annotations, in bytes.
+pub const ANNOTATIONS_BYTES_MAX: usize = 32 << 10;
 /// Maximum number of schedules in a cluster.
 pub const SCHEDULES_MAX: usize = 10_000;
 /// Number of its latest runs that a schedule keeps.

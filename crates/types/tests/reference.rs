@@ -83,6 +83,8 @@ fn requests() -> Rows {
             "Payloads that are searched for a text per page; the next page continues the search",
             count(PAYLOADS_SEARCHED_MAX),
         ),
+        ("Annotations of a queue", count(ANNOTATIONS_MAX)),
+        ("Their names and values together", bytes(ANNOTATIONS_BYTES_MAX)),
         ("Tasks of one state that a search counts", count(TASKS_COUNTED_MAX)),
         (
             "Time that a request waits for the result of a task; a longer wait is shortened",

@@ -25,6 +25,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("replica", &["types", "core", "store", "tls", "test-certificates", "fuzz"]),
     ("scheduler", &[]),
     ("dashboard", &["types", "api"]),
+    ("sqs", &["types", "api", "fuzz"]),
     (
         "server",
         &[
@@ -35,6 +36,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "replica",
             "api",
             "dashboard",
+            "sqs",
             "scheduler",
             "forecast",
             "test-certificates",

@@ -7,6 +7,7 @@
 //!   ([`maps`]).
 
 pub(crate) mod maps;
+pub mod payload_check;
 pub(crate) mod response;
 pub(crate) mod task_fields;
 

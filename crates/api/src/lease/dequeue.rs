@@ -42,6 +42,10 @@ pub struct DequeueRequest {
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
     #[schemars(length(max = SETTLE_MAX))]
     pub settle: Vec<Settlement>,
+    /// Leases the following tasks of a key too, in order, although the key has one lease at a time.
+    /// Its other tasks wait until all of these leases have ended.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub key_batch: bool,
 }
 
 /// The schema of a [`DequeueRequest`] whose queue is in the path.
@@ -78,6 +82,8 @@ pub struct CheckedDequeue {
     pub worker: Option<WorkerName>,
     /// Leases to settle before new tasks are leased.
     pub settle: Vec<Settlement>,
+    /// True to lease several tasks of a key.
+    pub key_batch: bool,
 }
 
 /// The leased tasks, and the results of the settlements in the request.
@@ -117,6 +123,7 @@ impl DequeueRequest {
             lease_ms: self.lease_ms,
             worker: self.worker,
             settle: Settlement::check_all(self.settle)?,
+            key_batch: self.key_batch,
         })
     }
 }
@@ -130,6 +137,7 @@ impl Default for DequeueRequest {
             lease_ms: None,
             worker: None,
             settle: Vec::new(),
+            key_batch: false,
         }
     }
 }

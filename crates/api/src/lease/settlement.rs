@@ -43,6 +43,9 @@ pub struct AckRequest {
     pub result: Option<Box<RawValue>>,
     /// The last progress and log of the attempt.
     pub report: Option<Report>,
+    /// Completes the task even if the lease has ended, and another worker may have it now.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub late: bool,
 }
 
 /// The body of `POST /v1/leases/{lease}/nack`. It may be left out.
@@ -86,6 +89,9 @@ pub struct ReleaseRequest {
     #[serde(deserialize_with = "json::or_default")]
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub delay_ms: u64,
+    /// Ends the lease as if it had expired, so it counts towards `max_lost_leases`. Excludes a delay.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
 }
 
 impl Settlement {
@@ -162,6 +168,9 @@ impl ReleaseRequest {
     /// # Errors
     /// If the delay is longer than ten years.
     pub fn check(self) -> Result<Self, InvalidField> {
+        if self.lost && self.delay_ms > 0 {
+            return Err(InvalidField::new("delay_ms", "cannot be set together with `lost`"));
+        }
         InvalidField::check_millis("delay_ms", self.delay_ms, 0, DELAY_MAX).map(|()| self)
     }
 }
@@ -238,6 +247,10 @@ struct Item {
     lease_ms: Option<u64>,
     #[serde(default)]
     report: Option<Report>,
+    #[serde(default)]
+    late: Option<bool>,
+    #[serde(default)]
+    lost: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
@@ -254,12 +267,16 @@ impl TryFrom<Item> for Settlement {
     type Error = InvalidField;
 
     fn try_from(item: Item) -> Result<Self, InvalidField> {
-        let Item { lease, action, result, error, delay_ms, dead, lease_ms, report } = item;
+        let Item { lease, action, result, error, delay_ms, dead, lease_ms, report, late, lost } =
+            item;
+        let (late, lost) = (late == Some(true), lost == Some(true));
         for (field, is_given, owners) in [
             ("result", result.is_some(), &[ActionName::Ack][..]),
             ("error", error.is_some(), &[ActionName::Nack]),
             ("delay_ms", delay_ms.is_some(), &[ActionName::Nack, ActionName::Release]),
             ("dead", dead == Some(true), &[ActionName::Nack]),
+            ("late", late, &[ActionName::Ack]),
+            ("lost", lost, &[ActionName::Release]),
             ("lease_ms", lease_ms.is_some(), &[ActionName::Extend]),
             ("report", report.is_some(), &[ActionName::Ack, ActionName::Nack, ActionName::Extend]),
         ] {
@@ -270,13 +287,13 @@ impl TryFrom<Item> for Settlement {
             }
         }
         let action = match action {
-            ActionName::Ack => Action::Ack(AckRequest { result, report }),
+            ActionName::Ack => Action::Ack(AckRequest { result, report, late }),
             ActionName::Nack => {
                 Action::Nack(NackRequest { error, delay_ms, dead: dead.unwrap_or(false), report })
             }
             ActionName::Extend => Action::Extend(ExtendRequest { lease_ms, report }),
             ActionName::Release => {
-                Action::Release(ReleaseRequest { delay_ms: delay_ms.unwrap_or(0) })
+                Action::Release(ReleaseRequest { delay_ms: delay_ms.unwrap_or(0), lost })
             }
         };
         Ok(Self { lease, action })
@@ -294,10 +311,12 @@ impl From<Settlement> for Item {
             dead: None,
             lease_ms: None,
             report: None,
+            late: None,
+            lost: None,
         };
         match action {
-            Action::Ack(AckRequest { result, report }) => {
-                Self { result, report, ..bare(ActionName::Ack) }
+            Action::Ack(AckRequest { result, report, late }) => {
+                Self { result, report, late: late.then_some(true), ..bare(ActionName::Ack) }
             }
             Action::Nack(NackRequest { error, delay_ms, dead, report }) => {
                 let dead = dead.then_some(true);
@@ -306,9 +325,9 @@ impl From<Settlement> for Item {
             Action::Extend(ExtendRequest { lease_ms, report }) => {
                 Self { lease_ms, report, ..bare(ActionName::Extend) }
             }
-            Action::Release(ReleaseRequest { delay_ms }) => {
+            Action::Release(ReleaseRequest { delay_ms, lost }) => {
                 let delay_ms = (delay_ms > 0).then_some(delay_ms);
-                Self { delay_ms, ..bare(ActionName::Release) }
+                Self { delay_ms, lost: lost.then_some(true), ..bare(ActionName::Release) }
             }
         }
     }
@@ -330,7 +349,9 @@ mod tests {
     #[test]
     fn long_result_is_rejected() {
         let long = crate::raw_json(&"x".repeat(PAYLOAD_BYTES_MAX)).expect("has a JSON form");
-        let error = AckRequest { result: Some(long), report: None }.check().expect_err("too long");
+        let error = AckRequest { result: Some(long), report: None, late: false }
+            .check()
+            .expect_err("too long");
         assert_eq!(error.to_string(), "`result` must have at most 1048576 bytes, not 1048578");
     }
 }

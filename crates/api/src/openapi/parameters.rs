@@ -79,6 +79,27 @@ pub(super) struct WorkflowFilter {
     stalled: Option<bool>,
 }
 
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct PutQueueQuery {
+    /// Leaves an existing queue as it is, and returns it with status 200.
+    #[schemars(extend("default" = false))]
+    if_absent: Option<bool>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct PurgeQuery {
+    /// With the state `all`, also deletes leased tasks. Their workers lose the leases.
+    #[schemars(extend("default" = false))]
+    force: Option<bool>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct EnqueueQuery {
+    /// With false, a queue that does not exist is an error, even if the nodes create queues.
+    #[schemars(extend("default" = true))]
+    create_queue: Option<bool>,
+}
+
 #[derive(JsonSchema)]
 pub(super) struct EnqueueHeaders {
     /// The W3C trace context, which is stored with the task and returned to its worker.

@@ -6,10 +6,14 @@ mod forecast;
 mod limit;
 mod sweep;
 
+use std::collections::BTreeMap;
+
 use ferry_types::QueueName;
-use ferry_types::limits::{ATTEMPTS_MAX, CONCURRENCY_MAX, DELAY_MAX, LEASE_MAX};
+use ferry_types::limits::{
+    ANNOTATIONS_BYTES_MAX, ANNOTATIONS_MAX, ATTEMPTS_MAX, CONCURRENCY_MAX, DELAY_MAX, LEASE_MAX,
+};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_with::skip_serializing_none;
 
 use crate::problem::invalid_field::millis;
@@ -88,6 +92,12 @@ pub struct QueueSettings {
     /// The rule by which tasks are assigned to registered workers.
     #[serde(deserialize_with = "json::or_default")]
     pub assign: AssignPolicy,
+    /// The queue to which tasks move when they die. They are ready there, with all their attempts.
+    /// A task stays dead if that queue is missing or full, or if other tasks depend on it.
+    pub dead_letter_queue: Option<QueueName>,
+    /// Up to 100 texts that have no effect, such as the owner of the queue. `null` removes one.
+    #[serde(deserialize_with = "annotations", skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 impl QueueSettings {
@@ -115,6 +125,17 @@ impl QueueSettings {
         let rate = self.rate.as_ref().map(Rate::frequency).transpose();
         rate.map_err(|invalid| invalid.within("rate"))?;
         self.assign.check()?;
+        let bytes = self.annotations.iter().map(|(name, value)| name.len() + value.len()).sum();
+        InvalidField::check_length(
+            "annotations",
+            self.annotations.len(),
+            ANNOTATIONS_MAX,
+            "items",
+        )?;
+        InvalidField::check_length("annotations", bytes, ANNOTATIONS_BYTES_MAX, "bytes")?;
+        if self.annotations.contains_key("") {
+            return Err(InvalidField::new("annotations", "cannot have an empty name"));
+        }
         for (field, limit) in [("ttl_ms", self.ttl_ms), ("time_limit_ms", self.time_limit_ms)] {
             if let Some(limit) = limit {
                 InvalidField::check_millis(field, limit, 1, DELAY_MAX)?;
@@ -128,6 +149,13 @@ impl QueueSettings {
         }
         Ok(())
     }
+}
+
+const _: () = assert!(ANNOTATIONS_MAX == 100, "update the description of `annotations`");
+
+fn annotations<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let all = Option::<BTreeMap<String, Option<String>>>::deserialize(from)?;
+    Ok(all.into_iter().flatten().filter_map(|(name, value)| Some((name, value?))).collect())
 }
 
 impl Default for QueueSettings {
@@ -149,6 +177,8 @@ impl Default for QueueSettings {
             key_concurrency: None,
             fair: false,
             assign: AssignPolicy::Pull,
+            dead_letter_queue: None,
+            annotations: BTreeMap::new(),
         }
     }
 }

@@ -1,3 +1,4 @@
+use ferry_types::QueueName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
@@ -78,6 +79,54 @@ pub struct Redriven {
     /// The number of retried tasks; in a dry run, the number that would be retried.
     pub redriven: u64,
     /// `queue_full` if the queue became full before all tasks were retried; otherwise left out.
+    pub stopped: Option<Code>,
+}
+
+/// The body of `POST /v1/queues/{queue}/move`.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct MoveRequest {
+    /// The queue to which the tasks move. By default, each returns to the queue in which it died,
+    /// and other tasks stay.
+    pub to: Option<QueueName>,
+    /// The tasks to move. By default, all that are ready, retrying or dead. `queue` cannot be set.
+    #[serde(deserialize_with = "json::or_default")]
+    pub filter: TaskFilter,
+    /// The maximum number of tasks to move, oldest first. By default, all.
+    #[schemars(range(min = 1))]
+    pub max: Option<u64>,
+}
+
+impl MoveRequest {
+    /// Checks that all fields have allowed values.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn check(self) -> Result<Self, InvalidField> {
+        if self.filter.queue.is_some() {
+            return Err(InvalidField::new(
+                "filter.queue",
+                "cannot be set; the path names the queue",
+            ));
+        }
+        if self.max == Some(0) {
+            return Err(InvalidField::new("max", "must be at least 1, or null for all"));
+        }
+        self.filter.check().map_err(|invalid| invalid.within("filter"))?;
+        Ok(self)
+    }
+}
+
+/// The response to `POST /v1/queues/{queue}/move`.
+#[skip_serializing_none]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Moved {
+    /// The number of moved tasks.
+    pub moved: u64,
+    /// `queue_full` if a queue became full before all tasks were moved; otherwise left out.
     pub stopped: Option<Code>,
 }
 

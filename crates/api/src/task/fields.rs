@@ -267,6 +267,13 @@ pub struct TaskDocument {
     /// The start of the latest attempt.
     #[serde(default, with = "OptionalRfc3339")]
     pub started_at: Option<Timestamp>,
+    /// The start of the first attempt; left out until there is a later one.
+    #[serde(default, with = "OptionalRfc3339")]
+    pub first_started_at: Option<Timestamp>,
+    /// The queue in which the task has died, if it is in the dead-letter queue of that one.
+    pub moved_from: Option<QueueName>,
+    /// The number of its attempts before it came to this dead-letter queue.
+    pub earlier_attempts: Option<u32>,
     /// The time at which the task ended.
     #[serde(default, with = "OptionalRfc3339")]
     pub finished_at: Option<Timestamp>,

@@ -53,6 +53,7 @@ pub(crate) const RESOURCES: &[Resource] = &[
             PAUSE_QUEUE,
             RESUME_QUEUE,
             REDRIVE,
+            MOVE_TASKS,
             PURGE,
             DELETE_QUEUE,
             FORECAST,

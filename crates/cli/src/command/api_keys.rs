@@ -2,13 +2,13 @@ use std::slice;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, Subcommand};
-use ferry_api::{ApiKeyDocument, ApiKeySettings, AuditDocument, PageQuery};
+use ferry_api::{ApiKeyDocument, ApiKeySettings, AuditDocument, PageQuery, SigningKey};
 use ferry_client::Client;
 use ferry_types::limits::{self, API_KEY_SECRETS_MAX};
 use ferry_types::{ApiKeyName, QueuePattern, Timestamp};
 
 use crate::arguments::{Global, timestamp};
-use crate::document::{Document, fetch, write_back};
+use crate::document::{Document, Fields, fetch, write_back};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 use crate::secret;
@@ -21,6 +21,7 @@ use crate::secret;
   ferry api-keys set billing --produce '*'    replace its permissions, not its secret
   ferry api-keys rotate billing > new.key     the old secret stays valid
   ferry api-keys rotate billing --finish      only the new secret stays valid
+  ferry api-keys aws billing > billing.env    credentials for clients of SQS
   ferry api-keys delete billing")]
 pub(crate) struct ApiKeys {
     #[command(subcommand)]
@@ -42,6 +43,17 @@ enum Action {
         /// Remove the previous secret instead
         #[arg(long)]
         finish: bool,
+    },
+    /// Add AWS credentials for the SQS endpoint and print them; up to two pairs are valid
+    Aws {
+        /// Name of the API key
+        api_key: ApiKeyName,
+        /// Remove the older pair instead
+        #[arg(long)]
+        finish: bool,
+        /// Remove all pairs instead
+        #[arg(long, conflicts_with = "finish")]
+        remove: bool,
     },
     /// Delete an API key; all nodes then reject its requests
     Delete {
@@ -101,6 +113,19 @@ impl ApiKeys {
                 eprintln!("only the newest secret of {api_key} is valid");
                 Ok(())
             }
+            Action::Aws { api_key, finish: false, remove: false } => {
+                add_aws(&client, &api_key).await
+            }
+            Action::Aws { api_key, finish, .. } => {
+                let mut settings = unchanged(&fetch(client.api_key(&api_key)).await?);
+                settings.set("keep_signing_keys", &u32::from(finish));
+                put(&client, &api_key, settings).await?;
+                eprintln!(
+                    "{api_key} has {} AWS credentials",
+                    if finish { "only its newest" } else { "no" }
+                );
+                Ok(())
+            }
             Action::Delete { api_key } => {
                 client.delete_api_key(&api_key).await?;
                 eprintln!("deleted API key {api_key}");
@@ -136,6 +161,7 @@ impl Settings {
             manage,
             read,
             admin,
+            ..ApiKeySettings::default()
         }
     }
 }
@@ -153,6 +179,23 @@ async fn rotate(client: &Client, api_key: &ApiKeyName) -> Result<(), Failure> {
     secret::print(&secret)?;
     eprintln!("the previous secret stays valid until you run: {finish}");
     Ok(())
+}
+
+async fn add_aws(client: &Client, api_key: &ApiKeyName) -> Result<(), Failure> {
+    let current = fetch(client.api_key(api_key)).await?;
+    if current.signing_key_ids.len() >= API_KEY_SECRETS_MAX {
+        return Err(Failure::new(format!(
+            "{api_key} has two pairs of AWS credentials; remove the older one with `ferry api-keys \
+             aws {api_key} --finish`"
+        )));
+    }
+    let random = secret::digest(&secret::generate()?).to_ascii_uppercase();
+    let key =
+        SigningKey::new(format!("{}{random:.15}", SigningKey::ID_PREFIX), secret::generate()?);
+    let mut settings = unchanged(&current);
+    settings.set("signing_keys", &[&key]);
+    put(client, api_key, settings).await?;
+    secret::print(&format!("AWS_ACCESS_KEY_ID={}\nAWS_SECRET_ACCESS_KEY={}", key.id, key.secret))
 }
 
 async fn find(client: &Client, api_key: &ApiKeyName) -> Result<Option<ApiKeyDocument>, Failure> {
@@ -173,11 +216,21 @@ async fn replace_secrets(
     current: &Document<ApiKeyDocument>,
     digests: &[String],
 ) -> Result<(), Failure> {
-    let mut settings = current.fields().without(&["api_key", "secrets"]);
+    let mut settings = unchanged(current);
     settings.set("secret_sha256", &digests);
     settings.set("keep_secrets", &1);
-    let request = || client.put_api_key(&current.api_key, &ApiKeySettings::default());
-    write_back(request, settings).await?;
+    put(client, &current.api_key, settings).await
+}
+
+/// Returns the settings that keep an API key as it is.
+fn unchanged(current: &Document<ApiKeyDocument>) -> Fields {
+    let mut settings = current.fields().without(&["api_key", "secrets", "signing_key_ids"]);
+    settings.set("keep_secrets", &API_KEY_SECRETS_MAX);
+    settings
+}
+
+async fn put(client: &Client, api_key: &ApiKeyName, settings: Fields) -> Result<(), Failure> {
+    write_back(|| client.put_api_key(api_key, &ApiKeySettings::default()), settings).await?;
     Ok(())
 }
 

@@ -36,7 +36,15 @@ pub(crate) struct Dequeue {
 impl Dequeue {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { queues, max, wait_ms, lease_ms, worker } = self;
-        let request = DequeueRequest { queues, max, wait_ms, lease_ms, worker, settle: Vec::new() };
+        let request = DequeueRequest {
+            queues,
+            max,
+            wait_ms,
+            lease_ms,
+            worker,
+            settle: Vec::new(),
+            key_batch: false,
+        };
         let response = fetch(global.client()?.dequeue(&request)).await?;
         global.output().show_all(&response.items("tasks")?, "no task is ready", table)
     }
@@ -70,8 +78,11 @@ pub(crate) struct Ack {
 
 impl Ack {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let request =
-            AckRequest { result: self.result.as_deref().map(payload::argument), report: None };
+        let request = AckRequest {
+            result: self.result.as_deref().map(payload::argument),
+            report: None,
+            late: false,
+        };
         let settled = fetch(global.client()?.ack(self.lease, &request)).await?;
         global.output().show(&settled, task_state)
     }
@@ -143,7 +154,7 @@ pub(crate) struct Release {
 
 impl Release {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let request = ReleaseRequest { delay_ms: self.delay.unwrap_or(0) };
+        let request = ReleaseRequest { delay_ms: self.delay.unwrap_or(0), lost: false };
         let settled = fetch(global.client()?.release(self.lease, &request)).await?;
         global.output().show(&settled, task_state)
     }

@@ -4,7 +4,8 @@ mod table;
 use clap::builder::PossibleValue;
 use clap::{Args, Subcommand, ValueEnum};
 use ferry_api::{
-    Code, PageQuery, PurgedState, QueueDocument, QueueSettings, RedriveRequest, TaskFilter,
+    Code, MoveRequest, PageQuery, PurgedState, QueueDocument, QueueSettings, RedriveRequest,
+    TaskFilter,
 };
 use ferry_client::{Client, Error};
 use ferry_types::QueueName;
@@ -65,6 +66,17 @@ enum Action {
     Purge(Purge),
     /// Make dead tasks ready again and reset their attempts
     Redrive(Redrive),
+    /// Move tasks to another queue, or from a dead-letter queue back to their own
+    Move {
+        /// Queue name
+        queue: QueueName,
+        /// Queue to which the tasks move [default: the one in which each has died]
+        #[arg(long, value_name = "QUEUE")]
+        to: Option<QueueName>,
+        /// Maximum number of tasks, oldest first [default: all]
+        #[arg(long, value_name = "N")]
+        max: Option<u64>,
+    },
     /// Delete a queue that has no unfinished or dead tasks
     Delete {
         /// Queue name
@@ -104,6 +116,14 @@ impl Queues {
             }
             Action::Purge(purge) => purge.run(global).await,
             Action::Redrive(redrive) => redrive.run(global).await,
+            Action::Move { queue, to, max } => {
+                let mut request = MoveRequest::default();
+                (request.to, request.max) = (to, max);
+                let moved = fetch(global.bulk_client().await?.move_tasks(&queue, &request)).await?;
+                let stopped = if moved.stopped.is_some() { "; a queue is full" } else { "" };
+                output
+                    .show(&moved, |moved| format!("moved {}{stopped}", output::tasks(moved.moved)))
+            }
             Action::Delete { queue, force } => delete(&client, &queue, force).await,
         }
     }

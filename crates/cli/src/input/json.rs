@@ -26,7 +26,7 @@ pub(crate) enum Invalid<'a> {
 /// Parses JSON as strictly as a node does.
 pub(crate) fn parse(text: &str) -> Result<Box<RawValue>, Invalid<'_>> {
     let json = serde_json::from_str(text).map_err(|error| Invalid::Syntax(text, error))?;
-    ferry_server::offline::check_json(text, DEPTH_MAX).map_err(Invalid::Refused)?;
+    ferry_api::payload_check::check_json(text, DEPTH_MAX).map_err(Invalid::Refused)?;
     Ok(json)
 }
 

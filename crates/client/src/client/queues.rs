@@ -1,7 +1,7 @@
 use ferry_api::{
-    ForecastDocument, ForecastQuery, LimitDocument, LimitList, LimitSettings, PageQuery,
-    PurgeRequest, Purged, PurgedState, QueueDocument, QueueList, QueueSettings, RedriveRequest,
-    Redriven, ScheduleDocument, ScheduleList, ScheduleSettings, routes,
+    ForecastDocument, ForecastQuery, LimitDocument, LimitList, LimitSettings, MoveRequest, Moved,
+    PageQuery, PurgeRequest, Purged, PurgedState, QueueDocument, QueueList, QueueSettings,
+    RedriveRequest, Redriven, ScheduleDocument, ScheduleList, ScheduleSettings, routes,
 };
 use ferry_types::{LimitName, QueueName, ScheduleName};
 use serde::Serialize;
@@ -67,6 +67,11 @@ impl Client {
     /// only counts them.
     pub fn redrive(&self, queue: &QueueName, request: &RedriveRequest) -> Request<Redriven> {
         self.write(routes::REDRIVE, Some(queue.as_str()), request)
+    }
+
+    /// Moves tasks to another queue, or from a dead-letter queue back to their own.
+    pub fn move_tasks(&self, queue: &QueueName, request: &MoveRequest) -> Request<Moved> {
+        self.write(routes::MOVE_TASKS, Some(queue.as_str()), request)
     }
 
     /// Forecasts waiting times and the number of workers needed.

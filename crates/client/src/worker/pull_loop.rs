@@ -107,6 +107,7 @@ where
             lease_ms: worker.lease.map(millis),
             worker: worker.name.clone(),
             settle,
+            key_batch: false,
         };
         let dequeues = if may_wait { &mut self.waiting } else { &mut self.immediate };
         dequeues.spawn(async move { Dequeued { slots, ..dequeue(&worker, request).await } });

@@ -14,7 +14,7 @@ impl Outcome {
     /// too large, and the worker would then repeat it for ever.
     pub(super) fn within_limits(self) -> Self {
         match self {
-            Self::Done(AckRequest { result: Some(result), report })
+            Self::Done(AckRequest { result: Some(result), report, .. })
                 if result.get().len() > PAYLOAD_BYTES_MAX =>
             {
                 let bytes = result.get().len();

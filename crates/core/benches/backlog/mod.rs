@@ -59,6 +59,7 @@ impl Backlog {
             queue: QUEUE.into(),
             settings,
             expected: None,
+            if_absent: false,
         })));
         backlog.level();
         backlog

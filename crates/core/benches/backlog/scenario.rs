@@ -133,8 +133,12 @@ fn release(backlog: &mut Backlog) -> Entry {
 
 fn put_queue(backlog: &mut Backlog) -> Entry {
     let settings = QueueSettings::standard();
-    let command =
-        Command::PutQueue(Box::new(PutQueue { queue: QUEUE.into(), settings, expected: None }));
+    let command = Command::PutQueue(Box::new(PutQueue {
+        queue: QUEUE.into(),
+        settings,
+        expected: None,
+        if_absent: false,
+    }));
     backlog.entry(vec![command; COMMANDS])
 }
 

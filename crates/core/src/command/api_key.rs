@@ -1,3 +1,5 @@
+use std::fmt;
+
 use bytes::Bytes;
 
 /// Creates an API key or replaces its settings, including its secrets.
@@ -37,6 +39,27 @@ pub struct ApiKeySettings {
     /// True to allow everything, including changes of the cluster and of API keys.
     #[prost(bool, tag = "7")]
     pub admin: bool,
+    /// Up to two keys for signed requests, newest first.
+    #[prost(message, repeated, tag = "8")]
+    pub signing_keys: Vec<SigningKey>,
+}
+
+/// A secret that nodes store as it is, because they need it to verify signatures.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[prost(skip_debug)]
+pub struct SigningKey {
+    /// Id that signed requests name, unique in the cluster. It is shorter than a digest.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// The secret.
+    #[prost(string, tag = "2")]
+    pub secret: String,
+}
+
+impl fmt::Debug for SigningKey {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("SigningKey").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// Deletes an API key. Its secrets are rejected from this entry on.

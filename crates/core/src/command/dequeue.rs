@@ -22,4 +22,7 @@ pub struct Dequeue {
     /// Name of the caller's API key, if `worker` is set and the key has limited permissions.
     #[prost(string, tag = "6")]
     pub api_key: String,
+    /// True to lease the following tasks of a key too, although it has one lease at a time.
+    #[prost(bool, tag = "7")]
+    pub key_batch: bool,
 }

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use super::{AssignPolicy, Rate};
 
 /// Creates a queue or replaces its settings.
@@ -13,6 +15,9 @@ pub struct PutQueue {
     /// changes of single settings do not overwrite each other.
     #[prost(message, optional, tag = "3")]
     pub expected: Option<QueueSettings>,
+    /// True to leave an existing queue as it is.
+    #[prost(bool, tag = "4")]
+    pub if_absent: bool,
 }
 
 /// Settings of a queue. `Default` returns the protobuf defaults, which are mostly zero; use
@@ -65,6 +70,12 @@ pub struct QueueSettings {
     /// Default maximum duration of an attempt. Unlimited if not set.
     #[prost(uint64, optional, tag = "17")]
     pub time_limit_ms: Option<u64>,
+    /// Texts that have no effect, by name.
+    #[prost(btree_map = "string, string", tag = "18")]
+    pub annotations: BTreeMap<String, String>,
+    /// Queue to which its tasks move when they die.
+    #[prost(string, optional, tag = "19")]
+    pub dead_letter_queue: Option<String>,
 }
 
 impl QueueSettings {
@@ -91,6 +102,8 @@ impl QueueSettings {
             assign: None,
             max_lost_leases: 25,
             time_limit_ms: None,
+            annotations: BTreeMap::new(),
+            dead_letter_queue: None,
         }
     }
 }

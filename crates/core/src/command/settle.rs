@@ -59,6 +59,9 @@ pub struct Ack {
     /// Result of the task as JSON text, or empty if there is none.
     #[prost(bytes = "bytes", tag = "1")]
     pub result: Bytes,
+    /// True to complete the task even if the lease has ended. Never set in a transaction.
+    #[prost(bool, tag = "2")]
+    pub late: bool,
 }
 
 /// Reports a failed attempt.
@@ -89,4 +92,7 @@ pub struct Release {
     /// Time until the task is ready again.
     #[prost(uint64, tag = "1")]
     pub delay_ms: u64,
+    /// True to end the lease as if it had expired. The attempt then counts, and there is no delay.
+    #[prost(bool, tag = "2")]
+    pub lost: bool,
 }

@@ -35,6 +35,12 @@ pub struct ChangeTasks {
     /// Progress from the reply to the previous command. Not set in the first command.
     #[prost(message, optional, tag = "4")]
     pub from: Option<Sweep>,
+    /// True to let `Delete` remove leased tasks too.
+    #[prost(bool, tag = "5")]
+    pub force: bool,
+    /// Queue to which `Move` moves the tasks. By default, each returns to the queue in which it died.
+    #[prost(string, optional, tag = "6")]
+    pub to: Option<String>,
 }
 
 /// A change that can be made to many tasks at once.
@@ -49,22 +55,26 @@ pub enum TaskAction {
     RunNow = 2,
     /// Deletes tasks that are not leased.
     Delete = 3,
+    /// Moves ready, retrying and dead tasks to another queue, and resets their attempts.
+    Move = 4,
 }
 
-impl TaskAction {
+impl ChangeTasks {
     /// Returns the states in which a task can be changed.
-    pub(crate) const fn states(self) -> &'static [StateName] {
-        match self {
-            Self::Cancel => &[
+    pub(crate) fn states(&self) -> &'static [StateName] {
+        match self.action() {
+            TaskAction::Delete if self.force => &StateName::ALL,
+            TaskAction::Move => &[StateName::Ready, StateName::Retrying, StateName::Dead],
+            TaskAction::Cancel => &[
                 StateName::Scheduled,
                 StateName::Blocked,
                 StateName::Ready,
                 StateName::Leased,
                 StateName::Retrying,
             ],
-            Self::Retry => &[StateName::Dead],
-            Self::RunNow => &[StateName::Scheduled, StateName::Retrying],
-            Self::Delete => &[
+            TaskAction::Retry => &[StateName::Dead],
+            TaskAction::RunNow => &[StateName::Scheduled, StateName::Retrying],
+            TaskAction::Delete => &[
                 StateName::Scheduled,
                 StateName::Blocked,
                 StateName::Ready,

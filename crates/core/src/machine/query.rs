@@ -10,7 +10,7 @@ use ferry_types::limits::BODY_BYTES_MAX;
 use ferry_types::{LeaseId, LimitName, LogIndex, QueueName, TaskId, Timestamp, WorkerName};
 
 use crate::Rejection;
-use crate::command::{ApiKeySettings, TaskFilter};
+use crate::command::{ApiKeySettings, QueueSettings, TaskFilter};
 use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::queue::{Limit, Queue};
@@ -70,6 +70,10 @@ impl Machine {
     pub fn is_paused(&self, name: &str) -> bool {
         let queue = self.queues.number(name).and_then(|number| self.queues.get(number));
         queue.is_some_and(|queue| queue.paused)
+    }
+
+    pub fn queue_settings(&self, name: &str) -> Option<&QueueSettings> {
+        Some(&self.queues.get(self.queues.number(name)?)?.settings)
     }
 
     /// Returns true if a queue exists.
@@ -288,6 +292,13 @@ impl Machine {
     /// Returns the API key that has a secret with this SHA-256. It may have expired.
     pub fn api_key_with_secret(&self, sha256: &[u8; 32]) -> Option<ApiKeyView<'_>> {
         self.api_keys.with_secret(sha256).map(api_key_view)
+    }
+
+    /// Returns the API key that has a signing key with this id, and the secret of that.
+    pub fn signing_key(&self, id: &str) -> Option<(ApiKeyView<'_>, &str)> {
+        let (name, settings) = self.api_keys.with_secret(id.as_bytes())?;
+        let key = settings.signing_keys.iter().find(|key| key.id == id)?;
+        Some((ApiKeyView { name, settings }, &key.secret))
     }
 
     /// Returns up to `limit` API keys, sorted by name, starting after `after`.

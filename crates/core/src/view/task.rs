@@ -7,7 +7,7 @@ use ferry_types::{
 
 use crate::command::{Requirements, TaskOptions};
 use crate::footprint::{clear_lists, lists_bytes};
-use crate::row::TaskRow;
+use crate::row::{Moved, TaskRow};
 use crate::state::StateName;
 
 /// A task without its payload, result, report and history. The fields are described in [`TaskRow`].
@@ -25,6 +25,9 @@ pub struct TaskView {
     pub enqueued_at: Timestamp,
     pub run_at: Option<Timestamp>,
     pub started_at: Option<Timestamp>,
+    /// Start of the first lease, if there was a later one.
+    pub first_started_at: Option<Timestamp>,
+    pub moved: Option<Box<Moved>>,
     pub finished_at: Option<Timestamp>,
     pub last_error: Option<String>,
     /// The current lease. A cancelled task keeps it until the lease ends.
@@ -64,6 +67,8 @@ impl TaskView {
             enqueued_at: Timestamp::from_millis(row.enqueued_at_ms),
             run_at: row.run_at_ms.map(Timestamp::from_millis),
             started_at: row.started_at_ms.map(Timestamp::from_millis),
+            first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),
+            moved: row.moved,
             finished_at: row.finished_at_ms.map(Timestamp::from_millis),
             last_error: row.last_error,
             lease: lease.map(|(token, expires_at_ms)| TaskLease {

@@ -107,7 +107,12 @@ pub(crate) fn set_priority(task: u64, priority: u32) -> Command {
 
 pub(crate) fn set_fair(queue: &str, fair: bool) -> Command {
     let settings = QueueSettings { fair, ..QueueSettings::standard() };
-    Command::PutQueue(Box::new(PutQueue { queue: queue.into(), settings, expected: None }))
+    Command::PutQueue(Box::new(PutQueue {
+        queue: queue.into(),
+        settings,
+        expected: None,
+        if_absent: false,
+    }))
 }
 
 pub(crate) fn put_worker(

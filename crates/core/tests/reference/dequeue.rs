@@ -3,11 +3,11 @@ use ferry_core::reply::{Dequeued, Lease};
 use ferry_core::row::TaskRow;
 use ferry_core::{EventName, Rejection, Reply, StateName};
 
-use super::{Reference, not_found};
+use super::{Reference, Task, not_found};
 
 impl Reference {
     pub(crate) fn dequeue(&mut self, dequeue: Dequeue) -> Result<Reply, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle, api_key } = dequeue;
+        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch } = dequeue;
         for queue in &queues {
             if !self.queues.contains_key(queue) {
                 return Err(not_found(queue));
@@ -18,12 +18,14 @@ impl Reference {
         let (now, settled) = (self.now, self.settle_all(settle));
         let (mut leases, mut bytes, mut not_before_ms) = (Vec::new(), 0, None);
         'queues: for queue in &queues {
+            let mut last = None;
             while leases.len() < max as usize {
                 let requester = self.requester(registration);
                 if !self.has_capacity_for(requester) {
                     break 'queues;
                 }
-                let next = match self.next(queue, requester) {
+                let of_key = last.filter(|_| key_batch).and_then(|last| self.next_of_key(last));
+                let next = match of_key.map_or_else(|| self.next(queue, requester), Ok) {
                     Ok(next) => next,
                     Err(at) => {
                         not_before_ms = at.into_iter().chain(not_before_ms).min();
@@ -41,12 +43,30 @@ impl Reference {
                 }
                 leases.push(self.lease(next, lease_ms, worker.clone()));
                 self.task_mut(next).row.has_namesake = has_namesake;
+                last = Some(next);
                 self.consume_dispatch_budget(next);
                 self.update_turns();
             }
         }
         let not_before_ms = not_before_ms.filter(|_| leases.is_empty());
         Ok(Reply::Dequeued(Dequeued { settled, leases, not_before_ms }))
+    }
+
+    /// Returns the next task of a key if it could be leased without its key.
+    fn next_of_key(&self, leased: u64) -> Option<u64> {
+        let (leased, settings) = (self.task(leased), self.settings(leased));
+        let is_ordered = settings.key_concurrency.map_or(!settings.fair, |max| max == 1);
+        let key = leased.row.options.key.as_ref().filter(|_| is_ordered)?;
+        let follows = |task: &&Task| {
+            task.queue == leased.queue
+                && task.row.options.key.as_ref() == Some(key)
+                && task.is(StateName::Ready)
+        };
+        let task = self.tasks.iter().find(follows)?;
+        let is_simple = task.row.options.locks.is_empty() && task.row.requirements.is_none();
+        let is_alive = task.row.ttl_ends_at_ms.is_none_or(|end| end > self.now);
+        let is_allowed = self.is_within_limits(task) && self.not_before(task) <= self.now;
+        (is_simple && is_alive && is_allowed).then_some(task.row.id)
     }
 
     pub(crate) fn lease(
@@ -63,6 +83,7 @@ impl Reference {
         row.state = StateName::Leased.into();
         row.attempt += 1;
         row.token = Some(token);
+        row.first_started_at_ms = row.first_started_at_ms.or(row.started_at_ms);
         row.started_at_ms = Some(now);
         row.leased_for_ms = Some(length);
         row.worker = worker.clone();

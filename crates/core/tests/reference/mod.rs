@@ -6,6 +6,7 @@ mod dequeue;
 mod enqueue;
 mod events;
 mod eviction;
+mod moves;
 mod operate;
 mod order;
 mod queues;
@@ -248,7 +249,7 @@ impl Reference {
     }
 
     /// Handles an expired lease or a removed worker.
-    fn expire_lease(&mut self, id: u64, error: &str) {
+    fn expire_lease(&mut self, id: u64, error: &str) -> StateName {
         let standard = self.settings(id).max_lost_leases;
         let row = &mut self.task_mut(id).row;
         row.last_error = Some(error.into());
@@ -257,8 +258,10 @@ impl Reference {
         let max = own.unwrap_or(standard);
         if max != 0 && row.lost_leases >= max {
             self.mark_dead(id, EventName::LeaseExpired);
+            StateName::Dead
         } else {
             self.change_state(id, EventName::LeaseExpired, StateName::Ready);
+            StateName::Ready
         }
     }
 

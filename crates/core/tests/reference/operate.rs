@@ -122,36 +122,58 @@ impl Reference {
         {
             return Err(not_found(queue));
         }
+        if let Some(queue) = change.to.as_ref().filter(|queue| !self.queues.contains_key(*queue)) {
+            return Err(not_found(queue));
+        }
         let max = change.max.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));
         let tasks = self.tasks.iter().filter(|task| !task.is_queue_deleted());
-        let found = tasks.filter(|task| is_changeable(task, action) && matches(task, filter));
+        let found = tasks.filter(|task| self.is_changeable(task, change) && matches(task, filter));
         let found: Vec<u64> = found.take(max).map(|task| task.row.id).collect();
         let mut done = 0;
         for id in found {
             // Earlier changes of this command may have cancelled the task.
-            if !self.find_task(id).is_ok_and(|task| is_changeable(task, action)) {
+            if !self.find_task(id).is_ok_and(|task| self.is_changeable(task, change)) {
                 continue;
             }
-            match action {
-                TaskAction::Cancel => drop(self.cancel(id)?),
-                TaskAction::RunNow => drop(self.run_now(id)?),
-                TaskAction::Delete => self.remove(|task| task.row.id == id),
-                TaskAction::Retry => {
-                    let task = self.find_task(id)?;
-                    let (queue, bytes) = (task.queue.clone(), counted_bytes(&task.row));
-                    if let Err(full) = self.require_capacity(&queue, 1, bytes) {
-                        if done == 0 {
-                            return Err(full);
-                        }
-                        let swept = Swept { tasks: done, next: None, full: true };
-                        return Ok(Reply::TasksChanged(swept));
-                    }
-                    self.reset_attempts(id, EventName::Redriven);
+            let task = self.find_task(id)?;
+            let (queue, bytes) = (task.queue.clone(), counted_bytes(&task.row));
+            let target = self.destination(task, change.to.as_ref());
+            let changed = match action {
+                TaskAction::Cancel => self.cancel(id).map(drop),
+                TaskAction::RunNow => self.run_now(id).map(drop),
+                TaskAction::Delete => {
+                    self.remove(|task| task.row.id == id);
+                    Ok(())
+                }
+                TaskAction::Retry => self
+                    .require_capacity(&queue, 1, bytes)
+                    .map(|()| self.reset_attempts(id, EventName::Redriven)),
+                TaskAction::Move => self.move_task(id, target.expect("the task can move"), None),
+            };
+            match changed {
+                Ok(()) => {}
+                Err(full) if done == 0 => return Err(full),
+                Err(_) => {
+                    return Ok(Reply::TasksChanged(Swept { tasks: done, next: None, full: true }));
                 }
             }
             done += 1;
         }
         Ok(Reply::TasksChanged(Swept { tasks: done, next: None, full: false }))
+    }
+
+    fn is_changeable(&self, task: &Task, change: &ChangeTasks) -> bool {
+        use StateName::{Dead, Leased, Ready, Retrying, Scheduled};
+        match change.action() {
+            TaskAction::Cancel => !task.row.state().is_finished(),
+            TaskAction::Retry => task.is(Dead),
+            TaskAction::RunNow => task.is(Scheduled) || task.is(Retrying),
+            TaskAction::Delete => change.force || (!task.is(Leased) && !task.row.held),
+            TaskAction::Move => {
+                [Ready, Retrying, Dead].contains(&task.row.state())
+                    && self.destination(task, change.to.as_ref()).is_some()
+            }
+        }
     }
 
     fn reset_attempts(&mut self, id: u64, event: EventName) {
@@ -185,15 +207,6 @@ pub(crate) fn wrong_state(id: u64, state: StateName) -> Rejection {
 
 fn changed(queue: String, row: TaskRow) -> Reply {
     Reply::TaskChanged(Box::new(TaskChanged { queue, row }))
-}
-
-fn is_changeable(task: &Task, action: TaskAction) -> bool {
-    match action {
-        TaskAction::Cancel => !task.row.state().is_finished(),
-        TaskAction::Retry => task.is(StateName::Dead),
-        TaskAction::RunNow => task.is(StateName::Scheduled) || task.is(StateName::Retrying),
-        TaskAction::Delete => !task.is(StateName::Leased) && !task.row.held,
-    }
 }
 
 fn matches(task: &Task, filter: &TaskFilter) -> bool {

@@ -134,13 +134,18 @@ impl Reference {
         let Some(settings) = self.queues.get(queue).map(|queue| &queue.settings) else {
             return false;
         };
-        let held = self.tasks.iter().filter(|other| other.queue == queue && has_lease(other));
-        let has_capacity = settings.max_concurrency.is_none_or(|max| (held.count() as u64) < max);
         task.queue == queue
-            && has_capacity
-            && !self.queues[queue].paused
             && self.is_head_of_key(task, settings)
             && task.row.options.locks.iter().all(|lock| self.is_first_waiter(lock, task, settings))
+            && self.is_within_limits(task)
+    }
+
+    /// Returns true if neither a pause nor a limit on leases holds the task back.
+    pub(crate) fn is_within_limits(&self, task: &Task) -> bool {
+        let queue = &self.queues[&task.queue];
+        let held = self.tasks.iter().filter(|other| other.queue == task.queue && has_lease(other));
+        queue.settings.max_concurrency.is_none_or(|max| (held.count() as u64) < max)
+            && !queue.paused
             && self.applicable_limits(task).all(|(limit, _)| self.has_capacity_under(limit))
     }
 

@@ -7,7 +7,11 @@ use super::{Queue, Reference, Task, not_found};
 
 impl Reference {
     pub(crate) fn put(&mut self, put: PutQueue) -> Result<Reply, Rejection> {
-        let PutQueue { queue, settings, expected } = put;
+        let PutQueue { queue, settings, expected, if_absent } = put;
+        if if_absent && self.queues.contains_key(&queue) {
+            let status = Some(Box::new(self.status(&queue)));
+            return Ok(Reply::QueuePut(QueuePut { created: false, status }));
+        }
         if let Some(expected) = expected {
             let current = self.queues.get(&queue).ok_or_else(|| not_found(&queue))?;
             if current.settings != expected {

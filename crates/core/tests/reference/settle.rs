@@ -53,6 +53,16 @@ impl Reference {
         }
         let is_live = task.row.expires_at_ms.is_some_and(|at| at > self.now);
         if state != StateName::Leased || !shows_token || !is_live {
+            let first_token = task.row.moved.as_ref().map_or(0, |moved| moved.first_token);
+            let may_be_late = task.is_unfinished() && task.row.started_at_ms.is_some();
+            if let Some(Action::Ack(ack @ Ack { late: true, .. })) = action
+                && may_be_late
+                && (first_token..=self.last_token).contains(&token)
+            {
+                self.last_token += 1;
+                self.ack(id, self.last_token, ack);
+                return Ok(accepted(StateName::Succeeded, attempt));
+            }
             let state = state.into();
             return Err(Rejection::LeaseLost(LeaseLost { task: id, token, state, attempt }));
         }
@@ -78,7 +88,10 @@ impl Reference {
                 self.record_event(id, EventName::Extended, None);
                 Ok(Accepted { expires_at_ms, ..accepted(state, attempt) })
             }
-            Action::Release(Release { delay_ms }) => {
+            Action::Release(Release { lost: true, .. }) => {
+                Ok(accepted(self.expire_lease(id, "lease given up"), attempt))
+            }
+            Action::Release(Release { delay_ms, .. }) => {
                 let due = self.now + delay_ms;
                 let row = &mut self.task_mut(id).row;
                 row.attempt -= 1;
@@ -93,7 +106,7 @@ impl Reference {
         }
     }
 
-    fn ack(&mut self, id: u64, token: u64, Ack { result }: Ack) {
+    fn ack(&mut self, id: u64, token: u64, Ack { result, .. }: Ack) {
         self.task_mut(id).result = result;
         self.finish(id, StateName::Succeeded);
         for task in self.tasks.iter_mut().filter(|task| task.row.id == id) {
@@ -174,6 +187,9 @@ impl Reference {
         let kept_until = retention.map(|retention| task.kept_until(now + retention));
         task.row.finished_at_ms = Some(now);
         task.row.kept_until_ms = kept_until;
+        if self.move_to_dead_letter_queue(id) {
+            return;
+        }
         if kept_until.is_some_and(|at| at <= now) {
             return self.remove(|task| task.row.id == id);
         }

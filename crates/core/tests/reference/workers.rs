@@ -204,7 +204,7 @@ impl Reference {
                 (task.is_queue_deleted(), task.is(StateName::Leased));
             match (is_queue_deleted, is_leased) {
                 (true, _) => {}
-                (false, true) => self.expire_lease(*id, error),
+                (false, true) => _ = self.expire_lease(*id, error),
                 (false, false) => self.end_cancelled_lease(*id),
             }
             self.update_turns();

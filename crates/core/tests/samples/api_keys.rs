@@ -23,6 +23,7 @@ fn settings() -> ApiKeySettings {
         manage: queues("m"),
         read: queues("r"),
         admin: true,
+        signing_keys: Vec::new(),
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod api_keys;
 mod events;
+pub(crate) mod moves;
 pub(crate) mod order;
 mod queues;
 pub(crate) mod schedule;
@@ -51,6 +52,8 @@ const SETTINGS: QueueSettings = QueueSettings {
     assign: None,
     max_lost_leases: 117,
     time_limit_ms: Some(118),
+    annotations: BTreeMap::new(),
+    dead_letter_queue: None,
 };
 
 const SWEEP: Sweep = Sweep { after: 121, before: 122, done: 123 };
@@ -68,6 +71,7 @@ pub(crate) fn commands() -> impl Iterator<Item = (&'static str, Entry)> {
                 queue: "q".into(),
                 settings: SETTINGS,
                 expected: None,
+                if_absent: false,
             })),
         ),
         (
@@ -163,7 +167,7 @@ fn options() -> TaskOptions {
 }
 
 fn transact() -> Transact {
-    let ack = Ack { result: Bytes::from_static(b"1") };
+    let ack = Ack { result: Bytes::from_static(b"1"), late: false };
     let nack = Nack { error: Some("boom".into()), delay_ms: Some(31), dead: true };
     let steps = [
         Step::Enqueue(enqueue_with_relations()),
@@ -188,15 +192,16 @@ fn dequeue() -> Dequeue {
         worker: Some("w".into()),
         settle: settlements(),
         api_key: String::new(),
+        key_batch: false,
     }
 }
 
 fn settlements() -> Vec<Settlement> {
     let actions = [
-        Action::Ack(Ack { result: Bytes::from_static(b"1") }),
+        Action::Ack(Ack { result: Bytes::from_static(b"1"), late: false }),
         Action::Nack(Nack { error: Some("boom".into()), delay_ms: Some(31), dead: true }),
         Action::Extend(Extend { lease_ms: Some(32) }),
-        Action::Release(Release { delay_ms: 33 }),
+        Action::Release(Release { delay_ms: 33, lost: false }),
     ];
     let settlement =
         |action| Settlement { task: 33, token: 34, action: Some(action), report: None };

@@ -38,7 +38,12 @@ fn options() -> TaskOptions {
 pub(crate) fn commands() -> [(&'static str, Command); 4] {
     let task = NewTask { options: options(), ..NewTask::default() };
     let enqueue = Enqueue { queue: "q".into(), tasks: vec![task], create_queue: false };
-    let put = PutQueue { queue: "q".into(), settings: settings(), expected: Some(settings()) };
+    let put = PutQueue {
+        queue: "q".into(),
+        settings: settings(),
+        expected: Some(settings()),
+        if_absent: false,
+    };
     let put_limit = PutLimit { limit: "l".into(), settings: limit() };
     [
         ("command-enqueue-key-and-locks", Command::Enqueue(enqueue)),
@@ -51,7 +56,7 @@ pub(crate) fn commands() -> [(&'static str, Command); 4] {
 pub(crate) fn exact_rates() -> [(&'static str, Command); 2] {
     let rate = Some(Rate { divisor: 216, ..RATE });
     let settings = QueueSettings { rate, ..settings() };
-    let put = PutQueue { queue: "q".into(), settings, expected: None };
+    let put = PutQueue { queue: "q".into(), settings, expected: None, if_absent: false };
     let put_limit = PutLimit { limit: "l".into(), settings: LimitSettings { rate, ..limit() } };
     [
         ("command-put-queue-exact-rate", Command::PutQueue(Box::new(put))),

@@ -105,5 +105,5 @@ pub(super) fn change_many() -> ChangeTasks {
         failure: None,
     };
     let action = TaskAction::Retry.into();
-    ChangeTasks { filter, action, max: Some(125), from: Some(super::SWEEP) }
+    ChangeTasks { filter, action, max: Some(125), from: Some(super::SWEEP), force: false, to: None }
 }

@@ -53,7 +53,12 @@ pub(crate) fn commands() -> [(&'static str, Command); 8] {
     let put = PutWorker { worker: worker(), settings: settings(), owner: String::new() };
     let queue = |policy| {
         let settings = assigning(policy);
-        Command::PutQueue(Box::new(PutQueue { queue: "q".into(), settings, expected: None }))
+        Command::PutQueue(Box::new(PutQueue {
+            queue: "q".into(),
+            settings,
+            expected: None,
+            if_absent: false,
+        }))
     };
     let assignment = Assignment { task: 306, to: session() };
     [

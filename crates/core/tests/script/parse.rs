@@ -50,6 +50,7 @@ pub(crate) fn proposal(name: &str, text: &str) -> Option<Proposal> {
         "cancel_tasks" => change_tasks(TaskAction::Cancel, &mut words),
         "retry_tasks" => change_tasks(TaskAction::Retry, &mut words),
         "run_tasks_now" => change_tasks(TaskAction::RunNow, &mut words),
+        "move_tasks" => change_tasks(TaskAction::Move, &mut words),
         "delete_tasks" => change_tasks(TaskAction::Delete, &mut words),
         "transact" => {
             let rest = words.rest();
@@ -148,6 +149,7 @@ fn dequeue(words: &mut Words) -> Dequeue {
         lease_ms: words.duration("lease"),
         worker: words.option("worker"),
         api_key: String::new(),
+        key_batch: words.flag("key_batch"),
         settle: settlements(words),
     }
 }
@@ -166,7 +168,7 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
     let action = match action {
         "ack" => {
             let result = words.option("result").map(Bytes::from).unwrap_or_default();
-            Action::Ack(Ack { result })
+            Action::Ack(Ack { result, late: words.flag("late") })
         }
         "nack" => Action::Nack(Nack {
             error: words.option("error"),
@@ -174,7 +176,10 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
             dead: words.flag("dead"),
         }),
         "extend" => Action::Extend(Extend { lease_ms: words.duration("lease") }),
-        _ => Action::Release(Release { delay_ms: words.duration("delay").unwrap_or(0) }),
+        _ => Action::Release(Release {
+            delay_ms: words.duration("delay").unwrap_or(0),
+            lost: words.flag("as_lost"),
+        }),
     };
     let report = words.option("report").map(|text| {
         let (progress, log) = text.split_once(':').unwrap_or((&text, ""));
@@ -202,11 +207,13 @@ fn put(words: &mut Words) -> PutQueue {
         max_lost_leases: words.parsed("lost").unwrap_or(standard.max_lost_leases),
         time_limit_ms: words.duration("limit"),
         assign: words.option("assign").map(|text| workers::policy(&text)),
+        annotations: std::iter::from_fn(|| words.label()).collect(),
+        dead_letter_queue: words.option("dead_letters"),
     };
     // The queue must have the standard settings, except for this lease duration.
     let expected = words.duration("expected_lease");
     let expected = expected.map(|lease_ms| QueueSettings { lease_ms, ..standard });
-    PutQueue { queue, settings, expected }
+    PutQueue { queue, settings, expected, if_absent: words.flag("if_absent") }
 }
 
 /// Parses `t1,t2`.
@@ -245,7 +252,8 @@ fn change_tasks(action: TaskAction, words: &mut Words) -> Command {
     let filter = task_filter(words);
     let from = words.option("from").map(|text| sweep(&text));
     let (action, max) = (action.into(), words.parsed("max"));
-    Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, from }))
+    let (force, to) = (words.flag("force"), words.option("to"));
+    Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, from, force, to }))
 }
 
 /// Parses `queue=`, `state=` and the other fields of a filter.

@@ -4,6 +4,7 @@
 pub(crate) mod api_keys;
 mod order;
 pub(crate) mod progress;
+mod queues;
 mod schedules;
 mod transaction;
 mod workers;
@@ -11,12 +12,11 @@ mod workflows;
 
 use bytes::Bytes;
 use ferry_core::command::{
-    Ack, Action, Cancel, ChangeTask, ChangeTasks, DeleteQueue, Dequeue, Enqueue, Extend,
-    Idempotency, Nack, NewTask, Operation, PauseQueue, PutQueue, QueueSettings, Release, Report,
-    Requirements, Retry, RetryPolicy, RunNow, Settle, Settlement, TableLimits, TaskAction,
-    TaskFilter, TaskOptions, Transact,
+    Ack, Action, Cancel, ChangeTask, DeleteQueue, Dequeue, Enqueue, Extend, Idempotency, Nack,
+    NewTask, Operation, PutQueue, QueueSettings, Release, Report, Requirements, Retry, RetryPolicy,
+    RunNow, Settle, Settlement, TableLimits, TaskOptions, Transact,
 };
-use ferry_core::{Command, Entry, Proposal, StateName};
+use ferry_core::{Command, Entry, Proposal};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -204,9 +204,9 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
         8 => enqueue().prop_map(|(enqueue, sizes)| RandomCommand::Enqueue(enqueue, sizes)),
         10 => (workers::dequeue(), vec(settlement(), 0..3)).prop_map(|(d, settlements)| RandomCommand::Dequeue(d, settlements)),
         10 => vec(settlement(), 1..4).prop_map(RandomCommand::Settle),
-        2 => (queue(), settings(), option::weighted(0.3, Just(QueueSettings::standard())))
-            .prop_map(|(queue, settings, expected)| {
-                RandomCommand::Put(Box::new(PutQueue { queue, settings, expected }))
+        2 => (queue(), settings(), option::weighted(0.3, Just(QueueSettings::standard())), prop::bool::weighted(0.1))
+            .prop_map(|(queue, settings, expected, if_absent)| {
+                RandomCommand::Put(Box::new(PutQueue { queue, settings, expected, if_absent }))
             }),
         1 => (queue(), prop::bool::weighted(0.3))
             .prop_map(|(queue, force)| RandomCommand::Delete(DeleteQueue { queue, force })),
@@ -214,7 +214,7 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
             .prop_map(|(command, offset)| RandomCommand::TaskCommand(command, offset)),
         3 => (order::task_change(), 0..8_u64)
             .prop_map(|(change, offset)| RandomCommand::TaskCommand(change, offset)),
-        2 => queue_command().prop_map(RandomCommand::Plain),
+        3 => queues::queue_command().prop_map(RandomCommand::Plain),
         2 => order::limit_command().prop_map(RandomCommand::Plain),
         3 => workflows::workflow_command().prop_map(RandomCommand::Plain),
         3 => vec(transaction_step(), 1..4).prop_map(RandomCommand::Transact),
@@ -222,28 +222,6 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
         1 => schedules::schedule_command().prop_map(RandomCommand::Plain),
         3 => api_keys::api_key_command().prop_map(RandomCommand::Plain),
         3 => schedules::firing().prop_map(RandomCommand::Fire),
-    ]
-}
-
-fn queue_command() -> impl Strategy<Value = Command> {
-    let actions =
-        vec![TaskAction::Cancel, TaskAction::Retry, TaskAction::RunNow, TaskAction::Delete];
-    let state = option::weighted(0.3, select(StateName::ALL.to_vec()));
-    let key = option::weighted(0.3, order::key()).prop_map(Option::flatten);
-    let (task_type, error) = (option::of(Just("t1".into())), option::of(Just("oo".into())));
-    let filter = (option::weighted(0.9, queue()), state, task_type, key, error).prop_map(
-        |(queue, state, task_type, key, error)| {
-            let state = state.map(Into::into);
-            TaskFilter { queue, state, task_type, key, error, ..TaskFilter::default() }
-        },
-    );
-    prop_oneof![
-        3 => (queue(), prop::bool::weighted(0.3))
-            .prop_map(|(queue, paused)| Command::PauseQueue(PauseQueue { queue, paused })),
-        3 => (filter, select(actions), option::of(0..3_u64)).prop_map(|(filter, action, max)| {
-            let action = action.into();
-            Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, from: None }))
-        }),
     ]
 }
 
@@ -339,8 +317,8 @@ fn enqueue() -> impl Strategy<Value = (Enqueue, Vec<usize>)> {
 
 fn settlement() -> impl Strategy<Value = RandomSettlement> {
     let action = prop_oneof![
-        4 => (0..3_usize).prop_map(|bytes| {
-            Action::Ack(Ack { result: Bytes::from(vec![b'r'; bytes]) })
+        4 => (0..3_usize, prop::bool::weighted(0.3)).prop_map(|(bytes, late)| {
+            Action::Ack(Ack { result: Bytes::from(vec![b'r'; bytes]), late })
         }),
         4 => (
             option::of(Just("boom".into())),
@@ -350,8 +328,9 @@ fn settlement() -> impl Strategy<Value = RandomSettlement> {
             .prop_map(|(error, delay_ms, dead)| Action::Nack(Nack { error, delay_ms, dead })),
         2 => option::of(half_seconds(1..12)).prop_map(|lease_ms| Action::Extend(Extend { lease_ms })),
         2 => option::weighted(0.3, half_seconds(1..10)).prop_map(|delay| {
-            Action::Release(Release { delay_ms: delay.unwrap_or(0) })
+            Action::Release(Release { delay_ms: delay.unwrap_or(0), lost: false })
         }),
+        1 => Just(Action::Release(Release { delay_ms: 0, lost: true })),
     ];
     let token_offset = prop_oneof![20 => Just(0), 1 => 1..3_u64];
     let report = |lines| Report { progress: Bytes::new(), log: vec!["line".into(); lines] };

@@ -56,11 +56,13 @@ fn rate() -> impl Strategy<Value = Rate> {
 pub(crate) fn settings() -> impl Strategy<Value = QueueSettings> {
     let bounds =
         (option::weighted(0.3, 1..4_u64), option::weighted(0.3, rate()), workers::policy());
-    let attempts = (0..4_u32, time_limit());
+    let attempts = (0..4_u32, time_limit(), option::of(super::queue()));
     (bounds, option::weighted(0.5, 1..4_u64), any::<bool>(), attempts).prop_map(
         |((max_concurrency, rate, assign), key_concurrency, fair, attempts)| QueueSettings {
             max_lost_leases: attempts.0,
             time_limit_ms: attempts.1,
+            annotations: fair.then(|| ("owner".into(), "ops".into())).into_iter().collect(),
+            dead_letter_queue: attempts.2,
             max_concurrency,
             rate,
             key_concurrency,

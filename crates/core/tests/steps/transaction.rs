@@ -26,7 +26,11 @@ impl TransactionStep {
             Self::Settle(settlement) => {
                 let Settlement { task, token, action, .. } = settlement.settlement(progress)?;
                 match action {
-                    Some(Action::Ack(ack)) => transact::Step::Ack(LeaseAck { task, token, ack }),
+                    Some(Action::Ack(ack)) => transact::Step::Ack(LeaseAck {
+                        task,
+                        token,
+                        ack: Ack { late: false, ..ack },
+                    }),
                     Some(Action::Nack(nack)) => {
                         transact::Step::Nack(LeaseNack { task, token, nack })
                     }

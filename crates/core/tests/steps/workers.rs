@@ -61,14 +61,15 @@ pub(crate) fn name() -> impl Strategy<Value = String> {
 pub(crate) fn dequeue() -> impl Strategy<Value = Dequeue> {
     let caller = (option::of(name()), api_keys::owner());
     let lease_ms = option::of(super::half_seconds(1..12));
-    let parts = (vec(super::queue(), 1..3), 1..5_u32, lease_ms, caller);
-    parts.prop_map(|(queues, max, lease_ms, (worker, api_key))| Dequeue {
+    let parts = (vec(super::queue(), 1..3), 1..5_u32, lease_ms, caller, any::<bool>());
+    parts.prop_map(|(queues, max, lease_ms, (worker, api_key), key_batch)| Dequeue {
         queues,
         max,
         lease_ms,
         worker,
         api_key,
         settle: Vec::new(),
+        key_batch,
     })
 }
 
@@ -114,8 +115,7 @@ pub(crate) fn worker_command() -> impl Strategy<Value = WorkerCommand> {
             WorkerCommand::Just(Command::PutQueue(Box::new(PutQueue {
                 queue,
                 settings,
-                expected: None,
-            })))
+                expected: None, if_absent: false,})))
         }),
         2 => (name(), any::<bool>()).prop_map(|(worker, resume)| {
             WorkerCommand::Just(Command::DrainWorker(DrainWorker { worker, resume }))

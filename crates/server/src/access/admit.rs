@@ -1,5 +1,6 @@
 use ferry_api::routes::Access;
 use ferry_replica::Replica;
+use ferry_types::ApiKeyName;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use sha2::{Digest as _, Sha256};
@@ -8,7 +9,7 @@ use super::Grants;
 use crate::config::Digest;
 use crate::request::{self, Caller};
 use crate::response::ApiError;
-use crate::state::ProcessState;
+use crate::state::{ProcessState, Services};
 
 /// Returns the caller of a request from its headers.
 ///
@@ -37,6 +38,30 @@ pub(crate) async fn admit(
     }
     services.election_time_left()?;
     // The API key may have been created or changed after the last entry that this node has applied.
+    Box::pin(services.catch_up.run(&services.replica)).await?;
+    find()
+}
+
+/// Returns the API key that has a signing key with this id, and the secret of that.
+///
+/// # Errors
+/// There is no such key, or it has expired.
+pub(crate) async fn admit_signer(
+    services: &Services,
+    id: &str,
+) -> Result<(Caller, String), ApiError> {
+    let find = || {
+        let now = services.replica.real_now();
+        services.replica.view(|_, machine| {
+            let (api_key, secret) = machine.signing_key(id).ok_or_else(ApiError::unauthorized)?;
+            Grants::of(Some(api_key), now)?;
+            Ok((Caller::ApiKey(ApiKeyName::from_stored(api_key.name)), secret.to_owned()))
+        })
+    };
+    if let Ok(found) = find() {
+        return Ok(found);
+    }
+    services.election_time_left()?;
     Box::pin(services.catch_up.run(&services.replica)).await?;
     find()
 }

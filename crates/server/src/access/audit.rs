@@ -74,6 +74,7 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
         })),
         Command::PutApiKey(_) => Some(rewritten(request, |mut settings: ApiKeySettings| {
             settings.secret_sha256.fill("hidden".into());
+            settings.signing_keys.iter_mut().for_each(|key| key.secret = "hidden".into());
             settings
         })),
         // Other operations could push the cancelled tasks out of the stored part.

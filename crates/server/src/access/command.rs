@@ -124,11 +124,19 @@ impl CommandCheck<'_> {
                 self.settlements(&mut dequeue.settle)
             }
             Command::Settle(settle) => self.settlements(&mut settle.items),
-            Command::PutQueue(put) => self.queue(Permission::Manage, &put.queue),
+            Command::PutQueue(put) => {
+                self.queue(Permission::Manage, &put.queue)?;
+                let current = self.machine.queue_settings(&put.queue);
+                let current = current.and_then(|settings| settings.dead_letter_queue.as_ref());
+                let new =
+                    put.settings.dead_letter_queue.as_ref().filter(|new| Some(*new) != current);
+                new.map_or(Ok(()), |queue| self.queue(Permission::Produce, queue))
+            }
             Command::DeleteQueue(delete) => self.queue(Permission::Manage, &delete.queue),
             Command::PauseQueue(pause) => self.queue(Permission::Manage, &pause.queue),
             Command::ChangeTasks(change) => {
-                Ok(self.grants.check_filter(Permission::Manage, &change.filter)?)
+                self.grants.check_filter(Permission::Manage, &change.filter)?;
+                change.to.iter().try_for_each(|queue| self.queue(Permission::Produce, queue))
             }
             Command::Cancel(cancel) => self.task(Permission::Manage, cancel.task),
             Command::Retry(retry) => self.task(Permission::Manage, retry.task),

@@ -26,8 +26,8 @@ use crate::request::{ApiRequest, Caller};
 use crate::response::ApiError;
 use crate::state::Services;
 
-pub(crate) use admit::admit;
 use admit::secret_digest;
+pub(crate) use admit::{admit, admit_signer};
 pub(crate) use audit::audit;
 pub(crate) use command::{authorize, authorize_dequeue};
 pub(crate) use grants::Grants;

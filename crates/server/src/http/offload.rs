@@ -58,7 +58,7 @@ impl Offload {
             request.method() == route.method.as_str()
                 && route.parameter_in(request.uri().path()).is_some_and(|name| !name.contains('/'))
         };
-        !NOT_OFFLOADED.iter().any(matches)
+        !NOT_OFFLOADED.iter().any(matches) && !ferry_sqs::is_frequent(request.headers())
     }
 
     pub(super) async fn run<T>(&self, client: Option<&Client>, work: impl Future<Output = T>) -> T {

@@ -1,3 +1,4 @@
+use bytes::Bytes;
 use ferry_api::headers::FERRY_CALLER;
 use ferry_types::ApiKeyName;
 use hyper::{HeaderMap, StatusCode};
@@ -14,6 +15,14 @@ pub(crate) enum Caller {
     Operator,
     /// A client with the permissions of this API key.
     ApiKey(ApiKeyName),
+}
+
+/// Extension of a request that this node makes for a caller whose credentials it has checked.
+#[derive(Clone)]
+pub(crate) struct Admitted {
+    pub(crate) caller: Caller,
+    /// The body, which is in memory already.
+    pub(crate) body: Bytes,
 }
 
 impl Caller {

@@ -1,5 +1,6 @@
 //! Parses JSON request bodies. Errors contain the position and, if it is known, the field.
 
+use ferry_api::payload_check::{self, PayloadError};
 use ferry_api::{Code, Problem};
 use ferry_types::encoding::{Utf16, without_byte_order_mark};
 use hyper::HeaderMap;
@@ -9,7 +10,6 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use serde_json::error::Category;
 
-use super::payload_check::{self, PayloadError};
 use super::suggest;
 use super::whole_numbers::remove_zero_fractions;
 use crate::response::ApiError;
@@ -50,7 +50,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
         let (line, column) = line_and_column(body, error.valid_up_to());
         malformed(line, column, "invalid UTF-8")
     })?;
-    payload_check::check(body).map_err(|PayloadError { position, message }| {
+    payload_check::check(body).map_err(|PayloadError { position, message, .. }| {
         let (line, column) = line_and_column(body, position);
         malformed(line, column, &message)
     })?;

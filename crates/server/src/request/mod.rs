@@ -13,7 +13,6 @@ pub(crate) mod negotiation;
 mod openapi_tests;
 mod page;
 mod path_param;
-mod payload_check;
 mod query;
 mod suggest;
 mod whole_numbers;
@@ -23,9 +22,9 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use bytes::Bytes;
-use ferry_api::InvalidField;
 use ferry_api::headers as names;
 use ferry_api::routes::{self, Access};
+use ferry_api::{InvalidField, payload_check};
 use ferry_types::{IdempotencyKey, limits};
 use hyper::header::HeaderName;
 use hyper::{HeaderMap, Method, Uri};
@@ -37,13 +36,12 @@ use tokio::task::block_in_place;
 use tokio::time::Instant;
 
 pub(crate) use body::{Body as ReceivedBody, BodyMemory, read as read_body};
-pub(crate) use caller::Caller;
+pub(crate) use caller::{Admitted, Caller};
 pub(crate) use forwarded_headers::{ForwardedByNode, ForwardedHeaders};
 pub(crate) use json::parse as parse_json;
 pub(crate) use key::{RequestKey, StoredKey};
 pub(crate) use page::Page;
 pub(crate) use path_param::PathParam;
-pub use payload_check::check_json;
 pub(crate) use query::{NAME_GRAMMAR, Query};
 pub(crate) use suggest::suggest;
 
@@ -104,8 +102,11 @@ impl ApiRequest {
         let chunks = body.into_data_stream();
         let is_import = parts.uri.path() == routes::IMPORT_TASKS.path;
         let bytes_max = if is_import { limits::IMPORT_BYTES_MAX } else { limits::BODY_BYTES_MAX };
-        let body = body::read(&parts.headers, chunks, bytes_max, memory, client.as_ref());
-        let Body { bytes: body, reservation } = body.await?;
+        let Body { bytes: body, reservation } = match parts.extensions.remove::<Admitted>() {
+            // The request of the client holds the memory. Waiting for more could take forever.
+            Some(Admitted { body, .. }) => Body { bytes: body, reservation: None },
+            None => body::read(&parts.headers, chunks, bytes_max, memory, client.as_ref()).await?,
+        };
         json::check_headers(&parts.headers, &body)?;
         Ok(Self {
             method: parts.method,

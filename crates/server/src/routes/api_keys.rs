@@ -26,10 +26,10 @@ pub(super) async fn put(
     }
     let build = || {
         let settings: ApiKeySettings = request.json()?;
-        let current = services.replica.view(|_, machine| {
-            machine.api_key(api_key.as_str()).map(|view| view.settings.secret_digests.clone())
-        });
-        let settings = translate::api_key_settings(settings, &current.unwrap_or_default())?;
+        let current = services
+            .replica
+            .view(|_, machine| machine.api_key(api_key.as_str()).map(|view| view.settings.clone()));
+        let settings = translate::api_key_settings(settings, current.unwrap_or_default())?;
         Ok((PutApiKey { api_key: api_key.as_str().into(), settings: settings.clone() }, settings))
     };
     let (applied, put, settings) = propose_with(&services, &request, build).await?;

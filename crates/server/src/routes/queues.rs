@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use ferry_api::{
-    Code, ForecastQuery, PurgeRequest, Purged, PurgedState, QueueDocument, QueueList,
-    QueueSettings, RedriveRequest, Redriven, WaitsFor,
+    Code, ForecastQuery, MoveRequest, Moved, PurgeRequest, Purged, PurgedState, QueueDocument,
+    QueueList, QueueSettings, RedriveRequest, Redriven, WaitsFor,
 };
 use ferry_core::command::{
     self, ChangeTasks, DeleteQueue, PauseQueue, PutQueue, TaskAction, TaskFilter,
@@ -59,7 +59,11 @@ async fn put_settings(
     let build = || {
         let (settings, expected) = read()?;
         let settings = translate::queue_settings(&settings, services.replica.format_level())?;
-        Ok(PutQueue { queue: queue.as_str().into(), settings, expected })
+        if settings.dead_letter_queue.as_deref() == Some(queue.as_str()) {
+            return Err(ApiError::invalid("dead_letter_queue", "must be another queue"));
+        }
+        let if_absent = request.query.flag("if_absent", false)?;
+        Ok(PutQueue { queue: queue.as_str().into(), settings, expected, if_absent })
     };
     let (applied, put) = propose(services, request, build).await?;
     let status = put.status.ok_or_else(ApiError::outcome_unknown)?;
@@ -175,7 +179,8 @@ pub(super) async fn purge(
     };
     let queue = Some(queue.as_str().into());
     let filter = TaskFilter { queue, state, ..TaskFilter::default() };
-    let purge = ChangeTasks { filter, action: TaskAction::Delete.into(), max: None, from: None };
+    let (action, force) = (TaskAction::Delete.into(), request.query.flag("force", false)?);
+    let purge = ChangeTasks { filter, action, force, ..ChangeTasks::default() };
     let (applied, swept) = change_tasks(&services, &request, &purge).await?;
     Ok(applied.json(StatusCode::OK, &Purged { purged: swept.tasks }))
 }
@@ -190,7 +195,8 @@ pub(super) async fn redrive(
     let RedriveRequest { filter, max, dry_run } = redrive.check()?;
     let filter = translate::task_filter(filter, services.replica.now());
     let filter = TaskFilter { queue: Some(queue.as_str().into()), ..filter };
-    let redrive = ChangeTasks { filter, action: TaskAction::Retry.into(), max, from: None };
+    let redrive =
+        ChangeTasks { filter, action: TaskAction::Retry.into(), max, ..ChangeTasks::default() };
     if dry_run {
         let render = |redriven, _| Redriven { redriven, stopped: None };
         return count_tasks(&services, &request, redrive, render).await;
@@ -198,6 +204,30 @@ pub(super) async fn redrive(
     let (applied, swept) = change_tasks(&services, &request, &redrive).await?;
     let stopped = swept.full.then_some(Code::QueueFull);
     Ok(applied.json(StatusCode::OK, &Redriven { redriven: swept.tasks, stopped }))
+}
+
+/// `POST /v1/queues/{queue}/move`: moves tasks to another queue.
+pub(super) async fn move_tasks(
+    PathParam(queue): PathParam<QueueName>,
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    let MoveRequest { to, filter, max, .. } = request.json_or_default::<MoveRequest>()?.check()?;
+    if to.as_ref() == Some(&queue) {
+        return Err(ApiError::invalid("to", "must be another queue").into());
+    }
+    let filter = translate::task_filter(filter, services.replica.now());
+    let change = ChangeTasks {
+        filter: TaskFilter { queue: Some(queue.as_str().into()), ..filter },
+        action: TaskAction::Move.into(),
+        max,
+        to: to.map(|queue| queue.as_str().into()),
+        ..ChangeTasks::default()
+    };
+    let (applied, swept) = change_tasks(&services, &request, &change).await?;
+    let mut moved = Moved::default();
+    (moved.moved, moved.stopped) = (swept.tasks, swept.full.then_some(Code::QueueFull));
+    Ok(applied.json(StatusCode::OK, &moved))
 }
 
 /// `GET /v1/queues/{queue}/forecast`: expected waiting times, and the number of workers needed.

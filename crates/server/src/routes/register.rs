@@ -17,7 +17,7 @@ use hyper::http::Extensions;
 use hyper::http::request::Parts;
 
 use crate::access;
-use crate::request::{self, ApiRequest, Caller, ForwardedByNode, LocalRequest, Query};
+use crate::request::{self, Admitted, ApiRequest, Caller, ForwardedByNode, LocalRequest, Query};
 use crate::response::ApiError;
 use crate::state::{ProcessState, Services};
 
@@ -59,9 +59,11 @@ impl RouteRules {
     async fn read(self, request: Request, process: &State) -> Result<ApiRequest, ApiError> {
         // The node that forwarded the request has checked the key. This node, which executes the
         // request, checks the permissions.
-        let caller = match request.extensions().get::<ForwardedByNode>() {
-            Some(_) => Caller::from_node(request.headers())?,
-            None => access::admit(process, request.headers(), self.access).await?,
+        let extensions = request.extensions();
+        let caller = match (extensions.get::<ForwardedByNode>(), extensions.get::<Admitted>()) {
+            (Some(_), _) => Caller::from_node(request.headers())?,
+            (None, Some(admitted)) => admitted.caller.clone(),
+            (None, None) => access::admit(process, request.headers(), self.access).await?,
         };
         let request = ApiRequest::read(request, caller, self.access, &process.body_memory).await?;
         request.query.allow(self.parameters)?;

@@ -84,7 +84,7 @@ pub(super) async fn change_many(services: Services, request: ApiRequest) -> Resu
     let ChangeTasksRequest { action, filter, max, dry_run } = change.check()?;
     let filter = translate::task_filter(filter, services.replica.now());
     let action = translate::task_action(action).into();
-    let change = ChangeTasks { filter, action, max, from: None };
+    let change = ChangeTasks { filter, action, max, ..ChangeTasks::default() };
     if dry_run {
         let render = |changed, examples| ChangedTasks { changed, examples, stopped: None };
         return count_tasks(&services, &request, change, render).await;

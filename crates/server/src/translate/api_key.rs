@@ -8,20 +8,30 @@ use ferry_core::{ApiKeyView, command};
 use ferry_types::limits::API_KEY_SECRETS_MAX;
 use ferry_types::{ApiKeyName, LogIndex, NodeId, QueuePattern, Timestamp};
 
-/// Checks and converts the settings of an API key. `current` contains its earlier secrets.
+/// Checks and converts the settings of an API key. `current` has its earlier secrets.
 pub(crate) fn api_key_settings(
     settings: api::ApiKeySettings,
-    current: &[Bytes],
+    current: command::ApiKeySettings,
 ) -> Result<command::ApiKeySettings, api::InvalidField> {
     let new = settings.check()?.into_iter().map(|digest| Bytes::copy_from_slice(&digest));
-    let kept = current.iter().take(settings.keep_secrets as usize).cloned();
+    let kept = current.secret_digests.iter().take(settings.keep_secrets as usize).cloned();
     let secret_digests: Vec<Bytes> = new.chain(kept).take(API_KEY_SECRETS_MAX).collect();
     if secret_digests.is_empty() {
-        let detail = match current {
+        let detail = match current.secret_digests[..] {
             [] => "is required for a new API key",
             [_, ..] => "is required; to keep the current secret, set keep_secrets to 1",
         };
         return Err(api::InvalidField::new("secret_sha256", detail));
+    }
+    let key = |api::SigningKey { id, secret, .. }| command::SigningKey { id, secret };
+    let mut signing_keys: Vec<_> = settings.signing_keys.into_iter().map(key).collect();
+    let kept = settings.keep_signing_keys.map_or(API_KEY_SECRETS_MAX, |count| count as usize);
+    for old in current.signing_keys.into_iter().take(kept) {
+        if signing_keys.len() < API_KEY_SECRETS_MAX
+            && signing_keys.iter().all(|new| new.id != old.id)
+        {
+            signing_keys.push(old);
+        }
     }
     let names = |queues: Vec<QueuePattern>| queues.into_iter().map(Into::into).collect();
     Ok(command::ApiKeySettings {
@@ -32,6 +42,7 @@ pub(crate) fn api_key_settings(
         manage: names(settings.manage),
         read: names(settings.read),
         admin: settings.admin,
+        signing_keys,
     })
 }
 
@@ -55,6 +66,7 @@ pub(crate) fn api_key_document_after_write(
         manage: patterns(&settings.manage),
         read: patterns(&settings.read),
         admin: settings.admin,
+        signing_key_ids: settings.signing_keys.iter().map(|key| key.id.clone()).collect(),
     }
 }
 

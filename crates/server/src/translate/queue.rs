@@ -29,6 +29,8 @@ pub(crate) fn queue_settings(
         key_concurrency: settings.key_concurrency,
         fair: settings.fair,
         assign: assign_policy(&settings.assign),
+        dead_letter_queue: settings.dead_letter_queue.as_ref().map(|queue| queue.as_str().into()),
+        annotations: settings.annotations.clone(),
     })
 }
 
@@ -51,6 +53,8 @@ pub(crate) fn settings_document(settings: command::QueueSettings) -> api::QueueS
         key_concurrency: settings.key_concurrency,
         fair: settings.fair,
         assign: assign_policy_document(settings.assign),
+        dead_letter_queue: settings.dead_letter_queue.map(QueueName::from_stored),
+        annotations: settings.annotations,
     }
 }
 

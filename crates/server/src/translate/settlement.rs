@@ -23,6 +23,7 @@ pub(crate) fn dequeue<'a>(
         queues: queues.iter().map(|queue| queue.as_str().into()).collect(),
         max: dequeue.max,
         api_key: String::new(),
+        key_batch: dequeue.key_batch,
         lease_ms: dequeue.lease_ms,
         worker: dequeue.worker.as_ref().map(|worker| worker.as_str().into()),
         settle: settle.cloned().map(settlement).collect(),
@@ -42,8 +43,8 @@ pub(crate) fn settlement(settlement: api::Settlement) -> command::Settlement {
         api::Action::Extend(api::ExtendRequest { lease_ms, report }) => {
             (Action::Extend(command::Extend { lease_ms }), report)
         }
-        api::Action::Release(release) => {
-            (Action::Release(command::Release { delay_ms: release.delay_ms }), None)
+        api::Action::Release(api::ReleaseRequest { delay_ms, lost }) => {
+            (Action::Release(command::Release { delay_ms, lost }), None)
         }
     };
     command::Settlement {
@@ -58,7 +59,7 @@ pub(crate) fn settlement(settlement: api::Settlement) -> command::Settlement {
 }
 
 pub(crate) fn ack(ack: api::AckRequest) -> command::Ack {
-    command::Ack { result: ack.result.map(json_bytes).unwrap_or_default() }
+    command::Ack { result: ack.result.map(json_bytes).unwrap_or_default(), late: ack.late }
 }
 
 pub(crate) fn nack(nack: api::NackRequest) -> command::Nack {

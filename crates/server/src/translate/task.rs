@@ -11,7 +11,7 @@ use ferry_core::reply::Lease;
 use ferry_core::row::ReportRow;
 use ferry_core::row::TimeOffset;
 use ferry_types::limits::BODY_BYTES_MAX;
-use ferry_types::{LeaseId, LeaseToken, TaskId, WorkerName};
+use ferry_types::{LeaseId, LeaseToken, QueueName, TaskId, WorkerName};
 use serde_json::value::RawValue;
 
 use super::queue::{retry_document, retry_policy};
@@ -167,6 +167,7 @@ pub(crate) fn task_document(
     let payload = payload.map(|payload| payload_document(&payload, view.payload_is_bytes));
     let (payload, payload_base64) = payload.unwrap_or_default();
     let attempt_limits = options.attempt_limits.unwrap_or_default();
+    let moved = view.moved.filter(|moved| moved.from.is_some());
     TaskDocument {
         id: view.id,
         queue: view.queue,
@@ -180,6 +181,9 @@ pub(crate) fn task_document(
         enqueued_at: offset.real(view.enqueued_at),
         run_at: view.run_at.map(|at| offset.real(at)),
         started_at: view.started_at.map(|at| offset.real(at)),
+        first_started_at: view.first_started_at.map(|at| offset.real(at)),
+        earlier_attempts: moved.as_ref().map(|moved| moved.attempts),
+        moved_from: moved.and_then(|moved| moved.from).map(QueueName::from_stored),
         finished_at: view.finished_at.map(|at| offset.real(at)),
         last_error: view.last_error,
         result: result.and_then(|json| raw_json(&json)),

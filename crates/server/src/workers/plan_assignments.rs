@@ -180,7 +180,7 @@ mod tests {
 
     fn queue(machine: &mut Machine, name: &str, policy: AssignPolicy, tasks: usize) {
         let settings = QueueSettings { assign: Some(policy), ..QueueSettings::standard() };
-        let put = PutQueue { queue: name.into(), settings, expected: None };
+        let put = PutQueue { queue: name.into(), settings, expected: None, if_absent: false };
         apply(machine, Command::PutQueue(Box::new(put)));
         let tasks = vec![NewTask::default(); tasks];
         let enqueue = Enqueue { queue: name.into(), tasks, create_queue: false };

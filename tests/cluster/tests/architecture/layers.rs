@@ -54,7 +54,7 @@ const SERVER: Layers = Layers {
         &["state"],
         &["access"],
         &["http", "operations"],
-        &["dashboard", "routes"],
+        &["dashboard", "routes", "sqs"],
         &["run"],
         &["lib"],
     ],

@@ -164,7 +164,11 @@ async fn a_worker_settles_large_results_while_it_waits_for_more_tasks() {
     client.enqueue_many("mail", 8).await;
     let worker = Worker::new(library(&cluster, &[1]), vec![mail()]);
     let handler = |_: RunningTask| async {
-        Outcome::Done(AckRequest { result: raw_json(&"x".repeat(900_000)).ok(), report: None })
+        Outcome::Done(AckRequest {
+            result: raw_json(&"x".repeat(900_000)).ok(),
+            report: None,
+            late: false,
+        })
     };
     let worker = worker.concurrency(16).wait(Duration::from_secs(60));
     tokio::select! {

@@ -1,7 +1,7 @@
 //! Operations on queues, limits and schedules.
 
 use super::{Operation, local, read, write};
-use crate::openapi::parameters::{DeleteQuery, DetailsQuery};
+use crate::openapi::parameters::{DeleteQuery, DetailsQuery, PurgeQuery, PutQueueQuery};
 use crate::routes::*;
 use crate::*;
 
@@ -11,6 +11,7 @@ pub(super) fn queues() -> Vec<Operation> {
         read(LIST_QUEUES, "listQueues", "List queues.").query::<PageQuery>().returns::<QueueList>(200),
         read(GET_QUEUE, "getQueue", "Get a queue.").returns::<QueueDocument>(200).fails(&missing),
         write(PUT_QUEUE, "putQueue", "Create a queue (201) or replace its settings (200).")
+            .query::<PutQueueQuery>()
             .body::<QueueSettings, QueueSettings>(r#"{"max_attempts": 5, "rate": {"per_second": 50}}"#)
             .returns::<QueueDocument>(200)
             .returns::<QueueDocument>(201)
@@ -44,9 +45,19 @@ pub(super) fn queues() -> Vec<Operation> {
             .returns::<QueueDocument>(200)
             .fails(&missing),
         write(PURGE, "purge", "Delete tasks of a queue. Leased tasks and tasks added later are kept.")
+            .query::<PurgeQuery>()
             .body::<PurgeRequest, PurgeRequest>(r#"{"state": "dead"}"#)
             .returns::<Purged>(200)
             .fails(&missing),
+        write(
+            MOVE_TASKS,
+            "moveTasks",
+            "Move tasks to another queue, or from a dead-letter queue back to their own. They keep their \
+             ids and get all their attempts again. `to` needs the permission `produce`.",
+        )
+        .optional_body::<MoveRequest, MoveRequest>(r#"{"max": 1000}"#)
+        .returns::<Moved>(200)
+        .fails(&[Code::QueueNotFound, Code::QueueFull]),
         write(
             REDRIVE,
             "redrive",

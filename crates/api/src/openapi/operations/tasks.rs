@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 
 use super::{Kind, Operation, local, read, write};
 use crate::openapi::parameters::{
-    EnqueueHeaders, EventsHeaders, EventsQuery, MinimalHeaders, ResultHeaders, WorkflowFilter,
+    EnqueueHeaders, EnqueueQuery, EventsHeaders, EventsQuery, MinimalHeaders, ResultHeaders,
+    WorkflowFilter,
 };
 use crate::routes::*;
 use crate::*;
@@ -43,6 +44,7 @@ pub(super) fn tasks() -> Vec<Operation> {
             "Enqueue a task or a batch. Either all tasks of a batch are enqueued or none. Returns 200 \
              if all tasks existed already (see `unique.on_conflict`).",
         )
+        .query::<EnqueueQuery>()
         .headers::<EnqueueHeaders>()
         .headers::<MinimalHeaders>()
         .body::<EnqueueRequest, EnqueueRequest>(

@@ -2,6 +2,7 @@
 
 use clap::{Arg, Args};
 use ferry_api::AssignPolicy;
+use ferry_types::QueueName;
 use serde_json::{Value, json};
 
 use crate::arguments::{self, RateLimit};
@@ -72,6 +73,12 @@ pub(super) struct Settings {
     /// Assignment policy: pull, least_loaded, best_fit, or spread=LABEL [default: pull]
     #[arg(long, value_name = "POLICY", value_parser = assign_policy)]
     assign: Option<AssignPolicy>,
+    /// Queue to which tasks move when they die [default: they stay here]
+    #[arg(long, value_name = "QUEUE")]
+    dead_letter_queue: Option<QueueName>,
+    /// A text that has no effect, such as owner=billing; repeatable
+    #[arg(long = "annotation", value_name = "NAME=VALUE", value_parser = arguments::label)]
+    annotations: Vec<(String, String)>,
 }
 
 impl Settings {
@@ -99,6 +106,8 @@ impl Settings {
             "key_concurrency": self.key_concurrency,
             "fair": self.fair,
             "assign": self.assign,
+            "dead_letter_queue": self.dead_letter_queue,
+            "annotations": self.annotations.iter().cloned().collect::<Value>(),
         });
         remove_missing(&mut settings);
         settings

@@ -10,6 +10,7 @@ use crate::Feature;
 use crate::command::Nack;
 use crate::event::EventName;
 use crate::machine::task::{Task, TaskState};
+use crate::state::StateName;
 
 impl ApplyContext<'_> {
     /// Processes expired deadlines in order, then removes tasks of deleted queues, then updates
@@ -62,7 +63,7 @@ impl ApplyContext<'_> {
             TaskState::Scheduled | TaskState::Ready | TaskState::Retrying => {
                 self.change_task(id, EventName::Due, |task| task.set_state(TaskState::Ready));
             }
-            TaskState::Leased(_) => self.expire_lease(id, "lease expired"),
+            TaskState::Leased(_) => _ = self.expire_lease(id, "lease expired"),
             TaskState::Cancelled { .. } if task.has_lease() => self.end_cancelled_lease(id),
             TaskState::Succeeded { .. }
             | TaskState::Dead { .. }
@@ -101,7 +102,7 @@ impl ApplyContext<'_> {
     /// Ends a lease that expired or whose worker was removed. The task returns to its queue without
     /// a backoff, because it did not fail (I4). If it loses too many leases, it is dead, because it
     /// may be the reason why its workers die.
-    pub(crate) fn expire_lease(&mut self, id: TaskId, error: &str) {
+    pub(crate) fn expire_lease(&mut self, id: TaskId, error: &str) -> StateName {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let (settings, is_lost) =
             (self.settings(task.queue), self.machine.has(Feature::LostLeases));
@@ -112,11 +113,13 @@ impl ApplyContext<'_> {
             false => task.set_error(Some(error)),
         };
         if is_dead {
-            return self.mark_dead(id, EventName::LeaseExpired, note);
+            self.mark_dead(id, EventName::LeaseExpired, note);
+            return StateName::Dead;
         }
         self.change_task(id, EventName::LeaseExpired, |task| {
             note(task);
             task.set_state(TaskState::Ready);
         });
+        StateName::Ready
     }
 }

@@ -146,9 +146,30 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Marks a task as dead. It is removed after the queue's `dead_retention_ms`, if that is set,
-    /// but not before a time-limited unique key expires. `note` records the reason.
+    /// Marks a task as dead, and moves it if its queue has a dead-letter queue. `note` records the
+    /// reason.
     pub(crate) fn mark_dead(&mut self, id: TaskId, event: EventName, note: impl FnOnce(&mut Task)) {
+        let is_kept = self.set_dead(id, event, note);
+        if !self.move_to_dead_letter_queue(id) && !is_kept {
+            self.remove_task(id);
+        }
+    }
+
+    /// Like [`mark_dead`](Self::mark_dead), but never moves the task.
+    pub(crate) fn mark_dead_in_place(
+        &mut self,
+        id: TaskId,
+        event: EventName,
+        note: impl FnOnce(&mut Task),
+    ) {
+        if !self.set_dead(id, event, note) {
+            self.remove_task(id);
+        }
+    }
+
+    /// Returns false if the retention of the task has ended already. It is kept for the queue's
+    /// `dead_retention_ms`, if that is set, and until a time-limited unique key expires.
+    fn set_dead(&mut self, id: TaskId, event: EventName, note: impl FnOnce(&mut Task)) -> bool {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let retention = self.settings(task.queue).dead_retention_ms;
         let finished_at = self.machine.now();
@@ -160,9 +181,7 @@ impl ApplyContext<'_> {
             note(task);
             task.set_state(TaskState::Dead { finished_at, kept_until });
         });
-        if kept_until.is_some_and(|kept_until| kept_until <= finished_at) {
-            self.remove_task(id);
-        }
+        kept_until.is_none_or(|kept_until| kept_until > finished_at)
     }
 
     /// Ends the lease of a cancelled task. After that, the task counts as finished.

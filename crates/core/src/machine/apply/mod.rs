@@ -13,6 +13,7 @@ mod events;
 mod eviction;
 mod finish;
 mod key_rules;
+mod moves;
 mod undo_log;
 mod wakeups;
 mod work;

@@ -9,6 +9,7 @@ use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
 use crate::machine::search::{Found, Search};
 use crate::machine::task::{Size, Task, TaskState};
+use crate::rejection::QueueNotFound;
 use crate::reply::Swept;
 use crate::view::Direction;
 use crate::{Feature, Rejection};
@@ -28,10 +29,10 @@ impl ApplyContext<'_> {
         for id in ids {
             // Earlier changes of this command may have cancelled the task.
             let task = self.machine.tasks.get(id);
-            if !task.is_some_and(|task| command.action().states().contains(&task.state().name())) {
+            if !task.is_some_and(|task| command.states().contains(&task.state().name())) {
                 continue;
             }
-            match self.change_one(id, command.action(), &mut budget) {
+            match self.change_one(id, command, &mut budget) {
                 Ok(true) => sweep.done += 1,
                 Ok(false) => {
                     next = Some(TaskId::new(id.get() - 1));
@@ -53,11 +54,11 @@ impl ApplyContext<'_> {
     /// if the budget or the steps do not suffice.
     ///
     /// # Errors
-    /// The queue has no space for a retried task.
+    /// The queue has no space for a retried or moved task.
     fn change_one(
         &mut self,
         id: TaskId,
-        action: TaskAction,
+        command: &ChangeTasks,
         budget: &mut usize,
     ) -> Result<bool, Rejection> {
         if *budget == 0 || !self.has_steps_left() {
@@ -66,7 +67,11 @@ impl ApplyContext<'_> {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let (queue, bytes) = (task.queue, self.machine.bytes(Size::of(task)));
         let waits = task.workflow_waits().map_or(0, BTreeSet::len);
-        match action {
+        match command.action() {
+            TaskAction::Move => {
+                let target = self.machine.destination(id, task, command.to.as_deref());
+                self.move_task(id, target.expect("the search has found a destination"), None)?;
+            }
             TaskAction::Cancel => {
                 self.cancel_task(id)?;
                 *budget = budget.saturating_sub(waits);
@@ -116,7 +121,7 @@ impl Machine {
         let left = command.max.map_or(u64::MAX, |max| max.saturating_sub(from.done));
         let search = Search {
             filter: &command.filter,
-            states: command.action().states(),
+            states: command.states(),
             after: Some(TaskId::new(from.after)),
             direction: Direction::Ascending,
             max: SWEPT_TASKS_PER_ENTRY_MAX.min(usize::try_from(left).unwrap_or(usize::MAX)),
@@ -125,9 +130,15 @@ impl Machine {
         if !self.has(Feature::Search) {
             return self.scan(&search, from.before);
         }
-        let keeps_lease = command.action() == TaskAction::Delete;
-        let is_wanted =
-            |id: TaskId, task: &Task| id.get() < from.before && !(keeps_lease && task.has_lease());
+        if let Some(queue) = command.to.clone().filter(|queue| !self.has_queue(queue)) {
+            return Err(Rejection::QueueNotFound(QueueNotFound { queue }));
+        }
+        let is_changeable = |id, task: &Task| match command.action() {
+            TaskAction::Delete => command.force || !task.has_lease(),
+            TaskAction::Move => self.destination(id, task, command.to.as_deref()).is_some(),
+            TaskAction::Cancel | TaskAction::Retry | TaskAction::RunNow => true,
+        };
+        let is_wanted = |id: TaskId, task: &Task| id.get() < from.before && is_changeable(id, task);
         self.search(&search, is_wanted)
     }
 }

@@ -5,7 +5,7 @@ use ferry_types::limits::{
 };
 use ferry_types::{LeaseToken, TaskId};
 
-use crate::command::Dequeue;
+use crate::command::{Dequeue, QueueSettings};
 use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::queue::Admission;
@@ -23,7 +23,7 @@ impl ApplyContext<'_> {
     /// The dequeue ends at the first task that would make the reply too large, so that no smaller
     /// task overtakes it, and when its steps are used up (I11). A single task may have any size.
     pub(crate) fn dequeue(&mut self, command: Dequeue) -> Result<Dequeued, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle, api_key } = command;
+        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch } = command;
         let names = queues.iter().map(String::as_str);
         let worker = worker.as_deref();
         let has_namesake = worker.is_some_and(|it| self.machine.is_namesake(it, &api_key, names));
@@ -40,12 +40,16 @@ impl ApplyContext<'_> {
         let mut effort = Effort::new(LINES_PER_DEQUEUE_MAX);
         let (mut leases, mut bytes, mut blocked) = (Vec::new(), 0, Admission::Blocked);
         'queues: for queue in queues {
+            let mut last = None;
             while leases.len() < max.min(DEQUEUE_MAX) as usize {
                 let is_spent = !leases.is_empty() && !self.has_steps_left();
                 if is_spent || !self.machine.requester(registration).has_capacity() {
                     break 'queues;
                 }
-                let id = match self.next_unexpired_task(queue, registration, &mut effort) {
+                let of_key = last.filter(|_| key_batch).and_then(|last| self.next_of_key(last));
+                let next = of_key
+                    .map_or_else(|| self.next_unexpired_task(queue, registration, &mut effort), Ok);
+                let id = match next {
                     Ok(id) => id,
                     Err(admission) => {
                         blocked = blocked.or(admission);
@@ -57,6 +61,7 @@ impl ApplyContext<'_> {
                     break 'queues;
                 }
                 leases.push(self.lease(id, lease_ms, worker, has_namesake));
+                last = Some(id);
             }
         }
         let not_before_ms = match blocked {
@@ -64,6 +69,25 @@ impl ApplyContext<'_> {
             Admission::NotBefore(_) | Admission::Allowed | Admission::Blocked => None,
         };
         Ok(Dequeued { settled, leases, not_before_ms })
+    }
+
+    /// Returns the task that follows a leased one in the order of its key, if only the key holds it
+    /// back. Tasks with locks or requirements wait for their own turn.
+    fn next_of_key(&mut self, leased: TaskId) -> Option<TaskId> {
+        let (machine, now) = (&*self.machine, self.machine.now());
+        let leased = machine.tasks.get(leased)?;
+        let queue = machine.queues.get(leased.queue)?;
+        let QueueSettings { key_concurrency, fair, .. } = queue.settings;
+        let key = leased.key().filter(|_| key_concurrency.map_or(!fair, |max| max == 1))?;
+        let id = queue.ready_index.key_groups.get(key)?.ready.first()?;
+        let task = machine.tasks.get(id)?;
+        let (limits, name) = (&machine.queues.limits, queue.name.as_str());
+        self.work.add(ITEM_STEPS * (1 + limits.examined(name, task)));
+        let admission =
+            limits.class_admission(name, task, now).and(machine.queue_admission(queue, now));
+        let is_simple = task.locks().is_empty() && task.requirements().is_none();
+        let is_alive = task.ttl_end().is_none_or(|end| end > now);
+        (is_simple && is_alive && admission == Admission::Allowed).then_some(id)
     }
 
     /// Returns the next task that may be leased. Also expires the tasks before it whose time to
@@ -123,9 +147,14 @@ impl ApplyContext<'_> {
         if uses_budget {
             self.consume_dispatch_budget(id);
         }
+        let keeps_first = self.machine.has(Feature::FirstStart);
         self.change_task(id, EventName::Leased, |task| {
             let worker = worker.map(Into::into);
-            task.start_lease(Lease { token, expires_at, length_ms, worker }, started_at);
+            task.start_lease(
+                Lease { token, expires_at, length_ms, worker },
+                started_at,
+                keeps_first,
+            );
             (task.attempt, task.has_namesake) = (attempt, has_namesake);
         });
         self.count_lease(&sample, worker);
@@ -145,6 +174,10 @@ impl ApplyContext<'_> {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let number = task.queue;
         let (limits, queue) = self.machine.queues.limits_and_queue(number);
+        let is_stored = self.changes.queues.contains(&number);
+        if !is_stored && (queue.settings.rate.is_some() || queue.settings.fair) {
+            self.work.add_bytes(queue.settings.footprint());
+        }
         if queue.bucket.consume(queue.settings.rate.as_ref(), now) {
             self.changes.queues.insert(number);
         }

@@ -12,7 +12,7 @@ use crate::command::{
 };
 use crate::event::EventName;
 use crate::machine::apply::ApplyContext;
-use crate::machine::task::{LastLease, Task, truncated};
+use crate::machine::task::{LastLease, PastAttempts, Task, truncated};
 use crate::reply::{Enqueued, ExistingTask};
 use crate::state::StateName;
 
@@ -142,8 +142,11 @@ impl ApplyContext<'_> {
             return;
         }
         let error = dead.last_error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
-        let last_lease = LastLease::new(self.machine.now(), error, 0);
-        self.mark_dead(id, EventName::Nacked, |task| {
+        let last_lease = LastLease::new(
+            self.machine.now(),
+            PastAttempts { error: error.map(Into::into), ..PastAttempts::default() },
+        );
+        self.mark_dead_in_place(id, EventName::Nacked, |task| {
             // Only an attempt can make a task dead, but an edited export may have none.
             task.attempt = dead.attempt.max(1);
             task.details_mut().last_lease = Some(last_lease);

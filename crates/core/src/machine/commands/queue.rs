@@ -3,6 +3,7 @@ use ferry_types::limits::{KEYS_SETTLED_MAX, QUEUES_MAX};
 
 use crate::Rejection;
 use crate::command::{DeleteQueue, PauseQueue, PutQueue, QueueSettings};
+use crate::footprint::counted;
 use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::machine::queue::Queue;
 use crate::machine::task::Task;
@@ -15,12 +16,16 @@ impl ApplyContext<'_> {
     /// Creates a queue or replaces its settings. Existing tasks stay, even if they exceed the new
     /// bounds.
     pub(crate) fn put_queue(&mut self, command: PutQueue) -> Result<QueuePut, Rejection> {
-        let PutQueue { queue: name, settings, expected } = command;
+        let PutQueue { queue: name, settings, expected, if_absent } = command;
+        if let Some(number) = self.machine.queues.number(&name).filter(|_| if_absent) {
+            return Ok(QueuePut { created: false, status: self.queue_status(number) });
+        }
         if let Some(expected) = expected
             && *self.settings(self.find_queue(&name)?) != expected
         {
             return Err(Rejection::SettingsChanged(SettingsChanged { queue: name }));
         }
+        self.require_room_for_annotations(&name, &settings)?;
         let Some(number) = self.machine.queues.number(&name) else {
             let number = self.create_queue(&name, settings)?;
             return Ok(QueuePut { created: true, status: self.queue_status(number) });
@@ -37,6 +42,26 @@ impl ApplyContext<'_> {
         }
         self.change_settings(number, settings);
         Ok(QueuePut { created: false, status: self.queue_status(number) })
+    }
+
+    /// Sums up the annotations of all queues, but only if large ones grow.
+    fn require_room_for_annotations(
+        &mut self,
+        name: &str,
+        new: &QueueSettings,
+    ) -> Result<(), Rejection> {
+        let old = self.machine.queue_settings(name).map_or(0, QueueSettings::footprint);
+        let new = new.footprint();
+        self.work.add_bytes(new);
+        if counted(new) <= counted(old) {
+            return Ok(());
+        }
+        let mut all = 0;
+        for (_, queue) in self.machine.queues.active() {
+            all += counted(queue.settings.footprint());
+            self.work.add(1 + queue.settings.annotations.len() as u64 / 8);
+        }
+        self.require_room("annotations", all, old, new)
     }
 
     /// Creates a queue and returns its number. The name must be unused.

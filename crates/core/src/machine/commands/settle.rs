@@ -103,8 +103,18 @@ impl ApplyContext<'_> {
         {
             return Ok(accepted(id, StateName::Succeeded, task.attempt));
         }
-        let attempt = self.machine.leased_task(lease)?.attempt;
-        self.succeed(id, lease.token);
+        let (attempt, token) = match self.machine.leased_task(lease) {
+            Ok(task) => (task.attempt, lease.token),
+            Err(lost) => {
+                let task = self.machine.known_task(id).filter(|_| ack.late);
+                let attempt =
+                    task.filter(|task| self.machine.may_end_late(task, lease)).ok_or(lost)?.attempt;
+                // No two tasks may store the same token, and the caller may have made this one up.
+                self.machine.counters.next_token += 1;
+                (attempt, LeaseToken::new(self.machine.counters.next_token - 1))
+            }
+        };
+        self.succeed(id, token);
         if !ack.result.is_empty() {
             self.changes.results.push((id, ack.result));
         }
@@ -185,7 +195,12 @@ impl ApplyContext<'_> {
         lease: LeaseId,
         release: Release,
     ) -> Result<Accepted, Rejection> {
-        let attempt = self.machine.leased_task(lease)?.attempt.saturating_sub(1);
+        let attempt = self.machine.leased_task(lease)?.attempt;
+        if release.lost {
+            let state = self.expire_lease(lease.task, "lease given up");
+            return Ok(accepted(lease.task, state, attempt));
+        }
+        let attempt = attempt.saturating_sub(1);
         let now = self.machine.now();
         let delay = Duration::from_millis(release.delay_ms);
         self.change_task(lease.task, EventName::Released, |task| {
@@ -210,6 +225,12 @@ impl Machine {
                 if current.token == lease.token && current.expires_at > self.now())
         };
         task.filter(is_live).ok_or_else(|| self.lease_lost(lease))
+    }
+
+    /// Returns true if a task is unfinished, and the lease can be one that it had in its queue.
+    fn may_end_late(&self, task: &Task, lease: LeaseId) -> bool {
+        let tokens = task.moved().map_or(0, |moved| moved.first_token)..self.counters.next_token;
+        task.is_unfinished() && task.last_lease().is_some() && tokens.contains(&lease.token.get())
     }
 
     /// Returns the rejection for an invalid lease, with the task's current state if it still

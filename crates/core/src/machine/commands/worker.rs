@@ -128,7 +128,7 @@ impl ApplyContext<'_> {
             // Tasks of deleted queues are removed anyway.
             let Some(task) = self.machine.known_task(*id) else { continue };
             match task.state() {
-                TaskState::Leased(_) => self.expire_lease(*id, error),
+                TaskState::Leased(_) => _ = self.expire_lease(*id, error),
                 TaskState::Cancelled { .. } => self.end_cancelled_lease(*id),
                 TaskState::Scheduled
                 | TaskState::Blocked

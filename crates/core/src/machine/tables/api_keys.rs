@@ -10,7 +10,7 @@ use crate::row::ApiKeyRow;
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct ApiKeys {
     all: BTreeMap<Box<str>, ApiKeySettings>,
-    /// Names by the digest of a secret.
+    /// Names by the digest of a secret, and by the id of a signing key.
     by_digest: BTreeMap<Bytes, Box<str>>,
 }
 
@@ -41,16 +41,15 @@ impl ApiKeys {
     /// Adds an API key or replaces the one with this name. Returns false and changes nothing if one
     /// of the secrets belongs to another API key.
     pub(crate) fn insert(&mut self, name: &str, mut settings: ApiKeySettings) -> bool {
-        let owner = |digest: &Bytes| self.by_digest.get(digest);
-        if settings.secret_digests.iter().filter_map(owner).any(|owner| **owner != *name) {
+        let is_taken = |key: &[u8]| self.by_digest.get(key).is_some_and(|owner| **owner != *name);
+        if index_keys(&settings).any(is_taken) {
             return false;
         }
         self.remove(name);
-        for digest in &mut settings.secret_digests {
-            // A copy, because a slice would keep the whole entry in memory.
-            *digest = Bytes::copy_from_slice(digest);
-            self.by_digest.insert(digest.clone(), name.into());
-        }
+        // Copies, because a slice would keep the whole entry in memory.
+        settings.secret_digests.iter_mut().for_each(|it| *it = Bytes::copy_from_slice(it));
+        self.by_digest
+            .extend(index_keys(&settings).map(|it| (Bytes::copy_from_slice(it), name.into())));
         self.all.insert(name.into(), settings);
         true
     }
@@ -58,7 +57,7 @@ impl ApiKeys {
     /// Removes an API key. Returns false if it does not exist.
     pub(crate) fn remove(&mut self, name: &str) -> bool {
         let Some(settings) = self.all.remove(name) else { return false };
-        for digest in &settings.secret_digests {
+        for digest in index_keys(&settings) {
             self.by_digest.remove(digest);
         }
         true
@@ -73,11 +72,16 @@ impl ApiKeys {
     pub(crate) fn check(&self) -> Result<(), String> {
         let mut expected = BTreeMap::new();
         for (name, settings) in &self.all {
-            expected.extend(settings.secret_digests.iter().map(|digest| (digest, name)));
+            expected.extend(index_keys(settings).map(|digest| (digest, name)));
         }
-        match self.by_digest.iter().eq(expected) {
+        match self.by_digest.iter().map(|(digest, name)| (&digest[..], name)).eq(expected) {
             true => Ok(()),
             false => Err("the index of secrets does not match the API keys".into()),
         }
     }
+}
+
+fn index_keys(settings: &ApiKeySettings) -> impl Iterator<Item = &[u8]> {
+    let digests = settings.secret_digests.iter().map(|digest| &digest[..]);
+    digests.chain(settings.signing_keys.iter().map(|key| key.id.as_bytes()))
 }

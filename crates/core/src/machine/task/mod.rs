@@ -17,6 +17,7 @@ use bytes::Bytes;
 use ferry_types::{LogIndex, Priority, TaskId, Timestamp};
 
 use crate::command::{AttemptLimits, NewTask, QueueSettings, RetryPolicy};
+use crate::row::Moved;
 use history::History;
 use options::{ActiveOptions, PackedTime};
 use relations::TaskRelations;
@@ -26,7 +27,7 @@ pub(crate) use history::{error_line, truncated};
 pub(crate) use relations::{Retention, WorkflowMembership};
 pub(crate) use requirements::RequirementsPool;
 pub(crate) use size::Size;
-pub(crate) use state::{CancelledLease, DispatchState, LastLease, Lease, TaskState};
+pub(crate) use state::{CancelledLease, DispatchState, LastLease, Lease, PastAttempts, TaskState};
 
 /// A task. Its payload, result and report are only on disk.
 #[derive(Clone, Debug, PartialEq)]
@@ -186,10 +187,11 @@ impl Task {
     }
 
     /// Starts a lease. The error of the previous attempt is kept.
-    pub(crate) fn start_lease(&mut self, lease: Lease, started_at: Timestamp) {
+    pub(crate) fn start_lease(&mut self, lease: Lease, started_at: Timestamp, keeps_first: bool) {
         let details = self.details_mut();
         details.state = TaskState::Leased(lease);
-        details.last_lease = Some(LastLease::next(details.last_lease.take(), started_at));
+        details.last_lease =
+            Some(LastLease::next(details.last_lease.take(), started_at, keeps_first));
     }
 
     /// Returns the current lease, unless the task was cancelled.
@@ -228,22 +230,28 @@ impl Task {
 
     /// Counts the current lease as lost.
     pub(crate) fn lose_lease(&mut self, error: &str) {
-        let lost = self.lost_leases().saturating_add(1);
-        if let Some(last) = &mut self.details_mut().last_lease {
-            *last = LastLease::new(last.started_at, Some(error), lost);
-        }
+        self.change_past(|past| {
+            (past.error, past.lost) = (Some(error.into()), past.lost.saturating_add(1))
+        });
     }
 
     pub(crate) fn reset_attempts(&mut self) {
         self.attempt = 0;
-        if let Some(last) = &mut self.details_mut().last_lease {
-            *last = LastLease::new(last.started_at, last.error(), 0);
-        }
+        self.change_past(|past| past.lost = 0);
     }
 
     pub(crate) fn set_error(&mut self, error: Option<&str>) {
+        self.change_past(|past| past.error = error.map(Into::into));
+    }
+
+    pub(crate) fn moved(&self) -> Option<&Moved> {
+        self.last_lease()?.past()?.moved.as_deref()
+    }
+
+    /// Does nothing if the task was never leased.
+    pub(crate) fn change_past(&mut self, change: impl FnOnce(&mut PastAttempts)) {
         if let Some(last) = &mut self.details_mut().last_lease {
-            *last = LastLease::new(last.started_at, error, last.lost());
+            last.change(change);
         }
     }
 

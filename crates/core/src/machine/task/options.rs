@@ -1,5 +1,6 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferry_types::Timestamp;
 use prost::Message;
@@ -54,6 +55,16 @@ impl Task {
 
     pub(crate) fn ttl_end(&self) -> Option<Timestamp> {
         self.active_options().and_then(|active| active.ttl_ends_at).map(PackedTime::get)
+    }
+
+    /// Gives up the unique key, and takes the time to live of another queue, counted from `start`.
+    pub(crate) fn change_queue(&mut self, queue: u32, ttl_ms: Option<u64>, start: Timestamp) {
+        self.queue = queue;
+        let details = self.details_mut();
+        let mut active = details.options.take().unwrap_or_default();
+        (active.options.unique, active.options.ttl_ms) = (None, ttl_ms);
+        active.ttl_ends_at = ttl_ms.map(|ttl| PackedTime::new(start + Duration::from_millis(ttl)));
+        details.options = active.boxed();
     }
 
     pub(crate) fn key(&self) -> Option<&str> {

@@ -8,7 +8,7 @@ use ferry_types::{LeaseToken, LogIndex, Priority, TaskId, Timestamp};
 use super::history::History;
 use super::options::{ActiveOptions, PackedTime};
 use super::relations::{Retention, TaskRelations, WorkflowMembership};
-use super::state::{CancelledLease, LastLease, Lease, TaskState};
+use super::state::{CancelledLease, LastLease, Lease, PastAttempts, TaskState};
 use super::{Task, TaskDetails};
 use crate::row::TaskRow;
 use crate::state::StateName;
@@ -43,6 +43,10 @@ impl Task {
             row.started_at_ms = Some(last.started_at.as_millis());
             row.last_error = last.error().map(Into::into);
             row.lost_leases = last.lost();
+            if let Some(past) = last.past() {
+                row.first_started_at_ms = past.first_started_at.map(Timestamp::as_millis);
+                row.moved.clone_from(&past.moved);
+            }
         }
         if let Some(active) = self.active_options() {
             row.options.clone_from(&active.options);
@@ -76,8 +80,13 @@ impl Task {
         let payload_bytes = u32::try_from(row.payload_bytes);
         let enqueued_at = Timestamp::from_millis(row.enqueued_at_ms);
         let last_lease = |started_at| {
-            let started_at = Timestamp::from_millis(started_at);
-            LastLease::new(started_at, row.last_error.as_deref(), row.lost_leases)
+            let past = PastAttempts {
+                error: row.last_error.map(Into::into),
+                lost: row.lost_leases,
+                first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),
+                moved: row.moved,
+            };
+            LastLease::new(Timestamp::from_millis(started_at), past)
         };
         let retention = match (row.kept_for_workflow, row.kept_from_ms) {
             (true, _) => Retention::Suspended,

@@ -3,6 +3,7 @@
 use ferry_types::{LeaseToken, Timestamp};
 
 use super::{Retention, Task};
+use crate::row::Moved;
 use crate::state::StateName;
 
 /// State of a task, with the data that only exists in this state.
@@ -54,24 +55,40 @@ pub(crate) struct LastLease {
     past: Option<Box<PastAttempts>>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
-struct PastAttempts {
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PastAttempts {
     /// Message of the last failure.
-    error: Option<Box<str>>,
+    pub(crate) error: Option<Box<str>>,
     /// Number of lost leases.
-    lost: u32,
+    pub(crate) lost: u32,
+    /// Start of the first lease, if there was a later one.
+    pub(crate) first_started_at: Option<Timestamp>,
+    pub(crate) moved: Option<Box<Moved>>,
 }
 
 impl LastLease {
-    pub(crate) fn new(started_at: Timestamp, error: Option<&str>, lost: u32) -> Self {
-        let has_past = error.is_some() || lost > 0;
-        let past = has_past.then(|| Box::new(PastAttempts { error: error.map(Into::into), lost }));
-        Self { started_at, past }
+    pub(crate) fn new(started_at: Timestamp, past: PastAttempts) -> Self {
+        Self { started_at, past: (past != PastAttempts::default()).then(|| Box::new(past)) }
     }
 
-    /// Starts the next lease.
-    pub(crate) fn next(last: Option<Self>, started_at: Timestamp) -> Self {
-        Self { started_at, past: last.and_then(|last| last.past) }
+    /// Starts the next lease. `keeps_first` is for [`Feature::FirstStart`](crate::Feature::FirstStart).
+    pub(crate) fn next(last: Option<Self>, started_at: Timestamp, keeps_first: bool) -> Self {
+        let Some(mut last) = last else { return Self { started_at, past: None } };
+        let earlier = std::mem::replace(&mut last.started_at, started_at);
+        if keeps_first {
+            last.past.get_or_insert_default().first_started_at.get_or_insert(earlier);
+        }
+        last
+    }
+
+    pub(crate) fn past(&self) -> Option<&PastAttempts> {
+        self.past.as_deref()
+    }
+
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut PastAttempts)) {
+        let mut past = self.past.take().unwrap_or_default();
+        change(&mut past);
+        self.past = (*past != PastAttempts::default()).then_some(past);
     }
 
     pub(crate) fn error(&self) -> Option<&str> {

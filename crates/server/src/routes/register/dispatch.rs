@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use ferry_api::routes::Route;
+use ferry_api::routes::{self, Route};
 use futures::FutureExt;
 use hyper::Method;
 use tower::Service;
@@ -27,12 +27,12 @@ pub(crate) fn handler(process: Arc<ProcessState>, router: Router) -> Handler {
     })
 }
 
-/// Leaves a write to the router if it has a query, or if its path needs decoding or is invalid.
+/// Leaves a write to the router if it has an unusual query, or if its path needs decoding or is invalid.
 fn find_write(request: &Request) -> Option<(Write, Route)> {
-    if request.method() != Method::POST || request.uri().query().is_some() {
-        return None;
-    }
-    Write::find(request.uri().path())?.ok()
+    let (write, route) = Write::find(request.uri().path())?.ok()?;
+    let is_usual = |query| route == routes::ENQUEUE && query == "create_queue=false";
+    (request.method() == Method::POST && request.uri().query().is_none_or(is_usual))
+        .then_some((write, route))
 }
 
 async fn serve_write(
@@ -42,6 +42,6 @@ async fn serve_write(
     request: Request,
 ) -> Result<Response, Exit> {
     let services = process.services(request::timeout(request.headers())?).await?;
-    let rules = RouteRules { access: route.access, parameters: &[] };
+    let rules = RouteRules { access: route.access, parameters: &["create_queue"] };
     write.serve(services, &rules.read(request, &process).await?).await
 }

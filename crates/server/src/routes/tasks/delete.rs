@@ -36,6 +36,7 @@ pub(in crate::routes) async fn post(
             action: TaskAction::Delete.into(),
             max: Some(1),
             from: Some(Sweep { after, before, done: 0 }),
+            ..ChangeTasks::default()
         })
     };
     let (applied, swept) = propose(&services, &request, build).await?;

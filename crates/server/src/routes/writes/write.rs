@@ -65,7 +65,15 @@ impl Write {
         services: &Services,
         request: &ApiRequest,
     ) -> Result<Response, Exit> {
-        let build = || self.build(services, &request.body, traceparent(request));
+        let may_create = request.query.flag("create_queue", true)?;
+        let build = || {
+            let (mut command, pending) =
+                self.build(services, &request.body, traceparent(request))?;
+            if let Command::Enqueue(enqueue) = &mut command {
+                enqueue.create_queue &= may_create;
+            }
+            Ok((command, pending))
+        };
         let (applied, mut reply, pending) = propose_with(services, request, build).await?;
         let is_minimal = matches!(pending, Pending::Task { .. })
             && negotiation::prefers_minimal(&request.headers);

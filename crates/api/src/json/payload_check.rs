@@ -7,14 +7,20 @@ const DEPTH_MAX: usize = 64;
 
 /// An error and the position of the byte that causes it.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PayloadError {
-    pub(super) position: usize,
-    pub(super) message: String,
+#[non_exhaustive]
+pub struct PayloadError {
+    /// The position of the byte.
+    pub position: usize,
+    /// The rule that the JSON breaks.
+    pub message: String,
 }
 
 /// Rejects nesting of more than 64 levels, and strings with unpaired surrogates, which many JSON
 /// parsers do not accept. The input need not be valid JSON.
-pub(super) fn check(text: &[u8]) -> Result<(), PayloadError> {
+///
+/// # Errors
+/// The first place that breaks one of the rules.
+pub fn check(text: &[u8]) -> Result<(), PayloadError> {
     check_up_to(text, DEPTH_MAX)
 }
 

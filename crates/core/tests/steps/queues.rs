@@ -1,0 +1,36 @@
+use ferry_core::command::{ChangeTasks, PauseQueue, TaskAction, TaskFilter};
+use ferry_core::{Command, StateName};
+use proptest::option;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::{order, queue};
+
+pub(super) fn queue_command() -> impl Strategy<Value = Command> {
+    let actions = vec![
+        TaskAction::Cancel,
+        TaskAction::Retry,
+        TaskAction::RunNow,
+        TaskAction::Delete,
+        TaskAction::Move,
+    ];
+    let state = option::weighted(0.3, select(StateName::ALL.to_vec()));
+    let key = option::weighted(0.3, order::key()).prop_map(Option::flatten);
+    let (task_type, error) =
+        (option::weighted(0.3, Just("t1".into())), option::weighted(0.3, Just("oo".into())));
+    let filter = (option::weighted(0.9, queue()), state, task_type, key, error).prop_map(
+        |(queue, state, task_type, key, error)| {
+            let state = state.map(Into::into);
+            TaskFilter { queue, state, task_type, key, error, ..TaskFilter::default() }
+        },
+    );
+    prop_oneof![
+        3 => (queue(), prop::bool::weighted(0.3))
+            .prop_map(|(queue, paused)| Command::PauseQueue(PauseQueue { queue, paused })),
+        3 => (filter, select(actions), option::of(0..3_u64), any::<bool>(), option::of(queue())).prop_map(|(filter, action, max, force, to)| {
+            let to = to.filter(|_| action == TaskAction::Move);
+            let action = action.into();
+            Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, from: None, force, to }))
+        }),
+    ]
+}

@@ -1,0 +1,144 @@
+//! Serves the SQS endpoint next to the HTTP API, and finds out who has sent its requests.
+
+use std::sync::Arc;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use bytes::Bytes;
+use ferry_api::routes::Access;
+use ferry_api::{Code, QueueSettings, SigningKey};
+use ferry_sqs::{Error, Node, Signature};
+use ferry_types::QueueName;
+use ferry_types::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use hyper::Response;
+use hyper::header::{AUTHORIZATION, USER_AGENT};
+use hyper::http::request::Parts;
+
+use crate::access::{self, Grants};
+use crate::http::Handler;
+use crate::request::{Admitted, Caller, read_body};
+use crate::response::ApiError;
+use crate::shares::Client;
+use crate::state::{ProcessState, Services};
+use crate::{hosts, translate};
+
+/// Adds the endpoint to the handler of all other requests.
+pub(crate) fn with_sqs(api: Handler, process: Arc<ProcessState>) -> Handler {
+    Arc::new(move |request: Request| {
+        if !ferry_sqs::is_sqs(request.method(), request.uri(), request.headers()) {
+            return api(request);
+        }
+        let (api, process) = (Arc::clone(&api), Arc::clone(&process));
+        Box::pin(async move {
+            let (parts, body) = request.into_parts();
+            let response = respond(&parts, body, &api, &process).await;
+            response
+                .unwrap_or_else(|error| ferry_sqs::refuse(&parts.headers, &error))
+                .map(Body::from)
+        })
+    })
+}
+
+/// Finds the credentials, and only then reads the body, which their signature covers.
+async fn respond(
+    request: &Parts,
+    body: Body,
+    api: &Handler,
+    process: &ProcessState,
+) -> Result<Response<Bytes>, Error> {
+    let services = process.services(REQUEST_TIMEOUT).await.map_err(refusal)?;
+    let signature = match Signature::read(request) {
+        Err(_) if process.credentials.allows_anonymous() => None,
+        signature => signature?,
+    };
+    let (caller, secret) = admit(request, signature.as_ref(), services, process).await?;
+    let address = request.extensions.get::<Client>().cloned();
+    // Until the signature is verified, the client is not known to have the key.
+    let (chunks, memory) = (body.into_data_stream(), &process.body_memory);
+    let body = read_body(&request.headers, chunks, BODY_BYTES_MAX, memory, address.as_ref());
+    let received = body.await.map_err(refusal)?;
+    let body = &received.bytes;
+    if let Some((signature, secret)) = signature.as_ref().zip(secret) {
+        let now = (services.replica.real_now().as_millis() / 1_000).cast_signed();
+        signature.verify(request, body, &secret, now)?;
+    }
+    let origin = hosts::origin(request, process.credentials.certificates.is_some());
+    let origin = origin.as_deref().unwrap_or(&services.config.address.http);
+    let node = LocalNode { api, services, caller, address };
+    Ok(ferry_sqs::respond(request, body, origin, signature.as_ref(), &node).await)
+}
+
+/// Returns the caller, and the secret with which it must have signed the request.
+async fn admit(
+    request: &Parts,
+    signature: Option<&Signature>,
+    services: &Services,
+    process: &ProcessState,
+) -> Result<(Caller, Option<String>), Error> {
+    if let Some(id) = signature.map(Signature::key_id).filter(|id| SigningKey::is_id(id)) {
+        let (caller, secret) = access::admit_signer(services, id).await.map_err(refusal)?;
+        return Ok((caller, Some(secret)));
+    }
+    let header = |name| request.headers.get(name).map(|value| value.as_bytes());
+    if header(AUTHORIZATION).is_some_and(|value| value.starts_with(b"Bearer ")) {
+        let caller = access::admit(process, &request.headers, Access::AnyKey).await;
+        return Ok((caller.map_err(refusal)?, None));
+    }
+    // SDKs always sign, so any other credentials stand for none.
+    match (process.credentials.allows_anonymous(), signature) {
+        (false, Some(_)) => return Err(Error::unknown_credentials()),
+        (false, None) => return Err(Error::missing_credentials()),
+        (true, _) => {}
+    }
+    // An image on any page can send a GET. Over plain HTTP, only `User-Agent` gives it away.
+    let is_browser = header(USER_AGENT).is_some_and(|agent| agent.starts_with(b"Mozilla/"));
+    if is_browser && header(AUTHORIZATION).is_none() {
+        return Err(refusal(ApiError::new(Code::Forbidden, "web pages may not use this endpoint")));
+    }
+    Ok((Caller::Anonymous, None))
+}
+
+fn refusal(error: ApiError) -> Error {
+    error.problem().into()
+}
+
+/// This node, with the permissions of a caller.
+struct LocalNode<'a> {
+    api: &'a Handler,
+    services: &'a Services,
+    caller: Caller,
+    address: Option<Client>,
+}
+
+impl Node for LocalNode<'_> {
+    fn call(&self, request: hyper::Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
+        let (parts, body) = request.into_parts();
+        let mut request = Request::from_parts(parts, Body::empty());
+        request.extensions_mut().insert(Admitted { caller: self.caller.clone(), body });
+        if let Some(address) = &self.address {
+            request.extensions_mut().insert(address.clone());
+        }
+        let response = (self.api)(request);
+        async move {
+            let (parts, body) = response.await.into_parts();
+            Response::from_parts(parts, to_bytes(body, usize::MAX).await.unwrap_or_default())
+        }
+        .boxed()
+    }
+
+    fn settings(&self, queue: &QueueName) -> Option<QueueSettings> {
+        let (replica, queue) = (&self.services.replica, queue.as_str());
+        let now = replica.now();
+        let settings = replica.view(|_, machine| {
+            let is_known = Grants::find(machine, &self.caller, now).ok()?.knows(queue);
+            machine.queue_settings(queue).filter(|_| is_known).cloned()
+        });
+        settings.map(translate::settings_document)
+    }
+
+    fn cluster(&self) -> &str {
+        self.services.config.cluster.as_str()
+    }
+}

@@ -1,0 +1,11 @@
+import os
+
+from celery import Celery
+
+app = Celery(broker=os.environ["BROKER_URL"], broker_transport_options={"region": "us-east-1"})
+
+
+@app.task(acks_late=True)
+def note(number):
+    with open(os.environ["NOTES"], "a") as notes:
+        notes.write(f"{number}\n")
