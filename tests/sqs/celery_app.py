@@ -1,8 +1,12 @@
+"""The application of the test with Celery, with the two settings of the manual."""
+
 import os
 
 from celery import Celery
 
-app = Celery(broker=os.environ["BROKER_URL"], broker_transport_options={"region": "us-east-1"})
+app = Celery(
+    broker=os.environ["BROKER_URL"], broker_transport_options={"region": "us-east-1"}
+)
 
 
 @app.task(acks_late=True)

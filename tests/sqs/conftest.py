@@ -46,15 +46,22 @@ class Cluster:
         self.urls = [f"http://127.0.0.1:{port + offset}" for offset in range(3)]
         commands = [["dev", "--http-port", str(port), "--data-dir", self.data]]
         if operator_key:
-            commands = [["serve", "--config", self.configure(folder, port, node)] for node in (1, 2, 3)]
+            commands = [
+                ["serve", "--config", self.configure(folder, port, node)]
+                for node in (1, 2, 3)
+            ]
         with (folder / "log").open("w") as log:
-            self.processes = [subprocess.Popen([FERRY, *it], stdout=log, stderr=log) for it in commands]
+            self.processes = [
+                subprocess.Popen([FERRY, *it], stdout=log, stderr=log)
+                for it in commands
+            ]
 
     def configure(self, folder, port, node):
         """Returns the configuration of a node that requires API keys."""
         path = folder / f"{node}.toml"
         members = (
-            f'{{id = {id}, http = "{url}", peer = "127.0.0.1:{port + 99 + id}"}}' for id, url in enumerate(self.urls, 1)
+            f'{{id = {id}, http = "{url}", peer = "127.0.0.1:{port + 99 + id}"}}'
+            for id, url in enumerate(self.urls, 1)
         )
         path.write_text(f"""
             cluster = "secure"
@@ -81,7 +88,9 @@ class Cluster:
     def http(self, method, url, body=None, headers=None):
         """Returns the status, the headers and the text of a response."""
         try:
-            response = urllib.request.urlopen(urllib.request.Request(url, body, headers or {}, method=method))
+            response = urllib.request.urlopen(
+                urllib.request.Request(url, body, headers or {}, method=method)
+            )
         except urllib.error.HTTPError as error:
             response = error
         except OSError:
@@ -103,7 +112,11 @@ class Cluster:
         if self.operator_key:
             environment["FERRY_API_KEY"] = self.operator_key
         return subprocess.run(
-            [FERRY, *arguments], env=environment, check=True, capture_output=True, text=True
+            [FERRY, *arguments],
+            env=environment,
+            check=True,
+            capture_output=True,
+            text=True,
         ).stdout
 
     def node(self, role):
@@ -111,12 +124,15 @@ class Cluster:
         return next(node for node in nodes if node["role"] == role)
 
     def kill_leader(self):
-        self.ferry("dev", "--data-dir", str(self.data), "kill", str(self.node("leader")["id"]))
+        self.ferry(
+            "dev", "--data-dir", str(self.data), "kill", str(self.node("leader")["id"])
+        )
 
     def client(self, url=None, key="any", secret="any", retries=0):
         """Returns a client of a follower. It leaves all checks to the server."""
         config = botocore.config.Config(
-            parameter_validation=False, retries={"max_attempts": retries, "mode": "standard"}
+            parameter_validation=False,
+            retries={"max_attempts": retries, "mode": "standard"},
         )
         return boto3.client(
             "sqs",
@@ -137,13 +153,19 @@ class Queue:
         self.url = sqs.create_queue(QueueName=name, Attributes=attributes)["QueueUrl"]
 
     def __getattr__(self, action):
-        return lambda **parameters: getattr(self.sqs, action)(QueueUrl=self.url, **parameters)
+        return lambda **parameters: getattr(self.sqs, action)(
+            QueueUrl=self.url, **parameters
+        )
 
     def send(self, body="body", **parameters):
         return self.send_message(MessageBody=body, **parameters)
 
     def receive(self, **parameters):
-        parameters = {"MaxNumberOfMessages": 10, "AttributeNames": ["All"], **parameters}
+        parameters = {
+            "MaxNumberOfMessages": 10,
+            "AttributeNames": ["All"],
+            **parameters,
+        }
         return self.receive_message(**parameters).get("Messages", [])
 
     def bodies(self, **parameters):
@@ -158,11 +180,16 @@ class Queue:
     def counts(self):
         """Returns the numbers of visible, invisible and delayed messages."""
         attributes = self.attributes()
-        names = (f"ApproximateNumberOfMessages{suffix}" for suffix in ("", "NotVisible", "Delayed"))
+        names = (
+            f"ApproximateNumberOfMessages{suffix}"
+            for suffix in ("", "NotVisible", "Delayed")
+        )
         return tuple(int(attributes[name]) for name in names)
 
     def show(self, message, seconds=0):
-        self.change_message_visibility(ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=seconds)
+        self.change_message_visibility(
+            ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=seconds
+        )
 
     def delete(self, message):
         self.delete_message(ReceiptHandle=message["ReceiptHandle"])
@@ -173,7 +200,10 @@ def refused(code, message="", status=400):
     with pytest.raises(botocore.exceptions.ClientError) as raised:
         yield
     response = raised.value.response
-    assert (response["Error"]["Code"], response["ResponseMetadata"]["HTTPStatusCode"]) == (code, status)
+    assert (
+        response["Error"]["Code"],
+        response["ResponseMetadata"]["HTTPStatusCode"],
+    ) == (code, status)
     assert message in response["Error"]["Message"]
 
 

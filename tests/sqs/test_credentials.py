@@ -12,15 +12,22 @@ from conftest import Cluster, Queue, refused
 
 @pytest.fixture(scope="module")
 def secure(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("secure"), operator_key="ferry_" + "k" * 43) as cluster:
+    with Cluster(
+        tmp_path_factory.mktemp("secure"), operator_key="ferry_" + "k" * 43
+    ) as cluster:
         yield cluster
 
 
 def credentials(cluster, name, *permissions):
     if permissions:
         cluster.ferry("api-keys", "create", name, *permissions)
-    printed = dict(line.split("=") for line in cluster.ferry("api-keys", "aws", name).split())
-    return {"key": printed["AWS_ACCESS_KEY_ID"], "secret": printed["AWS_SECRET_ACCESS_KEY"]}
+    printed = dict(
+        line.split("=") for line in cluster.ferry("api-keys", "aws", name).split()
+    )
+    return {
+        "key": printed["AWS_ACCESS_KEY_ID"],
+        "secret": printed["AWS_SECRET_ACCESS_KEY"],
+    }
 
 
 @pytest.fixture(scope="module")
@@ -31,8 +38,16 @@ def owner(secure):
 def test_the_permissions_of_the_key_apply(secure, owner):
     Queue(owner, "mail", {})
     Queue(owner, "secret", {})
-    producer = Queue(secure.client(**credentials(secure, "producer", "--produce", "mail")), "mail", {})
-    consumer = Queue(secure.client(**credentials(secure, "consumer", "--consume", "mail")), "mail", {})
+    producer = Queue(
+        secure.client(**credentials(secure, "producer", "--produce", "mail")),
+        "mail",
+        {},
+    )
+    consumer = Queue(
+        secure.client(**credentials(secure, "consumer", "--consume", "mail")),
+        "mail",
+        {},
+    )
     producer.send("Zoë + 100 %")
     (message,) = consumer.receive()
     for call in (
@@ -42,10 +57,12 @@ def test_the_permissions_of_the_key_apply(secure, owner):
         lambda: producer.delete(message),
         lambda: consumer.set(DelaySeconds="1"),
         lambda: producer.sqs.create_queue(QueueName="new"),
-        lambda: producer.sqs.send_message(QueueUrl="secret", MessageBody="a"),
+        lambda: consumer.sqs.delete_message(QueueUrl="secret", ReceiptHandle="a"),
     ):
         with refused("AccessDenied", status=403):
             call()
+    with refused("AccessDenied", "lacks the permission produce", 403):
+        producer.sqs.send_message(QueueUrl="secret", MessageBody="a")
     assert "QueueUrls" not in producer.sqs.list_queues()
     consumer.delete(message)
     assert consumer.counts() == (0, 0, 0)
@@ -53,9 +70,19 @@ def test_the_permissions_of_the_key_apply(secure, owner):
 
 def test_dead_letters_need_the_permission_to_produce(secure, owner):
     target = Queue(owner, "target", {})
-    manager = Queue(secure.client(**credentials(secure, "manager", "--manage", "own", "--read", "*")), "own", {})
+    manager = Queue(
+        secure.client(
+            **credentials(secure, "manager", "--manage", "own", "--read", "*")
+        ),
+        "own",
+        {},
+    )
     with refused("AccessDenied", status=403):
-        manager.set(RedrivePolicy=json.dumps({"deadLetterTargetArn": target.arn, "maxReceiveCount": 1}))
+        manager.set(
+            RedrivePolicy=json.dumps(
+                {"deadLetterTargetArn": target.arn, "maxReceiveCount": 1}
+            )
+        )
 
 
 def test_wrong_credentials(secure):
@@ -68,12 +95,20 @@ def test_wrong_credentials(secure):
     url = secure.urls[0] + "/?Action=ListQueues"
     for headers, status, code in [
         ({}, 403, "MissingAuthenticationToken"),
-        ({"Authorization": "AWS4-HMAC-SHA256 Signature=00"}, 400, "IncompleteSignature"),
+        (
+            {"Authorization": "AWS4-HMAC-SHA256 Signature=00"},
+            400,
+            "IncompleteSignature",
+        ),
     ]:
         response = secure.http("GET", url, headers=headers)
         assert (response[0], code in response[2]) == (status, True)
     # The credentials work only for SQS, and nothing shows their secret.
-    native = secure.http("GET", secure.urls[0] + "/v1/queues", headers={"Authorization": f"Bearer {valid['secret']}"})
+    native = secure.http(
+        "GET",
+        secure.urls[0] + "/v1/queues",
+        headers={"Authorization": f"Bearer {valid['secret']}"},
+    )
     assert native[0] == 401
     shown = json.dumps([secure.native("GET", path) for path in ("/api-keys", "/audit")])
     assert (valid["key"] in shown, valid["secret"] in shown) == (True, False)
@@ -82,20 +117,31 @@ def test_wrong_credentials(secure):
 def test_a_signature_covers_the_request_and_expires(secure, owner):
     queue = Queue(owner, "signed", {})
     pair = Credentials(*credentials(secure, "signer", "--produce", "signed").values())
-    presigned = AWSRequest("GET", queue.url, params={"Action": "SendMessage", "MessageBody": "a b/c"})
+    presigned = AWSRequest(
+        "GET", queue.url, params={"Action": "SendMessage", "MessageBody": "a b/c"}
+    )
     SigV4QueryAuth(pair, "sqs", "mars-1", expires=60).add_auth(presigned)
     assert secure.http("GET", presigned.url)[0] == 200
-    assert "SignatureDoesNotMatch" in secure.http("GET", presigned.url.replace("a%20b", "a%20c"))[2]
+    assert (
+        "SignatureDoesNotMatch"
+        in secure.http("GET", presigned.url.replace("a%20b", "a%20c"))[2]
+    )
 
     signed = AWSRequest("POST", queue.url, data=b"Action=SendMessage&MessageBody=b")
     SigV4Auth(pair, "sqs", "us-east-1").add_auth(signed)
     headers = dict(signed.headers)
     assert secure.http("POST", queue.url, signed.data, headers)[0] == 200
-    assert "SignatureDoesNotMatch" in secure.http("POST", queue.url, signed.data + b"c", headers)[2]
+    assert (
+        "SignatureDoesNotMatch"
+        in secure.http("POST", queue.url, signed.data + b"c", headers)[2]
+    )
     targeted = {**headers, "X-Amz-Target": "AmazonSQS.PurgeQueue"}
-    assert "IncompleteSignature" in secure.http("POST", queue.url, signed.data, targeted)[2]
+    assert (
+        "IncompleteSignature"
+        in secure.http("POST", queue.url, signed.data, targeted)[2]
+    )
     for minutes in (-16, 16):
-        time = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(minutes=minutes)
+        time = datetime.datetime.now(datetime.UTC) + datetime.timedelta(minutes=minutes)
         skewed = {**headers, "X-Amz-Date": time.strftime("%Y%m%dT%H%M%SZ")}
         status, _, text = secure.http("POST", queue.url, signed.data, skewed)
         assert (status, "RequestExpired" in text) == (400, True)

@@ -1,3 +1,5 @@
+"""Dead-letter queues and move tasks."""
+
 import base64
 import json
 
@@ -19,7 +21,10 @@ def test_a_message_moves_after_its_last_receive(create):
     sent = kill(queue, "poison", MessageAttributes=attributes)
     (last,) = queue.receive(VisibilityTimeout=1)
     (message,) = letters.receive(WaitTimeSeconds=20, MessageAttributeNames=["All"])
-    assert (message["MessageId"], message["MessageAttributes"]) == (sent["MessageId"], attributes)
+    assert (message["MessageId"], message["MessageAttributes"]) == (
+        sent["MessageId"],
+        attributes,
+    )
     assert message["Attributes"]["ApproximateReceiveCount"] == "3"
     assert message["Attributes"]["DeadLetterQueueSourceArn"] == queue.arn
     queue.delete(last)
@@ -28,12 +33,19 @@ def test_a_message_moves_after_its_last_receive(create):
 
 def test_a_dead_letter_of_a_fifo_queue_frees_its_group(create):
     letters = create(FifoQueue="true")
-    fifo = create(FifoQueue="true", ContentBasedDeduplication="true", RedrivePolicy=redrive(letters, 1))
+    fifo = create(
+        FifoQueue="true",
+        ContentBasedDeduplication="true",
+        RedrivePolicy=redrive(letters, 1),
+    )
     sent = kill(fifo, "poison", MessageGroupId="a")
     fifo.send("next", MessageGroupId="a")
     assert fifo.bodies() == ["next"]
     attributes = letters.receive()[0]["Attributes"]
-    assert (attributes["MessageGroupId"], attributes["MessageDeduplicationId"]) == ("a", sent["MessageId"])
+    assert (attributes["MessageGroupId"], attributes["MessageDeduplicationId"]) == (
+        "a",
+        sent["MessageId"],
+    )
 
 
 def test_a_move_task_returns_each_message_to_its_source(create, sqs):
@@ -51,7 +63,9 @@ def test_a_move_task_returns_each_message_to_its_source(create, sqs):
     sqs.start_message_move_task(SourceArn=letters.arn, DestinationArn=other.arn)
     assert other.bodies() == ["one"]
     assert len(sqs.list_message_move_tasks(SourceArn=letters.arn)["Results"]) == 1
-    newest, oldest = sqs.list_message_move_tasks(SourceArn=letters.arn, MaxResults=10)["Results"]
+    newest, oldest = sqs.list_message_move_tasks(SourceArn=letters.arn, MaxResults=10)[
+        "Results"
+    ]
     assert newest.pop("StartedTimestamp") >= oldest["StartedTimestamp"] > 1e12
     assert newest == {
         "Status": "COMPLETED",
@@ -71,8 +85,12 @@ def test_the_rules_of_a_move_task(create, sqs):
         sqs.start_message_move_task(SourceArn=letters.arn)
     create(RedrivePolicy=redrive(letters, 1))
     for name in ("SourceArn", "DestinationArn"):
-        with refused("ResourceNotFoundException", f"for the {name} parameter doesn't exist.", 404):
-            sqs.start_message_move_task(**{"SourceArn": letters.arn, name: letters.arn + "-gone"})
+        with refused(
+            "ResourceNotFoundException", f"for the {name} parameter doesn't exist.", 404
+        ):
+            sqs.start_message_move_task(
+                **{"SourceArn": letters.arn, name: letters.arn + "-gone"}
+            )
     with refused(INVALID, "MaxResults"):
         sqs.list_message_move_tasks(SourceArn=letters.arn, MaxResults=11)
     with refused(INVALID, "Value for parameter TaskHandle is invalid."):

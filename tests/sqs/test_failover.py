@@ -9,7 +9,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from conftest import Cluster, Queue, wait_for
+from conftest import Cluster, Queue, refused, wait_for
 
 
 @pytest.fixture
@@ -22,11 +22,27 @@ def test_celery_runs_every_task(cluster, tmp_path, monkeypatch):
     notes = tmp_path / "notes"
     notes.touch()
     monkeypatch.setenv("NOTES", str(notes))
-    monkeypatch.setenv("BROKER_URL", cluster.node("follower")["http"].replace("http://", "sqs://any:any@"))
+    monkeypatch.setenv(
+        "BROKER_URL",
+        cluster.node("follower")["http"].replace("http://", "sqs://any:any@"),
+    )
     note = importlib.import_module("celery_app").note
-    command = [sys.executable, "-m", "celery", "-A", "celery_app", "worker", "--concurrency", "4"]
+    command = [
+        sys.executable,
+        "-m",
+        "celery",
+        "-A",
+        "celery_app",
+        "worker",
+        "--concurrency",
+        "4",
+    ]
     workers = [
-        subprocess.Popen([*command, "--hostname", name], cwd=Path(__file__).parent, env={**os.environ, "C_FORCE_ROOT": "1"})
+        subprocess.Popen(
+            [*command, "--hostname", name],
+            cwd=Path(__file__).parent,
+            env={**os.environ, "C_FORCE_ROOT": "1"},
+        )
         for name in ("one", "two")
     ]
 
@@ -53,8 +69,22 @@ def test_celery_runs_every_task(cluster, tmp_path, monkeypatch):
             worker.wait(60)
 
 
+def test_without_a_majority_long_polls_are_empty_and_other_actions_fail(cluster):
+    follower = cluster.node("follower")
+    queue = Queue(cluster.client(follower["http"]), "mail", {})
+    for node in {1, 2, 3} - {follower["id"]}:
+        cluster.ferry("dev", "--data-dir", str(cluster.data), "kill", str(node))
+    assert queue.receive(WaitTimeSeconds=1) == []
+    with refused("ServiceUnavailable", status=503):
+        queue.send()
+
+
 def test_a_fifo_queue_keeps_the_order_of_each_group(cluster):
-    fifo = Queue(cluster.client(retries=5), "orders.fifo", {"FifoQueue": "true", "ContentBasedDeduplication": "true"})
+    fifo = Queue(
+        cluster.client(retries=5),
+        "orders.fifo",
+        {"FifoQueue": "true", "ContentBasedDeduplication": "true"},
+    )
     seen = {group: [] for group in "abcde"}
     stop = threading.Event()
 

@@ -1,3 +1,5 @@
+"""Queues, their attributes, tags and policies."""
+
 import json
 import time
 
@@ -31,7 +33,11 @@ def test_a_new_queue_has_the_defaults(queue, sqs):
 
 def test_a_fifo_queue_has_more_attributes(create, queue):
     fifo = create(FifoQueue="true")
-    added = {name: value for name, value in fifo.attributes().items() if name not in queue.attributes()}
+    added = {
+        name: value
+        for name, value in fifo.attributes().items()
+        if name not in queue.attributes()
+    }
     assert added == {
         "FifoQueue": "true",
         "ContentBasedDeduplication": "false",
@@ -45,9 +51,13 @@ def test_a_fifo_queue_has_more_attributes(create, queue):
     with refused("InvalidAttributeValue", "FifoThroughputLimit"):
         fifo.set(FifoThroughputLimit="perMessageGroupId")
     fifo.set(FifoThroughputLimit="perMessageGroupId", DeduplicationScope="messageGroup")
-    with refused("InvalidAttributeName", "DeduplicationScope only when FifoQueue is set to true."):
+    with refused(
+        "InvalidAttributeName", "DeduplicationScope only when FifoQueue is set to true."
+    ):
         queue.set(DeduplicationScope="queue")
-    with refused("InvalidAttributeName", "Unknown Attribute ContentBasedDeduplication."):
+    with refused(
+        "InvalidAttributeName", "Unknown Attribute ContentBasedDeduplication."
+    ):
         queue.set(ContentBasedDeduplication="true")
 
 
@@ -65,9 +75,13 @@ def test_a_fifo_queue_has_more_attributes(create, queue):
 def test_an_attribute_has_a_range(queue, create, name, least, most):
     for value in map(str, (least, most)):
         queue.set(**{name: value})
-        assert queue.get_queue_attributes(AttributeNames=[name])["Attributes"] == {name: value}
+        assert queue.get_queue_attributes(AttributeNames=[name])["Attributes"] == {
+            name: value
+        }
     for value in map(str, (least - 1, most + 1, "soon", 10**30)):
-        with refused("InvalidAttributeValue", f"Invalid value for the parameter {name}."):
+        with refused(
+            "InvalidAttributeValue", f"Invalid value for the parameter {name}."
+        ):
             queue.set(**{name: value})
     with refused("InvalidAttributeValue"):
         create(**{name: str(most + 1)})
@@ -84,9 +98,18 @@ def test_unknown_and_read_only_attributes_are_refused(queue, create):
 
 
 def test_policies_and_encryption_are_stored(queue):
-    queue.set(Policy='{"Id": "a"}', RedriveAllowPolicy='{"redrivePermission":"denyAll"}', KmsMasterKeyId="k")
+    queue.set(
+        Policy='{"Id": "a"}',
+        RedriveAllowPolicy='{"redrivePermission":"denyAll"}',
+        KmsMasterKeyId="k",
+    )
     attributes = queue.attributes()
-    names = ("Policy", "KmsMasterKeyId", "KmsDataKeyReusePeriodSeconds", "SqsManagedSseEnabled")
+    names = (
+        "Policy",
+        "KmsMasterKeyId",
+        "KmsDataKeyReusePeriodSeconds",
+        "SqsManagedSseEnabled",
+    )
     assert [attributes[name] for name in names] == ['{"Id": "a"}', "k", "300", "false"]
     assert "denyAll" in attributes["RedriveAllowPolicy"]
     for policy in ("{", json.dumps({"Id": "x" * 8_192})):
@@ -101,24 +124,34 @@ def test_policies_and_encryption_are_stored(queue):
 def test_names(sqs):
     sqs.create_queue(QueueName="N" * 80)
     for name in ("N" * 81, "", "a.b", "a b", "a/b", "a.fifo", "é"):
-        with refused("InvalidParameterValue", "Can only include alphanumeric characters, hyphens, or"):
+        with refused(
+            "InvalidParameterValue",
+            "Can only include alphanumeric characters, hyphens, or",
+        ):
             sqs.create_queue(QueueName=name)
     for name in ("plain", ".fifo", "N" * 76 + ".fifo"):
         with refused("InvalidParameterValue", "must end with .fifo suffix"):
             sqs.create_queue(QueueName=name, Attributes={"FifoQueue": "true"})
-    with refused("MissingParameter", "The request must contain the parameter QueueName."):
+    with refused(
+        "MissingParameter", "The request must contain the parameter QueueName."
+    ):
         sqs.create_queue()
 
 
 def test_creating_a_queue_again_compares_the_given_attributes(create, sqs):
     queue = create(VisibilityTimeout="5")
     for attributes in ({}, {"VisibilityTimeout": "5", "DelaySeconds": "0"}):
-        again = sqs.create_queue(QueueName=queue.name, Attributes=attributes, tags={"a": "b"})
+        again = sqs.create_queue(
+            QueueName=queue.name, Attributes=attributes, tags={"a": "b"}
+        )
         assert again["QueueUrl"] == queue.url
     assert "Tags" not in queue.list_queue_tags()
     with pytest.raises(sqs.exceptions.QueueNameExists):
         sqs.create_queue(QueueName=queue.name, Attributes={"VisibilityTimeout": "6"})
-    with refused("QueueAlreadyExists", "same name and a different value for attribute DelaySeconds"):
+    with refused(
+        "QueueAlreadyExists",
+        "same name and a different value for attribute DelaySeconds",
+    ):
         sqs.create_queue(QueueName=queue.name, Attributes={"DelaySeconds": "6"})
 
 
@@ -147,10 +180,15 @@ def test_a_deleted_queue_is_missing_for_every_action(queue, sqs):
 
 
 def test_lists_have_pages_only_on_request(sqs):
-    urls = [sqs.create_queue(QueueName=f"listed-{number}")["QueueUrl"] for number in range(5)]
+    urls = [
+        sqs.create_queue(QueueName=f"listed-{number}")["QueueUrl"]
+        for number in range(5)
+    ]
     whole = sqs.list_queues(QueueNamePrefix="listed-")
     assert (whole["QueueUrls"], whole.get("NextToken")) == (urls, None)
-    pages = sqs.get_paginator("list_queues").paginate(QueueNamePrefix="listed-", PaginationConfig={"PageSize": 2})
+    pages = sqs.get_paginator("list_queues").paginate(
+        QueueNamePrefix="listed-", PaginationConfig={"PageSize": 2}
+    )
     assert [page["QueueUrls"] for page in pages] == [urls[:2], urls[2:4], urls[4:]]
     assert "QueueUrls" not in sqs.list_queues(QueueNamePrefix="unlisted")
     for count in (0, 1_001):
@@ -165,7 +203,12 @@ def test_tags(sqs, queue):
     queue.untag_queue(TagKeys=["gone", "never", "aws:sqs:CreatedTimestamp"])
     assert queue.list_queue_tags()["Tags"] == {"k" * 128: "v" * 256, "empty": ""}
     assert queue.attributes()["CreatedTimestamp"] != "0"
-    for tags in ({"k" * 129: ""}, {"k": "v" * 257}, {"aws:a": ""}, {str(n): "" for n in range(49)}):
+    for tags in (
+        {"k" * 129: ""},
+        {"k": "v" * 257},
+        {"aws:a": ""},
+        {str(n): "" for n in range(49)},
+    ):
         with refused("InvalidParameterValue"):
             queue.tag_queue(Tags=tags)
     queue.tag_queue(Tags={str(number): "" for number in range(48)})
@@ -175,9 +218,14 @@ def test_tags(sqs, queue):
 
 def test_permissions_edit_the_policy(queue):
     queue.add_permission(Label="one", AWSAccountIds=["1"], Actions=["SendMessage"])
-    queue.add_permission(Label="two", AWSAccountIds=["1", "2"], Actions=["SendMessage", "*"])
+    queue.add_permission(
+        Label="two", AWSAccountIds=["1", "2"], Actions=["SendMessage", "*"]
+    )
     policy = json.loads(queue.attributes()["Policy"])
-    assert (policy["Version"], policy["Id"]) == ("2008-10-17", f"{queue.arn}/SQSDefaultPolicy")
+    assert (policy["Version"], policy["Id"]) == (
+        "2008-10-17",
+        f"{queue.arn}/SQSDefaultPolicy",
+    )
     assert policy["Statement"][0] == {
         "Sid": "one",
         "Effect": "Allow",
@@ -186,10 +234,15 @@ def test_permissions_edit_the_policy(queue):
         "Resource": queue.arn,
     }
     assert policy["Statement"][1]["Action"] == ["SQS:SendMessage", "SQS:*"]
-    with refused("InvalidParameterValue", "Value one for parameter Label is invalid. Reason: Already exists."):
+    with refused(
+        "InvalidParameterValue",
+        "Value one for parameter Label is invalid. Reason: Already exists.",
+    ):
         queue.add_permission(Label="one", AWSAccountIds=["1"], Actions=["SendMessage"])
     with refused("OverLimit", status=403):
-        queue.add_permission(Label="many", AWSAccountIds=["1"], Actions=["SendMessage"] * 8)
+        queue.add_permission(
+            Label="many", AWSAccountIds=["1"], Actions=["SendMessage"] * 8
+        )
     queue.remove_permission(Label="one")
     queue.remove_permission(Label="two")
     with refused("InvalidParameterValue", "can't find label."):
@@ -201,13 +254,18 @@ def test_a_redrive_policy_is_checked(create, queue, fifo):
     target = create()
     for count in (1, "1000"):
         queue.set(RedrivePolicy=redrive(target, count))
-        assert json.loads(queue.attributes()["RedrivePolicy"]) == json.loads(redrive(target, int(count)))
+        assert json.loads(queue.attributes()["RedrivePolicy"]) == json.loads(
+            redrive(target, int(count))
+        )
     assert target.list_dead_letter_source_queues()["queueUrls"] == [queue.url]
     for policy, reason in [
         (redrive(target, 0), "valid values are from 1 to 1000"),
         (redrive(target, 1_001), "valid values are from 1 to 1000"),
         (redrive(fifo, 1), "same type"),
-        (redrive(target, 1).replace(target.name, "nowhere"), "Dead letter target does not exist."),
+        (
+            redrive(target, 1).replace(target.name, "nowhere"),
+            "Dead letter target does not exist.",
+        ),
         ('{"maxReceiveCount": 1}', "deadLetterTargetArn"),
         ("[", "not a valid JSON map"),
     ]:

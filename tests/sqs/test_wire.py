@@ -11,9 +11,14 @@ NAMESPACE = "{http://queue.amazonaws.com/doc/2012-11-05/}"
 @pytest.fixture
 def post(cluster):
     def post(action, body, url=None):
-        headers = {"X-Amz-Target": f"AmazonSQS.{action}", "Content-Type": "application/x-amz-json-1.0; charset=UTF-8"}
+        headers = {
+            "X-Amz-Target": f"AmazonSQS.{action}",
+            "Content-Type": "application/x-amz-json-1.0; charset=UTF-8",
+        }
         body = body if isinstance(body, bytes) else json.dumps(body).encode()
-        status, headers, text = cluster.http("POST", url or cluster.urls[0], body, headers)
+        status, headers, text = cluster.http(
+            "POST", url or cluster.urls[0], body, headers
+        )
         assert headers["Content-Type"] == "application/x-amz-json-1.0"
         assert headers["x-amzn-RequestId"]
         return status, headers.get("x-amzn-query-error"), json.loads(text)
@@ -45,17 +50,35 @@ def test_json(post, queue, create):
     assert post("ReceiveMessage", {"QueueUrl": queue.name}) == (200, None, {})
     assert post("SendMessage", {"MessageBody": "by path"}, queue.url)[0] == 200
     other = create()
-    assert post("SendMessage", {"MessageBody": "by parameter", "QueueUrl": other.url}, queue.url)[0] == 200
-    assert (queue.bodies(VisibilityTimeout=0), other.bodies()) == (["by path"], ["by parameter"])
-    names = {"AttributeNames": ["SenderId"], "MessageSystemAttributeNames": ["SentTimestamp"]}
+    assert (
+        post(
+            "SendMessage",
+            {"MessageBody": "by parameter", "QueueUrl": other.url},
+            queue.url,
+        )[0]
+        == 200
+    )
+    assert (queue.bodies(VisibilityTimeout=0), other.bodies()) == (
+        ["by path"],
+        ["by parameter"],
+    )
+    names = {
+        "AttributeNames": ["SenderId"],
+        "MessageSystemAttributeNames": ["SentTimestamp"],
+    }
     (message,) = post("ReceiveMessage", names, queue.url)[2]["Messages"]
     assert set(message["Attributes"]) == {"SenderId", "SentTimestamp"}
-    arn = post("GetQueueAttributes", {"AttributeNames": ["QueueArn"]}, queue.url)[2]["Attributes"]["QueueArn"]
+    arn = post("GetQueueAttributes", {"AttributeNames": ["QueueArn"]}, queue.url)[2][
+        "Attributes"
+    ]["QueueArn"]
     assert arn == f"arn:aws:sqs:us-east-1:000000000000:{queue.name}"
     assert post("GetQueueUrl", {"QueueName": "none"}) == (
         400,
         "AWS.SimpleQueueService.NonExistentQueue;Sender",
-        {"__type": "com.amazonaws.sqs#QueueDoesNotExist", "message": "The specified queue does not exist."},
+        {
+            "__type": "com.amazonaws.sqs#QueueDoesNotExist",
+            "message": "The specified queue does not exist.",
+        },
     )
 
 
@@ -71,15 +94,22 @@ def test_bad_json(post, queue):
     ]:
         status, _, error = post(action, body, queue.url)
         assert (status, error["__type"]) == (400, f"com.amazon.coral.service#{kind}")
-    assert post("SendMessage", {"MessageBody": "\ud800"}, queue.url)[1] == "InvalidMessageContents;Sender"
+    assert (
+        post("SendMessage", {"MessageBody": "\ud800"}, queue.url)[1]
+        == "InvalidMessageContents;Sender"
+    )
 
 
 def test_query(get, queue, cluster):
-    status, root, paths = get(f"{queue.url}?Action=SetQueueAttributes&Attribute.Name=DelaySeconds&Attribute.Value=1")
+    status, root, paths = get(
+        f"{queue.url}?Action=SetQueueAttributes&Attribute.Name=DelaySeconds&Attribute.Value=1"
+    )
     assert (status, root) == (200, NAMESPACE + "SetQueueAttributesResponse")
     assert list(paths) == ["ResponseMetadata", "ResponseMetadata/RequestId"]
     assert get(queue.url, b"Action=SendMessage&MessageBody=a+b%0D%0A")[0] == 200
-    paths = get(f"{cluster.urls[0]}/?Action=ReceiveMessage&QueueUrl={queue.name}&WaitTimeSeconds=20")[2]
+    paths = get(
+        f"{cluster.urls[0]}/?Action=ReceiveMessage&QueueUrl={queue.name}&WaitTimeSeconds=20"
+    )[2]
     assert paths["ReceiveMessageResult/Message/Body"] == "a b\r\n"
     assert "ReceiveMessageResult" in get(f"{queue.url}?Action=ReceiveMessage")[2]
 
@@ -87,10 +117,26 @@ def test_query(get, queue, cluster):
 def test_bad_queries(get, queue):
     assert get(queue.url)[:2] == (404, "UnknownOperationException")
     for query, code, message in [
-        ("Action=CreateQueue", "InvalidAction", "The action CreateQueue is not valid for this endpoint."),
-        ("Action=ListQueues", "InvalidAction", "The action ListQueues is not valid for this endpoint."),
-        ("Action=%3Cb%3E%00", "InvalidAction", "The action <b>\ufffd is not valid for this endpoint."),
-        ("Action=SendMessage&MessageBody=%FF", "InvalidMessageContents", "Invalid characters found."),
+        (
+            "Action=CreateQueue",
+            "InvalidAction",
+            "The action CreateQueue is not valid for this endpoint.",
+        ),
+        (
+            "Action=ListQueues",
+            "InvalidAction",
+            "The action ListQueues is not valid for this endpoint.",
+        ),
+        (
+            "Action=%3Cb%3E%00",
+            "InvalidAction",
+            "The action <b>\ufffd is not valid for this endpoint.",
+        ),
+        (
+            "Action=SendMessage&MessageBody=%FF",
+            "InvalidMessageContents",
+            "Invalid characters found.",
+        ),
         (
             "Action=PurgeQueue&QueueUrl=none",
             "AWS.SimpleQueueService.NonExistentQueue",
@@ -107,8 +153,17 @@ def test_bad_queries(get, queue):
 
 def test_web_pages_can_do_nothing(queue, cluster):
     url = f"{cluster.urls[0]}/?Action=DeleteQueue&QueueUrl={queue.name}"
-    link = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Mode": "navigate", "Sec-Fetch-Dest": "document"}
+    link = {
+        "Sec-Fetch-Site": "cross-site",
+        "Sec-Fetch-Mode": "navigate",
+        "Sec-Fetch-Dest": "document",
+    }
     image = {"User-Agent": "Mozilla/5.0"}
-    for headers in (link, image, {"Origin": "https://example.org"}, {"Host": "example.org"}):
+    for headers in (
+        link,
+        image,
+        {"Origin": "https://example.org"},
+        {"Host": "example.org"},
+    ):
         assert cluster.http("GET", url, headers=headers)[0] == 403
     assert queue.counts() == (0, 0, 0)

@@ -1,6 +1,7 @@
 //! Serves the SQS endpoint next to the HTTP API, and finds out who has sent its requests.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
@@ -136,6 +137,10 @@ impl Node for LocalNode<'_> {
             machine.queue_settings(queue).filter(|_| is_known).cloned()
         });
         settings.map(translate::settings_document)
+    }
+
+    fn pause(&self, time: Duration) -> BoxFuture<'_, ()> {
+        tokio::time::sleep(time).boxed()
     }
 
     fn cluster(&self) -> &str {

@@ -17,6 +17,8 @@ mod signature;
 mod text;
 mod wire;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ferry_api::QueueSettings;
 use ferry_types::QueueName;
@@ -39,6 +41,8 @@ pub trait Node: Sync {
     fn call(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>>;
     /// Returns the settings of a queue from the state of this node, if the caller may know them.
     fn settings(&self, queue: &QueueName) -> Option<QueueSettings>;
+    /// Waits for some time.
+    fn pause(&self, time: Duration) -> BoxFuture<'_, ()>;
     /// Returns the name of the cluster.
     fn cluster(&self) -> &str;
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::Node;
-use crate::error::Result;
+use crate::error::{self, Result};
 
 /// Time limit of a request. It outlasts an election, but not the patience of the SDKs.
 const TIMEOUT_MS: HeaderValue = HeaderValue::from_static("10000");
@@ -86,8 +86,17 @@ impl Native<'_> {
     pub(crate) async fn settings(self, queue: &QueueName) -> Result<QueueSettings> {
         match self.0.settings(queue) {
             Some(settings) => Ok(settings),
-            None => Ok(self.queue(queue).await?.settings),
+            None => match self.queue(queue).await {
+                // The request that follows names the permission that is missing.
+                Err(error) if error.kind == error::ACCESS_DENIED => Ok(QueueSettings::default()),
+                queue => Ok(queue?.settings),
+            },
         }
+    }
+
+    /// Checks that a queue exists, and that the caller has a permission for it.
+    pub(crate) async fn check_known(self, queue: &QueueName) -> Result<()> {
+        if self.0.settings(queue).is_some() { Ok(()) } else { self.queue(queue).await.map(drop) }
     }
 
     /// Returns the names of the readable queues that `is_wanted` accepts, in order.

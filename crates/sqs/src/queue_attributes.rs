@@ -17,8 +17,6 @@ pub(crate) const DELAY_MAX: u64 = 900;
 pub(crate) const WAIT_MAX: u64 = 20;
 const RETENTION_MAX: u64 = 1_209_600;
 const POLICY_BYTES_MAX: usize = 8_192;
-/// The lease that stands for a visibility timeout of 0.
-pub(crate) const NO_LEASE_MS: u64 = 1;
 
 pub(crate) type Attributes = BTreeMap<String, String>;
 
@@ -91,14 +89,23 @@ pub(crate) fn annotation(name: &str) -> String {
 pub(crate) fn get<'a>(settings: &'a QueueSettings, name: &str) -> Option<&'a str> {
     let mut annotations = settings.annotations.iter();
     let stored = annotations.find(|(key, _)| key.strip_prefix(PREFIX) == Some(name));
-    stored.map(|(_, value)| value.as_str()).or_else(|| find(name)?.default)
+    let attribute = find(name);
+    // Operators can store anything in an annotation.
+    let is_valid = |value: &&str| attribute.is_none_or(|attribute| attribute.check(value).is_ok());
+    stored.map(|(_, value)| value.as_str()).filter(is_valid).or_else(|| attribute?.default)
 }
 
-/// Returns an integer. Operators can store anything in an annotation, so it is checked again.
 pub(crate) fn integer(settings: &QueueSettings, name: &str) -> u64 {
-    let attribute = find(name).expect("the caller names an attribute");
-    let stored = get(settings, name).and_then(|value| attribute.check(value).ok());
-    stored.as_deref().or(attribute.default).and_then(|it| it.parse().ok()).unwrap_or_default()
+    get(settings, name).and_then(|value| value.parse().ok()).unwrap_or_default()
+}
+
+/// Returns the visibility timeout in seconds. No lease is 0, so that value is an annotation.
+pub(crate) fn visibility(settings: &QueueSettings) -> u64 {
+    if get(settings, "VisibilityTimeout") == Some("0") {
+        0
+    } else {
+        settings.lease_ms.div_ceil(1_000)
+    }
 }
 
 fn find(name: &str) -> Option<&'static Attribute> {
@@ -119,13 +126,13 @@ pub(crate) fn all(queue: &QueueDocument, region: &str) -> Attributes {
     let QueueDocument { queue, settings, counts, .. } = queue;
     let settable = SETTABLE.iter().filter(|it| !it.is_fifo_only || is_fifo(queue));
     let stored = settable.filter_map(|it| Some((it.name, get(settings, it.name)?.to_owned())));
-    let seconds = |millis: u64| if millis == NO_LEASE_MS { 0 } else { millis.div_ceil(1_000) };
+    let seconds = |millis: u64| millis.div_ceil(1_000);
     let numbers = [
         ("ApproximateNumberOfMessages", counts.ready),
         ("ApproximateNumberOfMessagesDelayed", counts.scheduled + counts.retrying + counts.blocked),
         ("ApproximateNumberOfMessagesNotVisible", counts.leased),
         ("MessageRetentionPeriod", settings.ttl_ms.map_or(RETENTION_MAX, seconds)),
-        ("VisibilityTimeout", seconds(settings.lease_ms)),
+        ("VisibilityTimeout", visibility(settings)),
     ];
     let times = ["CreatedTimestamp", "LastModifiedTimestamp"];
     let redrive = settings.dead_letter_queue.as_ref();
@@ -195,7 +202,11 @@ impl Change {
         let millis = || value.parse::<u64>().unwrap_or_default() * 1_000;
         match name {
             "FifoQueue" => {}
-            "VisibilityTimeout" => self.setting("lease_ms", millis().max(NO_LEASE_MS)),
+            "VisibilityTimeout" if millis() == 0 => self.annotate(name, &value),
+            "VisibilityTimeout" => {
+                self.setting("lease_ms", millis());
+                self.annotate(name, "");
+            }
             "MessageRetentionPeriod" => self.setting("ttl_ms", millis()),
             "RedrivePolicy" => {
                 let policy =

@@ -1,5 +1,7 @@
 //! No request causes a panic or a status that SDKs would retry, and no text becomes markup.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ferry_api::{Code, Problem, QueueSettings};
 use ferry_fuzz::Format;
@@ -30,6 +32,10 @@ impl Node for ReadOnly {
 
     fn settings(&self, _: &QueueName) -> Option<QueueSettings> {
         Some(QueueSettings::default())
+    }
+
+    fn pause(&self, _: Duration) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
     }
 
     fn cluster(&self) -> &str {

@@ -7,7 +7,10 @@ impl Reference {
     /// Returns the queue to which a task may move.
     pub(crate) fn destination(&self, task: &Task, to: Option<&String>) -> Option<String> {
         let (id, origin) = (task.row.id, task.row.moved.as_ref().and_then(|it| it.from.as_ref()));
-        let waits = |other: &Task| other.row.waits_for.contains(&id) || other.waits.contains(&id);
+        let waits = |other: &Task| {
+            other.is(StateName::Blocked)
+                && (other.row.waits_for.contains(&id) || other.waits.contains(&id))
+        };
         let is_alone = task.row.workflow.is_none() && !self.tasks.iter().any(waits);
         let is_other = |name: &&String| self.queues.contains_key(*name) && **name != task.queue;
         to.or(origin).filter(is_other).filter(|_| is_alone).cloned()

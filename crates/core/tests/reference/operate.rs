@@ -117,12 +117,8 @@ impl Reference {
 
     pub(crate) fn change_tasks(&mut self, change: &ChangeTasks) -> Result<Reply, Rejection> {
         let (filter, action) = (&change.filter, change.action());
-        if let Some(queue) = &filter.queue
-            && !self.queues.contains_key(queue)
-        {
-            return Err(not_found(queue));
-        }
-        if let Some(queue) = change.to.as_ref().filter(|queue| !self.queues.contains_key(*queue)) {
+        let mut queues = change.to.iter().chain(&filter.queue);
+        if let Some(queue) = queues.find(|queue| !self.queues.contains_key(*queue)) {
             return Err(not_found(queue));
         }
         let max = change.max.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));

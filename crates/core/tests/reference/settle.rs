@@ -54,7 +54,7 @@ impl Reference {
         let is_live = task.row.expires_at_ms.is_some_and(|at| at > self.now);
         if state != StateName::Leased || !shows_token || !is_live {
             let first_token = task.row.moved.as_ref().map_or(0, |moved| moved.first_token);
-            let may_be_late = task.is_unfinished() && task.row.started_at_ms.is_some();
+            let may_be_late = task.is_unfinished() && attempt > 0;
             if let Some(Action::Ack(ack @ Ack { late: true, .. })) = action
                 && may_be_late
                 && (first_token..=self.last_token).contains(&token)

@@ -1,5 +1,7 @@
 //! Receives messages: a dequeue, whose leases are the visibility timeouts.
 
+use std::time::Duration;
+
 use ferry_api::headers::{FERRY_REPLAYED, IDEMPOTENCY_KEY};
 use ferry_api::{DequeueRequest, DequeueResponse, TaskDocument};
 use ferry_types::QueueName;
@@ -7,15 +9,17 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::{Context, send, settle};
-use crate::error::Result;
+use crate::error::{self, Result};
 use crate::message::attributes::TRACE_HEADER;
 use crate::message::{self, Message};
-use crate::queue_attributes::{self, NO_LEASE_MS, VISIBILITY_MAX, WAIT_MAX, is_fifo};
+use crate::queue_attributes::{self, VISIBILITY_MAX, WAIT_MAX, is_fifo};
 use crate::wire::Params;
 use crate::{ACCOUNT, native, text};
 
 /// The lease of a message that becomes visible again at once. It lasts until its release.
 const SHORT_LEASE_MS: u64 = 1_000;
+/// Time for which a long poll waits before it gives up on a cluster that is not available.
+const PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) async fn receive(mut params: Params, context: &Context<'_>) -> Result<Value> {
     let queue = context.queue(&mut params)?;
@@ -33,7 +37,7 @@ pub(super) async fn receive(mut params: Params, context: &Context<'_>) -> Result
     system_names.extend(params.texts("MessageSystemAttributeNames")?);
     let names = params.texts("MessageAttributeNames")?;
 
-    let stays_visible = seconds.map_or(settings.lease_ms == NO_LEASE_MS, |seconds| seconds == 0);
+    let stays_visible = seconds.unwrap_or_else(|| queue_attributes::visibility(&settings)) == 0;
     let request = DequeueRequest {
         max: max.unwrap_or(1) as u32,
         wait_ms: wait * 1_000,
@@ -41,7 +45,14 @@ pub(super) async fn receive(mut params: Params, context: &Context<'_>) -> Result
         key_batch: is_fifo(&queue),
         ..DequeueRequest::default()
     };
-    let tasks = dequeue(&queue, &request, attempt, context).await?;
+    let tasks = match dequeue(&queue, &request, attempt, context).await {
+        // Workers of Celery exit if a poll fails. SQS allows any receive to be empty.
+        Err(error) if error.kind == error::UNAVAILABLE && wait > 0 => {
+            context.node.0.pause(PAUSE).await;
+            Vec::new()
+        }
+        tasks => tasks?,
+    };
     if stays_visible {
         settle::all(&tasks, settle::visibility(0), context).await?;
     }

@@ -78,7 +78,7 @@ pub(super) async fn change_visibility_batch(
 
 async fn one(mut params: Params, read: ReadAction, context: &Context<'_>) -> Result<Value> {
     let queue = context.queue(&mut params)?;
-    context.node.settings(&queue).await?;
+    context.node.check_known(&queue).await?;
     settle(&queue, vec![params], read, context).await?.remove(0)
 }
 
@@ -89,7 +89,7 @@ async fn many(
     context: &Context<'_>,
 ) -> Result<Value> {
     let queue = context.queue(&mut params)?;
-    context.node.settings(&queue).await?;
+    context.node.check_known(&queue).await?;
     let (ids, entries) = batch::entries(&mut params, name)?;
     Ok(batch::result(ids, settle(&queue, entries, read, context).await?))
 }

@@ -230,7 +230,7 @@ impl Machine {
     /// Returns true if a task is unfinished, and the lease can be one that it had in its queue.
     fn may_end_late(&self, task: &Task, lease: LeaseId) -> bool {
         let tokens = task.moved().map_or(0, |moved| moved.first_token)..self.counters.next_token;
-        task.is_unfinished() && task.last_lease().is_some() && tokens.contains(&lease.token.get())
+        task.is_unfinished() && task.attempt > 0 && tokens.contains(&lease.token.get())
     }
 
     /// Returns the rejection for an invalid lease, with the task's current state if it still
