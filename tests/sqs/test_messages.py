@@ -126,8 +126,8 @@ def test_bodies_are_checked(create, queue):
 
 def test_attributes_are_checked(queue):
     queue.send(MessageAttributes={"n" * 256: text(data_type="String." + "t" * 249)})
-    queue.send(MessageAttributes={f"a{number}": text() for number in range(10)})
-    names = ["n" * 257, "a b", "aWs.a", "Amazon.a", ".a", "a.", "a..b"]
+    queue.send(MessageAttributes={f"ø{number}": text() for number in range(10)})
+    names = ["n" * 257, "a b", "§", "aWs.a", "Amazon.a", ".a", "a.", "a..b"]
     values = [
         text(data_type="Text"),
         text(data_type="String." + "t" * 250),
@@ -204,6 +204,7 @@ def test_visibility(queue, create):
     queue.send()
     (first,) = queue.receive()
     assert queue.receive() == []
+    queue.show(first)
     queue.show(first)
     with refused(PREFIX + "MessageNotInflight"):
         queue.show(first, 5)
@@ -325,3 +326,9 @@ def test_the_size_of_a_batch(queue, create):
         Entries=entries[:1]
     )["Failed"]
     assert failed["Message"].startswith("One or more parameters cannot be validated.")
+    entries = [
+        {"Id": "a", "MessageBody": "x" * 1_048_568, "MessageAttributes": {"a": text()}},
+        {"Id": "b", "MessageBody": "x"},
+    ]
+    with refused(PREFIX + "BatchRequestTooLong", "You have sent 1048577 bytes."):
+        queue.send_message_batch(Entries=entries)

@@ -46,7 +46,7 @@ def test_a_fifo_queue_has_more_attributes(create, queue):
     }
     with refused("InvalidAttributeValue", "Modifying queue type is not supported."):
         fifo.set(FifoQueue="false")
-    with refused("InvalidAttributeValue", "Modifying queue type is not supported."):
+    with refused("InvalidAttributeName", "Unknown Attribute FifoQueue."):
         queue.set(FifoQueue="true")
     with refused("InvalidAttributeValue", "FifoThroughputLimit"):
         fifo.set(FifoThroughputLimit="perMessageGroupId")

@@ -48,7 +48,14 @@ def get(cluster):
 
 def test_json(post, queue, create):
     assert post("ReceiveMessage", {"QueueUrl": queue.name}) == (200, None, {})
-    assert post("SendMessage", {"MessageBody": "by path"}, queue.url)[0] == 200
+    assert (
+        post(
+            "SendMessage",
+            {"MessageBody": "by path"},
+            queue.url.replace("000000000000", "123"),
+        )[0]
+        == 200
+    )
     other = create()
     assert (
         post(

@@ -172,7 +172,7 @@ impl Change {
         for (name, value) in given {
             let attribute = find(name).ok_or_else(|| unknown(name))?;
             match name.as_str() {
-                "FifoQueue" if is_fifo(queue) != value.eq_ignore_ascii_case("true") => {
+                "FifoQueue" if is_fifo(queue) && !value.eq_ignore_ascii_case("true") => {
                     return Err(invalid(name, " Reason: Modifying queue type is not supported."));
                 }
                 "DeduplicationScope" | "FifoThroughputLimit" if !is_fifo(queue) => {

@@ -76,8 +76,9 @@ pub(crate) struct Call {
 
 /// Returns the rest of a path that begins with the id of an account.
 pub(crate) fn after_account(path: &str) -> Option<&str> {
-    let (account, rest) = path.strip_prefix('/')?.split_at_checked(12)?;
-    let is_account = account.bytes().all(|byte| byte.is_ascii_digit());
+    let path = path.strip_prefix('/')?;
+    let rest = path.trim_start_matches(|it: char| it.is_ascii_digit());
+    let is_account = (1..=12).contains(&(path.len() - rest.len()));
     (is_account && (rest.is_empty() || rest.starts_with('/'))).then(|| rest.trim_matches('/'))
 }
 

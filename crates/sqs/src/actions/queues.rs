@@ -22,7 +22,7 @@ pub(super) async fn create(mut params: Params, context: &Context<'_>) -> Result<
     )?;
     let mut tags = params.text_map("tags")?;
     tags.extend(params.text_map("Tags")?);
-    tags::check(&tags, tags.len())?;
+    tags::check(&queue, &tags, tags.len())?;
     let change = Change::new(&queue, &attributes, &QueueSettings::default(), context.region)?;
     let (url, wanted) = (json!({ "QueueUrl": context.url(&queue) }), change.values.clone());
     // Reading first lets a caller without the permission `manage` ask for a queue that exists.

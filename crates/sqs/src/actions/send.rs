@@ -24,7 +24,6 @@ const NO_DEDUPLICATION: &str = "The queue should either have ContentBasedDedupli
 /// A checked message.
 struct Outgoing {
     task: NewTask,
-    size: usize,
     /// The digests for the result.
     result: Map<String, Value>,
 }
@@ -32,7 +31,7 @@ struct Outgoing {
 pub(super) async fn one(mut params: Params, context: &Context<'_>) -> Result<Value> {
     let queue = context.queue(&mut params)?;
     let settings = context.node.settings(&queue).await?;
-    let outgoing = read(params, &queue, &settings, "are invalid")?;
+    let outgoing = check(read_message(&mut params)?, params, &queue, &settings, "are invalid")?;
     let ids = enqueue(&queue, vec![&outgoing.task], context).await?;
     Ok(result(outgoing, ids[0], &queue, context))
 }
@@ -41,16 +40,17 @@ pub(super) async fn batch(mut params: Params, context: &Context<'_>) -> Result<V
     let queue = context.queue(&mut params)?;
     let settings = context.node.settings(&queue).await?;
     let (names, entries) = batch::entries(&mut params, "SendMessageBatch")?;
-    // The sizes of invalid entries count too.
-    let mut size: usize = entries.iter().map(|entry| entry.length("MessageBody")).sum();
-    let read = |entry| read(entry, &queue, &settings, "cannot be validated");
-    let entries: Vec<_> = entries.into_iter().map(read).collect();
-    size = size.max(entries.iter().flatten().map(|outgoing| outgoing.size).sum());
+    let entries: Vec<_> = entries.into_iter().map(|mut it| (read_message(&mut it), it)).collect();
+    let size: usize = entries.iter().flat_map(|(message, _)| message).map(Message::size).sum();
     if size > PAYLOAD_BYTES_MAX {
         return Err(error::BATCH_TOO_LONG.with(format!(
             "Batch requests cannot be longer than {PAYLOAD_BYTES_MAX} bytes. You have sent {size} bytes."
         )));
     }
+    let check = |(message, params): (Result<_>, _)| {
+        check(message?, params, &queue, &settings, "cannot be validated")
+    };
+    let entries: Vec<_> = entries.into_iter().map(check).collect();
     let ends_batch = |error: &&Error| {
         error.message == NO_DEDUPLICATION || **error == Error::missing("MessageGroupId")
     };
@@ -74,18 +74,22 @@ fn result(outgoing: Outgoing, task: TaskId, queue: &QueueName, context: &Context
     result.into()
 }
 
-/// Checks a message. `verdict` is a part of the error for one that is too long.
-fn read(
+fn read_message(params: &mut Params) -> Result<Message> {
+    Ok(Message {
+        body: params.required("MessageBody")?,
+        attributes: Attributes::read(params)?,
+        system_attributes: Attributes::read_system(params)?,
+    })
+}
+
+/// Checks a message and its other parameters. `verdict` is a part of the error for a long message.
+fn check(
+    message: Message,
     mut params: Params,
     queue: &QueueName,
     settings: &QueueSettings,
     verdict: &str,
 ) -> Result<Outgoing> {
-    let message = Message {
-        body: params.required("MessageBody")?,
-        attributes: Attributes::read(&mut params)?,
-        system_attributes: Attributes::read_system(&mut params)?,
-    };
     if !message.body.chars().all(text::is_allowed) {
         return Err(Error::invalid_contents());
     }
@@ -128,7 +132,7 @@ fn read(
         digests.into_iter().filter_map(|(name, digest)| Some((name.into(), digest?.into())));
     let delay_ms = (delay > 0).then_some(delay * 1_000);
     let task = NewTask { key, unique, delay_ms, ..message.into_task().ok_or_else(too_long)? };
-    Ok(Outgoing { task, size, result: digests.collect() })
+    Ok(Outgoing { task, result: digests.collect() })
 }
 
 /// Reads the id of a group, of a message for deduplication, or of a receive.

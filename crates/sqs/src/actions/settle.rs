@@ -108,13 +108,14 @@ async fn settle(
     let settlements: Vec<Result<Settlement>> = entries.into_iter().map(settlement).collect();
     let mut items = send(settlements.iter().flatten().collect(), context).await?.into_iter();
     let outcome = |settlement: Result<Settlement>| {
-        let is_delete = matches!(settlement?.action, Action::Ack(_));
-        outcome(queue, items.next().expect("each settlement has an outcome"), is_delete)
+        let action = settlement?.action;
+        outcome(queue, items.next().expect("each settlement has an outcome"), &action)
     };
     Ok(settlements.into_iter().map(outcome).collect())
 }
 
-fn outcome(queue: &QueueName, item: SettledItem, is_delete: bool) -> Result<Value> {
+fn outcome(queue: &QueueName, item: SettledItem, action: &Action) -> Result<Value> {
+    let is_delete = matches!(action, Action::Ack(_));
     let invalid = |reason| Error::invalid("ReceiptHandle", handle(queue, item.lease), reason);
     let waits =
         |state| matches!(state, TaskState::Ready | TaskState::Retrying | TaskState::Scheduled);
@@ -125,6 +126,10 @@ fn outcome(queue: &QueueName, item: SettledItem, is_delete: bool) -> Result<Valu
             Err(invalid("The receipt handle has expired."))
         }
         (Some(_), _) if is_delete => Ok(Value::Null),
+        // The message is visible already.
+        (Some(Code::LeaseLost), true) if !is_leased && matches!(action, Action::Release(_)) => {
+            Ok(Value::Null)
+        }
         (Some(Code::LeaseLost), true) if !is_leased => {
             Err(error::NOT_IN_FLIGHT.with("The specified message isn't in flight."))
         }

@@ -1,5 +1,6 @@
 //! Tags are the annotations of a queue that do not hold attributes.
 
+use ferry_types::QueueName;
 use serde_json::{Value, json};
 
 use super::Context;
@@ -15,10 +16,10 @@ fn is_tag(key: &str) -> bool {
 }
 
 /// Checks new tags for a queue that will have `count` tags.
-pub(super) fn check(tags: &Attributes, count: usize) -> Result<()> {
+pub(super) fn check(queue: &QueueName, tags: &Attributes, count: usize) -> Result<()> {
     let fits = |text: &str, max| text.chars().count() <= max && text.chars().all(text::is_allowed);
     let message = if count > TAGS_MAX {
-        "Too many tags added for queue."
+        &format!("Too many tags added for queue {queue}.")
     } else if tags.keys().any(|key| key.is_empty() || !fits(key, 128)) {
         "Tag keys must have 1 to 128 characters."
     } else if tags.values().any(|value| !fits(value, 256)) {
@@ -45,7 +46,7 @@ pub(super) async fn add(mut params: Params, context: &Context<'_>) -> Result<Val
     }
     let kept =
         queue.settings.annotations.keys().filter(|key| is_tag(key) && !tags.contains_key(*key));
-    check(&tags, kept.count() + tags.len())?;
+    check(&queue.queue, &tags, kept.count() + tags.len())?;
     context.annotate(&queue.queue, tags.into_iter().map(|(key, value)| (key, value.into()))).await
 }
 

@@ -1,6 +1,7 @@
 //! The attributes of a message: their rules, their size and their MD5.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,8 @@ use crate::text;
 use crate::wire::Params;
 
 pub(crate) const TRACE_HEADER: &str = "AWSTraceHeader";
+/// Letters with accents, which AWS accepts in names although it does not document them.
+const LATIN: RangeInclusive<char> = '\u{c0}'..='\u{17f}';
 const ATTRIBUTES_MAX: usize = 10;
 /// Maximum length of a name or a type.
 const NAME_LENGTH_MAX: usize = 256;
@@ -111,9 +114,11 @@ impl Attribute {
         let is_valid =
             data_type.chars().count() <= NAME_LENGTH_MAX && data_type.chars().all(text::is_allowed);
         if !is_valid || !matches!(base, "String" | "Number" | "Binary") {
-            return Err(invalid(
-                "has an invalid type; it must begin with String, Number or Binary",
-            ));
+            return Err(error::INVALID_VALUE.with(format!(
+                "The type of m{} is invalid. You must use only the following supported type \
+                 prefixes: Binary, Number, String.",
+                &subject[1..]
+            )));
         }
         let is_binary = base == "Binary";
         let value = params.text(if is_binary { "BinaryValue" } else { "StringValue" })?;
@@ -148,10 +153,12 @@ fn is_number(text: &str) -> bool {
 
 fn check_name(name: &str) -> Result<(), Error> {
     let lower = name.to_ascii_lowercase();
-    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    let is_valid = |it: char| {
+        (it.is_alphanumeric() && (it.is_ascii() || LATIN.contains(&it))) || "_.-".contains(it)
+    };
     let rule = if name.is_empty() || name.len() > NAME_LENGTH_MAX {
         "must have 1 to 256 characters"
-    } else if !name.bytes().all(is_valid) {
+    } else if !name.chars().all(is_valid) {
         "can contain only alphanumeric characters, hyphens, underscores and periods"
     } else if lower.starts_with("aws.") || lower.starts_with("amazon.") {
         "cannot begin with 'AWS.' or 'Amazon.'"

@@ -15,11 +15,6 @@ impl Params {
         self.take(name).map(|value| text(name, value)).transpose()
     }
 
-    /// Returns the length of a text without taking it.
-    pub(crate) fn length(&self, name: &str) -> usize {
-        self.0.get(name).and_then(Value::as_str).map_or(0, str::len)
-    }
-
     /// Returns a text that must not be empty.
     pub(crate) fn required(&mut self, name: &str) -> Result<String> {
         self.text(name)?.filter(|text| !text.is_empty()).ok_or_else(|| Error::missing(name))

@@ -47,6 +47,10 @@ fn element(xml: &mut String, action: &str, name: &str, value: &Value) {
         }
         return;
     }
+    if value.as_object().is_some_and(|members| members.is_empty()) {
+        let _ = write!(xml, "<{name}/>");
+        return;
+    }
     let _ = write!(xml, "<{name}>");
     match value {
         Value::String(text) => escape(xml, text),
