@@ -28,7 +28,7 @@ fn response_reader(name: &str) -> Reader {
         HistoryDocument LimitDocument LimitList Problem Purged QueueDocument QueueList Redriven
         ScheduleDocument ScheduleList SettleResponse Settled SubmittedWorkflow TaskDocument
         TaskHistory TaskList TransactionResponse WorkerDocument WorkerList WorkflowDocument
-        WorkflowList WorkflowResults WorkflowStatus WritesResponse ImportResponse
+        WorkflowList WorkflowResults WorkflowStatus WritesResponse ImportResponse Moved
     }
 }
 
@@ -38,7 +38,7 @@ fn request_reader(name: &str) -> Reader {
     reader! { as_node, name;
         AckRequest AddNode ApiKeySettings ChangeTaskRequest ChangeTasksRequest DequeueFromRequest
         DequeueRequest ExtendRequest LimitSettings NackRequest NewTask PurgeRequest QueueSettings
-        RedriveRequest ReleaseRequest ScheduleSettings SettleRequest TaskBatch TransactionRequest
+        MoveRequest RedriveRequest ReleaseRequest ScheduleSettings SettleRequest TaskBatch TransactionRequest
         SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest ImportRequest
         StoredBackup
     }

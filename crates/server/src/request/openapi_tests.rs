@@ -41,6 +41,9 @@ fn cases() -> Vec<Case> {
         case("Rate", r#"{"rate": {FIELDS}}"#, r#""per_second": 1"#, "rate.", queue),
         case("LimitSettings", "{FIELDS}", LIMIT, "", limit),
         case("RedriveRequest", "{FIELDS}", "", "", redrive),
+        case("MoveRequest", "{FIELDS}", "", "", |body| {
+            debug_text(parse::<api::MoveRequest>(body)?.check())
+        }),
         case("NewTask", r#"{"tasks": [{FIELDS}]}"#, payload, "tasks[0].", batch),
         case("Unique", r#"{"payload": 1, "unique": {FIELDS}}"#, UNIQUE, "unique.", task),
         case("EnqueueOperation", operation, ENQUEUE, "operations[0].enqueue.", transaction),
