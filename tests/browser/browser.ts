@@ -82,7 +82,7 @@ async function visit(origin: string, target: string): Promise<[string[], Set<num
   const page = await browser.newPage();
   // The first response comes from the attacker, as in DNS rebinding.
   const document = { contentType: "text/html", body: "<body></body>" };
-  await page.route(`${origin}/`, (route) => route.fulfill(document));
+  await page.route(`${origin}/`, (route) => route.fulfill(document), { times: 1 });
   await page.goto(`${origin}/`);
   const statuses = new Set<number>();
   page.on("response", (response) => statuses.add(response.status()));
