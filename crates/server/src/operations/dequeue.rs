@@ -149,7 +149,8 @@ impl<'a> DequeueOperation<'a> {
         let worker = registered_worker(self.services, self.request, &self.dequeue);
         let sessions = &self.services.workers.sessions;
         let _connection = worker.as_ref().map(|worker| sessions.connect(worker.as_str()));
-        let poller = self.dequeue.worker.as_ref().filter(|_| !self.dequeue.wait.is_zero());
+        let is_poller = worker.is_none() && !self.dequeue.wait.is_zero();
+        let poller = self.dequeue.worker.as_ref().filter(|_| is_poller);
         let pollers = &self.services.workers.pollers;
         let _poll = poller.and_then(|worker| pollers.begin(worker, &self.dequeue.queues));
         // A new leader may not have applied the creation of a queue yet.

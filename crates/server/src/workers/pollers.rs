@@ -32,7 +32,7 @@ struct Entry {
 pub(crate) struct Poller {
     /// The queues of its latest poll.
     pub(crate) queues: Vec<QueueName>,
-    /// True during a poll, and for a short time after it.
+    /// True only during a poll, so that a worker which has stopped is gone at once.
     pub(crate) is_polling: bool,
 }
 
@@ -62,9 +62,8 @@ impl Pollers {
         &self,
         is_wanted: impl Fn(&WorkerName, bool) -> bool,
     ) -> Vec<(WorkerName, Poller)> {
-        let now = Instant::now();
         let poller = |(name, entry): (&WorkerName, &Entry)| {
-            let is_polling = entry.has_polled_within(PAUSE_MAX, now);
+            let is_polling = entry.polls > 0;
             let found = || (name.clone(), Poller { queues: entry.queues.clone(), is_polling });
             is_wanted(name, is_polling).then(found)
         };
@@ -126,15 +125,13 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_polls_until_shortly_after_its_last_poll() {
+    fn a_worker_polls_until_its_last_poll_ends() {
         let pollers = Pollers::default();
         let (first, second) = (pollers.begin(&name(1), &[]), pollers.begin(&name(1), &[]));
         drop(first);
         pause(&pollers);
         assert_eq!(polling(&pollers), 1);
         drop(second);
-        assert_eq!(polling(&pollers), 1);
-        pause(&pollers);
         assert_eq!((polling(&pollers), pollers.find(|_, _| true).len()), (0, 1));
     }
 
