@@ -100,7 +100,7 @@ async fn unregistered(
         let offset = services.replica.time_offset();
         let leases: Vec<_> =
             tasks.iter().filter_map(|task| translate::worker_lease(task, offset)).collect();
-        let since = leases.iter().filter_map(|lease| lease.started_at).min();
+        let since = tasks.iter().filter_map(|task| task.started_at).min();
         let held = WorkerLeases { leases: leases.len() as u64, since: since.unwrap_or_default() };
         let document = translate::unregistered_worker(worker.clone(), held, offset);
         let (leases, queues) = (Some(leases), queues.unwrap_or_default());
