@@ -16,6 +16,7 @@
 //!    most recent connection of a name.
 
 mod assignment_stream;
+mod input;
 mod lease_renewal;
 mod missing_queues;
 mod pull_loop;
@@ -26,7 +27,9 @@ mod running_task;
 mod settling;
 
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use ferry_api::{
@@ -56,7 +59,7 @@ pub enum Outcome {
     /// The attempt failed.
     Failed(NackRequest),
     /// The task returns to its queue without using up an attempt, for example because it was not
-    /// started.
+    /// started. [`RunningTask::snooze`] adds a delay.
     Released,
 }
 
@@ -176,7 +179,7 @@ impl Worker {
     }
 
     /// Runs until `stop` completes or, if configured, until the queues are empty. Dropping the
-    /// future drops the handlers, and their leases expire.
+    /// future drops the handlers, and their leases expire. A handler that panics fails its attempt.
     ///
     /// # Errors
     /// The first rejection by the cluster, for example because a permission is missing. Other
@@ -203,14 +206,18 @@ impl Worker {
         let lease = task.lease.as_ref()?.id;
         let task = RunningTask::new(task);
         self.report(Event::Started(&task));
-        let Some(outcome) = lease_renewal::run(&self.client, &task, handler(task.clone())).await
-        else {
+        let work = failing_on_panic(async { handler(task.clone()).await });
+        let Some(outcome) = lease_renewal::run(&self.client, &task, work).await else {
             self.report(Event::LeaseLost(&task));
             return None;
         };
         let outcome = outcome.within_limits();
         self.report(Event::Handled(&task, &outcome));
-        Some(Settlement { lease, action: outcome.into() })
+        let mut action = outcome.into();
+        if let Action::Release(release) = &mut action {
+            release.delay_ms = task.snooze_ms();
+        }
+        Some(Settlement { lease, action })
     }
 
     fn report(&self, event: Event<'_>) {
@@ -252,6 +259,20 @@ impl Worker {
         tokio::time::sleep(RETRY_PAUSE).await;
         Ok(())
     }
+}
+
+/// Runs a handler. Its panic would otherwise end the worker, and leave all its tasks leased.
+async fn failing_on_panic(work: impl Future<Output = Outcome>) -> Outcome {
+    let mut work = std::pin::pin!(work);
+    std::future::poll_fn(|context| {
+        catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))).unwrap_or_else(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+            let error = format!("the handler panicked: {}", text.unwrap_or("without a message"));
+            Poll::Ready(Outcome::Failed(NackRequest { error: Some(error), ..Default::default() }))
+        })
+    })
+    .await
 }
 
 /// Returns true if a problem has an unknown code, and its status asks the client to try again.

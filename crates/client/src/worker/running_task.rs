@@ -1,10 +1,14 @@
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use ferry_api::{Report, TaskDocument};
+use ferry_types::limits::DELAY_MAX;
 use serde::Serialize;
 use tokio::sync::watch;
 
+use super::Outcome;
 use crate::Error;
 
 /// A task whose handler runs. The handler can report its progress and its log, which are sent when
@@ -13,12 +17,17 @@ use crate::Error;
 pub struct RunningTask {
     document: Arc<TaskDocument>,
     report: watch::Sender<Report>,
+    snooze_ms: Arc<AtomicU64>,
 }
 
 impl RunningTask {
     /// Creates a task for a test of a handler. A [`Worker`](super::Worker) creates its own.
     pub fn new(document: TaskDocument) -> Self {
-        Self { document: Arc::new(document), report: watch::Sender::default() }
+        Self {
+            document: Arc::new(document),
+            report: watch::Sender::default(),
+            snooze_ms: Arc::default(),
+        }
     }
 
     /// Reports the progress: any value whose JSON form has up to 1 KiB.
@@ -40,6 +49,19 @@ impl RunningTask {
             report.log.push(line.into());
             report.truncate_log();
         });
+    }
+
+    /// Returns the outcome that runs the task again after a delay of at most ten years. The attempt
+    /// does not count.
+    #[must_use]
+    pub fn snooze(&self, delay: Duration) -> Outcome {
+        let millis = u64::try_from(delay.min(DELAY_MAX).as_millis()).expect("the limit fits");
+        self.snooze_ms.store(millis, Ordering::Relaxed);
+        Outcome::Released
+    }
+
+    pub(super) fn snooze_ms(&self) -> u64 {
+        self.snooze_ms.load(Ordering::Relaxed)
     }
 
     /// Returns the last report, or `None` if the handler has reported nothing.
