@@ -1,0 +1,172 @@
+/** The tasks, queues and schedules of an application. */
+
+import { inspect } from "node:util";
+import { hasCode } from "./errors.js";
+import { Declarations, listSchedules, Schedule } from "./tasks/declarations.js";
+import { Job } from "./tasks/job.js";
+import {
+  checkNames,
+  merged,
+  type Options,
+  type QueueOptions,
+  queueFields,
+  type ScheduleOptions,
+} from "./tasks/options.js";
+import { enqueueMany, safeName } from "./tasks/producer.js";
+import type { Schema, Stored } from "./tasks/schema.js";
+import { checkedSteps, type Step } from "./tasks/steps.js";
+import { type AnyTask, type Context, type Definition, Task } from "./tasks/task.js";
+import { Cluster, type ConnectionOptions } from "./transport/cluster.js";
+import { encode } from "./transport/json.js";
+import type { Api } from "./transport/openapi.js";
+import { type Method, pathOf, type Sender } from "./transport/request.js";
+import { Worker, type WorkerOptions } from "./worker/worker.js";
+
+export interface FerryOptions extends ConnectionOptions {
+  /** The queue of tasks that name no other. Default: `default`. */
+  queue?: string | undefined;
+  /** Options of all tasks. */
+  defaults?: Options | undefined;
+}
+
+type ResultOf<Each> = Each extends Step<infer Result> ? Result : never;
+
+/** Runs around each attempt. It must call `run`, and return its result. */
+export type Hook = (task: Context, run: () => Promise<unknown>) => unknown;
+
+/** Declares the tasks that producers enqueue and workers run. It connects at first use, and needs no closing. */
+export class Ferry {
+  readonly queue: string;
+  /** @internal */
+  readonly tasks: Map<string, AnyTask> = new Map();
+  /** @internal */
+  readonly hooks: Hook[] = [];
+  /** @internal */
+  readonly declarations: Declarations;
+  /** @internal Replaces the cluster in a test. */
+  replacement: Sender | undefined;
+  readonly #connection: ConnectionOptions;
+  readonly #defaults: Options;
+  #cluster: Cluster | undefined;
+
+  constructor(options: FerryOptions = {}) {
+    checkNames(options, ["queue", "defaults", "servers", "apiKey", "authority", "timeout"]);
+    const { queue = "default", defaults = {}, ...connection } = options;
+    this.queue = queue;
+    this.declarations = new Declarations(`${queue}.`);
+    this.#defaults = merged({}, defaults);
+    this.#connection = connection;
+  }
+
+  /** @internal The environment is read at first use, so an application can change it before. */
+  get cluster(): Cluster {
+    this.#cluster ??= new Cluster(this.#connection);
+    return this.#cluster;
+  }
+
+  /** @internal */
+  get sender(): Sender {
+    return this.replacement ?? this.cluster;
+  }
+
+  /** Declares a task whose input is checked by a schema, when it is enqueued and before it runs. */
+  task<Input, Parsed, Result = unknown>(
+    definition: { input: Schema<Input, Parsed> } & Definition<NoInfer<Parsed>, Result>,
+  ): Task<Input, Stored<Awaited<Result>>>;
+  /** Declares a task whose input is not checked. */
+  task<Input = void, Result = unknown>(
+    definition: { input?: undefined } & Definition<Input, Result>,
+  ): Task<Input, Stored<Awaited<Result>>>;
+  task(definition: { input?: Schema | undefined } & Definition<unknown, unknown>): AnyTask {
+    const { name, input, run, spread = false, ...options } = definition;
+    if (typeof name !== "string" || name === "")
+      throw new TypeError('a task needs a name, as in ferry.task({ name: "welcome", run })');
+    if (this.tasks.has(name)) throw new TypeError(`there is a task named ${name} already`);
+    if (run !== undefined && typeof run !== "function")
+      throw new TypeError(`run of ${name} must be a function, not ${inspect(run)}`);
+    if (input !== undefined && !input?.["~standard"])
+      throw new TypeError(`input of ${name} must be a Standard Schema, such as one of Zod`);
+    if (spread && run) throw new TypeError(`${name} has run, so it gets one input and cannot have spread`);
+    const task = new Task(this, { name, input, run, spread }, merged(this.#defaults, options));
+    this.tasks.set(name, task);
+    return task;
+  }
+
+  /** Returns a worker for some tasks, by default for all that have a function. Its `run` starts it. */
+  worker(tasks?: readonly AnyTask[], options: WorkerOptions = {}): Worker {
+    return new Worker(this, tasks ?? [...this.tasks.values()].filter((task) => task.declaration.run), options);
+  }
+
+  /** Runs each attempt inside a hook, for example to report errors. The first hook is the outermost. */
+  around(hook: Hook): void {
+    this.hooks.push(hook);
+  }
+
+  /** Returns the job with an id, whichever process has enqueued it. */
+  job<Result = unknown>(id: string): Job<Result> {
+    return new Job(this, id);
+  }
+
+  /**
+   * Enqueues steps in order, up to 1,000 of one queue with each request. All inputs are checked first.
+   *
+   * Each request enqueues all of its jobs or none. If a later one fails, throws `PartlyEnqueued`.
+   */
+  async enqueueMany<Each extends Step<unknown>>(steps: Iterable<Each>): Promise<Job<ResultOf<Each>>[]> {
+    return (await enqueueMany(checkedSteps(steps))).map(({ id, existed }) => new Job(this, id, existed));
+  }
+
+  /** Makes workers give a queue these settings when they start. Other settings stay as they are. */
+  declareQueue(name: string, settings: QueueOptions): void {
+    this.declarations.queues.set(name, queueFields(settings));
+  }
+
+  /** Makes workers create a schedule when they start. It is named `QUEUE.NAME`, after the queue of the application. */
+  schedule(name: string, step: Step<unknown>, options: ScheduleOptions): void {
+    const fullName = safeName(this.declarations.prefix + name);
+    if (this.declarations.schedules.has(fullName)) throw new TypeError(`there is a schedule named ${fullName} already`);
+    this.declarations.schedules.set(fullName, new Schedule(step, options));
+  }
+
+  /** Creates or replaces a schedule now, with exactly this name. */
+  async putSchedule(name: string, step: Step<unknown>, options: ScheduleOptions): Promise<void> {
+    await new Schedule(step, options).put(this.sender, name);
+  }
+
+  /** Deletes a schedule. Returns false if there is none with this name. */
+  async deleteSchedule(name: string): Promise<boolean> {
+    try {
+      await this.request("DELETE", pathOf("schedules", name));
+      return true;
+    } catch (error) {
+      if (hasCode(error, "schedule_not_found")) return false;
+      throw error;
+    }
+  }
+
+  /** Returns all schedules that the API key may read, as the HTTP API describes them. */
+  async schedules(): Promise<Api["ScheduleDocument"][]> {
+    return listSchedules(this.sender);
+  }
+
+  /** Returns the number of jobs in each state. */
+  async counts(queue: string = this.queue): Promise<Api["StateCounts"]> {
+    return (await this.request<Api["QueueDocument"]>("GET", pathOf("queues", queue))).counts;
+  }
+
+  /** Keeps all workers from starting jobs of a queue. */
+  async pause(queue: string = this.queue): Promise<void> {
+    await this.request("POST", pathOf("queues", queue, "pause"));
+  }
+
+  async resume(queue: string = this.queue): Promise<void> {
+    await this.request("POST", pathOf("queues", queue, "resume"));
+  }
+
+  /** Sends any request of the HTTP API, with failover and an idempotency key. Returns the JSON of the response. */
+  async request<Response = unknown>(method: Method, path: string, body?: unknown): Promise<Response> {
+    if (!/^\/[!-~]*$/.test(path))
+      throw new TypeError(`the path must be like /v1/queues, and URL-encoded, not ${inspect(path)}`);
+    return this.sender.send({ method, path, body: body === undefined ? undefined : encode(body, Infinity) });
+  }
+}

@@ -1,0 +1,148 @@
+/** Enqueued calls, whose results any process can fetch. */
+
+import { hasCode, TaskCancelled, TaskFailed } from "../errors.js";
+import type { Ferry } from "../ferry.js";
+import { encode } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
+import { type Method, pathOf } from "../transport/request.js";
+import { checkNames, type Options, taskFields } from "./options.js";
+import { deadSteps, documentOf, isFinished, resultsOf, stallingStep, Wait, type WaitOptions } from "./results.js";
+
+/** A job at one moment. */
+export interface JobStatus<Result> {
+  id: string;
+  /** The name of its task. */
+  name: string;
+  queue: string;
+  /** `stalled` while its workflow waits for the retry of a dead step. Newer nodes can have more states. */
+  state: Api["TaskState"] | "stalled";
+  finished: boolean;
+  attempt: number;
+  /** The last value that the function has reported. */
+  progress: unknown;
+  log: string[];
+  result: Result | undefined;
+  /** The first line of the last error, unless the job has succeeded. While it is stalled, that of the dead step. */
+  error: string | undefined;
+  /** The id of its workflow. */
+  workflow: string | undefined;
+  enqueuedAt: Date;
+  startedAt: Date | undefined;
+  finishedAt: Date | undefined;
+}
+
+/** An enqueued call. Its methods throw `JobNotFound` if the cluster does not have it, or no longer. */
+export class Job<out Result = unknown> {
+  readonly id: string;
+  /** True if the enqueue has returned the job that already had its `unique` key. */
+  readonly existed: boolean;
+  readonly #ferry: Ferry;
+
+  /** @internal */
+  constructor(ferry: Ferry, id: string, existed = false) {
+    this.id = String(id);
+    this.existed = existed;
+    this.#ferry = ferry;
+  }
+
+  /**
+   * Waits until the job has finished, through all its retries, and returns its result.
+   *
+   * Throws `TaskFailed` if it has not succeeded, or if a dead step holds up its workflow.
+   */
+  async result(options: WaitOptions = {}): Promise<Result> {
+    const task = await new Wait(this.#ferry.sender, options).forTask(this.id);
+    if (task.state === "succeeded") return task.result as Result;
+    if (task.state === "cancelled") throw new TaskCancelled(task.id);
+    // A worker in Python adds a line of JSON.
+    throw new TaskFailed(task.id, task.state, task.last_error?.replace(/\n\{"exception":[^\n]*$/, ""));
+  }
+
+  /** Returns the state, the progress and the result without waiting. */
+  async status(): Promise<JobStatus<Result>> {
+    const task = await documentOf(this.#ferry.sender, this.id);
+    const deadStep = await stallingStep(this.#ferry.sender, task);
+    return {
+      id: task.id,
+      name: task.type ?? "",
+      queue: task.queue,
+      state: deadStep ? "stalled" : task.state,
+      finished: isFinished(task),
+      attempt: task.attempt,
+      progress: task.report?.progress,
+      log: task.report?.log ?? [],
+      result: task.result as Result | undefined,
+      error: task.state === "succeeded" ? undefined : (deadStep ?? task).last_error?.split("\n", 1)[0],
+      workflow: task.workflow ?? undefined,
+      enqueuedAt: new Date(task.enqueued_at),
+      startedAt: task.started_at ? new Date(task.started_at) : undefined,
+      finishedAt: task.finished_at ? new Date(task.finished_at) : undefined,
+    };
+  }
+
+  /** Cancels the job, even if it is running, and the rest of its workflow. Returns false if it has finished. */
+  async cancel(): Promise<boolean> {
+    const task = await documentOf(this.#ferry.sender, this.id);
+    if (isFinished(task)) return false;
+    return this.#write("DELETE", task.workflow ? pathOf("workflows", task.workflow) : pathOf("tasks", task.id));
+  }
+
+  /** Runs the job again if it is dead, or else the dead steps of its workflow. Returns false if nothing was dead. */
+  async retry(): Promise<boolean> {
+    const { id, state, workflow } = await documentOf(this.#ferry.sender, this.id);
+    let wasDead = false;
+    for (const dead of state !== "dead" && workflow ? await deadSteps(this.#ferry.sender, workflow) : [id]) {
+      if (await this.#write("POST", pathOf("tasks", dead, "retry"))) wasDead = true;
+    }
+    return wasDead;
+  }
+
+  /** Changes the priority or the time of a waiting job. Returns false if it is running or has finished. */
+  async change(changes: Pick<Options, "priority" | "delay" | "runAt">): Promise<boolean> {
+    checkNames(changes, ["priority", "delay", "runAt"]);
+    const { id } = await documentOf(this.#ferry.sender, this.id);
+    return this.#write("PATCH", pathOf("tasks", id), encode(taskFields(changes)));
+  }
+
+  /** Returns false if the state of the task does not allow a write. */
+  async #write(method: Method, path: string, body?: string): Promise<boolean> {
+    try {
+      await this.#ferry.sender.send({ method, path, body });
+      return true;
+    } catch (error) {
+      if (hasCode(error, "wrong_state")) return false;
+      throw error;
+    }
+  }
+}
+
+/** An enqueued group. */
+export class GroupJob<out Results extends unknown[]> {
+  /** The id of its workflow. */
+  readonly id: string;
+  /** A job for each step of the group. */
+  readonly jobs: readonly Job<Results[number]>[];
+  readonly #ferry: Ferry;
+
+  /** @internal */
+  constructor(ferry: Ferry, id: string, tasks: readonly string[]) {
+    this.id = id;
+    this.jobs = tasks.map((task) => new Job(ferry, task));
+    this.#ferry = ferry;
+  }
+
+  /** Waits until no step can run, and returns the results in order. Throws for the first job without a result. */
+  async result(options: WaitOptions = {}): Promise<Results> {
+    await new Wait(this.#ferry.sender, options).forWorkflow(this.id);
+    const wanted = new Set(this.jobs.map((job) => job.id));
+    const found = await resultsOf(
+      this.#ferry.sender,
+      pathOf("workflows", this.id, "results"),
+      wanted,
+      (item) => item.id,
+    );
+    const results: unknown[] = [];
+    for (const job of this.jobs) results.push(found.has(job.id) ? found.get(job.id) : await job.result(options));
+    return results as Results;
+  }
+}

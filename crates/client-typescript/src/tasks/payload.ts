@@ -1,0 +1,59 @@
+/**
+ * Converts between inputs and payloads, in the format that all of Ferry's clients share.
+ *
+ * A payload is the input itself, or a call: `{"args": [...], "kwargs": {...}}`. In a workflow, a call can also have
+ * the position of an earlier step in `input`, or several in `inputs`. Their results become its first argument.
+ */
+
+import { decode, encode } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
+
+export interface Call {
+  args: unknown[];
+  kwargs: Record<string, unknown>;
+  input?: number;
+  inputs?: number[];
+}
+
+const CALL_FIELDS = ["args", "kwargs", "retry", "input", "inputs"];
+const MAY_BE_CALL = /^\{"(args|kwargs|retry|inputs?)":/;
+
+/** Returns the JSON of the payload for an input. With `spread`, its items or fields are separate arguments. */
+export function payloadOf(input: unknown, spread: boolean): string {
+  if (input === undefined) return encode({ args: [], kwargs: {} });
+  if (spread && Array.isArray(input)) return encode({ args: input, kwargs: {} });
+  if (spread && isObject(input)) return encode({ args: [], kwargs: input });
+  const json = encode(input);
+  return MAY_BE_CALL.test(json) && hasCallFields(decode(json)) ? encode({ args: [input], kwargs: {} }) : json;
+}
+
+/** Returns the call in a task. Any other payload is its only argument. */
+export function callOf(task: Pick<Api["TaskDocument"], "payload" | "payload_base64" | "workflow">): Call {
+  const { payload } = task;
+  if (task.payload_base64 != null) return { args: [Buffer.from(task.payload_base64, "base64")], kwargs: {} };
+  if (hasCallFields(payload)) {
+    const { args = [], kwargs = {}, input, inputs } = payload;
+    const hasSource = input !== undefined || inputs !== undefined;
+    const isStep = task.workflow != null && (typeof input === "number" || Array.isArray(inputs));
+    if (Array.isArray(args) && isObject(kwargs) && hasSource === isStep) return { ...payload, args, kwargs };
+  }
+  return { args: [payload], kwargs: {} };
+}
+
+/** Returns the input for a call: its only argument, or else an array. Named arguments count as one object. */
+export function inputOf({ args, kwargs }: Call): unknown {
+  const all = Object.keys(kwargs).length > 0 ? [...args, kwargs] : args;
+  return all.length > 1 ? all : all[0];
+}
+
+function hasCallFields(value: unknown): value is Record<string, unknown> {
+  return (
+    isObject(value) &&
+    ("args" in value || "kwargs" in value) &&
+    Object.keys(value).every((name) => CALL_FIELDS.includes(name))
+  );
+}
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}

@@ -1,0 +1,134 @@
+/** The requests that enqueue steps. */
+
+import { PartlyEnqueued } from "../errors.js";
+import { encode, withField } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
+import { pathOf, type Request } from "../transport/request.js";
+import { taskFields } from "./options.js";
+import type { Step, WorkflowOptions } from "./steps.js";
+import type { AnyTask } from "./task.js";
+import { sending } from "./tracing.js";
+
+type AnyStep = Step<unknown>;
+
+// Limits of a request with many tasks.
+const BATCH_TASKS_MAX = 1_000;
+const BATCH_BYTES_MAX = 2 << 20;
+const WORKFLOW_BYTES_MAX = 4 << 20;
+const NAME_LENGTH_MAX = 80;
+
+/** Enqueues a step that waits for no other. */
+export async function enqueue(step: AnyStep): Promise<Api["EnqueuedTask"]> {
+  await step.check();
+  const { queue, settings } = step.task;
+  return post(step.task, pathOf("queues", queue, "tasks"), step.encode(), settings.idempotencyKey ?? undefined);
+}
+
+/** Enqueues steps that wait for no others, in order. */
+export async function enqueueMany(steps: readonly AnyStep[]): Promise<Api["EnqueuedTask"][]> {
+  for (const step of steps) {
+    if (step.source || step.dependencies.length > 0 || step.task.settings.idempotencyKey) {
+      throw new TypeError(`a step of ${step.task.name} is a workflow or has an idempotencyKey: call its enqueue()`);
+    }
+    await step.check();
+  }
+  const enqueued: Api["EnqueuedTask"][] = [];
+  for (const { task, items } of batchesOf(steps)) {
+    try {
+      const body = `{"tasks":[${items.join(",")}]}`;
+      enqueued.push(...(await post<Api["EnqueuedTasks"]>(task, pathOf("queues", task.queue, "tasks"), body)).tasks);
+    } catch (error) {
+      throw enqueued.length > 0 ? new PartlyEnqueued(enqueued.length, error as Error) : error;
+    }
+  }
+  return enqueued;
+}
+
+/** Submits steps and all that they wait for. Returns the id of the workflow, and those of the tasks of `last`. */
+export async function submit(
+  last: readonly AnyStep[],
+  options: WorkflowOptions,
+): Promise<{ id: string; last: string[] }> {
+  const { task } = last.at(-1) as AnyStep;
+  const { idempotencyKey } =
+    options.idempotencyKey == null ? task.settings : task.options({ idempotencyKey: options.idempotencyKey }).settings;
+  const positions = positionsOf(last);
+  const items: string[] = [];
+  for (const step of positions.keys()) {
+    await step.check();
+    items.push(encodeInWorkflow(step, positions));
+  }
+  const head = encode({ name: options.name ?? task.name, keep_results: true, wait_for_retry: true });
+  const body = withField(head, "tasks", `[${items.join(",")}]`);
+  const bytes = Buffer.byteLength(body);
+  // A node would close the connection, which leaves the outcome unknown.
+  if (bytes > WORKFLOW_BYTES_MAX)
+    throw new RangeError(`the workflow has ${bytes} bytes as JSON, and the limit is ${WORKFLOW_BYTES_MAX}`);
+  const { id, tasks } = await post<Api["SubmittedWorkflow"]>(
+    task,
+    pathOf("workflows"),
+    body,
+    idempotencyKey ?? undefined,
+  );
+  return { id, last: last.map((step) => tasks[positions.get(step) as number]?.id as string) };
+}
+
+/** Returns a name with only the characters that the cluster allows in names. */
+export function safeName(name: string): string {
+  return name.replace(/[^\w.-]/g, "_").slice(0, NAME_LENGTH_MAX);
+}
+
+function post<T>(task: AnyTask, path: string, body: string, key?: string): Promise<T> {
+  return sending(task.name, task.queue, (traceparent) => {
+    const request: Request = { method: "POST", path, body, key, prefer: "return=minimal", traceparent };
+    return task.ferry.sender.send<T>(request);
+  });
+}
+
+/** Yields runs of steps that have the same queue and fit into one request. */
+function* batchesOf(steps: readonly AnyStep[]): Generator<{ task: AnyTask; items: string[] }> {
+  let batch: { task: AnyTask; items: string[]; bytes: number } | undefined;
+  for (const step of steps) {
+    const item = step.encode();
+    const bytes = Buffer.byteLength(item);
+    const isFull = batch && (batch.items.length === BATCH_TASKS_MAX || batch.bytes + bytes > BATCH_BYTES_MAX);
+    if (batch === undefined || isFull || batch.task.queue !== step.task.queue || batch.task.ferry !== step.task.ferry) {
+      if (batch) yield batch;
+      batch = { task: step.task, items: [], bytes: 0 };
+    }
+    batch.items.push(item);
+    batch.bytes += bytes;
+  }
+  if (batch) yield batch;
+}
+
+/** Numbers the steps of a workflow, each after those that it waits for. A chain can be too long for recursion. */
+function positionsOf(last: readonly AnyStep[]): Map<AnyStep, number> {
+  const positions = new Map<AnyStep, number>();
+  const todo = last.toReversed().map((step) => ({ step, isReady: false }));
+  for (let next = todo.pop(); next; next = todo.pop()) {
+    if (positions.has(next.step)) continue;
+    if (next.isReady) {
+      positions.set(next.step, positions.size);
+    } else {
+      todo.push({ step: next.step, isReady: true });
+      for (const step of next.step.dependencies.toReversed()) todo.push({ step, isReady: false });
+    }
+  }
+  return positions;
+}
+
+function encodeInWorkflow(step: AnyStep, positions: ReadonlyMap<AnyStep, number>): string {
+  const { task, source } = step;
+  // Workers read the position of a result from its `ref`.
+  const refOf = (each: AnyStep): string => safeName(`${positions.get(each)}-${each.task.name}`);
+  const own = taskFields(task.settings);
+  const depends_on = [...new Set([...(own.depends_on ?? []), ...step.dependencies.map(refOf)])];
+  const fields: Api["WorkflowTask"] = { type: task.name, ...own, ref: refOf(step), queue: task.queue, depends_on };
+  if (source === undefined) return step.encode(encode(fields));
+  const payload =
+    "steps" in source
+      ? withField(step.payload as string, "inputs", `[${source.steps.map((each) => positions.get(each))}]`)
+      : withField(step.payload as string, "input", `${positions.get(source)}`);
+  return step.encode(encode(fields), payload);
+}

@@ -1,0 +1,34 @@
+/** Checks inputs with any library that implements Standard Schema, such as Zod, Valibot or ArkType. */
+
+import { InvalidInput, type Issue } from "../errors.js";
+
+type Verdict<Output> = { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
+
+/** The part of Standard Schema that Ferry uses. */
+export interface Schema<Input = unknown, Output = Input> {
+  readonly "~standard": {
+    readonly validate: (value: unknown) => Verdict<Output> | Promise<Verdict<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+/** The type of a value after it was stored as JSON. For example, a `Date` becomes a string. */
+export type Stored<T> = T extends { toJSON(): infer Json }
+  ? Json
+  : T extends object
+    ? { [Key in keyof T]: Stored<T[Key]> }
+    : T;
+
+const ISSUES_SHOWN = 5;
+
+/** @internal Returns the output of a schema, or throws InvalidInput. */
+export async function validate(task: string, schema: Schema, input: unknown): Promise<unknown> {
+  const verdict = await schema["~standard"].validate(input);
+  if (!verdict.issues) return verdict.value;
+  throw new InvalidInput(task, verdict.issues.slice(0, ISSUES_SHOWN).map(describe).join("; "), verdict.issues);
+}
+
+function describe({ message, path = [] }: Issue): string {
+  const keys = Array.from(path, (part) => String(typeof part === "object" ? part.key : part));
+  return keys.length > 0 ? `${keys.join(".")}: ${message}` : message;
+}

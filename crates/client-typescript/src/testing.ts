@@ -1,0 +1,141 @@
+/** Tests of an application without a server. */
+
+import { RequestRejected } from "./errors.js";
+import type { Ferry } from "./ferry.js";
+import { callOf, inputOf } from "./tasks/payload.js";
+import { decode } from "./transport/json.js";
+import type { Api } from "./transport/openapi.js";
+import type { Request } from "./transport/request.js";
+import { Attempt, type LeasedTask } from "./worker/attempt.js";
+import { ofResult } from "./worker/outcome.js";
+
+/** A job that was enqueued during a capture. */
+export interface CapturedJob {
+  id: string;
+  /** The name of its task. */
+  name: string;
+  queue: string;
+  /** The input after its conversion to JSON, without the results of earlier steps. */
+  input: unknown;
+  /** The options as fields of the HTTP API, such as `delay_ms`. */
+  fields: Api["NewTask"];
+}
+
+/** Makes an application record its jobs and send nothing, until `close` is called. */
+export function capture(ferry: Ferry): Capture {
+  return new Capture(ferry);
+}
+
+/** The jobs of a test. It knows no delays, retries, priorities, unique keys or limits. */
+export class Capture {
+  /** All jobs, in the order of their enqueue. */
+  readonly jobs: CapturedJob[] = [];
+  readonly #ferry: Ferry;
+  readonly #tasks = new Map<string, LeasedTask>();
+
+  /** @internal */
+  constructor(ferry: Ferry) {
+    this.#ferry = ferry;
+    ferry.replacement = { send: async <T>(request: Request): Promise<T> => this.#answer(request) as T };
+  }
+
+  /**
+   * Runs the jobs that have not run, one at a time and in order, including those that they enqueue.
+   *
+   * If a function throws, its job is dead, and the error is thrown at once.
+   */
+  async run(): Promise<void> {
+    for (const task of this.#tasks.values()) {
+      if (task.state !== "ready") continue;
+      const earlier = task.depends_on?.map((id) => this.#tasks.get(id)?.state ?? "succeeded") ?? [];
+      if (task.on_dependency_failure === "run" || earlier.every((state) => state === "succeeded"))
+        await this.#runOne(task);
+      else task.state = "cancelled";
+    }
+  }
+
+  /** Connects the application to its cluster again. */
+  close(): void {
+    this.#ferry.replacement = undefined;
+  }
+
+  async #runOne(task: LeasedTask): Promise<void> {
+    Object.assign(task, { state: "leased", attempt: 1, started_at: new Date().toISOString() });
+    const attempt = new Attempt(task);
+    try {
+      const outcome = ofResult(await attempt.run(this.#ferry, this.#ferry.tasks));
+      if (outcome.action === "nack") throw new TypeError(outcome.error);
+      if (outcome.action === "ack" && outcome.result) task.result = decode(outcome.result);
+      task.state = "succeeded";
+    } catch (error) {
+      Object.assign(task, { state: "dead", last_error: String(error) });
+      throw error;
+    } finally {
+      Object.assign(task, decode(attempt.withReport("{}")), { finished_at: new Date().toISOString() });
+    }
+  }
+
+  #answer({ method, path, body = "{}", waitMs }: Request): unknown {
+    const [kind, id = "", part] = path.replace(/^\/v1\/|\?.*/g, "").split("/");
+    const task = this.#tasks.get(id);
+    switch ([method, kind, part].join(" ").trim()) {
+      case "POST queues tasks": {
+        const sent = decode(body) as Api["NewTask"] | { tasks: Api["NewTask"][] };
+        const queue = decodeURIComponent(id);
+        return "tasks" in sent ? { tasks: sent.tasks.map((each) => this.#add(queue, each)) } : this.#add(queue, sent);
+      }
+      case "POST workflows":
+        return this.#addWorkflow((decode(body) as { tasks: Api["WorkflowTask"][] }).tasks);
+      case "GET tasks result":
+        if (task === undefined) throw new RequestRejected({ status: 404, code: "task_not_found" });
+        if (waitMs && task.state === "ready") throw new Error(`job ${id} has not run: call run() of the capture first`);
+        return task;
+      case "GET workflows":
+        return { state: "succeeded", graph: { tasks: [] } };
+      case "GET workflows results":
+      case "GET leases results":
+        return { results: this.#stepsOf(task?.workflow ?? id) };
+      case "DELETE tasks":
+      case "DELETE workflows":
+        for (const each of task ? [task] : this.#stepsOf(id)) if (each.state === "ready") each.state = "cancelled";
+        return {};
+      default:
+        throw new Error(`a capture cannot answer ${method} ${path}; use a real node for this test`);
+    }
+  }
+
+  #add(queue: string, sent: Api["NewTask"], inWorkflow: Partial<LeasedTask> = {}): Api["EnqueuedTask"] {
+    const token = this.jobs.length + 1;
+    const id = `t${token}`;
+    const now = new Date().toISOString();
+    const lease = { id, token, attempt: 1, expires_at: now };
+    const task = {
+      ...sent,
+      id,
+      queue,
+      state: "ready",
+      attempt: 0,
+      enqueued_at: now,
+      lease,
+      ...inWorkflow,
+    } as LeasedTask;
+    const { type, payload: _payload, payload_base64: _bytes, ...fields } = sent;
+    this.#tasks.set(id, task);
+    this.jobs.push({ id, name: type ?? "", queue, input: structuredClone(inputOf(callOf(task))), fields });
+    return { id };
+  }
+
+  #addWorkflow(steps: Api["WorkflowTask"][]): Api["SubmittedWorkflow"] {
+    const workflow = `w${this.jobs.length + 1}`;
+    const ids = new Map<string, string>();
+    for (const { queue, ref, ...sent } of steps) {
+      const depends_on = sent.depends_on?.map((each) => ids.get(each) ?? each);
+      ids.set(ref, this.#add(queue, { ...sent, depends_on }, { workflow, ref }).id);
+    }
+    return { id: workflow, tasks: Array.from(ids, ([ref, id]) => ({ ref, id })) };
+  }
+
+  #stepsOf(workflow: string): LeasedTask[] {
+    return [...this.#tasks.values()].filter((task) => task.workflow === workflow);
+  }
+}

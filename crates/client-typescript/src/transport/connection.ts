@@ -1,0 +1,131 @@
+/** The HTTP connections to one node. Idle ones do not keep the process alive. */
+
+import http from "node:http";
+import https from "node:https";
+import type { Duplex } from "node:stream";
+import { urlToHttpOptions } from "node:url";
+import type { Authority } from "./credentials.js";
+import { AttemptFailed } from "./request.js";
+
+export interface Message {
+  method: string;
+  path: string;
+  headers: Record<string, string>;
+  body?: string;
+  /** Time without progress after which the exchange fails. */
+  silenceMs: number;
+  /** More time for the response, once the node is connected. */
+  waitMs?: number;
+  signal?: AbortSignal;
+  /** Receives each line of a successful response, which then has no text. */
+  onLine?: (line: string) => void;
+  /** Lets the process exit during the exchange. */
+  isInBackground?: boolean;
+}
+
+export interface Response {
+  status: number;
+  node: string | undefined;
+  text: string;
+}
+
+// Shorter than the time after which nodes and common proxies close an idle connection.
+const IDLE_MS = 4_000;
+
+export class Connection {
+  readonly url: string;
+  readonly #options: http.RequestOptions;
+  readonly #prefix: string;
+  readonly #isSecure: boolean;
+
+  constructor(url: string, authority: Authority) {
+    const parsed = URL.canParse(url) ? new URL(url) : undefined;
+    if (parsed?.username || parsed?.password) {
+      throw new TypeError("the URL of a node cannot contain a password; use FERRY_API_KEY or the option apiKey");
+    }
+    if (parsed?.protocol !== "http:" && parsed?.protocol !== "https:") {
+      throw new TypeError(`the URL of a node must be like http://127.0.0.1:7101, not ${JSON.stringify(url)}`);
+    }
+    this.url = url;
+    this.#prefix = parsed.pathname.replace(/\/+$/, "");
+    this.#isSecure = parsed.protocol === "https:";
+    // Unlike the global agent, these ignore variables such as HTTP_PROXY.
+    const settings = { keepAlive: true, timeout: IDLE_MS };
+    const agent = this.#isSecure ? new TlsAgent(settings, authority) : new http.Agent(settings);
+    const { hostname, port } = urlToHttpOptions(parsed);
+    this.#options = { hostname, port, agent };
+  }
+
+  /** Sends a message once. Throws AttemptFailed if no complete response arrives. */
+  exchange(message: Message): Promise<Response> {
+    return new Promise((resolve, reject) => {
+      const { method, headers, signal } = message;
+      const options = { ...this.#options, method, headers, signal, path: this.#prefix + message.path };
+      const request = (this.#isSecure ? https : http).request(options);
+      let isConnected = false;
+      let waitMs = message.waitMs;
+      const fail = (error: NodeJS.ErrnoException): void => {
+        clearTimeout(timer);
+        request.destroy();
+        reject(new AttemptFailed(describe(error), isConnected));
+      };
+      const onSilence = (): void => {
+        if (isConnected && waitMs) timer = setTimeout(onSilence, waitMs);
+        // The response may have arrived while the application blocked the event loop.
+        else setImmediate(() => request.destroyed || fail(new Error("timed out")));
+        waitMs = 0;
+      };
+      let timer = setTimeout(onSilence, message.silenceMs);
+      if (message.isInBackground) timer.unref();
+      request.on("socket", (socket) => {
+        if (message.isInBackground) socket.unref();
+        if (request.reusedSocket) isConnected = true;
+        else socket.once(this.#isSecure ? "secureConnect" : "connect", () => (isConnected = true));
+      });
+      request.on("error", fail);
+      request.on("response", (response) => {
+        const status = response.statusCode ?? 0;
+        const onLine = status === 200 ? message.onLine : undefined;
+        let text = "";
+        response.setEncoding("utf8");
+        response.on("data", (chunk: string) => {
+          timer.refresh();
+          text += chunk;
+          if (!onLine || !chunk.includes("\n")) return;
+          const lines = text.split("\n");
+          text = lines.pop() ?? "";
+          for (const line of lines) onLine(line);
+        });
+        response.on("error", fail);
+        response.on("end", () => {
+          clearTimeout(timer);
+          resolve({ status, node: response.headers["ferry-node"]?.toString(), text });
+        });
+      });
+      request.end(message.body);
+    });
+  }
+}
+
+/** Reads the authorities for each new connection. */
+class TlsAgent extends https.Agent {
+  readonly #authority: Authority;
+
+  constructor(settings: https.AgentOptions, authority: Authority) {
+    super(settings);
+    this.#authority = authority;
+  }
+
+  override createConnection(
+    options: https.RequestOptions,
+    done?: (error: Error | null, stream: Duplex) => void,
+  ): Duplex | null | undefined {
+    return super.createConnection({ ...options, ca: this.#authority.certificates() }, done);
+  }
+}
+
+function describe(error: NodeJS.ErrnoException): string {
+  // The error for a name with several addresses has no message.
+  const reason = error.message.trim() || error.code || error.name;
+  return /CERT|VERIFY/.test(error.code ?? "") ? `${reason}; check FERRY_AUTHORITY or the option authority` : reason;
+}

@@ -1,0 +1,100 @@
+/** A request, and the possible results of sending it to one node. */
+
+import { randomBytes } from "node:crypto";
+import { RequestRejected } from "../errors.js";
+import type { Api } from "./openapi.js";
+
+export type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
+
+/** A request that can be sent several times. */
+export interface Request {
+  method: Method;
+  path: string;
+  body?: string;
+  /** The idempotency key. A write without one gets it when it is first sent, and keeps it. */
+  key?: string;
+  /** True for a request that needs no key, because a repetition changes nothing. */
+  isIdempotent?: boolean;
+  /** Time by which the node may delay its answer. */
+  waitMs?: number;
+  /** Replaces the timeout of the client, if it is shorter. */
+  timeoutMs?: number;
+  prefer?: string;
+  traceparent?: string;
+  /** Ends the wait for the response. The request may still take effect. */
+  signal?: AbortSignal;
+}
+
+export interface Answer {
+  document: unknown;
+  /** The id of the node that has processed the request. */
+  node?: string;
+}
+
+/** Sends requests, and returns the documents of their responses. Tests replace the cluster with another one. */
+export interface Sender {
+  send<T>(request: Request): Promise<T>;
+}
+
+/** An attempt has failed, but a retry may succeed. */
+export class AttemptFailed extends Error {
+  readonly isMaybeWritten: boolean;
+  readonly retryAfterMs: number;
+
+  constructor(reason: string, isMaybeWritten: boolean, retryAfterMs = 0) {
+    super(reason);
+    this.isMaybeWritten = isMaybeWritten;
+    this.retryAfterMs = retryAfterMs;
+  }
+}
+
+const NOT_WRITTEN = ["no_leader", "shutting_down", "too_many_connections"];
+const TEMPORARY_STATUSES = [408, 429, 500, 502, 503, 504];
+// Codes that come with such a status, but that the caller has to handle.
+const LIMIT_REACHED = ["queue_full", "quota_exceeded", "too_many_waiters"];
+
+/** Returns the error for an unsuccessful response. */
+export function errorFrom(status: number, document: unknown): AttemptFailed | RequestRejected {
+  const problem: Partial<Api["Problem"]> = typeof document === "object" && document !== null ? document : {};
+  if (typeof problem.code !== "string") {
+    if (status === 413)
+      return new RequestRejected({ status, code: "body_too_large", detail: "a proxy refuses the request" });
+    return new AttemptFailed(`status ${status} without a problem document`, status >= 500 || status < 300);
+  }
+
+  if (TEMPORARY_STATUSES.includes(status) && !LIMIT_REACHED.includes(problem.code)) {
+    const isMaybeWritten = status !== 408 && status !== 429 && !NOT_WRITTEN.includes(problem.code);
+    const retryAfterMs = status === 429 ? problem.retry_after_ms : 0;
+    return new AttemptFailed(`${problem.code}: ${problem.detail}`, isMaybeWritten, retryAfterMs);
+  }
+  if (problem.code === "unauthorized") {
+    problem.detail =
+      "the cluster needs a valid API key; set FERRY_API_KEY_FILE or the option apiKey, " +
+      "and check that the key was not deleted and has not expired";
+  }
+  return new RequestRejected({ ...problem, status });
+}
+
+/** Returns the path of a request, with its segments escaped. */
+export function pathOf(...segments: string[]): string {
+  return `/v1/${segments.map((segment) => encodeURIComponent(segment.toWellFormed())).join("/")}`;
+}
+
+/** Yields the pages of a list. */
+export async function* pagesOf<T extends { next_page_token?: string | null }>(
+  sender: Sender,
+  path: string,
+): AsyncGenerator<T> {
+  let next = "";
+  for (;;) {
+    const page = await sender.send<T>({ method: "GET", path: `${path}?limit=1000${next}` });
+    yield page;
+    if (!page.next_page_token) return;
+    next = `&page_token=${encodeURIComponent(page.next_page_token)}`;
+  }
+}
+
+/** Returns an idempotency key that no other process uses, even one that was started from the same snapshot. */
+export function newKey(): string {
+  return `n${randomBytes(12).toString("base64url")}`;
+}

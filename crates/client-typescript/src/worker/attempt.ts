@@ -1,0 +1,144 @@
+/** An attempt at a task, and the call of its function. */
+
+import { type Interrupted, NonRetryableError } from "../errors.js";
+import type { Ferry } from "../ferry.js";
+import { type Call, callOf, inputOf } from "../tasks/payload.js";
+import { resultsOf } from "../tasks/results.js";
+import { validate } from "../tasks/schema.js";
+import type { AnyTask, Context } from "../tasks/task.js";
+import { processing } from "../tasks/tracing.js";
+import { encode, withField } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
+import { pathOf } from "../transport/request.js";
+
+export type LeasedTask = Api["TaskDocument"] & { lease: Api["LeaseDocument"] };
+
+const PROGRESS_BYTES_MAX = 1024;
+const LOG_LINES_MAX = 100;
+const LOG_LENGTH_MAX = 8192;
+
+/** A leased task, as its function and its worker share it. */
+export class Attempt {
+  readonly task: LeasedTask;
+  readonly context: Context;
+  /** Set once the outcome is no longer wanted. */
+  interruption: Interrupted | undefined;
+  /** True if something was reported since the last extension. */
+  hasNews: boolean = false;
+  #controller: AbortController | undefined;
+  #progress: string | undefined;
+  #log: string[] = [];
+
+  constructor(task: LeasedTask) {
+    this.task = task;
+    this.context = new AttemptContext(this);
+  }
+
+  /** Created at first use, because it costs as much as the rest of an empty job. */
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.interruption) this.#controller.abort(this.interruption);
+    return this.#controller.signal;
+  }
+
+  /** Asks the function to stop. */
+  interrupt(reason: Interrupted): void {
+    this.interruption ??= reason;
+    this.#controller?.abort(this.interruption);
+  }
+
+  setProgress(progress: unknown): void {
+    try {
+      this.#progress = encode(progress ?? null, PROGRESS_BYTES_MAX);
+    } catch (cause) {
+      throw new TypeError(`the progress cannot be stored: ${(cause as Error).message}`, { cause });
+    }
+    this.hasNews = true;
+  }
+
+  addLine(line: string): void {
+    this.#log.push(String(line).slice(0, LOG_LENGTH_MAX).toWellFormed());
+    while (this.#log.length > LOG_LINES_MAX || this.#log.join("").length > LOG_LENGTH_MAX) this.#log.shift();
+    this.hasNews = true;
+  }
+
+  /** Returns the JSON of a request with the report, if there is one. */
+  withReport(body: string): string {
+    if (this.#progress === undefined && this.#log.length === 0) return body;
+    const log = JSON.stringify({ log: this.#log });
+    return withField(body, "report", this.#progress === undefined ? log : withField(log, "progress", this.#progress));
+  }
+
+  /** Removes a progress that the cluster may have rejected. Returns false if there is none. */
+  dropProgress(): boolean {
+    const hadProgress = this.#progress !== undefined;
+    this.#progress = undefined;
+    return hadProgress;
+  }
+
+  /** Calls the function of the task within the hooks of the application, and returns its result. */
+  run(ferry: Ferry, tasks: ReadonlyMap<string, AnyTask>): Promise<unknown> {
+    const enter = async (depth: number): Promise<unknown> => {
+      const hook = ferry.hooks[depth];
+      return hook ? await hook(this.context, () => enter(depth + 1)) : await this.#call(ferry, tasks);
+    };
+    return processing(this.task, () => enter(0));
+  }
+
+  async #call(ferry: Ferry, tasks: ReadonlyMap<string, AnyTask>): Promise<unknown> {
+    const { name } = this.context;
+    const { input: schema, run } = tasks.get(name)?.declaration ?? {};
+    // It is retried, because a worker with newer code may know it.
+    if (run === undefined) {
+      throw new Error(
+        `this worker has no task named ${JSON.stringify(name)}: check the type of the job, and the tasks of the worker`,
+      );
+    }
+    const call = callOf(this.task);
+    if (call.input !== undefined || call.inputs) call.args = [await this.#earlierResults(ferry, call), ...call.args];
+    const input = schema ? await validate(name, schema, inputOf(call)) : inputOf(call);
+    return await run(input, this.context);
+  }
+
+  /** Returns the result of an earlier step, or those of a group. One that has failed is left undefined. */
+  async #earlierResults(ferry: Ferry, { input, inputs }: Call): Promise<unknown> {
+    const positions = inputs ?? [input];
+    const path = pathOf("leases", this.task.lease.id, "results");
+    const found = await resultsOf(ferry.sender, path, new Set(positions), (item) => Number.parseInt(item.ref, 10));
+    const results = positions.map((position) => {
+      if (found.has(position) || this.task.on_dependency_failure === "run") return found.get(position);
+      throw new NonRetryableError(`the result of step ${position} has been deleted`);
+    });
+    return inputs ? results : results[0];
+  }
+}
+
+/** The part of an attempt that its function sees. Its functions can be destructured. */
+class AttemptContext implements Context {
+  readonly id: string;
+  readonly name: string;
+  readonly queue: string;
+  readonly attempt: number;
+  readonly token: number;
+  readonly labels: Api["Labels"];
+  readonly scheduledFor: Date | undefined;
+  readonly progress = (progress: unknown): void => this.#attempt.setProgress(progress);
+  readonly log = (line: string): void => this.#attempt.addLine(line);
+  readonly #attempt: Attempt;
+
+  constructor(attempt: Attempt) {
+    const { task } = attempt;
+    this.id = task.id;
+    this.name = task.type ?? "";
+    this.queue = task.queue;
+    this.attempt = task.attempt;
+    this.token = task.lease.token;
+    this.labels = task.labels ?? {};
+    this.scheduledFor = task.firing ? new Date(task.firing.at) : undefined;
+    this.#attempt = attempt;
+  }
+
+  get signal(): AbortSignal {
+    return this.#attempt.signal;
+  }
+}

@@ -1,0 +1,119 @@
+/** The lease on a task. If a process dies, its leases are no longer extended, and other workers get the tasks. */
+
+import { FerryError, hasCode, Interrupted, RequestRejected } from "../errors.js";
+import { TIMER_MAX_MS } from "../time.js";
+import type { Api } from "../transport/openapi.js";
+import { pathOf, type Sender } from "../transport/request.js";
+import { Attempt, type LeasedTask } from "./attempt.js";
+
+// Fraction of its duration after which a lease is extended.
+const EXTEND_AFTER = 1 / 3;
+// Bounds of the time between the extensions that send reports and notice a cancellation.
+const WATCH_MIN_MS = 1_000;
+const WATCH_MAX_MS = 10_000;
+// Time after the expected end of a lease at which the cluster is asked about it.
+const EXPIRY_MARGIN_MS = 50;
+const DURATION_DEFAULT_MS = 30_000;
+
+/** A lease that is extended in the background until `end` is called or it is lost. */
+export class Lease {
+  readonly id: string;
+  readonly attempt: Attempt;
+  readonly receivedAt: number = performance.now();
+  /** The duration of the first lease, which a time limit can shorten. */
+  readonly durationMs: number;
+  /** False once the lease is being settled or is lost. */
+  isHeld: boolean = true;
+  readonly #sender: Sender;
+  readonly #onLost: (lease: Lease) => void;
+  #extendedAt = this.receivedAt;
+  #expiresAt = Infinity;
+  /** Undefined after the end. */
+  #timer: NodeJS.Timeout | undefined;
+  #limitTimer: NodeJS.Timeout | undefined;
+
+  constructor(sender: Sender, task: LeasedTask, onLost: (lease: Lease) => void) {
+    this.id = task.lease.id;
+    this.attempt = new Attempt(task);
+    this.#sender = sender;
+    this.#onLost = onLost;
+    this.durationMs = this.#sinceStart(task.lease.expires_at) || DURATION_DEFAULT_MS;
+    this.#schedule();
+    // The cluster enforces the limit too, but it may be unreachable.
+    const limitMs = task.time_limit_ms;
+    if (limitMs && limitMs <= TIMER_MAX_MS) this.#limitTimer = setTimeout(() => this.#exceed(limitMs), limitMs);
+  }
+
+  /** Stops the extensions. */
+  end(): void {
+    this.isHeld = false;
+    clearTimeout(this.#timer);
+    clearTimeout(this.#limitTimer);
+    this.#timer = undefined;
+  }
+
+  #lose(code: Interrupted["code"], reason: string): void {
+    const wasHeld = this.isHeld;
+    this.end();
+    if (!wasHeld) return;
+    this.attempt.interrupt(new Interrupted(code, `job ${this.attempt.task.id} ${reason}`));
+    this.#onLost(this);
+  }
+
+  #exceed(limitMs: number): void {
+    this.#lose("time_limit", `has exceeded its time limit of ${limitMs / 1000} s`);
+  }
+
+  /** Returns the time of the next extension. Those that only watch for a cancellation become rarer. */
+  #dueAt(): number {
+    const watchMs = Math.min(Math.max((this.#extendedAt - this.receivedAt) / 4, WATCH_MIN_MS), WATCH_MAX_MS);
+    return Math.min(this.#extendedAt + Math.min(this.durationMs * EXTEND_AFTER, watchMs), this.#expiresAt);
+  }
+
+  #schedule(): void {
+    const delayMs = Math.min(Math.ceil(this.#dueAt() - performance.now()), WATCH_MIN_MS);
+    this.#timer = setTimeout(() => this.#tick(), Math.max(delayMs, 1));
+  }
+
+  async #tick(): Promise<void> {
+    if (this.attempt.hasNews || performance.now() + 2 >= this.#dueAt()) await this.#extend();
+    if (this.#timer !== undefined) this.#schedule();
+  }
+
+  async #extend(): Promise<void> {
+    const { attempt } = this;
+    const { hasNews } = attempt;
+    const lateMs = performance.now() - this.#dueAt();
+    attempt.hasNews = false;
+    this.#extendedAt = performance.now();
+    this.#expiresAt = Infinity;
+    try {
+      const body = hasNews ? attempt.withReport("{}") : "{}";
+      const extended = await this.#sender.send<Api["Extended"]>({
+        method: "POST",
+        path: pathOf("leases", this.id, "extend"),
+        body,
+      });
+      if (extended.cancelled) return this.#lose("cancelled", "was cancelled");
+      // The clock of the cluster stands still while it has no leader.
+      const end = this.receivedAt + this.#sinceStart(extended.expires_at);
+      if (end > performance.now()) this.#expiresAt = end + EXPIRY_MARGIN_MS;
+    } catch (error) {
+      if (hasCode(error, "lease_lost", "lease_not_found", "wrong_state")) {
+        const cause =
+          lateMs > this.durationMs / 2
+            ? `the event loop was blocked for ${(lateMs / 1000).toFixed(1)} s`
+            : "it has expired, or reached a time limit";
+        return this.#lose("lease_lost", `has lost its lease: ${cause}`);
+      }
+      // The lease may still be valid.
+      if (error instanceof RequestRejected && error.status === 400) attempt.dropProgress();
+      if (error instanceof FerryError) attempt.hasNews ||= hasNews;
+    }
+  }
+
+  /** Returns the milliseconds from the start of the attempt until a time. Both come from the cluster's clock. */
+  #sinceStart(time: string): number {
+    return Math.max(Date.parse(time) - Date.parse(this.attempt.task.started_at ?? time), 0);
+  }
+}

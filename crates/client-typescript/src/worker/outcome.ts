@@ -1,0 +1,114 @@
+/** Decides how a lease is settled, whatever its function has returned or thrown. Nothing here throws. */
+
+import { inspect, types } from "node:util";
+import { NonRetryableError, Snooze } from "../errors.js";
+import { encode, withField } from "../transport/json.js";
+
+/** The end of an attempt. An ack has the JSON of the result, if there is one. */
+export type Outcome =
+  | { action: "ack"; result: string | undefined }
+  | { action: "nack"; error: string; dead: boolean }
+  | { action: "release"; delayMs: number };
+
+export const RELEASED: Outcome = { action: "release", delayMs: 0 };
+
+// The cluster keeps 4,096 bytes. These limits leave room for the frames and for some causes.
+const MESSAGE_LENGTH_MAX = 600;
+const FRAMES_MAX = 10;
+const CAUSES_MAX = 5;
+const ERROR_LENGTH_MAX = 4_096;
+// Frames of this package and of the event loop, below those of the function.
+const OWN_FRAME =
+  /\b(Attempt\.#?\w+|enter|processing) \(.*(attempt|tracing)\.js:|worker[/\\]attempt\.js:|node:internal\/process\/task_queues/;
+
+/** Returns an ack. If the result cannot be stored, the task is dead, because a retry would end the same way. */
+export function ofResult(result: unknown): Outcome {
+  try {
+    return { action: "ack", result: result === undefined ? undefined : encode(result) };
+  } catch (error) {
+    return unstorable(
+      "result",
+      describe(error)
+        .split("\n", 1)[0]
+        ?.replace(/^(Type|Range)Error: /, ""),
+    );
+  }
+}
+
+export function ofError(error: unknown): Outcome {
+  try {
+    if (error instanceof Snooze) return { action: "release", delayMs: Number(error.delayMs) };
+    return { action: "nack", error: describe(error), dead: error instanceof NonRetryableError };
+  } catch {
+    return { action: "nack", error: describe(error), dead: false };
+  }
+}
+
+export function unstorable(subject: string, reason: string | undefined): Outcome {
+  return { action: "nack", error: `the ${subject} cannot be stored: ${reason}`, dead: true };
+}
+
+/** Returns the JSON that settles a lease, without the report. */
+export function bodyOf(outcome: Outcome): string {
+  switch (outcome.action) {
+    case "ack":
+      return outcome.result === undefined ? "{}" : withField("{}", "result", outcome.result);
+    case "nack":
+      return JSON.stringify({ error: outcome.error, dead: outcome.dead });
+    case "release":
+      return JSON.stringify({ delay_ms: outcome.delayMs });
+  }
+}
+
+/** Returns the message, the stack and the causes of an error. Other properties can hold secrets, such as headers. */
+function describe(thrown: unknown): string {
+  const parts: string[] = [];
+  try {
+    for (const error of new Set(withCauses(thrown)))
+      parts.push(isError(error) ? describeOne(error) : describeValue(error));
+  } catch {
+    parts.push("the thrown value cannot be described");
+  }
+  return parts.join("\nCaused by: ").slice(0, ERROR_LENGTH_MAX).toWellFormed();
+}
+
+function withCauses(thrown: unknown): unknown[] {
+  const all = [thrown];
+  try {
+    for (const error of all) {
+      if (all.length > CAUSES_MAX || !isError(error)) break;
+      if (error.cause !== undefined) all.push(error.cause);
+      if (error instanceof AggregateError) all.push(...error.errors.slice(0, CAUSES_MAX));
+    }
+  } catch {
+    // The error is still worth reporting without its cause.
+  }
+  return all;
+}
+
+function describeOne(error: Error & { code?: unknown }): string {
+  // A subclass inherits these names unless it sets its own.
+  const isInherited = error.name === "Error" || error.name === "NonRetryableError";
+  const name = (isInherited && error.constructor?.name) || String(error.name);
+  const message = String(error.message).trim().slice(0, MESSAGE_LENGTH_MAX);
+  const code = typeof error.code === "string" && !message.includes(error.code) ? ` [${error.code.slice(0, 50)}]` : "";
+  const frames = String(error.stack)
+    .split("\n")
+    .filter((line) => /^\s+at /.test(line) && !OWN_FRAME.test(line));
+  // The first line names the group of the failure, so it must say something.
+  const [first = "", ...rest] = message.split("\n");
+  const summary = first.length < 3 ? message.replace(/\s+/g, " ") : [first, ...rest].join("\n");
+  return [`${name}${code}${summary && `: ${summary}`}`, ...frames.slice(0, FRAMES_MAX)].join("\n");
+}
+
+function describeValue(value: unknown): string {
+  const text =
+    typeof value === "string" && value.trim()
+      ? value.trim()
+      : inspect(value, { depth: 1, breakLength: Infinity, compact: true });
+  return text.slice(0, MESSAGE_LENGTH_MAX);
+}
+
+function isError(value: unknown): value is Error {
+  return types.isNativeError(value) || value instanceof Error;
+}

@@ -1,0 +1,148 @@
+/** Registers a worker with the cluster, keeps its session alive, and receives its assignments. */
+
+import { hasCode, RequestRejected } from "../errors.js";
+import { sleep } from "../time.js";
+import type { Cluster } from "../transport/cluster.js";
+import { decode, encode } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
+import { type Method, pathOf } from "../transport/request.js";
+import type { LeasedTask } from "./attempt.js";
+import type { Journal } from "./journal.js";
+
+export type Settings = Api["WorkerSettings"] & { queues: string[]; session_ms: number };
+
+// Fraction of the session after which a heartbeat is sent.
+const HEARTBEAT_AFTER = 1 / 3;
+// Interval for reading the setting `assign` of the queues.
+const SETTINGS_INTERVAL_MS = 30_000;
+// Time for each request of a worker that leaves. Without them, its session ends by itself.
+const LEAVE_TIMEOUT_MS = 3_000;
+const RETRY_DELAY_MS = 500;
+
+export class Registration {
+  readonly name: string;
+  /** The queues whose tasks are not assigned, but must be dequeued. */
+  pullQueues: string[] = [];
+  readonly #cluster: Cluster;
+  readonly #settings: Settings;
+  readonly #journal: Journal;
+  #settingsReadAt = 0;
+  #isLeaving = false;
+
+  constructor(cluster: Cluster, name: string, settings: Settings, journal: Journal) {
+    this.name = name;
+    this.#cluster = cluster;
+    this.#settings = settings;
+    this.#journal = journal;
+  }
+
+  async register(signal: AbortSignal): Promise<void> {
+    await this.#readPolicies(signal);
+    await this.#cluster.send({
+      method: "PUT",
+      path: pathOf("workers", this.name),
+      body: encode(this.#settings),
+      signal,
+    });
+  }
+
+  /** Sends heartbeats until the signal is aborted. Throws if the cluster refuses the worker. */
+  async keepAlive(signal: AbortSignal): Promise<void> {
+    const path = pathOf("workers", this.name, "heartbeat");
+    let wasDrained = false;
+    while (!signal.aborted) {
+      await sleep(this.#settings.session_ms * HEARTBEAT_AFTER, signal);
+      try {
+        const { draining } = await this.#cluster.send<Api["Heartbeat"]>({
+          method: "POST",
+          path,
+          isIdempotent: true,
+          signal,
+        });
+        if (draining !== wasDrained && !this.#isLeaving) {
+          this.#journal.write(
+            "info",
+            `worker ${this.name} ${draining ? "is drained, and gets no new jobs" : "was resumed"}`,
+          );
+        }
+        wasDrained = draining;
+        if (performance.now() - this.#settingsReadAt > SETTINGS_INTERVAL_MS) await this.#readPolicies(signal);
+      } catch (error) {
+        if (hasCode(error, "worker_not_found") && !this.#isLeaving) {
+          this.#journal.write("warn", `the session of worker ${this.name} has ended: registering again`);
+          await this.register(signal).catch(throwRefusal);
+        } else {
+          throwRefusal(error);
+        }
+      }
+    }
+  }
+
+  /** Passes on each task that is assigned to this worker, until the signal is aborted. */
+  async receiveAssignments(signal: AbortSignal, onAssigned: (task: LeasedTask) => void): Promise<void> {
+    const onLine = (line: string): void => {
+      const task = assignmentIn(line);
+      if (task) onAssigned(task);
+    };
+    while (!signal.aborted) {
+      // If the session has ended, the next heartbeat registers the worker again.
+      await this.#cluster.stream(pathOf("workers", this.name, "assignments"), signal, onLine).catch(throwRefusal);
+      await sleep(RETRY_DELAY_MS, signal);
+    }
+  }
+
+  /** Stops new leases, and releases those that the worker has not received. */
+  async drain(knows: (lease: string) => boolean): Promise<void> {
+    this.#isLeaving = true;
+    try {
+      await this.#sendOnce("POST", pathOf("workers", this.name, "drain"));
+      const { leases } = await this.#sendOnce<Api["WorkerDocument"]>("GET", pathOf("workers", this.name));
+      const settle = (leases ?? [])
+        .filter(({ lease }) => !knows(lease))
+        .map(({ lease }) => ({ action: "release", lease }));
+      if (settle.length > 0) await this.#sendOnce("POST", pathOf("leases", "settle"), JSON.stringify({ settle }));
+    } catch (error) {
+      if (!hasCode(error, "worker_not_found"))
+        this.#journal.write("warn", `cannot drain worker ${this.name}: ${(error as Error).message}`);
+    }
+  }
+
+  /** Ends the session. Tasks that the worker still holds return to their queues. */
+  async deregister(): Promise<void> {
+    await this.#sendOnce("DELETE", pathOf("workers", this.name)).catch(() => {});
+  }
+
+  #sendOnce<T>(method: Method, path: string, body?: string): Promise<T> {
+    return this.#cluster.send({ method, path, body, timeoutMs: LEAVE_TIMEOUT_MS });
+  }
+
+  async #readPolicies(signal: AbortSignal): Promise<void> {
+    const pullQueues: string[] = [];
+    for (const name of this.#settings.queues) {
+      const queue = await this.#cluster
+        .send<Api["QueueDocument"]>({ method: "GET", path: pathOf("queues", name), signal })
+        .catch((error) => {
+          // The first task creates the queue with the default settings.
+          if (!hasCode(error, "queue_not_found")) throw error;
+        });
+      if ((queue?.settings.assign ?? "pull") === "pull") pullQueues.push(name);
+    }
+    this.pullQueues = pullQueues;
+    this.#settingsReadAt = performance.now();
+  }
+}
+
+/** Throws an error that does not pass with time. */
+function throwRefusal(error: unknown): void {
+  if (error instanceof RequestRejected && (error.status === 401 || error.status === 403)) throw error;
+}
+
+/** Returns the task in a line, unless it is empty or has an item of another kind. */
+function assignmentIn(line: string): LeasedTask | undefined {
+  try {
+    const task = decode(line) as LeasedTask;
+    return typeof task.id === "string" && typeof task.lease.id === "string" ? task : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,116 @@
+/** Sends the outcomes of a worker: acks with its next dequeue if it is busy, others at once. */
+
+import { RequestRejected } from "../errors.js";
+import { sleep } from "../time.js";
+import { withField } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
+import { pathOf, type Request, type Sender } from "../transport/request.js";
+import type { Changes } from "./changes.js";
+import type { Journal } from "./journal.js";
+import type { Lease } from "./lease.js";
+import { bodyOf, type Outcome, unstorable } from "./outcome.js";
+
+/** An ack that waits for a dequeue, with its JSON. */
+export interface Ack {
+  lease: Lease;
+  outcome: Outcome;
+  item: string;
+}
+
+// Limit of the acks that one dequeue carries, in UTF-16 code units.
+const CARRIED_LENGTH_MAX = 128 << 10;
+const RETRY_DELAY_MS = 500;
+
+/** The outcomes that the cluster has not confirmed yet. Their leases are extended until it has. */
+export class Settlements {
+  /** The leases with a request of their own. Each still uses a slot. */
+  readonly inFlight: Set<Lease> = new Set();
+  readonly #sender: Sender;
+  readonly #journal: Journal;
+  readonly #changes: Changes;
+  readonly #closed: AbortSignal;
+  #waiting: Ack[] = [];
+  #waitingLength = 0;
+  #isCarrying = false;
+
+  constructor(sender: Sender, journal: Journal, changes: Changes, closed: AbortSignal) {
+    this.#sender = sender;
+    this.#journal = journal;
+    this.#changes = changes;
+    this.#closed = closed;
+  }
+
+  add(lease: Lease, outcome: Outcome): void {
+    lease.isHeld = false;
+    if (this.#isCarrying && outcome.action === "ack") {
+      const item = withField(
+        lease.attempt.withReport(bodyOf(outcome)),
+        "action",
+        `"ack","lease":${JSON.stringify(lease.id)}`,
+      );
+      if (this.#waitingLength + item.length <= CARRIED_LENGTH_MAX) {
+        this.#waiting.push({ lease, outcome, item });
+        this.#waitingLength += item.length;
+        return;
+      }
+    }
+    void this.#send(lease, outcome);
+  }
+
+  /** While this is set, acks wait for `take`. Otherwise they are sent at once. */
+  setCarrying(isCarrying: boolean): void {
+    this.#isCarrying = isCarrying;
+    if (!isCarrying) this.confirm(this.take(), []);
+  }
+
+  /** Returns the waiting acks for a dequeue. The caller must pass them to `confirm`. */
+  take(): Ack[] {
+    this.#waitingLength = 0;
+    return this.#waiting.splice(0);
+  }
+
+  /** Ends the leases of acks that a dequeue has settled. An ack can be repeated, and on its own gets its own error. */
+  confirm(acks: readonly Ack[], results: readonly Api["SettledItem"][]): void {
+    for (const [position, { lease, outcome }] of acks.entries()) {
+      if (results[position]?.status === 200) {
+        lease.end();
+        this.#journal.settled(lease, outcome, "succeeded");
+      } else {
+        void this.#send(lease, outcome);
+      }
+    }
+  }
+
+  async #send(lease: Lease, wanted: Outcome): Promise<void> {
+    this.inFlight.add(lease);
+    let outcome = wanted;
+    let state = await this.#store(lease, outcome);
+    if (isUnacceptable(state) && lease.attempt.dropProgress()) state = await this.#store(lease, outcome);
+    if (isUnacceptable(state)) {
+      outcome = unstorable(outcome.action === "ack" ? "result" : "outcome", state.problem.detail);
+      state = await this.#store(lease, outcome);
+    }
+    lease.end();
+    this.#journal.settled(lease, outcome, state);
+    this.inFlight.delete(lease);
+    this.#changes.notify();
+  }
+
+  /** Repeats a settlement with one key until the cluster answers. Leases do not expire while it has no leader. */
+  async #store(lease: Lease, outcome: Outcome): Promise<Api["TaskState"] | Error> {
+    const body = outcome.action === "release" ? bodyOf(outcome) : lease.attempt.withReport(bodyOf(outcome));
+    const request: Request = { method: "POST", path: pathOf("leases", lease.id, outcome.action), body };
+    for (;;) {
+      try {
+        return (await this.#sender.send<Api["Settled"]>(request)).state;
+      } catch (error) {
+        if (error instanceof RequestRejected || this.#closed.aborted) return error as Error;
+        await sleep(RETRY_DELAY_MS, this.#closed);
+      }
+    }
+  }
+}
+
+function isUnacceptable(state: unknown): state is RequestRejected {
+  return state instanceof RequestRejected && (state.status === 400 || state.status === 413);
+}

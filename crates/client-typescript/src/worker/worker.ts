@@ -1,0 +1,220 @@
+/**
+ * The life of a worker: it declares its queues and schedules, registers, runs tasks, and leaves.
+ *
+ * After `stop`, it takes no new tasks and finishes the running ones. Those that still run after the grace period are
+ * interrupted and released.
+ */
+
+import { randomBytes } from "node:crypto";
+import { once, setMaxListeners } from "node:events";
+import { hostname } from "node:os";
+import { ClusterUnavailable, OutcomeUnknown } from "../errors.js";
+import type { Ferry } from "../ferry.js";
+import { checkNames } from "../tasks/options.js";
+import { safeName } from "../tasks/producer.js";
+import type { AnyTask } from "../tasks/task.js";
+import { type Duration, milliseconds, sleep, within } from "../time.js";
+import type { Api } from "../transport/openapi.js";
+import type { Sender } from "../transport/request.js";
+import { Changes } from "./changes.js";
+import { Dequeues } from "./dequeues.js";
+import { Journal, type Logger } from "./journal.js";
+import { Registration, type Settings } from "./registration.js";
+import { Settlements } from "./settlements.js";
+import { listen } from "./signals.js";
+import { type Parts, Slots } from "./slots.js";
+
+export interface WorkerOptions {
+  /** The number of jobs that run at a time, up to 1,000. Default: 10. */
+  slots?: number | undefined;
+  /** The queues to serve. Default: those of the tasks. */
+  queues?: readonly string[] | undefined;
+  /** A name that no other worker has. Default: the host, the process id and a random part. */
+  name?: string | undefined;
+  /** The resources that the worker has for its jobs, such as `{ gpu: 2 }`. */
+  resources?: Api["Resources"] | undefined;
+  /** The labels by which jobs select their worker. */
+  labels?: Api["Labels"] | undefined;
+  /** The time for which a stopping worker lets its jobs finish. Default: 25 seconds. */
+  grace?: Duration | undefined;
+  /** The time after the death of the worker at which others get its jobs. Default: 10 seconds. */
+  session?: Duration | undefined;
+  /** With false, SIGTERM and SIGINT are left to the application, which calls `stop`. */
+  signals?: boolean | undefined;
+  /** Default: writes to stderr, without the jobs that succeed. */
+  logger?: Logger | undefined;
+}
+
+const OPTIONS: (keyof WorkerOptions)[] = [
+  "slots",
+  "queues",
+  "name",
+  "resources",
+  "labels",
+  "grace",
+  "session",
+  "signals",
+  "logger",
+];
+const SLOTS_MAX = 1_000;
+// Time after which a worker that cannot reach the cluster says so.
+const PATIENCE_MS = 2_000;
+// Times after the grace period: for the functions to end, and for releasing their tasks.
+const INTERRUPT_MS = 1_000;
+const RELEASE_MS = 3_000;
+
+/** `ferry.worker` creates a worker. */
+export class Worker {
+  readonly name: string;
+  readonly #ferry: Ferry;
+  readonly #tasks: ReadonlyMap<string, AnyTask>;
+  readonly #settings: Settings;
+  readonly #graceMs: number;
+  readonly #hasSignals: boolean;
+  readonly #journal: Journal;
+  readonly #stopping = new AbortController();
+  readonly #graceOver = new AbortController();
+  readonly #closed = new AbortController();
+  #ended: Promise<void> | undefined;
+
+  /** @internal */
+  constructor(ferry: Ferry, tasks: readonly AnyTask[], options: WorkerOptions) {
+    checkNames(options, OPTIONS);
+    const { slots = 10, resources, labels } = options;
+    if (!Array.isArray(tasks) || tasks.length === 0 || !tasks.every((task) => task?.declaration?.run)) {
+      throw new TypeError(
+        "a worker needs an array of tasks that have run, as in ferry.worker([welcome], { slots: 16 })",
+      );
+    }
+    if (!Number.isInteger(slots) || slots < 1 || slots > SLOTS_MAX) {
+      throw new RangeError(`slots must be an integer from 1 to ${SLOTS_MAX}, not ${JSON.stringify(slots)}`);
+    }
+    if (options.queues !== undefined && !(Array.isArray(options.queues) && options.queues.length > 0)) {
+      throw new TypeError("queues must be an array with at least one name");
+    }
+    const queues = [...new Set<string>(options.queues ?? tasks.map((task) => task.queue))];
+    this.name = options.name ?? safeName(`${hostname().slice(0, 60)}-${process.pid}-${randomBytes(2).toString("hex")}`);
+    this.#ferry = ferry;
+    this.#tasks = new Map(tasks.map((task) => [task.name, task]));
+    this.#settings = {
+      queues,
+      slots,
+      resources,
+      labels,
+      session_ms: milliseconds(options.session ?? "10s", "session"),
+    };
+    this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
+    this.#hasSignals = options.signals ?? true;
+    this.#journal = new Journal(options.logger);
+    setMaxListeners(0, this.#stopping.signal, this.#closed.signal);
+  }
+
+  /**
+   * Runs jobs until the worker has stopped. It waits for a cluster that is unreachable, however long that takes.
+   *
+   * Throws if the cluster refuses the worker, for example because of its API key.
+   */
+  run(): Promise<void> {
+    this.#ended ??= this.#run();
+    return this.#ended;
+  }
+
+  /** Takes no new jobs, and waits until the worker has stopped. Jobs that outlast `grace` return to their queues. */
+  async stop(options: Pick<WorkerOptions, "grace"> = {}): Promise<void> {
+    checkNames(options, ["grace"]);
+    this.#beginStop(milliseconds(options.grace ?? this.#graceMs, "grace"));
+    await this.#ended?.catch(() => {});
+  }
+
+  #beginStop(graceMs: number): void {
+    this.#stopping.abort();
+    if (this.#ended) void sleep(Math.max(graceMs, 0), this.#closed.signal).then(() => this.#graceOver.abort());
+  }
+
+  async #run(): Promise<void> {
+    const { cluster } = this.#ferry;
+    const registration = new Registration(cluster, this.name, this.#settings, this.#journal);
+    const stopListening = this.#hasSignals
+      ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0))
+      : undefined;
+    try {
+      if (await this.#connect(cluster, registration)) await this.#serve(cluster, registration);
+    } finally {
+      this.#closed.abort();
+      stopListening?.();
+    }
+  }
+
+  /** Returns false if the worker was stopped before it has reached the cluster. */
+  async #connect(cluster: Sender, registration: Registration): Promise<boolean> {
+    const { signal } = this.#stopping;
+    const { declarations } = this.#ferry;
+    for (let timeoutMs = PATIENCE_MS; !signal.aborted; timeoutMs = Infinity) {
+      try {
+        const sender: Sender = { send: (request) => cluster.send({ ...request, signal, timeoutMs }) };
+        await declarations.apply(sender, this.#settings.queues, (message) => this.#journal.write("warn", message));
+        await registration.register(signal);
+        const { slots, queues } = this.#settings;
+        const lines = [
+          `worker ${this.name} is ready: ${slots} ${slots === 1 ? "slot" : "slots"}`,
+          `cluster    ${this.#ferry.cluster.urls.join(", ")}`,
+          `queues     ${queues.join(", ")}`,
+          `tasks      ${[...this.#tasks.keys()].join(", ")}`,
+        ];
+        if (declarations.schedules.size > 0) lines.push(`schedules  ${[...declarations.schedules.keys()].join(", ")}`);
+        this.#journal.write("info", lines.join("\n"));
+        return true;
+      } catch (error) {
+        if (signal.aborted) break;
+        if (!(error instanceof ClusterUnavailable || error instanceof OutcomeUnknown)) throw error;
+        this.#journal.write("warn", `waiting for the cluster: ${error.message}`);
+      }
+    }
+    return false;
+  }
+
+  async #serve(sender: Sender, registration: Registration): Promise<void> {
+    const stopping = this.#stopping.signal;
+    const changes = new Changes();
+    const settlements = new Settlements(sender, this.#journal, changes, this.#closed.signal);
+    const parts: Parts = { sender, journal: this.#journal, changes, settlements };
+    const slots = new Slots(this.#settings.slots ?? 1, (attempt) => attempt.run(this.#ferry, this.#tasks), parts);
+    let refusal: unknown;
+    const stopOn = (error: unknown): void => {
+      refusal ??= error;
+      this.#beginStop(this.#graceMs);
+    };
+    const dequeues = new Dequeues(registration, slots, parts).run(stopping).catch(stopOn);
+    // Both keep the session alive until the last job has ended.
+    registration.keepAlive(this.#closed.signal).catch(stopOn);
+    registration.receiveAssignments(this.#closed.signal, (task) => slots.receive(task)).catch(stopOn);
+
+    await aborted(stopping);
+    slots.close();
+    changes.notify();
+    if (slots.holdsLeases)
+      this.#journal.write("info", `worker ${this.name} is stopping; running jobs: ${slots.running.size}`);
+    const settled = (async () => {
+      await dequeues;
+      await registration.drain((lease) => slots.knows(lease));
+      await changes.until(() => !slots.holdsLeases && settlements.inFlight.size === 0);
+    })();
+    await Promise.race([settled, aborted(this.#graceOver.signal)]);
+    slots.interruptAll();
+    await within(
+      INTERRUPT_MS,
+      changes.until(() => slots.running.size === 0),
+    );
+    slots.releaseAll();
+    await within(RELEASE_MS, settled);
+    this.#closed.abort();
+    for (const lease of settlements.inFlight) lease.end();
+    await registration.deregister();
+    this.#journal.write("info", `worker ${this.name} has stopped`);
+    if (refusal) throw refusal;
+  }
+}
+
+async function aborted(signal: AbortSignal): Promise<void> {
+  if (!signal.aborted) await once(signal, "abort");
+}

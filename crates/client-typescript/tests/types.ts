@@ -1,0 +1,53 @@
+// Compiled against the packed package, and never run.
+
+import { type Context, Ferry, group, type Job } from "ferry-queue";
+import * as valibot from "valibot";
+import { z } from "zod";
+
+type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+declare function is<Expected>(): <Actual>(
+  actual: Actual,
+  ...mismatch: Same<Actual, Expected> extends true ? [] : [never]
+) => void;
+
+const ferry = new Ferry({ servers: process.env.SERVERS });
+const pay = ferry.task({
+  name: "pay",
+  input: z.object({ cents: z.string().transform(Number), note: z.string().default("") }),
+  async run({ cents, note }, task) {
+    is<number>()(cents);
+    is<Context>()(task);
+    return { at: new Date(), note };
+  },
+});
+const length = ferry.task({ name: "length", input: valibot.string(), run: (text) => text.length });
+const half = ferry.task({ name: "half", run: (n: number) => (n % 2 ? undefined : n / 2) });
+const pair = ferry.task({ name: "pair", run: ([n, text]: [number, string]) => text.repeat(n) });
+const tick = ferry.task({ name: "tick", run() {} });
+const remote = ferry.task<{ a: number }, string>({ name: "remote" });
+
+is<{ at: string; note: string }>()(await (await pay.enqueue({ cents: "1" })).result());
+is<Job<string>>()(await remote.enqueue({ a: 1 }));
+is<Job<string>>()(await length.step("a").pipe(pair, "b").enqueue());
+is<[number, string]>()(await (await group([length.step("a"), remote.step({ a: 1 })]).enqueue()).result());
+group([length.step("a"), remote.step({ a: 1 })]).pipe(pair);
+await tick.enqueue();
+ferry.worker([pay, length, tick]);
+await ferry.enqueueMany([pay.step({ cents: "1" }), tick.step(), length.step("a")]);
+
+// @ts-expect-error The input of the schema is a string.
+await pay.enqueue({ cents: 1 });
+// @ts-expect-error The input is missing.
+await length.enqueue();
+// @ts-expect-error This option belongs to BullMQ.
+await length.enqueue("a", { attempts: 3 });
+// @ts-expect-error A number is no string.
+length.step("a").pipe(length);
+// @ts-expect-error The result may be undefined.
+half.step(1).pipe(half);
+// @ts-expect-error The second value is a string.
+length.step("a").pipe(pair, 1);
+// @ts-expect-error The function does not fit the schema.
+ferry.task({ name: "wrong", input: z.string(), run: (n: number) => n });
+// @ts-expect-error A schedule has only one of them.
+ferry.schedule("both", tick.step(), { cron: "* * * * *", every: "1m" });

@@ -1,0 +1,298 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runInNewContext } from "node:vm";
+import { NonRetryableError, Snooze } from "ferry-queue";
+import { aborted, Cluster, gate, serve, startProgram, until } from "./support.js";
+
+const cluster = await Cluster.start();
+const thrower = (value) => () => {
+  throw value;
+};
+
+function revoked() {
+  const { proxy, revoke } = Proxy.revocable({}, {});
+  revoke();
+  return proxy;
+}
+
+function withGetter(object, name) {
+  return Object.defineProperty(object, name, { get: thrower(new Error("in a getter")), enumerable: true });
+}
+
+test("whatever a function throws or returns, its attempt ends once with the reason", async (context) => {
+  class Bounced extends NonRetryableError {}
+  const cycle = new Error("round");
+  cycle.cause = cycle;
+  const retried = [
+    [thrower(undefined), /^undefined$/],
+    [thrower(null), /^null$/],
+    [thrower(""), /^''$/],
+    [thrower(Symbol("odd")), /Symbol\(odd\)/],
+    [thrower({ status: 502 }), /^\{ status: 502 \}$/],
+    [thrower(Object.create(null)), /null prototype/],
+    [thrower(revoked()), /Revoked|cannot be described/],
+    [thrower(withGetter(new Error(), "message")), /cannot be described/],
+    [thrower(withGetter(new Error("plain"), "cause")), /^Error: plain/],
+    [thrower(cycle), /^Error: round\n {4}at .*worker\.test\.js/],
+    [thrower(new Error("caf\udce9")), /^Error: caf\ufffd/],
+    [thrower(new Error("中".repeat(2e6))), /^Error: 中+\n {4}at /],
+    [thrower(new Error(JSON.stringify([{ code: "too_big" }], null, 2))), /^Error: \[ \{ "code": "too_big"/],
+    [
+      thrower(Object.assign(new Error("denied"), { code: "E_AUTH", headers: "secret" })),
+      /^Error \[E_AUTH\]: denied(?!.*secret)/s,
+    ],
+    [thrower(new AggregateError([new Error("one"), new Error("two")])), /^AggregateError.*Caused by: Error: one.*two/s],
+    [thrower(runInNewContext('new TypeError("other realm")')), /^TypeError: other realm/],
+    [thrower(AbortSignal.abort().reason), /^AbortError/],
+    [
+      () => Promise.reject(new TypeError("fetch failed", { cause: "refused" })),
+      /^TypeError: fetch failed.*Caused by: refused/s,
+    ],
+    [() => withGetter({}, "then"), /in a getter/],
+    [() => new Snooze("soon"), /the delay of Snooze must be/],
+    [(task) => task.progress("x".repeat(2000)), /the progress cannot be stored/],
+    [
+      function overflow() {
+        return 1 + overflow();
+      },
+      /^RangeError: Maximum call stack/,
+    ],
+  ];
+  const dead = [
+    [thrower(new Bounced("no mailbox")), /^Bounced: no mailbox/],
+    [thrower(new Snooze("9000w")), /^the outcome cannot be stored: .*delay_ms/],
+    [() => ({ cycle: { ...cycle, cycle } }), /^the result cannot be stored: Converting circular/],
+    [() => "caf\udce9", /^the result cannot be stored: .*surrogate/],
+    [() => ({ mean: 0 / 0 }), /^the result cannot be stored: NaN/],
+    [() => () => {}, /^the result cannot be stored: .*function/],
+    [() => ({ toJSON: thrower(revoked()) }), /^the result cannot be stored/],
+    [() => "中".repeat(400_000), /^the result cannot be stored: it has 1200002 bytes/],
+    [() => JSON.parse(`${"[".repeat(70)}${"]".repeat(70)}`), /^the result cannot be stored/],
+  ];
+  const cases = [...retried, ...dead];
+  const runs = cases.map(() => 0);
+  const ferry = cluster.app();
+  const task = ferry.task({
+    name: "odd",
+    retry: { attempts: 2, delay: 0 },
+    run: (n, task) => ++runs[n] && cases[n][0](task),
+  });
+  const jobs = await task.enqueueMany(cases.keys());
+  serve(context, ferry, { slots: 3, logger: { info: thrower(1), warn: thrower(1), error: thrower(1) } });
+  for (const [n, job] of jobs.entries()) {
+    const { last_error, lost_leases } = await cluster.untilState(job, "dead");
+    assert.match(last_error, cases[n][1]);
+    assert.doesNotMatch(last_error, /attempt\.js/);
+    assert.deepEqual([n, runs[n], lost_leases], [n, n < retried.length ? 2 : 1, undefined]);
+  }
+});
+
+test("a report that the cluster cannot store does not cost the result", async (context) => {
+  const ferry = cluster.app();
+  const task = ferry.task({
+    name: "noisy",
+    run(_, { log, progress }) {
+      for (let n = 0; n < 500; n++) log(`line ${n} caf\udce9`);
+      progress(JSON.parse(`${"[".repeat(70)}${"]".repeat(70)}`));
+      return "done";
+    },
+  });
+  serve(context, ferry);
+  const job = await task.enqueue();
+  assert.equal(await job.result(), "done");
+  const { log, attempt } = await job.status();
+  assert.deepEqual([attempt, log.length, log.at(-1)], [1, 100, "line 499 caf\ufffd"]);
+});
+
+test("an odd job fails alone, and its text stays text in the log", async (context) => {
+  const ferry = cluster.app();
+  const echo = ferry.task({ name: "echo", run: (value) => value });
+  const unknown = await cluster.enqueueJson(ferry, "\u001b[2J\nINFO forged", "1");
+  const endless = await cluster.enqueueJson(ferry, "echo", "1e400");
+  const inherited = await cluster.enqueueJson(ferry, "constructor", "1");
+  const fine = await echo.enqueue(1);
+  const worker = serve(context, ferry);
+  for (const job of [unknown, inherited]) await assert.rejects(job.result(), /this worker has no task named/);
+  await assert.rejects(endless.result(), /Infinity has no JSON form/);
+  assert.equal(await fine.result(), 1);
+  await worker.logged(/\(\\u001b\[2J\\nINFO forged\) failed in attempt 1, and is dead\n {2}Error/);
+});
+
+for (const assign of ["pull", "least_loaded"]) {
+  test(`a function that ignores its time limit keeps its slot (${assign})`, async (context) => {
+    const ferry = cluster.app();
+    const released = gate();
+    const reasons = [];
+    let running = 0;
+    let most = 0;
+    const task = ferry.task({
+      name: "stuck",
+      retry: { attempts: 2, delay: 0 },
+      timeLimit: 300,
+      async run(_, { signal, attempt }) {
+        most = Math.max(most, ++running);
+        if (attempt === 1) await aborted(signal).then(() => reasons.push(signal.reason.code) && released);
+        running--;
+        return attempt;
+      },
+    });
+    ferry.declareQueue(ferry.queue, { assign });
+    const worker = serve(context, ferry, { slots: 1 });
+    const job = await task.enqueue();
+    await worker.logged(/ignores task.signal/);
+    released.open();
+    assert.deepEqual([await job.result(), most, reasons], [2, 1, ["time_limit"]]);
+  });
+}
+
+test("the signal names a cancellation and a lost lease, and long limits do not overflow timers", async (context) => {
+  const ferry = cluster.app();
+  const reasons = {};
+  const task = ferry.task({
+    name: "wait",
+    timeLimit: "60d",
+    async run(name, task) {
+      task.progress(name);
+      await aborted(task.signal);
+      reasons[name] = task.signal.reason.code;
+    },
+  });
+  const worker = serve(context, ferry);
+  const [cancelled, lost] = await task.enqueueMany(["cancelled", "lost"]);
+  await until("the progress arrives", async () => (await lost.status()).progress === "lost");
+  await cancelled.cancel();
+  await ferry.pause();
+  await ferry.request("POST", `/v1/leases/${(await cluster.task(lost)).lease.id}/release`);
+  await until("both have ended", () => Object.keys(reasons).length === 2);
+  assert.deepEqual(reasons, { cancelled: "cancelled", lost: "lease_lost" });
+  await worker.stop();
+  assert.equal((await cluster.task(lost)).state, "ready");
+});
+
+test("a blocked event loop keeps the session, and is named if it costs a lease", async (context) => {
+  const ferry = cluster.app();
+  const task = ferry.task({ name: "block" });
+  const child = startProgram(
+    context,
+    cluster,
+    ferry,
+    `
+    ferry.task({ name: "block", async run(_, { attempt, signal }) {
+      await new Promise((resolve) => setTimeout(resolve, 100));
+      if (attempt === 1) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500);
+      await new Promise((resolve) => setTimeout(resolve, 300));
+      return attempt;
+    } });
+    await ferry.worker(undefined, { session: "1s", slots: 1 }).run();`,
+  );
+  assert.equal(await (await task.enqueue()).result(), 1);
+  assert.equal(await (await task.enqueue(1, { lease: "1s" })).result(), 2);
+  await child.printed("the event loop was blocked for");
+});
+
+test("queues take turns, and a worker has resources and labels", async (context) => {
+  const ferry = cluster.app();
+  const order = [];
+  const task = ferry.task({
+    name: "note",
+    resources: { gpu: 1 },
+    selector: { zone: "a" },
+    run: (_, { queue }) => order.push(queue),
+  });
+  const queues = [ferry.queue, `${ferry.queue}-b`];
+  for (const queue of queues) await task.enqueueMany([1, 2, 3, 4], { queue });
+  serve(context, ferry, { queues, slots: 1, resources: { gpu: 1 }, labels: { zone: "a" } });
+  await until("all have run", () => order.length === 8);
+  assert.deepEqual(order.slice(0, 2).sort(), queues);
+});
+
+test("hooks wrap each attempt, the first one outermost", async (context) => {
+  const ferry = cluster.app();
+  for (const name of ["outer", "inner"]) ferry.around(async (task, run) => `${name} ${task.name}(${await run()})`);
+  const task = ferry.task({ name: "mail", run: () => 1 });
+  serve(context, ferry);
+  assert.equal(await (await task.enqueue()).result(), "outer mail(inner mail(1))");
+});
+
+test("a worker goes on after an operator has removed it, and when results are not kept", async (context) => {
+  const ferry = cluster.app();
+  const ran = [];
+  const task = ferry.task({ name: "mail", run: (n) => ran.push(n) });
+  ferry.declareQueue(ferry.queue, { assign: "least_loaded", resultRetention: 0 });
+  const worker = serve(context, ferry, { session: "1s" });
+  await worker.logged(/is ready/);
+  await ferry.request("DELETE", `/v1/workers/${worker.name}`);
+  await task.enqueue(1);
+  await worker.logged(/registering again/);
+  await until("the job has run and is gone", async () => ran.length > 0 && (await ferry.counts()).leased === 0);
+  assert.deepEqual(ran, [1]);
+});
+
+test("workers that stop under load lose no lease and repeat no job", async () => {
+  const ferry = cluster.app();
+  const runs = new Map();
+  let onRun;
+  const task = ferry.task({
+    name: "count",
+    maxLostLeases: 1,
+    run: (n) => runs.set(n, (runs.get(n) ?? 0) + 1) && onRun(),
+  });
+  await task.enqueueMany(Array(2000).keys());
+  const quiet = { info() {}, warn() {}, error() {} };
+  for (let round = 1; runs.size < 2000; round++) {
+    const worker = ferry.worker([task], { slots: 16, signals: false, logger: quiet });
+    onRun = () => void (runs.size >= Math.min(round * 150, 2000) && setTimeout(() => worker.stop(), round % 4));
+    await worker.run();
+    assert.equal((await ferry.counts()).leased, 0);
+  }
+  assert.deepEqual([(await ferry.counts()).succeeded, new Set(runs.values())], [2000, new Set([1])]);
+});
+
+const STUBBORN = `
+  setInterval(() => {}, 1000);
+  ferry.task({ name: "polite", run: (_, { signal }) => new Promise((_, reject) => {
+    signal.onabort = () => reject(signal.reason, console.log("aborted:", signal.reason.code));
+  }) });
+  ferry.task({ name: "deaf", run: () => new Promise(() => console.log("both run")) });
+  await ferry.worker(undefined, { grace: process.env.GRACE }).run();
+  console.log("after run");`;
+
+for (const [name, grace, second] of [
+  ["the grace period", "200ms"],
+  ["a second signal", "1h", "SIGINT"],
+]) {
+  test(`after ${name}, jobs return to their queue and the process exits`, async (context) => {
+    const ferry = cluster.app({ defaults: { retry: { attempts: 1 } } });
+    const jobs = await ferry.enqueueMany(["polite", "deaf"].map((name) => ferry.task({ name }).step()));
+    const child = startProgram(context, cluster, ferry, STUBBORN, { GRACE: grace });
+    await child.printed("both run");
+    child.kill("SIGTERM");
+    await child.printed("is stopping");
+    if (second) child.kill(second);
+    assert.equal(await child.ended, 0);
+    assert.match(child.output, /aborted: stopping.*after run/s);
+    for (const job of jobs) {
+      const { state, attempt, lost_leases } = await cluster.task(job);
+      assert.deepEqual([state, attempt, lost_leases], ["ready", 0, undefined]);
+    }
+  });
+}
+
+test("a stopped worker leaves nothing that keeps its process alive", async (context) => {
+  const ferry = cluster.app();
+  const child = startProgram(
+    context,
+    cluster,
+    ferry,
+    `
+    const task = ferry.task({ name: "mail", timeLimit: "1h", run() {} });
+    const worker = ferry.worker();
+    worker.run();
+    await (await task.enqueue()).result();
+    await worker.stop();
+    await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
+    console.log("left:", process.getActiveResourcesInfo().filter((kind) => /Timeout|TCP/.test(kind)), process.listenerCount("SIGTERM"));`,
+  );
+  assert.equal(await child.ended, 0);
+  assert.match(child.output, /left: \[\] 0/);
+});

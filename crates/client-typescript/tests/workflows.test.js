@@ -1,0 +1,65 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { group, NonRetryableError, TaskCancelled } from "ferry-queue";
+import { Cluster, serve } from "./support.js";
+
+const cluster = await Cluster.start();
+
+function application(context) {
+  const ferry = cluster.app();
+  const app = { ferry, calls: [], isBroken: true };
+  app.echo = ferry.task({ name: "echo it", run: (value) => app.calls.push(value) && value });
+  app.flaky = ferry.task({
+    name: "flaky",
+    run: (value) => (app.isBroken ? Promise.reject(new NonRetryableError("down")) : value),
+  });
+  serve(context, ferry, { slots: 64 });
+  return app;
+}
+
+test("a dead step stalls its workflow until it is retried", async (context) => {
+  const app = application(context);
+  const job = await app.echo.step(1).pipe(app.flaky).pipe(app.echo, 2).enqueue({ name: "checkout" });
+  await assert.rejects(job.result(), /is dead: NonRetryableError: down/);
+  const { state, error, workflow } = await job.status();
+  assert.deepEqual([state, error], ["stalled", "NonRetryableError: down"]);
+  assert.equal((await app.ferry.request("GET", `/v1/workflows/${workflow}`)).name, "checkout");
+  app.isBroken = false;
+  assert.equal(await job.retry(), true);
+  assert.deepEqual(await job.result(), [1, 2]);
+  assert.deepEqual(app.calls, [1, [1, 2]]);
+});
+
+test("a workflow can go on without a result, or be cancelled", async (context) => {
+  const { echo, flaky } = application(context);
+  const both = group([flaky.step(1), echo.step(2)]);
+  assert.deepEqual(await (await both.pipe(echo.options({ onDependencyFailure: "run" })).enqueue()).result(), [null, 2]);
+  await assert.rejects((await both.enqueue()).result(), /down/);
+  const job = await echo.step(1, { delay: "1h" }).pipe(echo).enqueue();
+  assert.equal(await job.cancel(), true);
+  await assert.rejects(job.result(), TaskCancelled);
+});
+
+test("a shared step runs once, and results keep their order over several pages", async (context) => {
+  const { echo, calls } = application(context);
+  const shared = echo.step("shared");
+  const numbers = [...Array(1200).keys()];
+  const wide = group([shared, ...numbers.map((n) => echo.step(n).after(shared)), shared]);
+  assert.deepEqual(await (await wide.pipe(echo).enqueue()).result(), ["shared", ...numbers, "shared"]);
+  assert.equal(calls.filter((call) => call === "shared").length, 1);
+  assert.deepEqual(await (await group([]).pipe(echo).enqueue()).result(), []);
+});
+
+test("a long chain is submitted once, and mistakes are named", async () => {
+  const task = cluster.app().task({ name: "step" });
+  const chain = Array.from({ length: 15_000 }).reduce((step) => step.pipe(task), task.step(1));
+  const [first, second] = [await chain.enqueue({ idempotencyKey: "k" }), await chain.enqueue({ idempotencyKey: "k" })];
+  assert.equal(first.id, second.id);
+  await assert.rejects(
+    group(Array.from({ length: 5 }, () => task.step("x".repeat(1e6)))).enqueue(),
+    /the limit is 4194304/,
+  );
+  await assert.rejects(group([]).enqueue(), /empty group/);
+  assert.throws(() => group(task.step(1), task.step(2)), /array of steps/);
+  assert.throws(() => task.step(1).pipe(task.step(2)), /pipe takes a task/);
+});
