@@ -40,7 +40,7 @@ def test_every_file_has_a_checksum(packages):
     checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=packages)
     names = sorted(path.name for path in packages.glob("ferry*"))
     assert sorted(checked.decode().splitlines()) == [f"{name}: OK" for name in names]
-    assert len(names) == 5
+    assert len(names) == 6
 
 
 def test_all_packages_have_one_binary_and_name_the_glibc_that_it_needs(
@@ -59,7 +59,9 @@ def test_all_packages_have_one_binary_and_name_the_glibc_that_it_needs(
 
 def test_all_packages_have_the_licences(packages, with_binary):
     client = files_in(*packages.glob("ferry_queue-*.whl"))
-    assert [one(files, "/LICENSE") for files in [client, *with_binary]] == [LICENSE] * 4
+    for_node = files_in(*packages.glob("ferry-queue-*.tgz"))
+    assert {"package/dist/index.js", "package/dist/index.d.ts"} <= for_node.keys()
+    assert [one(files, "/LICENSE") for files in [client, for_node, *with_binary]] == [LICENSE] * 5
     for files in with_binary:
         others = one(files, "/third-party-licenses.txt").decode()
         for name in ["\ntokio ", "\nopenraft ", "The LevelDB Authors", "Yann Collet", "jemalloc"]:
