@@ -33,10 +33,19 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   await delay(Math.min(ms, TIMER_MAX_MS), undefined, { signal }).catch(() => {});
 }
 
-/** @internal Waits for a promise, but at most for some time. */
-export async function within(ms: number, promise: Promise<unknown>): Promise<void> {
-  const timer = new AbortController();
-  await Promise.race([promise, sleep(ms, timer.signal)]).finally(() => timer.abort());
+/** @internal Waits for a promise. Returns false if the time has passed or the signal was aborted before. */
+export function within(ms: number, promise: Promise<unknown>, signal?: AbortSignal): Promise<boolean> {
+  return new Promise((resolve) => {
+    const end = (hasEnded: boolean): void => {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", giveUp);
+      resolve(hasEnded);
+    };
+    const giveUp = (): void => end(false);
+    const timer = setTimeout(giveUp, signal?.aborted ? 0 : Math.min(ms, TIMER_MAX_MS));
+    signal?.addEventListener("abort", giveUp);
+    promise.then(() => end(true), giveUp);
+  });
 }
 
 function parse(text: string): number {

@@ -149,6 +149,19 @@ test("a worker waits for the cluster, and can be stopped meanwhile", async (cont
   assert.equal(await (await task.enqueue()).result(), 1);
 });
 
+test("a node that hangs leaves time for the next one, and waits end on time", async (context) => {
+  const hanging = await startProxy(context, cluster.urls[0], () => new Promise(() => {}));
+  const job = await cluster
+    .app({ servers: [hanging.url, ...cluster.urls], timeout: "3s" })
+    .task({ name: "mail" })
+    .enqueue();
+  const cutOff = cluster.app({ servers: hanging.url });
+  const before = hanging.requests.length;
+  const ends = await Promise.allSettled(Array.from({ length: 200 }, () => cutOff.job(job.id).result({ timeout: 100 })));
+  assert.deepEqual(new Set(ends.map(({ reason }) => reason.name)), new Set(["ClusterUnavailable", "ResultTimeout"]));
+  assert(hanging.requests.length - before < 100);
+});
+
 test("calls go to the leader", async (context) => {
   const leader = await cluster.leader();
   const proxies = await Promise.all(cluster.urls.map((url) => startProxy(context, url, (_, forward) => forward())));

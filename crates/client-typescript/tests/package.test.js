@@ -24,7 +24,7 @@ const project = temporaryFolder();
 const npm = (cwd, ...args) => execFileSync("npm", [...args, "--silent"], { cwd, encoding: "utf8" }).trim();
 
 writeFileSync(join(project, "package.json"), '{"type": "module"}');
-npm(project, "install", "--offline", `./${npm(root, "pack", "--pack-destination", project)}`);
+npm(project, "install", "--offline", `./${npm(root, "pack", "--ignore-scripts", "--pack-destination", project)}`);
 const installed = readdirSync(join(project, "node_modules")).filter((name) => !name.startsWith("."));
 for (const name of ["zod", "valibot", "express", "@types"])
   symlinkSync(join(root, "node_modules", name), join(project, "node_modules", name));

@@ -1,7 +1,7 @@
 /** Reads the outcomes of tasks and workflows, and waits for them. */
 
 import { hasCode, JobNotFound, ResultTimeout } from "../errors.js";
-import { type Duration, milliseconds, sleep } from "../time.js";
+import { type Duration, milliseconds, sleep, within } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 import { pagesOf, pathOf, type Request, type Sender } from "../transport/request.js";
 import { checkNames } from "./options.js";
@@ -54,9 +54,9 @@ export class Wait {
       // The cluster waits only for whole seconds.
       const seconds = Math.min(secondsMax, Math.floor((this.#leftMs() + 10) / 1000));
       const awaited = seconds > 0 && held < HELD_MAX ? await this.#hold(id, seconds) : undefined;
-      const task = awaited ?? (await inTurn(() => documentOf(this.#sender, id)));
+      const task = awaited ?? (await this.#inTurn(() => documentOf(this.#sender, id)));
       if (isFinished(task)) return task;
-      const deadStep = mayStall(task) && (await inTurn(() => stallingStep(this.#sender, task)));
+      const deadStep = mayStall(task) && (await this.#inTurn(() => stallingStep(this.#sender, task)));
       if (deadStep) return deadStep;
       secondsMax = mayStall(task) ? 1 : WAIT_SECONDS_MAX;
       await this.#pause(`job ${id} has not finished in time: it is ${task.state}`);
@@ -65,7 +65,7 @@ export class Wait {
 
   /** Waits until no task of a workflow can run. */
   async forWorkflow(id: string): Promise<void> {
-    while ((await inTurn(() => stateOf(this.#sender, id))) === "running") {
+    while ((await this.#inTurn(() => stateOf(this.#sender, id))) === "running") {
       await this.#pause(`workflow ${id} has not finished in time`);
     }
   }
@@ -82,6 +82,20 @@ export class Wait {
     } finally {
       held -= 1;
     }
+  }
+
+  /** Runs a check after the one that has started `CHECKS_MAX` earlier, unless the wait ends before that. */
+  async #inTurn<T>(check: () => Promise<T>): Promise<T> {
+    const lane = checksStarted++ % CHECKS_MAX;
+    const earlier = Promise.resolve(checks[lane]);
+    const isTurn = within(Math.max(this.#leftMs(), LAST_CHANCE_MS), earlier, this.#signal);
+    const result = isTurn.then((hasEnded) => {
+      this.#signal?.throwIfAborted();
+      if (!hasEnded) throw new ResultTimeout("the time has passed while other waits were asking the cluster");
+      return check();
+    });
+    checks[lane] = Promise.allSettled([earlier, result]).then(() => {});
+    return result;
   }
 
   async #pause(timeoutMessage: string): Promise<void> {
@@ -154,15 +168,4 @@ async function stateOf(sender: Sender, workflow: string): Promise<Api["WorkflowS
   const path = `${pathOf("workflows", workflow)}?limit=1`;
   const { stalled, state } = await sender.send<Api["WorkflowDocument"]>({ method: "GET", path });
   return stalled ? "stalled" : state;
-}
-
-/** Runs a check after the one that started `CHECKS_MAX` earlier. */
-function inTurn<T>(check: () => Promise<T>): Promise<T> {
-  const lane = checksStarted++ % CHECKS_MAX;
-  const result = Promise.resolve(checks[lane]).then(check);
-  checks[lane] = result.then(
-    () => {},
-    () => {},
-  );
-  return result;
 }

@@ -82,7 +82,10 @@ export class Cluster implements Sender {
   }
 
   async send<T>(request: Request): Promise<T> {
-    const deadline = performance.now() + Math.min(request.timeoutMs ?? Infinity, this.#timeoutMs);
+    const timeoutMs = Math.min(request.timeoutMs ?? Infinity, this.#timeoutMs);
+    const deadline = performance.now() + timeoutMs;
+    // A node that hangs must leave time for another one.
+    const nodeTimeoutMs = Math.min(NODE_TIMEOUT_MS, this.#nodes.length > 1 ? timeoutMs / 2 : timeoutMs);
     const first = this.#preferred;
     let delayMs = DELAY_FIRST_MS;
     let isMaybeWritten = false;
@@ -92,7 +95,7 @@ export class Cluster implements Sender {
       const index = (first + tried) % this.#nodes.length;
       const { connection, outbox } = this.#node(index);
       try {
-        const answer = await outbox.attempt(request, Math.min(deadline, performance.now() + NODE_TIMEOUT_MS));
+        const answer = await outbox.attempt(request, Math.min(deadline, performance.now() + nodeTimeoutMs));
         this.#stay(first, index);
         if (request.key !== undefined) this.#follow(answer.node);
         return answer.document as T;
