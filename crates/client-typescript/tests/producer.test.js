@@ -291,6 +291,17 @@ test("a worker declares queues and schedules, and leaves what an operator has se
   await assert.rejects(serve(context, ferry).ended, /cannot declare the schedule .*wrong: .*MON/);
 });
 
+test("a declared dead-letter queue is created, and gets the jobs that die", async (context) => {
+  const ferry = cluster.app();
+  const deadLetterQueue = `${ferry.queue}-failed`;
+  const task = ferry.task({ name: "mail", retry: { attempts: 1 }, run: () => Promise.reject("down") });
+  ferry.declareQueue(ferry.queue, { deadLetterQueue });
+  await serve(context, ferry).logged(/is ready/);
+  const job = await task.enqueue();
+  await until("the job has moved", async () => (await job.status()).queue === deadLetterQueue);
+  assert.equal((await ferry.counts(deadLetterQueue)).ready, 1);
+});
+
 test("the package has the version of the workspace", () => {
   const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8");
   assert.equal(JSON.parse(read("../package.json")).version, /^version = "(.*)"/m.exec(read("../../../Cargo.toml"))[1]);

@@ -45,7 +45,9 @@ export class Declarations {
 
   async apply(sender: Sender, served: readonly string[], warn: (message: string) => void): Promise<void> {
     const scheduled = [...this.schedules.values()].map(({ step }) => step.task.queue);
-    for (const name of new Set([...this.queues.keys(), ...served, ...scheduled])) {
+    // A job stays dead if its dead-letter queue is missing.
+    const targets = [...this.queues.values()].flatMap((settings) => settings.dead_letter_queue ?? []);
+    for (const name of new Set([...targets, ...this.queues.keys(), ...served, ...scheduled])) {
       const settings = this.queues.get(name) ?? {};
       const isAllowed = await declare(`the queue ${name}`, declareQueue(sender, name, settings));
       if (!isAllowed && this.queues.has(name))
