@@ -29,6 +29,18 @@ export interface FerryOptions extends ConnectionOptions {
   defaults?: Options | undefined;
 }
 
+const NO_JOBS: Api["StateCounts"] = {
+  scheduled: 0,
+  blocked: 0,
+  ready: 0,
+  leased: 0,
+  retrying: 0,
+  succeeded: 0,
+  dead: 0,
+  cancelled: 0,
+  expired: 0,
+};
+
 type ResultOf<Each> = Each extends Step<infer Result> ? Result : never;
 
 /** Runs around each attempt. It must call `run`, and return its result. */
@@ -43,9 +55,10 @@ export class Ferry {
   readonly hooks: Hook[] = [];
   /** @internal */
   readonly declarations: Declarations;
+  /** @internal */
+  readonly connection: ConnectionOptions;
   /** @internal Replaces the cluster in a test. */
   replacement: Sender | undefined;
-  readonly #connection: ConnectionOptions;
   readonly #defaults: Options;
   #cluster: Cluster | undefined;
 
@@ -55,12 +68,12 @@ export class Ferry {
     this.queue = queue;
     this.declarations = new Declarations(`${queue}.`);
     this.#defaults = merged({}, defaults);
-    this.#connection = connection;
+    this.connection = connection;
   }
 
   /** @internal The environment is read at first use, so an application can change it before. */
   get cluster(): Cluster {
-    this.#cluster ??= new Cluster(this.#connection);
+    this.#cluster ??= new Cluster(this.connection);
     return this.#cluster;
   }
 
@@ -151,7 +164,13 @@ export class Ferry {
 
   /** Returns the number of jobs in each state. */
   async counts(queue: string = this.queue): Promise<Api["StateCounts"]> {
-    return (await this.request<Api["QueueDocument"]>("GET", pathOf("queues", queue))).counts;
+    try {
+      return (await this.request<Api["QueueDocument"]>("GET", pathOf("queues", queue))).counts;
+    } catch (error) {
+      // The first job creates the queue.
+      if (hasCode(error, "queue_not_found")) return { ...NO_JOBS };
+      throw error;
+    }
   }
 
   /** Keeps all workers from starting jobs of a queue. */

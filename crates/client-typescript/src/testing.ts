@@ -3,6 +3,7 @@
 import { RequestRejected } from "./errors.js";
 import type { Ferry } from "./ferry.js";
 import { callOf, inputOf } from "./tasks/payload.js";
+import type { Context, Declaration } from "./tasks/task.js";
 import { decode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
 import type { Request } from "./transport/request.js";
@@ -42,14 +43,21 @@ export class Capture {
   /**
    * Runs the jobs that have not run, one at a time and in order, including those that they enqueue.
    *
-   * If a function throws, its job is dead, and the error is thrown at once.
+   * If a function throws, its job is dead, and the error is thrown at once. `replacements` has other functions for
+   * tasks, by name, such as for those of another program.
    */
-  async run(): Promise<void> {
+  async run(replacements: Record<string, (input: never, task: Context) => unknown> = {}): Promise<void> {
+    const declared = new Map(Array.from(this.#ferry.tasks, ([name, task]) => [name, task.declaration]));
+    for (const [name, run] of Object.entries(replacements)) {
+      const declaration = declared.get(name);
+      if (declaration === undefined) throw new TypeError(`there is no task named ${name} to replace`);
+      declared.set(name, { ...declaration, run: run as Declaration["run"] });
+    }
     for (const task of this.#tasks.values()) {
       if (task.state !== "ready") continue;
       const earlier = task.depends_on?.map((id) => this.#tasks.get(id)?.state ?? "succeeded") ?? [];
       if (task.on_dependency_failure === "run" || earlier.every((state) => state === "succeeded"))
-        await this.#runOne(task);
+        await this.#runOne(task, declared);
       else task.state = "cancelled";
     }
   }
@@ -59,11 +67,11 @@ export class Capture {
     this.#ferry.replacement = undefined;
   }
 
-  async #runOne(task: LeasedTask): Promise<void> {
+  async #runOne(task: LeasedTask, declared: ReadonlyMap<string, Declaration>): Promise<void> {
     Object.assign(task, { state: "leased", attempt: 1, started_at: new Date().toISOString() });
     const attempt = new Attempt(task);
     try {
-      const outcome = ofResult(await attempt.run(this.#ferry, this.#ferry.tasks));
+      const outcome = ofResult(await attempt.run(this.#ferry, declared));
       if (outcome.action === "nack") throw new TypeError(outcome.error);
       if (outcome.action === "ack" && outcome.result) task.result = decode(outcome.result);
       task.state = "succeeded";

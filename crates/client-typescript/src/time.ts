@@ -1,5 +1,6 @@
-/** Durations, and waiting for them. */
+/** Durations, and waiting for them. The package imports its timers, because tests often replace the global ones. */
 
+import { clearTimeout, setTimeout } from "node:timers";
 import { setTimeout as delay } from "node:timers/promises";
 import { inspect } from "node:util";
 

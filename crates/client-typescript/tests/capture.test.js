@@ -35,6 +35,16 @@ test("a capture runs workflows", async () => {
   assert.deepEqual([await total.result(), await each.result()], [24, [4, 20]]);
 });
 
+test("a capture can replace the task of another program", async () => {
+  const { ferry, double, enqueued } = application();
+  const job = await double
+    .step(50)
+    .pipe(ferry.task({ name: "tax" }))
+    .enqueue();
+  await enqueued.run({ tax: (net) => net / 5 });
+  assert.equal(await job.result(), 20);
+});
+
 test("a capture throws the error of a function, and skips cancelled jobs", async () => {
   const { ferry, double, sum, enqueued } = application();
   const cancelled = await double.enqueue(1);

@@ -135,6 +135,19 @@ test("variables for proxies are ignored, and a producer exits without closing", 
   assert.match(child.output, /^t\d+$/m);
 });
 
+test("fake timers of a test framework do not stop the client", async (context) => {
+  const source = `
+    for (const name of ["setTimeout", "setImmediate", "setInterval"]) globalThis[name] = () => {};
+    const task = ferry.task({ name: "mail", run: () => "sent" });
+    const worker = ferry.worker();
+    worker.run();
+    console.log(await (await task.enqueue()).result());
+    await worker.stop();`;
+  const child = startProgram(context, cluster, cluster.app(), source);
+  assert.equal(await child.ended, 0, child.output);
+  assert.match(child.output, /^sent$/m);
+});
+
 test("a worker waits for the cluster, and can be stopped meanwhile", async (context) => {
   let isUp = false;
   const proxy = await startProxy(context, cluster.urls[0], (_, forward) =>

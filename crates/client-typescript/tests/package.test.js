@@ -72,6 +72,7 @@ test("the first example runs unchanged as TypeScript and as JavaScript", async (
     await child.printed("sending to ada@example.org in attempt 1");
     child.kill("SIGINT");
     assert.equal(await child.ended, 0, child.output);
+    assert.doesNotMatch(child.output, /WARN/);
   }
 });
 

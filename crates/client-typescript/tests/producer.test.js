@@ -59,6 +59,8 @@ test("mistakes are named before anything is sent", async () => {
   for (const [options, message] of [
     [{ attempts: 3 }, /use retry: \{ attempts \}/],
     [{ priorty: 3 }, /no option priorty; the options are .*priority/],
+    [{ retry: { attempts: 0 } }, /1 for no retries/],
+    [{ runAt: 1 }, /must be a Date/],
     [{ retry: 3 }, /retry must be like/],
     [{ retry: { backoff: 1 } }, /no option backoff/],
     ...["5", "1 month", "1M", "", "5s later", Number.NaN, new Date()].map((delay) => [
@@ -77,6 +79,8 @@ test("mistakes are named before anything is sent", async () => {
     { a: new Map() },
     [new Set()],
     { pending },
+    [new Date("soon")],
+    { bytes: new Uint8Array(1) },
     "😀".slice(1),
     { "\ud800": 1 },
     cycle,
@@ -112,7 +116,10 @@ test("a schema checks the input as the worker gets it, and converts it once", as
   serve(context, ferry);
   assert.deepEqual(await (await pay.enqueue({ at: new Date(0), cents: 2 })).result(), [1970, 200]);
   assert.equal(await (await nothing.enqueue()).result(), "undefined");
-  await assert.rejects(strict.enqueue({ at: new Date() }), /the input of strict is invalid: at: .*expected date/);
+  await assert.rejects(
+    strict.enqueue({ at: new Date() }),
+    /the input of strict is invalid: at: .*expected date.*z.coerce.date/,
+  );
   await assert.rejects(
     slow.enqueueMany([{ n: 1 }, { n: 0 }]),
     (error) => error.issues.length === 1 && /n: too small/.test(error.message),
@@ -142,6 +149,9 @@ test("values keep their types and digits", async (context) => {
     assert.deepEqual(await (await echo.enqueue(value)).result(), value);
   }
   assert.deepEqual(await (await echo.enqueue(Buffer.from([0, 255]))).result(), [0, 255]);
+  assert.deepEqual(await (await echo.enqueue([new RangeError("far")])).result(), [
+    { name: "RangeError", message: "far" },
+  ]);
   for (const [payload, input] of [
     ['{"args":[1,2],"kwargs":{}}', [1, 2]],
     ['{"args":[],"kwargs":{"a":1}}', { a: 1 }],
@@ -165,6 +175,11 @@ test("unique keys and idempotency keys return the first job", async () => {
   await assert.rejects(task.enqueue(2, { unique: "ada" }), { name: "RequestRejected", code: "already_exists" });
   const second = await task.enqueue(2, { unique: "ada", onConflict: "return" });
   assert.deepEqual([second.id, second.existed, first.existed], [first.id, true, false]);
+  assert.equal(await first.delete(), true);
+  assert.equal(
+    (await cluster.task(await task.enqueue(3, { unique: "ada", retry: { attempts: Infinity } }))).max_attempts,
+    0,
+  );
   const same = await Promise.all([1, 2, 3].map(() => task.enqueue(1, { idempotencyKey: 'order-"1"' })));
   assert.equal(new Set(same.map((job) => job.id)).size, 1);
 });
@@ -173,6 +188,7 @@ test("concurrent enqueues share requests, and fail independently", async (contex
   const proxy = await startProxy(context, cluster.urls[0], (_, forward) => forward());
   const ferry = cluster.app({ servers: proxy.url });
   const task = ferry.task({ name: "mail" });
+  assert.equal((await ferry.counts()).ready, 0);
   await Promise.all(Array.from({ length: 5000 }, (_, n) => task.enqueue(n)));
   assert(proxy.requests.length <= 10, `${proxy.requests.length} requests`);
   const deep = JSON.parse(`${"[".repeat(70)}${"]".repeat(70)}`);

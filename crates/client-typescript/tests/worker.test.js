@@ -23,6 +23,8 @@ test("whatever a function throws or returns, its attempt ends once with the reas
   class Bounced extends NonRetryableError {}
   const cycle = new Error("round");
   cycle.cause = cycle;
+  const loop = [];
+  loop.push(loop);
   const retried = [
     [thrower(undefined), /^undefined$/],
     [thrower(null), /^null$/],
@@ -61,7 +63,8 @@ test("whatever a function throws or returns, its attempt ends once with the reas
   const dead = [
     [thrower(new Bounced("no mailbox")), /^Bounced: no mailbox/],
     [thrower(new Snooze("9000w")), /^the outcome cannot be stored: .*delay_ms/],
-    [() => ({ cycle: { ...cycle, cycle } }), /^the result cannot be stored: Converting circular/],
+    [() => loop, /^the result cannot be stored: Converting circular/],
+    [() => Buffer.from("a"), /^the result cannot be stored: bytes/],
     [() => "caf\udce9", /^the result cannot be stored: .*surrogate/],
     [() => ({ mean: 0 / 0 }), /^the result cannot be stored: NaN/],
     [() => () => {}, /^the result cannot be stored: .*function/],
@@ -169,25 +172,34 @@ test("the signal names a cancellation and a lost lease, and long limits do not o
   assert.equal((await cluster.task(lost)).state, "ready");
 });
 
-test("a blocked event loop keeps the session, and is named if it costs a lease", async (context) => {
+for (const slots of [1, 3]) {
+  test(`jobs that block the event loop for longer than their lease and the session run once (${slots} slots)`, async (context) => {
+    const ferry = cluster.app();
+    const jobs = await ferry.task({ name: "block", lease: "2s" }).enqueueMany([1, 2, 3]);
+    const source = `
+      ferry.task({ name: "block", run(_, { attempt }) {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500);
+        return attempt;
+      } });
+      await ferry.worker(undefined, { session: "2s", slots: ${slots} }).run();`;
+    const child = startProgram(context, cluster, ferry, source);
+    assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [1, 1, 1]);
+    if (slots === 3) await child.printed("the event loop was blocked for");
+  });
+}
+
+test("a function knows its last attempt, by its own limit or by that of its queue", async (context) => {
   const ferry = cluster.app();
-  const task = ferry.task({ name: "block" });
-  const child = startProgram(
-    context,
-    cluster,
-    ferry,
-    `
-    ferry.task({ name: "block", async run(_, { attempt, signal }) {
-      await new Promise((resolve) => setTimeout(resolve, 100));
-      if (attempt === 1) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500);
-      await new Promise((resolve) => setTimeout(resolve, 300));
-      return attempt;
-    } });
-    await ferry.worker(undefined, { session: "1s", slots: 1 }).run();`,
-  );
-  assert.equal(await (await task.enqueue()).result(), 1);
-  assert.equal(await (await task.enqueue(1, { lease: "1s" })).result(), 2);
-  await child.printed("the event loop was blocked for");
+  const seen = { own: [], inherited: [] };
+  const task = ferry.task({
+    name: "fail",
+    run: (name, { isLastAttempt }) => Promise.reject(seen[name].push(isLastAttempt)),
+  });
+  ferry.declareQueue(ferry.queue, { retry: { attempts: 2, delay: 0 } });
+  await serve(context, ferry).logged(/is ready/);
+  for (const job of [await task.enqueue("own", { retry: { attempts: 3 } }), await task.enqueue("inherited")])
+    await cluster.untilState(job, "dead");
+  assert.deepEqual(seen, { own: [false, false, true], inherited: [false, true] });
 });
 
 test("queues take turns, and a worker has resources and labels", async (context) => {

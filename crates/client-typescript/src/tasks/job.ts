@@ -97,6 +97,12 @@ export class Job<out Result = unknown> {
     return wasDead;
   }
 
+  /** Deletes the job with its result, which frees its `unique` key. Returns false if it is running. */
+  async delete(): Promise<boolean> {
+    const { id } = await documentOf(this.#ferry.sender, this.id);
+    return this.#write("POST", pathOf("tasks", id, "delete"));
+  }
+
   /** Changes the priority or the time of a waiting job. Returns false if it is running or has finished. */
   async change(changes: Pick<Options, "priority" | "delay" | "runAt">): Promise<boolean> {
     checkNames(changes, ["priority", "delay", "runAt"]);

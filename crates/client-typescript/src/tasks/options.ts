@@ -9,7 +9,7 @@ type Optional<T> = { [Name in keyof T]?: T[Name] | undefined };
 
 /** The number of attempts, and the waits between them. */
 export type Retry = Optional<{
-  /** The number of failed attempts before the job is dead; 0 means no limit. Default: the queue's, normally 25. */
+  /** The number of failed attempts before the job is dead, or `Infinity`. Default: the queue's, normally 25. */
   attempts: number;
   /** The wait after the first attempt. Default: 1 second. */
   delay: Duration;
@@ -49,7 +49,7 @@ export type Options = SharedOptions &
     locks: readonly string[];
     /** While an unfinished or dead job of the queue has this key, `onConflict` applies. */
     unique: string;
-    /** `reject` (default) throws, `return` returns the existing job, and `replace` also updates it. */
+    /** `reject` (default) throws, `return` returns the existing job, and `replace` updates it if it waits. */
     onConflict: Api["OnConflict"];
     /** With `replace`: the time since its first enqueue by which the job can be postponed. */
     maxDelay: Duration;
@@ -210,6 +210,7 @@ export function taskFields(options: Options): Api["NewTask"] {
   }
   // JSON would turn these into null, which means "now".
   if (runAt instanceof Date && Number.isNaN(runAt.getTime())) throw new TypeError("runAt is an invalid date");
+  if (typeof runAt === "number") throw new TypeError(`runAt must be a Date, such as new Date(${runAt})`);
   // A delay is often the difference between a time and now.
   if (fields.delay_ms) fields.delay_ms = Math.max(fields.delay_ms, 0);
   if (dependsOn) fields.depends_on = dependsOn.map((job) => (typeof job === "string" ? job : job.id));
@@ -239,10 +240,14 @@ export function scheduleFields(options: ScheduleOptions): Partial<Api["ScheduleS
 function retryFields(retry: Retry | undefined): Pick<Api["NewTask"], "retry" | "max_attempts"> {
   if (retry == null) return {};
   if (typeof retry !== "object") throw new TypeError(`retry must be like { attempts: 5 }, not ${inspect(retry)}`);
+  // In the API, 0 means no limit. Other libraries take it for a single attempt.
+  if (retry.attempts === 0)
+    throw new RangeError("retry.attempts must be 1 for no retries, or Infinity for no limit, not 0");
+  const max_attempts = retry.attempts === Infinity ? 0 : retry.attempts;
   const backoff = renamed<Api["RetryPolicy"]>(retry, RETRY);
   if ((backoff.initial_ms ?? 0) > 3_600_000) backoff.max_ms ??= backoff.initial_ms;
   // Without a backoff, that of the queue applies.
-  return { max_attempts: retry.attempts, retry: Object.keys(backoff).length > 0 ? backoff : undefined };
+  return { max_attempts, retry: Object.keys(backoff).length > 0 ? backoff : undefined };
 }
 
 function renamed<To>(options: object, names: Record<string, string | null>): Partial<To> {

@@ -1,5 +1,6 @@
 /** Reads the outcomes of tasks and workflows, and waits for them. */
 
+import { performance } from "node:perf_hooks";
 import { hasCode, JobNotFound, ResultTimeout } from "../errors.js";
 import { type Duration, milliseconds, sleep, within } from "../time.js";
 import type { Api } from "../transport/openapi.js";

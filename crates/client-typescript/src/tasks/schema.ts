@@ -25,7 +25,11 @@ const ISSUES_SHOWN = 5;
 export async function validate(task: string, schema: Schema, input: unknown): Promise<unknown> {
   const verdict = await schema["~standard"].validate(input);
   if (!verdict.issues) return verdict.value;
-  throw new InvalidInput(task, verdict.issues.slice(0, ISSUES_SHOWN).map(describe).join("; "), verdict.issues);
+  const reason = verdict.issues.slice(0, ISSUES_SHOWN).map(describe).join("; ");
+  const hint = /expected date/i.test(reason)
+    ? " (a Date arrives as a string: convert it, as z.coerce.date() does)"
+    : "";
+  throw new InvalidInput(task, reason + hint, verdict.issues);
 }
 
 function describe({ message, path = [] }: Issue): string {

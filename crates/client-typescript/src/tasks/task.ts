@@ -17,6 +17,8 @@ export interface Context {
   readonly queue: string;
   /** The number of this attempt, counted from 1. */
   readonly attempt: number;
+  /** True if the job is dead when this attempt fails. */
+  readonly isLastAttempt: boolean;
   /** The fencing token: every later attempt, at any job, has a larger one. */
   readonly token: number;
   readonly labels: Readonly<Api["Labels"]>;

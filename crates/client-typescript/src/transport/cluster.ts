@@ -7,6 +7,7 @@
  * 3. Requests go to the leader if it is among the known nodes.
  */
 
+import { performance } from "node:perf_hooks";
 import { ClusterUnavailable, hasCode, OutcomeUnknown, RequestRejected } from "../errors.js";
 import { type Duration, milliseconds, sleep } from "../time.js";
 import { Connection, type Message } from "./connection.js";

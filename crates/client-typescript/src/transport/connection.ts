@@ -3,6 +3,7 @@
 import http from "node:http";
 import https from "node:https";
 import type { Duplex } from "node:stream";
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { urlToHttpOptions } from "node:url";
 import type { Authority } from "./credentials.js";
 import { AttemptFailed } from "./request.js";
@@ -71,9 +72,14 @@ export class Connection {
       };
       const onSilence = (): void => {
         if (isConnected && waitMs) timer = setTimeout(onSilence, waitMs);
-        // The response may have arrived while the application blocked the event loop.
-        else setImmediate(() => request.destroyed || fail(new Error("timed out")));
+        // Data may have arrived while the application blocked the event loop.
+        else setImmediate(failUnlessRead, request.socket?.bytesRead);
         waitMs = 0;
+      };
+      const failUnlessRead = (bytesBefore: number | undefined): void => {
+        if (request.destroyed) return;
+        if (request.socket?.bytesRead === bytesBefore) fail(new Error("timed out"));
+        else timer.refresh();
       };
       let timer = setTimeout(onSilence, message.silenceMs);
       if (message.isInBackground) timer.unref();

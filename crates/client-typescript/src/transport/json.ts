@@ -39,7 +39,7 @@ export function withField(object: string, name: string, json: string): string {
   return `${object.slice(0, -1)}${object === "{}" ? "" : ","}"${name}":${json}}`;
 }
 
-function checked(key: string, value: unknown): unknown {
+function checked(this: Record<string, unknown>, key: string, value: unknown): unknown {
   if (!key.isWellFormed() || (typeof value === "string" && !value.isWellFormed())) {
     throw new TypeError("a string contains half of a surrogate pair; repair it with toWellFormed()");
   }
@@ -47,11 +47,25 @@ function checked(key: string, value: unknown): unknown {
   if (typeof value === "number") {
     if (!Number.isFinite(value)) throw new TypeError(`${value} has no JSON form`);
     if (Math.abs(value) > Number.MAX_SAFE_INTEGER) return MARK + value.toExponential();
-  } else if (typeof value === "object" && value !== null && Symbol.toStringTag in value) {
+  } else if (typeof value === "object") {
+    // This is the value before its `toJSON`.
+    return checkedObject(this[key], value);
+  }
+  return value;
+}
+
+function checkedObject(original: unknown, value: object | null): unknown {
+  if (value === null) {
+    if (types.isDate(original)) throw new TypeError("an invalid Date has no JSON form");
+  } else if (ArrayBuffer.isView(original) || original instanceof ArrayBuffer) {
+    throw new TypeError("bytes have no JSON form; use a string in base64, or an array");
+  } else if (value instanceof Error) {
+    // Results of `Promise.allSettled` contain errors, whose fields JSON would leave out.
+    return { name: value.name, message: value.message };
+  } else if (Symbol.toStringTag in value) {
     if (types.isPromise(value)) throw new TypeError("a Promise has no JSON form; await it");
-    if (types.isMap(value) || types.isSet(value) || types.isAnyArrayBuffer(value)) {
-      throw new TypeError(`${value[Symbol.toStringTag]} has no JSON form; use an object, an array or a string`);
-    }
+    if (types.isMap(value) || types.isSet(value))
+      throw new TypeError(`a ${value[Symbol.toStringTag]} has no JSON form; use an object or an array`);
   }
   return value;
 }

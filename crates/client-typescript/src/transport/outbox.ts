@@ -6,6 +6,8 @@
  * its own idempotency key, time limit and retries.
  */
 
+import { performance } from "node:perf_hooks";
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { RequestRejected } from "../errors.js";
 import type { Api } from "./openapi.js";
 import { type Answer, AttemptFailed, errorFrom, newKey, type Request } from "./request.js";

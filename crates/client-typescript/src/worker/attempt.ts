@@ -5,7 +5,7 @@ import type { Ferry } from "../ferry.js";
 import { type Call, callOf, inputOf } from "../tasks/payload.js";
 import { resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
-import type { AnyTask, Context } from "../tasks/task.js";
+import type { Context, Declaration } from "../tasks/task.js";
 import { processing } from "../tasks/tracing.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
@@ -13,6 +13,7 @@ import { pathOf } from "../transport/request.js";
 
 export type LeasedTask = Api["TaskDocument"] & { lease: Api["LeaseDocument"] };
 
+const ATTEMPTS_DEFAULT = 25;
 const PROGRESS_BYTES_MAX = 1024;
 const LOG_LINES_MAX = 100;
 const LOG_LENGTH_MAX = 8192;
@@ -25,6 +26,8 @@ export class Attempt {
   interruption: Interrupted | undefined;
   /** True if something was reported since the last extension. */
   hasNews: boolean = false;
+  /** The limit for a task that has none of its own. */
+  attemptsOfQueue: number | undefined;
   #controller: AbortController | undefined;
   #progress: string | undefined;
   #log: string[] = [];
@@ -77,7 +80,7 @@ export class Attempt {
   }
 
   /** Calls the function of the task within the hooks of the application, and returns its result. */
-  run(ferry: Ferry, tasks: ReadonlyMap<string, AnyTask>): Promise<unknown> {
+  run(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
     const enter = async (depth: number): Promise<unknown> => {
       const hook = ferry.hooks[depth];
       return hook ? await hook(this.context, () => enter(depth + 1)) : await this.#call(ferry, tasks);
@@ -85,9 +88,9 @@ export class Attempt {
     return processing(this.task, () => enter(0));
   }
 
-  async #call(ferry: Ferry, tasks: ReadonlyMap<string, AnyTask>): Promise<unknown> {
+  async #call(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
     const { name } = this.context;
-    const { input: schema, run } = tasks.get(name)?.declaration ?? {};
+    const { input: schema, run } = tasks.get(name) ?? {};
     // It is retried, because a worker with newer code may know it.
     if (run === undefined) {
       throw new Error(
@@ -140,5 +143,11 @@ class AttemptContext implements Context {
 
   get signal(): AbortSignal {
     return this.#attempt.signal;
+  }
+
+  get isLastAttempt(): boolean {
+    const { task, attemptsOfQueue } = this.#attempt;
+    const limit = task.max_attempts ?? attemptsOfQueue ?? ATTEMPTS_DEFAULT;
+    return limit > 0 && task.attempt - (task.lost_leases ?? 0) >= limit;
   }
 }

@@ -5,6 +5,7 @@
  * does not wait. Otherwise it waits for a task, and acks are sent on their own.
  */
 
+import { performance } from "node:perf_hooks";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { hasCode, RequestRejected } from "../errors.js";
 import { sleep } from "../time.js";

@@ -1,5 +1,6 @@
 /** The log of a worker. */
 
+import { performance } from "node:perf_hooks";
 import type { Api } from "../transport/openapi.js";
 import type { Lease } from "./lease.js";
 import type { Outcome } from "./outcome.js";

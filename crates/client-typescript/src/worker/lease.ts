@@ -1,5 +1,7 @@
 /** The lease on a task. If a process dies, its leases are no longer extended, and other workers get the tasks. */
 
+import { performance } from "node:perf_hooks";
+import { clearTimeout, setTimeout } from "node:timers";
 import { FerryError, hasCode, Interrupted, RequestRejected } from "../errors.js";
 import { TIMER_MAX_MS } from "../time.js";
 import type { Api } from "../transport/openapi.js";
@@ -83,7 +85,6 @@ export class Lease {
   async #extend(): Promise<void> {
     const { attempt } = this;
     const { hasNews } = attempt;
-    const lateMs = performance.now() - this.#dueAt();
     attempt.hasNews = false;
     this.#extendedAt = performance.now();
     this.#expiresAt = Infinity;
@@ -100,11 +101,7 @@ export class Lease {
       if (end > performance.now()) this.#expiresAt = end + EXPIRY_MARGIN_MS;
     } catch (error) {
       if (hasCode(error, "lease_lost", "lease_not_found", "wrong_state")) {
-        const cause =
-          lateMs > this.durationMs / 2
-            ? `the event loop was blocked for ${(lateMs / 1000).toFixed(1)} s`
-            : "it has expired, or reached a time limit";
-        return this.#lose("lease_lost", `has lost its lease: ${cause}`);
+        return this.#lose("lease_lost", "has lost its lease: it has expired, was taken back, or reached a time limit");
       }
       // The lease may still be valid.
       if (error instanceof RequestRejected && error.status === 400) attempt.dropProgress();

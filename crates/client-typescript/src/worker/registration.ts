@@ -1,5 +1,6 @@
 /** Registers a worker with the cluster, keeps its session alive, and receives its assignments. */
 
+import { performance } from "node:perf_hooks";
 import { hasCode, RequestRejected } from "../errors.js";
 import { sleep } from "../time.js";
 import type { Cluster } from "../transport/cluster.js";
@@ -13,7 +14,7 @@ export type Settings = Api["WorkerSettings"] & { queues: string[]; session_ms: n
 
 // Fraction of the session after which a heartbeat is sent.
 const HEARTBEAT_AFTER = 1 / 3;
-// Interval for reading the setting `assign` of the queues.
+// Interval for reading the settings of the queues.
 const SETTINGS_INTERVAL_MS = 30_000;
 // Time for each request of a worker that leaves. Without them, its session ends by itself.
 const LEAVE_TIMEOUT_MS = 3_000;
@@ -23,6 +24,8 @@ export class Registration {
   readonly name: string;
   /** The queues whose tasks are not assigned, but must be dequeued. */
   pullQueues: string[] = [];
+  /** The setting `max_attempts` of the queues that exist. */
+  readonly maxAttempts: Map<string, number | undefined> = new Map();
   readonly #cluster: Cluster;
   readonly #settings: Settings;
   readonly #journal: Journal;
@@ -125,6 +128,7 @@ export class Registration {
           // The first task creates the queue with the default settings.
           if (!hasCode(error, "queue_not_found")) throw error;
         });
+      this.maxAttempts.set(name, queue?.settings.max_attempts ?? undefined);
       if ((queue?.settings.assign ?? "pull") === "pull") pullQueues.push(name);
     }
     this.pullQueues = pullQueues;

@@ -1,5 +1,6 @@
 /** Runs the leased tasks of a worker. A function keeps its slot until it ends, even after its lease is lost. */
 
+import { clearTimeout, setTimeout } from "node:timers";
 import { Interrupted } from "../errors.js";
 import type { Sender } from "../transport/request.js";
 import type { Attempt, LeasedTask } from "./attempt.js";

@@ -12,10 +12,11 @@ import { ClusterUnavailable, OutcomeUnknown } from "../errors.js";
 import type { Ferry } from "../ferry.js";
 import { checkNames } from "../tasks/options.js";
 import { safeName } from "../tasks/producer.js";
-import type { AnyTask } from "../tasks/task.js";
+import type { AnyTask, Declaration } from "../tasks/task.js";
 import { type Duration, milliseconds, sleep, within } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 import type { Sender } from "../transport/request.js";
+import type { Attempt } from "./attempt.js";
 import { Changes } from "./changes.js";
 import { Dequeues } from "./dequeues.js";
 import { Journal, type Logger } from "./journal.js";
@@ -23,6 +24,7 @@ import { Registration, type Settings } from "./registration.js";
 import { Settlements } from "./settlements.js";
 import { listen } from "./signals.js";
 import { type Parts, Slots } from "./slots.js";
+import { startWatchdog } from "./watchdog.js";
 
 export interface WorkerOptions {
   /** The number of jobs that run at a time, up to 1,000. Default: 10. */
@@ -67,7 +69,7 @@ const RELEASE_MS = 3_000;
 export class Worker {
   readonly name: string;
   readonly #ferry: Ferry;
-  readonly #tasks: ReadonlyMap<string, AnyTask>;
+  readonly #tasks: ReadonlyMap<string, Declaration>;
   readonly #settings: Settings;
   readonly #graceMs: number;
   readonly #hasSignals: boolean;
@@ -95,7 +97,7 @@ export class Worker {
     const queues = [...new Set<string>(options.queues ?? tasks.map((task) => task.queue))];
     this.name = options.name ?? safeName(`${hostname().slice(0, 60)}-${process.pid}-${randomBytes(2).toString("hex")}`);
     this.#ferry = ferry;
-    this.#tasks = new Map(tasks.map((task) => [task.name, task]));
+    this.#tasks = new Map(tasks.map((task) => [task.name, task.declaration]));
     this.#settings = {
       queues,
       slots,
@@ -138,6 +140,7 @@ export class Worker {
       ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0))
       : undefined;
     try {
+      await startWatchdog(this.#ferry.connection, this.name, this.#journal, this.#closed.signal);
       if (await this.#connect(cluster, registration)) await this.#serve(cluster, registration);
     } finally {
       this.#closed.abort();
@@ -178,7 +181,11 @@ export class Worker {
     const changes = new Changes();
     const settlements = new Settlements(sender, this.#journal, changes, this.#closed.signal);
     const parts: Parts = { sender, journal: this.#journal, changes, settlements };
-    const slots = new Slots(this.#settings.slots ?? 1, (attempt) => attempt.run(this.#ferry, this.#tasks), parts);
+    const run = (attempt: Attempt): Promise<unknown> => {
+      attempt.attemptsOfQueue = registration.maxAttempts.get(attempt.task.queue);
+      return attempt.run(this.#ferry, this.#tasks);
+    };
+    const slots = new Slots(this.#settings.slots ?? 1, run, parts);
     let refusal: unknown;
     const stopOn = (error: unknown): void => {
       refusal ??= error;
