@@ -23,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const DRAIN_BATCH: usize = 100;
 /// Time without a task after which the queue counts as empty.
 const DRAIN_WAIT: Duration = Duration::from_millis(500);
+/// Number of such waits in a row after which missing tasks count as lost.
+const WAITS_FOR_MISSING: u32 = 20;
 
 /// Runs producers while the leader is killed several times, then counts lost and duplicated tasks.
 pub(crate) async fn run<T: Target>(
@@ -71,7 +73,7 @@ async fn run_round<T: Target>(
     ended.map_err(|_| RequestError::new("the producers did not stop in time"))?;
 
     let gap = load.acknowledged.longest_gap(kill_started).unwrap_or_default();
-    let delivered = count_deliveries(target, queue).await?;
+    let delivered = count_deliveries(target, queue, load.acknowledged.count()).await?;
     Ok(FailoverRound {
         longest_gap_ms: gap.as_secs_f64() * 1_000.0,
         acknowledged: load.acknowledged.count(),
@@ -120,14 +122,19 @@ async fn enqueue<T: Target>(
 async fn count_deliveries<T: Target>(
     target: &Arc<T>,
     queue: &str,
+    acknowledged: u64,
 ) -> Result<HashMap<String, u64>, RequestError> {
     let mut worker = target.worker(queue, DRAIN_BATCH).await?;
     let mut delivered = HashMap::new();
-    let mut count = |payload: &[u8]| {
-        let name = String::from_utf8_lossy(payload).trim_end_matches('x').to_owned();
-        *delivered.entry(name).or_default() += 1;
-    };
-    while worker.dequeue(DRAIN_WAIT, &mut count).await? > 0 {}
+    let mut waits = 0;
+    while waits == 0 || (waits < WAITS_FOR_MISSING && (delivered.len() as u64) < acknowledged) {
+        let mut count = |payload: &[u8]| {
+            let name = String::from_utf8_lossy(payload).trim_end_matches('x').to_owned();
+            *delivered.entry(name).or_default() += 1;
+        };
+        let tasks = worker.dequeue(DRAIN_WAIT, &mut count).await?;
+        waits = if tasks == 0 { waits + 1 } else { 0 };
+    }
     worker.close().await?;
     Ok(delivered)
 }

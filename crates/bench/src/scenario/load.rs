@@ -14,7 +14,7 @@ use crate::{
 
 /// Pause after a failed request, so that a failing system is not overloaded with retries.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Time that a worker waits for a task before it considers the queue empty.
+/// Time that one request of a worker waits for a task.
 const DEQUEUE_WAIT: Duration = Duration::from_millis(100);
 
 /// Number of producers that fill a queue, and number of tasks per request.
@@ -80,8 +80,9 @@ pub(super) async fn enqueue_all<T: Target>(
     Ok(loops)
 }
 
-/// Starts `count` loops that dequeue up to `max` tasks at a time. The measurement ends if the queue
-/// becomes empty.
+/// Starts `count` loops that dequeue up to `max` tasks at a time. An empty response ends the
+/// measurement only after a failed request, which may have left fewer tasks than expected.
+/// Otherwise, the system is just busy.
 pub(super) async fn dequeue<T: Target>(
     target: &Arc<T>,
     queue: &str,
@@ -96,7 +97,8 @@ pub(super) async fn dequeue<T: Target>(
             while !recorder.is_closed() {
                 let started = Instant::now();
                 match worker.dequeue(DEQUEUE_WAIT, &mut |_| {}).await {
-                    Ok(0) => recorder.close(),
+                    Ok(0) if recorder.errors() > 0 => recorder.close(),
+                    Ok(0) => {}
                     Ok(tasks) => recorder.done(started.elapsed(), tasks),
                     Err(error) => {
                         let reconnect = target.worker(&queue, max);
