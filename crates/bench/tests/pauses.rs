@@ -60,7 +60,8 @@ impl Target for Pausing {
 
 impl Producer for Pausing {
     async fn enqueue(&mut self, payload: &Bytes) -> Result<(), RequestError> {
-        yield_now().await;
+        // Slower than yielding, which would leave millions of tasks to count.
+        tokio::task::spawn_blocking(|| ()).await.expect("no panic");
         self.tasks.lock().expect("no panic").push_back(payload.clone());
         Ok(())
     }

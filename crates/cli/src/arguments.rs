@@ -259,7 +259,8 @@ impl Global {
 
     /// Returns the settings of a client with the API key and the authority.
     pub(crate) fn credentials(&self) -> Result<ClientBuilder, Failure> {
-        let mut builder = Client::builder();
+        let mut builder =
+            Client::builder().user_agent(concat!("ferry-cli/", env!("CARGO_PKG_VERSION")));
         // The client notices changes of the files.
         if let Some(path) = self.api_key_file() {
             builder = builder.api_key_file(path);

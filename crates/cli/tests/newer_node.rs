@@ -44,6 +44,7 @@ async fn node(response: String) -> FakeServer {
 fn command(node: &FakeServer, arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ferry"));
     command.env_clear().args(["--server", &node.url]).args(arguments.split(' ')).kill_on_drop(true);
+    command.stderr(Stdio::null());
     command
 }
 
@@ -123,4 +124,13 @@ async fn changes_of_one_setting_keep_unknown_settings() {
         ferry(&node, arguments).await;
         assert_eq!(node.seen().last().map(|request| parse(&request.body)), Some(expected));
     }
+}
+
+/// A newer node can then adapt its responses.
+#[tokio::test]
+async fn requests_name_the_command_and_its_library() {
+    let node = node(queue().to_string()).await;
+    command(&node, "queues show mail").output().await.expect("the command runs");
+    let expected = format!("ferry-cli/{0} ferry-rust/{0}", env!("CARGO_PKG_VERSION"));
+    assert_eq!(node.seen()[0].user_agent, Some(expected));
 }

@@ -3,7 +3,7 @@
 //! - Without arguments, prints the resident memory per waiting task.
 //! - `list` prints the scenarios.
 //! - `<scenario> <waiting>` applies some entries and prints the number of operations.
-//!   `scripts/instructions` uses callgrind to count the instructions of [`counted`].
+//!   `scripts/bench instructions` uses callgrind to count the instructions of [`counted`].
 
 mod backlog;
 

@@ -74,6 +74,8 @@ pub enum Feature {
     ForcedDelete,
     /// An API key can have secrets for signed requests.
     SigningKeys,
+    /// Quotes around an idempotency key are not a part of it.
+    UnquotedKeys,
 }
 
 impl Feature {
@@ -106,6 +108,7 @@ impl Feature {
             | Self::QueueIfAbsent
             | Self::ForcedDelete
             | Self::SigningKeys
+            | Self::UnquotedKeys
             | Self::WorkflowOptions => 2,
         }
     }
@@ -141,6 +144,7 @@ impl fmt::Display for Feature {
             Self::QueueIfAbsent => "creating a queue only if it is absent",
             Self::ForcedDelete => "deleting leased tasks",
             Self::SigningKeys => "a signing key",
+            Self::UnquotedKeys => "ignoring quotes around a key",
             Self::WorkflowOptions => "a workflow with options",
         })
     }

@@ -297,17 +297,22 @@ fn bytes(hex: &str) -> Vec<u8> {
 
 /// Without its feature, a new command or field would get into the log of a node that cannot read it.
 #[test]
-fn commands_that_no_release_knows_need_the_highest_level() {
-    let released = include_str!("../../../tests/releases/28d0caf3/commands.txt");
-    let mut count = 0;
-    for (name, line) in Golden::read().lines.iter().filter(|(name, _)| file_of(name) == "commands")
-    {
-        let entry = Entry::decode(bytes(line).as_slice()).expect("a golden line can be decoded");
-        let commands = entry.proposals.iter().filter_map(|proposal| proposal.command.as_ref());
-        let level = commands.filter_map(|command| Some(command.feature()?.level())).max();
-        let is_new = !released.lines().any(|released| released == format!("{name}: {line}"));
-        assert_eq!(level == Some(*FORMAT_LEVELS.end()), is_new, "{name}: see Command::feature");
-        count += usize::from(!is_new);
+fn commands_that_a_release_does_not_know_need_a_higher_level() {
+    let golden = Golden::read();
+    for release in ferry_pages::Release::since_level(1) {
+        let released =
+            std::fs::read_to_string(release.file("commands.txt")).expect("it is recorded");
+        let mut count = 0;
+        for (name, line) in golden.lines.iter().filter(|(name, _)| file_of(name) == "commands") {
+            let entry =
+                Entry::decode(bytes(line).as_slice()).expect("a golden line can be decoded");
+            let commands = entry.proposals.iter().filter_map(|proposal| proposal.command.as_ref());
+            let level = commands.filter_map(|command| Some(command.feature()?.level())).max();
+            let is_new = !released.lines().any(|released| released == format!("{name}: {line}"));
+            assert_eq!(level > Some(release.level), is_new, "{name}: see Command::feature");
+            assert!(level <= Some(*FORMAT_LEVELS.end()), "{name}: raise FORMAT_LEVELS");
+            count += usize::from(!is_new);
+        }
+        assert_eq!(count, released.lines().count(), "a command of {release:?} has changed");
     }
-    assert_eq!(count, released.lines().count(), "a released command has changed");
 }

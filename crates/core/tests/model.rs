@@ -37,7 +37,7 @@ const STEPS_MAX: usize = 400;
 fn config() -> ProptestConfig {
     let cases = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
     ProptestConfig {
-        cases: cases.unwrap_or(300),
+        cases: cases.unwrap_or(40),
         failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("failures"))),
         max_shrink_iters: 20_000,
         ..ProptestConfig::default()

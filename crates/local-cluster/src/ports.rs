@@ -3,6 +3,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 
+use tokio::net::TcpSocket;
+
 /// Distance from the HTTP port of a node to its port for other nodes.
 const PEER_OFFSET: u16 = 100;
 
@@ -64,11 +66,19 @@ impl Ports {
     pub fn reserve_at(addresses: Addresses) -> io::Result<Self> {
         let reservation = TcpListener::bind((Ipv4Addr::LOCALHOST, addresses.first_http_port - 1))?;
         for node in 1..=Self::NODES_MAX {
-            TcpListener::bind(addresses.http(node))?;
-            TcpListener::bind(addresses.peer(node))?;
+            check_free(addresses.http(node))?;
+            check_free(addresses.peer(node))?;
         }
         Ok(Self { addresses, _reservation: reservation })
     }
+}
+
+/// Fails if a server listens at an address. Does not listen itself, because a child process that
+/// another thread is starting would keep the port for a moment.
+fn check_free(address: SocketAddr) -> io::Result<()> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
 }
 
 /// Returns blocks that share no port. Ranges of HTTP ports alternate with ranges of peer ports.

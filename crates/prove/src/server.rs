@@ -49,6 +49,7 @@ impl Server {
             headers.insert(AUTHORIZATION, value.parse().map_err(Error::cannot("use the API key"))?);
         }
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy();
+        let http = http.user_agent(concat!("ferry-prove/", env!("CARGO_PKG_VERSION")));
         let http = http.default_headers(headers).timeout(TIMEOUT).build();
         let http = http.map_err(Error::cannot("create an HTTP client"))?;
         Ok(Self { id, url: url.trim_end_matches('/').to_owned(), http })

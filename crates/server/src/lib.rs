@@ -40,4 +40,5 @@ pub use config::{
     Config, ConfigKey, ConfigProblem, ConfigProblems, ConfigSource, Fallback, KEYS, Kind,
     LogFormat, Protection,
 };
+pub use request::ClientList;
 pub use run::{ServeError, run, run_with};

@@ -286,6 +286,7 @@ fn the_example_file_has_all_settings_with_their_defaults() {
     let text = std::fs::read_to_string(&path).expect("the file exists");
     // These settings are comments, because a copy of the file must not use them.
     let text = text.replace("# format_level_max =", "format_level_max =");
+    let text = text.replace("# legacy_clients =", "legacy_clients =");
     let text = text.replace("# reject_entry =", "reject_entry =");
     let table: toml::Table = text.parse().expect("the file is valid TOML");
     let names: Vec<&str> = table.keys().map(String::as_str).collect();

@@ -2,6 +2,7 @@ use std::ffi::OsStr;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::LazyLock;
 
 use ferry_local_cluster::{Signal, die_with_parent, send_signal};
 use serde_json::Value;
@@ -17,6 +18,11 @@ pub struct CommandOutput {
 }
 
 impl CommandOutput {
+    /// Runs a command to its end.
+    pub fn of(command: &mut Command) -> Self {
+        Self::new(&command.output().expect("the program can be started"))
+    }
+
     pub(crate) fn new(output: &Output) -> Self {
         Self {
             code: output.status.code(),
@@ -46,22 +52,35 @@ pub fn repository() -> &'static Path {
     package.ancestors().nth(2).expect("this package is in the repository")
 }
 
-/// Returns the `ferry` executable to test: the path in `FERRY_BIN`, or the executable in the build
-/// directory of this test.
-fn executable() -> PathBuf {
-    if let Some(path) = std::env::var_os("FERRY_BIN") {
-        return path.into();
-    }
+/// The `ferry` executable to test: the path in `FERRY_BIN`, or else a build of the current source.
+pub(crate) static EXECUTABLE: LazyLock<PathBuf> =
+    LazyLock::new(|| std::env::var_os("FERRY_BIN").map_or_else(build, PathBuf::from));
+
+/// Updates the executable in the build directory of this test. Cargo does not do that for the tests
+/// of another package.
+fn build() -> PathBuf {
     let test = std::env::current_exe().expect("a running process has a path");
-    let profile = test.ancestors().nth(2).expect("cargo puts tests into <profile>/deps");
-    let path = profile.join("ferry");
-    assert!(path.exists(), "{} is missing: run cargo build -p ferry-cli first", path.display());
-    path
+    let folder = test.ancestors().nth(2).expect("cargo puts tests into <profile>/deps");
+    let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
+    let mut cargo = Command::new(env!("CARGO"));
+    // With a test, the libraries have the same features as in `cargo test`, and are not built again.
+    cargo.args(["build", "--quiet", "--workspace", "--bin=ferry", "--test=add_node"]);
+    cargo.arg("--profile").arg(profile);
+    cargo.arg("--target-dir").arg(folder.parent().expect("a profile is in the build directory"));
+    // Some build scripts run again if they inherit these variables.
+    for (name, _) in std::env::vars_os() {
+        let has = |prefix: &str| name.as_encoded_bytes().starts_with(prefix.as_bytes());
+        if has("CARGO_PKG_") || has("CARGO_MANIFEST_") {
+            cargo.env_remove(name);
+        }
+    }
+    CommandOutput::new(&cargo.current_dir(repository()).output().expect("cargo runs")).ok();
+    folder.join("ferry")
 }
 
 /// Creates a `ferry` command that does not inherit the `FERRY_` variables of this process.
 pub fn ferry_command<S: AsRef<OsStr>>(arguments: &[S]) -> Command {
-    let mut command = ferry_local_cluster::ferry_command(&executable());
+    let mut command = ferry_local_cluster::ferry_command(&EXECUTABLE);
     command.args(arguments);
     command
 }
@@ -102,7 +121,8 @@ impl RunningCommand {
         Self(command.spawn().expect("the executable can be started"))
     }
 
-    pub(crate) fn spawn(mut command: Command) -> Self {
+    /// Starts a command whose output [`wait`](Self::wait) returns.
+    pub fn spawn(mut command: Command) -> Self {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         Self::with_streams(command)
     }

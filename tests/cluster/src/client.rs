@@ -166,6 +166,12 @@ impl Client {
         self.task(id).await["state"].as_str().expect("a task has a state").to_owned()
     }
 
+    /// Waits until the node has reached a format level.
+    pub async fn wait_for_level(&self, level: u32) {
+        let has_level = async || self.metric("ferry_format_level").await == f64::from(level);
+        wait::until(&format!("format level {level}"), has_level).await;
+    }
+
     pub async fn wait_for_state(&self, id: &str, state: &str) {
         let what = format!("{id} to be {state}");
         wait::until(&what, async || self.state(id).await == state).await;

@@ -1,25 +1,31 @@
+use std::fs::File;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use ferry_local_cluster::{DevCluster, Signal, is_ready};
 
 use crate::binary::{CommandOutput, ferry, ferry_command};
+use crate::isolation::share_machine;
 use crate::wait::{self, TIMEOUT};
 use crate::{Answer, Client};
 
 /// A running `ferry dev`. Dropping it kills the process, whose nodes then end by themselves.
-pub struct Dev(DevCluster);
+pub struct Dev {
+    cluster: DevCluster,
+    _machine: File,
+}
 
 impl Dev {
     /// Starts `ferry dev` and waits until all nodes are ready.
     pub async fn start(nodes: u16) -> Self {
+        let _machine = share_machine();
         let cluster = DevCluster::start(ferry_command::<&str>(&[]), nodes, "ferry-dev-").await;
-        Self(cluster.unwrap_or_else(|error| panic!("{error}")))
+        Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")), _machine }
     }
 
     /// The URL of a node. Nodes are numbered from 1.
     pub fn url(&self, node: u16) -> String {
-        self.0.url(node)
+        self.cluster.url(node)
     }
 
     pub fn client(&self, node: u16) -> Client {
@@ -33,7 +39,7 @@ impl Dev {
 
     /// Runs `ferry dev ACTION NODE`.
     pub fn node_command(&self, action: &str, node: u16) -> CommandOutput {
-        let data = self.0.data_dir();
+        let data = self.cluster.data_dir();
         let data = data.to_str().expect("the temporary path is valid UTF-8");
         ferry(&self.url(1), &["dev", "--data-dir", data, action, &node.to_string()], "")
     }
@@ -57,18 +63,19 @@ impl Dev {
 
     /// Returns the output of the process so far.
     pub fn output(&self) -> String {
-        self.0.output()
+        self.cluster.output()
     }
 
     /// Sends SIGINT, as Ctrl-C does, and waits until the process has ended.
     pub async fn interrupt(&mut self) -> ExitStatus {
-        self.0.process.signal(Signal::SIGINT);
-        wait::for_value("ferry dev to end", TIMEOUT, async || self.0.process.exit_status()).await
+        self.cluster.process.signal(Signal::SIGINT);
+        wait::for_value("ferry dev to end", TIMEOUT, async || self.cluster.process.exit_status())
+            .await
     }
 
     /// Sends SIGKILL to `ferry dev` only, not to its nodes.
     pub fn kill(&mut self) {
-        self.0.process.kill();
+        self.cluster.process.kill();
     }
 }
 

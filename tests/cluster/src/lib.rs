@@ -11,8 +11,13 @@ mod binary;
 mod client;
 mod cluster;
 mod dev;
+mod isolation;
 mod node;
 mod ports;
+mod releases {
+    pub mod features;
+    pub mod stored;
+}
 mod replicas;
 mod request;
 mod secure;
@@ -23,14 +28,20 @@ pub use binary::{CommandOutput, RunningCommand, ferry, ferry_command, repository
 pub use client::{Client, Lease, millis};
 pub use cluster::{Cluster, ClusterBuilder};
 pub use dev::Dev;
+pub use ferry_pages::Release;
 pub use ferry_prove::{Failure, FaultKind};
+pub use isolation::{Alone, alone};
 pub use node::{Node, bytes_under, files_under, log_segments};
 pub use ports::Ports;
+pub use releases::{features, stored};
 pub use replicas::{assert_digests_equal, assert_replicas_equal};
 pub use request::{Answer, Request};
 pub use secure::SecureCluster;
 pub use streams::{AssignmentStream, Event, EventStream};
 pub use workload::{RunningWorkload, Workload};
+
+/// The highest format level of this version.
+pub const FORMAT_LEVEL: u32 = *ferry_core::FORMAT_LEVELS.end();
 
 /// Returns the number of times that a test injects faults: `FERRY_ROUNDS`, or `default` if it is
 /// not set.

@@ -1,14 +1,23 @@
+use std::fs::File;
+
 use ferry_local_cluster::Addresses;
 
+use crate::isolation::share_machine;
 use crate::wait;
 
 /// Loopback ports that no other test uses until this value is dropped.
-pub struct Ports(ferry_local_cluster::Ports);
+pub struct Ports {
+    _machine: File,
+    reserved: ferry_local_cluster::Ports,
+}
 
 impl Ports {
     /// Panics if no ports are free.
     pub fn reserve() -> Self {
-        Self(ferry_local_cluster::Ports::reserve().expect("a block of ports is free"))
+        Self {
+            _machine: share_machine(),
+            reserved: ferry_local_cluster::Ports::reserve().expect("a block of ports is free"),
+        }
     }
 
     /// Reserves the ports of a stored cluster, whose addresses are part of its data. Waits while
@@ -16,11 +25,15 @@ impl Ports {
     pub async fn wait_for(base: u16) -> Self {
         let addresses = Addresses { first_http_port: base + 1, first_peer_port: base + 8 };
         let reserve = async || ferry_local_cluster::Ports::reserve_at(addresses).ok();
-        Self(wait::for_value(&format!("port {base} to be free"), 5 * wait::TIMEOUT, reserve).await)
+        let what = format!("port {base} to be free");
+        Self {
+            _machine: share_machine(),
+            reserved: wait::for_value(&what, 5 * wait::TIMEOUT, reserve).await,
+        }
     }
 
     pub(crate) fn addresses(&self) -> Addresses {
-        self.0.addresses
+        self.reserved.addresses
     }
 }
 

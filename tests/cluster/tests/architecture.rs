@@ -1,7 +1,6 @@
 //! Checks the rules of `docs/internals/architecture.md`: dependencies between crates, use of heavy
-//! dependencies, layout of files, and language of comments.
+//! dependencies, and layout of files.
 
-mod language;
 mod layers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +16,10 @@ use toml::{Table, Value};
 const CRATES: &[(&str, &[&str])] = &[
     ("types", &["pages"]),
     ("forecast", &[]),
-    ("core", &["types", "fuzz"]),
+    ("core", &["types", "fuzz", "pages"]),
     ("api", &["types", "pages"]),
     ("tls", &["types", "test-certificates"]),
-    ("store", &["types", "core", "fuzz"]),
+    ("store", &["types", "core", "fuzz", "pages"]),
     ("client", &["types", "api", "tls", "test-certificates"]),
     ("replica", &["types", "core", "store", "tls", "test-certificates", "fuzz"]),
     ("scheduler", &[]),
@@ -218,14 +217,51 @@ fn tests_wait_for_conditions_and_none_is_ignored() {
     }
 }
 
-/// `scripts/planted-bugs` takes too long to run for every change.
+/// A file that no suite names is not even compiled.
+#[test]
+fn every_file_of_cluster_tests_is_in_one_suite_and_the_guarantees_are_in_the_quick_one() {
+    let read = |path: &str| fs::read_to_string(repository().join(path)).expect(path);
+    let suites = ["quick", "slow"].map(|name| read(&format!("tests/cluster/tests/{name}.rs")));
+    let map = read("docs/internals/test-map.md");
+    let rows =
+        map.lines().filter(|line| line.starts_with("| G") && line.as_bytes()[3].is_ascii_digit());
+    let guarantees: Vec<_> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
+    assert!(guarantees.len() >= 12, "only {guarantees:?} were found");
+    for (path, text) in rust_sources() {
+        let path = path.with_extension("");
+        let parts: Vec<_> = path.iter().filter_map(|part| part.to_str()).collect();
+        let ["tests", "cluster", "tests", folder, file] = parts[..] else { continue };
+        if ["architecture", "upgrade"].contains(&folder) {
+            continue;
+        }
+        let [is_quick, is_slow] = suites.each_ref().map(|suite| {
+            let modules = suite.split('}').find(|part| part.contains(&format!("mod {folder} {{")));
+            modules.is_some_and(|modules| modules.contains(&format!("mod {file};")))
+        });
+        assert_ne!(is_quick, is_slow, "{folder}::{file}");
+        assert!(is_quick || !guarantees.iter().any(|test| text.contains(test)), "{folder}::{file}");
+    }
+}
+
+/// `scripts/test planted` takes too long to run for every change.
 #[test]
 fn planted_bugs_still_fit_the_source() {
     let patches = files_under(&repository().join("tests/planted"));
     let mut git = Command::new("git");
-    git.args(["apply", "--check"]).args(patches.iter().map(|(path, _)| path));
+    let patches = patches.iter().map(|(path, _)| path).filter(|path| !path.ends_with("run"));
+    git.args(["apply", "--check"]).args(patches);
     let status = git.current_dir(repository()).status().expect("git is installed");
     assert!(status.success(), "update the patches in tests/planted");
+}
+
+/// A missing definition can silently switch off a feature of RocksDB, such as `sync_file_range`.
+#[test]
+fn the_script_for_rocksdb_was_compared_with_this_version_of_its_crate() {
+    let read = |path| fs::read_to_string(repository().join(path)).expect(path);
+    let lock = read("Cargo.lock");
+    let (_, rest) = lock.split_once("name = \"librocksdb-sys\"\n").expect("it is a dependency");
+    let version = rest.split('"').nth(1).expect("the version follows the name");
+    assert!(read("scripts/lib/rocksdb").contains(version), "see docs/internals/storage.md");
 }
 
 #[test]
@@ -309,6 +345,7 @@ fn project_files() -> Vec<PathBuf> {
     }
     let below = TOP_LEVEL.iter().flat_map(|entry| files_under(&repository().join(entry)));
     let below = below.filter_map(|(path, _)| Some(path.strip_prefix(repository()).ok()?.into()));
+    let below = below.filter(|path: &PathBuf| !path.iter().any(|part| part == "node_modules"));
     let files = TOP_LEVEL.iter().map(PathBuf::from).filter(|it| repository().join(it).is_file());
     files.chain(below).collect()
 }

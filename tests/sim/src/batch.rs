@@ -105,7 +105,7 @@ impl Totals {
             Some((seed, violation)) => {
                 println!("Seed {seed} failed: {violation}");
                 let replay = replay_arguments(*seed, arguments).join(" ");
-                println!("To see its timeline, run: scripts/sim {replay}");
+                println!("To see its timeline, run: scripts/test sim {replay}");
             }
         }
     }

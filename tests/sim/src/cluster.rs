@@ -77,7 +77,7 @@ impl Cluster {
         });
         let node = |host: HostId| {
             let directory = directory.join(format!("host-{host}"));
-            let format_level = random::pick(&[1, 2]);
+            let format_level = random::pick(&Vec::from_iter(ferry_core::FORMAT_LEVELS));
             let node = Node { id: host as u64, format_level, directory, ..Node::default() };
             fs::create_dir_all(node.data_dir()).expect("there is enough memory");
             RefCell::new(node)

@@ -26,7 +26,7 @@ const LOG: &str = "info,openraft=off,ferry_server::observability=off";
 
 /// Run Ferry clusters under random faults in simulated time
 #[derive(Parser)]
-#[command(bin_name = "scripts/sim")]
+#[command(bin_name = "scripts/test sim")]
 struct Arguments {
     /// Run the seeds from A up to, but not including, B; stop at the first violation
     #[arg(long, value_name = "A..B", value_parser = range, default_value = "0..100")]

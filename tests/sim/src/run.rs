@@ -43,7 +43,8 @@ pub(crate) fn run(seed: u64, arguments: Arguments) -> ExitCode {
     timeline::start(log, json, directory.clone());
     // Fails only if the limit is already lower.
     let _ = setrlimit(Resource::RLIMIT_CPU, CPU_SECONDS_MAX, CPU_SECONDS_MAX);
-    libc::use_one_core(0);
+    // Runs that start side by side should not all choose the same core.
+    libc::use_one_core(std::process::id() as usize);
     // This thread already has random keys for hash tables, so the simulation needs a new one.
     let simulation = std::thread::spawn(move || {
         kernel::boot(seed);

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::{http1, http2};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, StatusCode, body::Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 
@@ -138,7 +138,9 @@ impl Connection {
         key: Option<&str>,
         body: Bytes,
     ) -> Result<Request<Body>, RequestError> {
-        let mut request = Request::builder().method(method);
+        let name =
+            const { HeaderValue::from_static(concat!("ferry-bench/", env!("CARGO_PKG_VERSION"))) };
+        let mut request = Request::builder().method(method).header(USER_AGENT, name);
         request = match &self.sender {
             Sender::Http1 { .. } => request.uri(path).header(HOST, self.server.authority()),
             Sender::Http2(_) => request.uri(format!("{}{path}", self.server)),

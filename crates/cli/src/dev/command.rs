@@ -22,6 +22,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
   ferry dev
   ferry dev --nodes 5 --http-port 8001 --data-dir /tmp/five
   ferry dev --restore monday.ferry --paused --data-dir /tmp/monday
+  ferry dev --http-port 0 --print-urls --data-dir /tmp/test
   ferry dev kill 2          in another terminal: simulate a crash
   ferry dev start 2
 
@@ -32,9 +33,12 @@ pub(crate) struct Dev {
     /// Number of nodes [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: Option<u16>,
-    /// HTTP port of the first node [default: 7101]
-    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
+    /// HTTP port of the first node, or 0 to choose free ports [default: 7101]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(0..=65_000))]
     http_port: Option<u16>,
+    /// Print only {"urls": [...]} to stdout, once all nodes are ready, and fail if one does not start
+    #[arg(long)]
+    print_urls: bool,
     /// Make the new cluster from a backup, or from the data directory of a stopped node
     #[arg(long, value_name = "PATH")]
     restore: Option<PathBuf>,
@@ -68,6 +72,9 @@ impl Dev {
         if self.restore.is_some() && self.action.is_some() {
             return Err(Failure::new("--restore only applies to a new cluster"));
         }
+        if self.print_urls && self.action.is_some() {
+            return Err(Failure::new("--print-urls only applies to the start of a cluster"));
+        }
         if self.restore.is_none() && self.restore_flags != RestoreFlags::default() {
             return Err(Failure::new("--paused and --trust-clock need --restore"));
         }
@@ -81,7 +88,7 @@ impl Dev {
                         |_: &Failure| drop((!existed).then(|| std::fs::remove_dir(directory)));
                     layout.restore(source, self.restore_flags).inspect_err(clean_up)?;
                 }
-                Box::pin(Supervisor::new(layout, output)?.run()).await
+                Box::pin(Supervisor::new(layout, output, self.print_urls)?.run()).await
             }
             Some(Action::Kill { node }) => {
                 let pid = kill_node(directory, node).await?;

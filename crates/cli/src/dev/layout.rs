@@ -1,6 +1,6 @@
 use std::path::{Path, PathBuf};
 
-use ferry_local_cluster::{Addresses, Member, NodeConfig};
+use ferry_local_cluster::{Addresses, Member, NodeConfig, Ports};
 use ferry_server::offline::NewNode;
 use ferry_types::{ClusterId, NodeAddress, NodeId};
 use serde::{Deserialize, Serialize};
@@ -11,11 +11,13 @@ use crate::recovery::{RestoreFlags, restore_either};
 
 /// Ports and paths of a local cluster. The ports cannot change after the cluster was created,
 /// because its nodes store each other's addresses.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Layout {
     /// Absolute path of the data directory.
     pub(super) directory: PathBuf,
     pub(super) options: Options,
+    /// Keeps other clusters from choosing the port of a node that is down.
+    _ports: Option<Ports>,
 }
 
 /// Options that apply when a cluster is created, and cannot change afterwards.
@@ -30,7 +32,7 @@ impl Layout {
     const DEFAULT: Options = Options { nodes: 3, http_port: 7101 };
 
     /// Opens the data directory of an existing cluster, or creates a directory for a new one. An
-    /// existing cluster keeps its options; fails if others are requested.
+    /// existing cluster keeps its options; fails if others are requested. Port 0 stands for any port.
     pub(super) fn open(
         directory: &Path,
         nodes: Option<u16>,
@@ -42,9 +44,18 @@ impl Layout {
         let path = directory.join("layout.json");
         let saved: Option<Options> = state::read(&path)?;
         let defaults = saved.unwrap_or(Self::DEFAULT);
+        let ports = match (http_port, saved) {
+            (Some(0), None) => Some(Ports::reserve().map_err(|error| {
+                Failure::new(format!("cannot choose ports: {error}; stop other local clusters"))
+            })?),
+            // The start waits for ports that are in use, and reports them.
+            (Some(0), Some(saved)) => Ports::reserve_at(Addresses::new(saved.http_port)).ok(),
+            (Some(_) | None, _) => None,
+        };
+        let chosen = ports.as_ref().map(|ports| ports.addresses.first_http_port);
         let options = Options {
             nodes: nodes.unwrap_or(defaults.nodes),
-            http_port: http_port.unwrap_or(defaults.http_port),
+            http_port: http_port.filter(|port| *port != 0).or(chosen).unwrap_or(defaults.http_port),
         };
         match saved {
             Some(saved) if saved != options => Err(Failure::new(format!(
@@ -53,7 +64,7 @@ impl Layout {
                 saved.nodes,
                 saved.http_port
             ))),
-            Some(_) | None => Ok(Self { directory, options }),
+            Some(_) | None => Ok(Self { directory, options, _ports: ports }),
         }
     }
 

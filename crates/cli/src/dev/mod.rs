@@ -10,6 +10,7 @@ mod control;
 mod layout;
 mod leadership;
 mod process;
+mod readiness;
 mod state;
 mod supervisor;
 

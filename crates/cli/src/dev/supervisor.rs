@@ -5,14 +5,16 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
+use ferry_api::escape_line;
 use ferry_local_cluster::{Signal, send_signal};
 use nix::fcntl::{Flock, FlockArg};
 use serde::Serialize;
+use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::control::{self, StartRequest};
 use super::leadership::{self, Leadership};
-use super::{Layout, NodeState, State, process};
+use super::{Layout, NodeState, State, process, readiness};
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 use crate::output::Output;
@@ -28,6 +30,8 @@ const PORT_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Supervisor {
     layout: Layout,
     output: Output,
+    /// True if stdout has only the URLs. Events then go to stderr.
+    prints_urls: bool,
     started: Instant,
     state: State,
     exits: JoinSet<NodeExit>,
@@ -55,12 +59,13 @@ enum Input {
     Exit(NodeExit),
     Start(StartRequest),
     Leader(Leadership),
+    Ready(Vec<String>),
     Stop,
 }
 
 impl Supervisor {
     /// Locks the data directory. Fails if another `ferry dev` is using it.
-    pub(super) fn new(layout: Layout, output: Output) -> Result<Self, Failure> {
+    pub(super) fn new(layout: Layout, output: Output, prints_urls: bool) -> Result<Self, Failure> {
         let path = layout.directory.join("dev.lock");
         let fail = |error| Failure::new(format!("cannot lock {}: {error}", path.display()));
         let file = File::options().create(true).append(true).open(&path).map_err(fail)?;
@@ -73,7 +78,7 @@ impl Supervisor {
         let nodes = nodes.map(|node| NodeState { node, pid: None, url: layout.url(node) });
         let state = State { nodes: nodes.collect() };
         let started = Instant::now();
-        Ok(Self { layout, output, started, state, exits: JoinSet::new(), _lock: lock })
+        Ok(Self { layout, output, prints_urls, started, state, exits: JoinSet::new(), _lock: lock })
     }
 
     /// Runs the cluster until SIGINT or SIGTERM.
@@ -90,15 +95,30 @@ impl Supervisor {
         eprintln!("open the dashboard at {}", self.layout.url(1));
         eprintln!("press Ctrl-C to stop the cluster; its data is in {directory}");
         let mut leaders = leadership::watch(&self.layout)?;
+        let urls = self.state.nodes.iter().map(|node| node.url.clone());
+        let mut ready = Box::pin(readiness::wait(urls.collect()));
+        let mut owes_urls = self.prints_urls;
         loop {
             let input = tokio::select! {
                 Some(exit) = self.exits.join_next() => Input::Exit(joined(exit)),
                 Some(request) = start_requests.recv() => Input::Start(request),
                 Some(leadership) = leaders.recv() => Input::Leader(leadership),
+                urls = &mut ready, if owes_urls => Input::Ready(urls?),
                 () = interrupts.next() => Input::Stop,
             };
             match input {
+                Input::Exit(exit) if owes_urls => {
+                    let (node, log) = (exit.node, self.layout.log(exit.node));
+                    self.exited(exit)?;
+                    self.stop().await?;
+                    let log = log.display();
+                    return Err(Failure::new(format!("node {node} did not start; see {log}")));
+                }
                 Input::Exit(exit) => self.exited(exit)?,
+                Input::Ready(urls) => {
+                    owes_urls = false;
+                    self.output.document(&json!({ "urls": urls }))?;
+                }
                 Input::Start(StartRequest { node, response }) => {
                     self.wait_for_exit(node).await?;
                     let started = self.start(node);
@@ -199,7 +219,7 @@ impl Supervisor {
 
     fn print(&self, event: &Event<'_>) -> Result<(), Failure> {
         let seconds = self.started.elapsed().as_secs_f64();
-        self.output.show(event, |event| {
+        let describe = |event: &Event<'_>| {
             let text = match event {
                 Event::NodeStarted { node, pid, url } => {
                     format!("node {node} started: {url} (process {pid})")
@@ -216,7 +236,12 @@ impl Supervisor {
                 Event::Stopped => "all nodes stopped".to_owned(),
             };
             format!("{seconds:9.3} s  {text}")
-        })
+        };
+        if self.prints_urls {
+            eprintln!("{}", escape_line(&describe(event)));
+            return Ok(());
+        }
+        self.output.show(event, describe)
     }
 
     async fn wait_for_ports(&self) -> Result<(), Failure> {

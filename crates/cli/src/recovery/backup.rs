@@ -119,7 +119,11 @@ async fn receive(
     let verify = on_thread(move || {
         // The command may run on the machine of a node.
         lower_priority();
-        let report = Source::backup(&mut copy, "the backup from the node").and_then(Report::read);
+        let report = Source::backup(&mut copy, "the backup from the node").and_then(|source| {
+            let about = source.about().clone();
+            // The cluster may be upgraded before the machine that takes its backups.
+            Ok(Report::new(&about, &source.verify_any_level()?))
+        });
         (report, copy.error)
     });
     let bar = progress_bar(None, "{spinner} {bytes}, {bytes_per_sec}");

@@ -8,6 +8,9 @@ import { urlToHttpOptions } from "node:url";
 import type { Authority } from "./credentials.js";
 import { AttemptFailed } from "./request.js";
 
+// A literal, because a bundled application has no package.json of this package.
+const USER_AGENT = "ferry-node/0.2.0";
+
 export interface Message {
   method: string;
   path: string;
@@ -60,7 +63,8 @@ export class Connection {
   /** Sends a message once. Throws AttemptFailed if no complete response arrives. */
   exchange(message: Message): Promise<Response> {
     return new Promise((resolve, reject) => {
-      const { method, headers, signal } = message;
+      const { method, signal } = message;
+      const headers = { ...message.headers, "user-agent": USER_AGENT };
       const options = { ...this.#options, method, headers, signal, path: this.#prefix + message.path };
       const request = (this.#isSecure ? https : http).request(options);
       let isConnected = false;

@@ -1,4 +1,4 @@
-// Generated from the OpenAPI document. Run scripts/test-typescript with FERRY_BLESS=1.
+// Generated from the OpenAPI document. Run scripts/test typescript with FERRY_BLESS=1.
 
 /** The schemas of the HTTP API that this package uses, by name. */
 export interface Api {

@@ -46,6 +46,8 @@ pub(crate) struct Shared {
     pub(crate) keys: Keys,
 }
 
+const USER_AGENT: &str = concat!("ferry-rust/", env!("CARGO_PKG_VERSION"));
+
 /// Configures a [`Client`].
 #[derive(Clone, Debug)]
 pub struct ClientBuilder {
@@ -57,6 +59,7 @@ pub struct ClientBuilder {
     connect_timeout: Option<Duration>,
     try_timeout: Duration,
     has_stale_reads: bool,
+    user_agent: String,
 }
 
 impl Default for ClientBuilder {
@@ -70,6 +73,7 @@ impl Default for ClientBuilder {
             connect_timeout: None,
             try_timeout: Duration::from_secs(5),
             has_stale_reads: false,
+            user_agent: USER_AGENT.to_owned(),
         }
     }
 }
@@ -144,6 +148,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Names the program in the header `User-Agent`, before this library. Example: `billing/2.1`.
+    #[must_use]
+    pub fn user_agent(mut self, program: &str) -> Self {
+        self.user_agent = format!("{program} {USER_AGENT}");
+        self
+    }
+
     /// Creates the client. It connects when the first request is sent.
     ///
     /// # Errors
@@ -167,6 +178,7 @@ impl ClientBuilder {
         };
         let http = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
+            .user_agent(self.user_agent)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECTION_TIMEOUT.min(connect_timeout))

@@ -18,6 +18,9 @@ pub(crate) struct Seen {
     pub(crate) authorization: Option<String>,
     /// Value of the `Prefer` header.
     pub(crate) prefer: Option<String>,
+    /// Value of the `User-Agent` header.
+    #[allow(dead_code, reason = "only the tests of the command line read it")]
+    pub(crate) user_agent: Option<String>,
     pub(crate) body: String,
 }
 
@@ -155,5 +158,12 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Option<Seen> {
     let line = text.lines().next().unwrap_or_default().trim_end_matches(" HTTP/1.1").to_owned();
     let body = String::from_utf8(bytes[head..].to_vec()).expect("the client writes UTF-8");
     let (key, authorization) = (header("idempotency-key"), header("authorization"));
-    Some(Seen { line, key, authorization, prefer: header("prefer"), body })
+    Some(Seen {
+        line,
+        key,
+        authorization,
+        prefer: header("prefer"),
+        user_agent: header("user-agent"),
+        body,
+    })
 }

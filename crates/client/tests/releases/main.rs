@@ -1,7 +1,8 @@
 //! A program for each release, which names its public items and uses them as a user would. A change
-//! that breaks such a program fails to compile here. Add a program for each new release, and never
-//! adapt one to a change.
+//! that breaks such a program fails to compile here. Name new items in `unreleased.rs`, and never
+//! adapt the program of a release to a change.
 //!
+//! From 0.1.0 on, a program names only what its release has added.
 //! The program of an earlier release lacks the items that a later release contradicts.
 
 #![allow(deprecated, reason = "the programs use the names of their release")]
@@ -74,6 +75,8 @@ macro_rules! methods {
 mod fake_server;
 mod release_0da5c6b0;
 mod release_28d0caf3;
+mod release_813a781f;
+mod unreleased;
 
 use fake_server::{FakeServer, Reply};
 

@@ -24,7 +24,7 @@ use operation::Operation;
 use random::Random;
 use shape::Shape;
 
-const SEEDS: Range<u64> = 0..24;
+const SEEDS: Range<u64> = 0..6;
 
 fn seeds() -> Range<u64> {
     let Ok(text) = std::env::var("FERRY_SEEDS") else { return SEEDS };

@@ -45,7 +45,7 @@ struct FrameSender {
 
 impl Replica {
     /// Begins a backup of this node's state at exactly `index`, which may be in the future, or at the
-    /// current index. `timeout` limits the wait for that index.
+    /// current index. `timeout` limits the wait for that index. See also [`BackupHead::hides_level`].
     ///
     /// # Errors
     /// See [`DigestError`].
@@ -53,6 +53,7 @@ impl Replica {
         &self,
         index: Option<LogIndex>,
         timeout: Duration,
+        hides_level: bool,
     ) -> Result<Backup, DigestError> {
         // The state of a node without a leader is older than its clock.
         let last_entry = self.view(|_, machine| machine.time_offset().real(machine.now()));
@@ -61,6 +62,7 @@ impl Replica {
             cluster: self.inner.options.cluster.to_string(),
             node: self.node().get(),
             taken_at_ms: taken_at.as_millis(),
+            hides_level,
         };
         let (sender, frames) = mpsc::channel(FRAMES_QUEUED_MAX);
         let (started, has_started) = oneshot::channel();

@@ -269,6 +269,11 @@ fn expected(route: Route, granted: Option<Permission>, queue: &str) -> Expected 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_needs_the_permission_in_the_table() {
+    // A node waits before it denies a request, so several nodes share the routes.
+    futures::future::join_all(routes::ALL.chunks(12).map(check_permissions)).await;
+}
+
+async fn check_permissions(checked: &[Route]) {
     let node = Node::start().await;
     let own = Target::create(&node, "own").await;
     let other = Target::create(&node, "other").await;
@@ -291,7 +296,7 @@ async fn every_route_needs_the_permission_in_the_table() {
     }
     let mut wrong = Vec::new();
     let mut count = 0;
-    for &route in routes::ALL {
+    for &route in checked {
         for target in [&own, &other, &gone] {
             let (path, body) = (route.path_with(target.parameter(route)), target.body(route));
             let (status, _) = node.send(route, &path, "", &body).await;

@@ -40,6 +40,8 @@ pub enum Kind {
     Digests,
     /// The first nodes of the cluster, each with its id and addresses.
     Members,
+    /// Names of API keys, IP addresses or `*`, separated by commas.
+    Clients,
 }
 
 /// The value of a setting that is omitted.
@@ -80,6 +82,7 @@ impl Kind {
             Self::Address => "host:port".into(),
             Self::Url => "a URL such as http://127.0.0.1:7101".into(),
             Self::Hosts => "host names without ports, separated by commas".into(),
+            Self::Clients => "names of API keys, IP addresses or *, separated by commas".into(),
             Self::File => "the path of a file".into(),
             Self::Digests => "one or two SHA-256 digests of 64 hexadecimal digits, separated by a \
                               comma"
@@ -307,6 +310,13 @@ pub const KEYS: &[ConfigKey] = &[
         default: Fallback::Absent("no limit"),
         meaning: "Keeps the format level of the cluster from rising above this one, so that nodes \
                   can go back to the previous release after an upgrade.",
+    },
+    ConfigKey {
+        name: "legacy_clients",
+        kind: Kind::Clients,
+        default: Fallback::Absent("none"),
+        meaning: "Senders that use the Rust client or the command of release 0.0.2. They get queues \
+                  without the settings that they cannot read.",
     },
     ConfigKey {
         name: "reject_entry",

@@ -22,6 +22,7 @@ use ferry_types::{ClusterId, NodeAddress, NodeId};
 
 use self::source::Values;
 use self::value::{Value, host_names};
+use crate::request::ClientList;
 
 /// Interval at which the nodes compare their states. Each check reads the whole state from disk.
 const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
@@ -67,6 +68,8 @@ pub struct Config {
     pub memory_free_min_bytes: u64,
     /// The format level of the cluster does not rise above this one.
     pub format_level_max: u32,
+    /// Senders whose Rust client is that of release 0.0.2.
+    pub legacy_clients: ClientList,
     pub rejected_entry: Option<RejectedEntry>,
     /// Number of threads of the asynchronous runtime. The caller creates the runtime.
     pub worker_threads: usize,
@@ -178,6 +181,10 @@ impl Config {
                 .get_integer("format_level_max")
                 .and_then(|level| level.try_into().ok())
                 .unwrap_or(u32::MAX),
+            legacy_clients: values
+                .get_text("legacy_clients")
+                .and_then(ClientList::parse)
+                .unwrap_or_default(),
             worker_threads: count("worker_threads"),
             log: values.text("log").into(),
             log_format: match values.text("log_format") {

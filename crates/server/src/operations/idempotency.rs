@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_api::routes;
+use ferry_core::Feature;
 use ferry_core::command::{self, Sweep};
 use ferry_types::{IdempotencyKey, limits};
 use hyper::Method;
@@ -55,7 +56,8 @@ fn without_quotes<'a>(
         let key = step_key(caller, key, ProposalStep::First);
         services.replica.view(|_, machine| machine.has_cached_reply(&key, false))
     };
-    let unquoted = key.unquoted().filter(|_| services.replica.format_level() > 1 && !is_stored());
+    let has_feature = || services.replica.format_level() >= Feature::UnquotedKeys.level();
+    let unquoted = key.unquoted().filter(|_| has_feature() && !is_stored());
     unquoted.map_or(Cow::Borrowed(key), Cow::Owned)
 }
 

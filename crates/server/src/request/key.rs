@@ -94,7 +94,14 @@ mod tests {
     }
 
     fn forwarded(is_retry: bool) -> ForwardedHeaders {
-        ForwardedHeaders { key: Some(key("f1")), wait: None, is_retry, node: None, address: None }
+        ForwardedHeaders {
+            key: Some(key("f1")),
+            wait: None,
+            is_retry,
+            is_legacy: false,
+            node: None,
+            address: None,
+        }
     }
 
     fn stored(request: &RequestKey) -> Option<(&str, bool)> {

@@ -14,6 +14,7 @@ mod openapi_tests;
 mod page;
 mod path_param;
 mod query;
+mod released_clients;
 mod suggest;
 mod whole_numbers;
 
@@ -43,6 +44,7 @@ pub(crate) use key::{RequestKey, StoredKey};
 pub(crate) use page::Page;
 pub(crate) use path_param::PathParam;
 pub(crate) use query::{NAME_GRAMMAR, Query};
+pub use released_clients::ClientList;
 pub(crate) use suggest::suggest;
 
 use self::body::{Body, Reservation};

@@ -1,5 +1,7 @@
 //! Queues: settings, pause and resume, purge and redrive, forecasts, history.
 
+mod legacy;
+
 use axum::response::Response;
 use ferry_api::{
     Code, ForecastQuery, MoveRequest, Moved, PurgeRequest, Purged, PurgedState, QueueDocument,
@@ -13,6 +15,7 @@ use ferry_core::{Machine, QueueView, StateName};
 use ferry_types::{Permission, QueueName, Timestamp};
 use hyper::StatusCode;
 
+use self::legacy::{KnownSettings, keep_hidden};
 use crate::access::{self, Grants};
 use crate::operations::{change_tasks, count_tasks, propose, respond, respond_with_page};
 use crate::request::{ApiRequest, PathParam};
@@ -26,7 +29,16 @@ pub(super) async fn put(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    put_settings(&services, &request, &queue, || Ok((request.json()?, None))).await
+    let read = || {
+        let settings = request.json()?;
+        match KnownSettings::of(&services, &request) {
+            KnownSettings::All => Ok((settings, None)),
+            KnownSettings::Legacy => {
+                Ok(keep_hidden(settings, current_settings(&services, &request, &queue)?))
+            }
+        }
+    };
+    put_settings(&services, &request, &queue, read).await
 }
 
 /// `PATCH /v1/queues/{queue}`: changes some settings of a queue.
@@ -36,10 +48,7 @@ pub(super) async fn change(
     request: ApiRequest,
 ) -> Result<Response, Exit> {
     let merge = || {
-        let current = access::view(&services, &request, |_, machine, grants| {
-            grants.check(Permission::Manage, queue.as_str())?;
-            Ok(machine.queue(queue.as_str()).map(|view| view.settings))
-        })?;
+        let current = current_settings(&services, &request, &queue)?;
         // This node may not have applied the creation of the queue yet. If the queue does not exist
         // or has other settings, the state machine rejects the command.
         let current = current.unwrap_or_else(command::QueueSettings::standard);
@@ -47,6 +56,17 @@ pub(super) async fn change(
         Ok((settings, Some(current)))
     };
     put_settings(&services, &request, &queue, merge).await
+}
+
+fn current_settings(
+    services: &Services,
+    request: &ApiRequest,
+    queue: &QueueName,
+) -> Result<Option<command::QueueSettings>, ApiError> {
+    access::view(services, request, |_, machine, grants| {
+        grants.check(Permission::Manage, queue.as_str())?;
+        Ok(machine.queue(queue.as_str()).map(|view| view.settings))
+    })
 }
 
 /// Sets the settings that `read` returns, if the queue still has the expected ones.
@@ -68,7 +88,7 @@ async fn put_settings(
     let (applied, put) = propose(services, request, build).await?;
     let status = put.status.ok_or_else(ApiError::outcome_unknown)?;
     let document = translate::queue_document_after_write(queue.clone(), &status, put.created);
-    Ok(applied.created_or_ok(put.created, &document))
+    Ok(applied.created_or_ok(put.created, &KnownSettings::of(services, request).show(document)))
 }
 
 /// `GET /v1/queues/{queue}`.
@@ -85,7 +105,8 @@ pub(super) async fn get(
         Ok(view(machine, grants, queue.as_str(), now))
     };
     respond(&services, &request, select, |view| {
-        Ok(document(view.ok_or_else(|| queue_not_found(&queue))?, now))
+        let document = document(view.ok_or_else(|| queue_not_found(&queue))?, now);
+        Ok(KnownSettings::of(&services, &request).show(document))
     })
     .await
 }
@@ -119,7 +140,7 @@ async fn set_paused(
     let (applied, reply) = propose(services, request, build).await?;
     let status = reply.status.ok_or_else(ApiError::outcome_unknown)?;
     let document = translate::queue_document_after_write(queue.clone(), &status, false);
-    Ok(applied.json(StatusCode::OK, &document))
+    Ok(applied.json(StatusCode::OK, &KnownSettings::of(services, request).show(document)))
 }
 
 /// `DELETE /v1/queues/{queue}`.
@@ -143,7 +164,8 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
         readable.take(max).filter_map(|queue| view(machine, grants, queue, now)).collect()
     };
     let render = |views: Vec<ExplainedQueue>, next_page_token| {
-        let queues = views.into_iter().map(|view| document(view, now)).collect();
+        let known = KnownSettings::of(&services, &request);
+        let queues = views.into_iter().map(|view| known.show(document(view, now))).collect();
         QueueList { queues, next_page_token }
     };
     respond_with_page(&services, &request, select, |(view, _)| view.name.as_str(), render).await

@@ -38,6 +38,10 @@ pub struct BackupHead {
     /// Real time of the cluster when the backup was requested, in milliseconds since the epoch.
     #[prost(uint64, tag = "3")]
     pub taken_at_ms: u64,
+    /// True if the command of release 0.1.0 may receive the backup. That command discards a backup
+    /// with a level above 2, so the row with such a level gets a key that it does not examine.
+    #[prost(bool, tag = "4")]
+    pub hides_level: bool,
 }
 
 /// The reason why a backup was not completely written.

@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::{BLOCK, BLOCK_BYTES, BackupHead, END, HEAD, MAGIC, VERSION, checksum};
 use crate::offline::OfflineError;
+use crate::state::keyspace::{COUNTERS_KEY, HIDDEN_COUNTERS_KEY};
 
 /// The first bytes of files that are mistaken for backups, and what to do with them.
 const OTHER_FILES: [(&[u8], &str); 7] = [
@@ -59,11 +60,14 @@ impl<'a> BackupReader<'a> {
         if !self.has_more()? {
             return Ok(false);
         }
-        for part in [key, value] {
+        for part in [&mut *key, value] {
             self.take(8, part)?;
             let length = part.iter().fold(0, |length, byte| length << 8 | u64::from(*byte));
             let length = usize::try_from(length).ok().filter(|length| *length <= FRAME_BYTES_MAX);
             self.take(length.ok_or_else(|| self.damaged("a row is too long"))?, part)?;
+        }
+        if *key == HIDDEN_COUNTERS_KEY {
+            *key = COUNTERS_KEY.into();
         }
         Ok(true)
     }

@@ -63,10 +63,12 @@ impl Contents {
         key.clone_into(&mut self.last_key);
         let keyspace = Keyspace::of(key).ok_or_else(|| invalid("has an unknown type"))?;
         self.count(keyspace, key, value).ok_or_else(|| invalid("is invalid"))?;
-        match self.counters.level {
-            level if level > *FORMAT_LEVELS.end() => Err(InvalidRow::Level(level)),
-            _ => Ok(()),
-        }
+        if self.is_newer() { Err(InvalidRow::Level(self.counters.level)) } else { Ok(()) }
+    }
+
+    /// Returns true if only a later version can open the state.
+    pub(super) fn is_newer(&self) -> bool {
+        self.counters.level > *FORMAT_LEVELS.end()
     }
 
     /// Returns `None` if the row is invalid.

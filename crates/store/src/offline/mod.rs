@@ -102,6 +102,21 @@ impl<'a> Source<'a> {
         self.read(|_, _, _| Ok(()))
     }
 
+    /// Like [`verify`](Self::verify), but accepts a higher format level. The counts then lack the
+    /// rows that this version cannot read.
+    ///
+    /// # Errors
+    /// The source is cut or damaged.
+    pub fn verify_any_level(self) -> Result<Contents, OfflineError> {
+        let mut contents = Contents::default();
+        let name = self.about.name;
+        contents.digest = self.rows.read(|key, value| match contents.add(key, value) {
+            Err(invalid) if !contents.is_newer() => Err(invalid.error(&name)),
+            Ok(()) | Err(_) => Ok(()),
+        })?;
+        Ok(contents)
+    }
+
     /// Copies the state to the new directory `scratch` and opens it. Only the tasks of queues for
     /// which `is_wanted` returns true have their payloads, results and reports.
     ///
@@ -140,22 +155,30 @@ impl<'a> Source<'a> {
         mut take: impl FnMut(&Contents, &[u8], &[u8]) -> Result<(), OfflineError>,
     ) -> Result<Contents, OfflineError> {
         let (name, mut contents) = (self.about.name, Contents::default());
-        let mut row = |key: &[u8], value: &[u8]| {
+        contents.digest = self.rows.read(|key, value| {
             contents.add(key, value).map_err(|invalid: InvalidRow| invalid.error(&name))?;
             take(&contents, key, value)
-        };
-        let digest = match self.rows {
-            Rows::Node(node) => node.read(row)?,
-            Rows::Backup(mut reader) => {
+        })?;
+        Ok(contents)
+    }
+}
+
+impl Rows<'_> {
+    /// Passes each row to `take`, and returns their digest.
+    fn read(
+        self,
+        mut take: impl FnMut(&[u8], &[u8]) -> Result<(), OfflineError>,
+    ) -> Result<[u8; 32], OfflineError> {
+        match self {
+            Self::Node(node) => node.read(take),
+            Self::Backup(mut reader) => {
                 let (mut key, mut value) = (Vec::new(), Vec::new());
                 while reader.row(&mut key, &mut value)? {
-                    row(&key, &value)?;
+                    take(&key, &value)?;
                 }
-                reader.digest()
+                Ok(reader.digest())
             }
-        };
-        contents.digest = digest;
-        Ok(contents)
+        }
     }
 }
 

@@ -105,6 +105,10 @@ pub(crate) const CORRUPT_KEY: [u8; 2] = [Keyspace::Meta as u8, 0x03];
 
 pub(crate) const COUNTERS_KEY: [u8; 1] = [Keyspace::Counters as u8];
 
+/// Replaces [`COUNTERS_KEY`] in a backup that [hides its level](crate::BackupHead::hides_level). No
+/// key lies between the two.
+pub(crate) const HIDDEN_COUNTERS_KEY: [u8; 2] = [Keyspace::Meta as u8, 0xff];
+
 /// Key of the recent leaders and their first entries.
 pub(crate) const LEADERS_KEY: [u8; 1] = [Keyspace::Leaders as u8];
 

@@ -26,7 +26,12 @@ fn begin(
     state: &State,
     out: impl Write + Send + 'static,
 ) -> Receiver<Result<[u8; 32], BackupError>> {
-    let head = BackupHead { cluster: "test".into(), node: 1, taken_at_ms: TAKEN_AT_MS };
+    let head = BackupHead {
+        cluster: "test".into(),
+        node: 1,
+        taken_at_ms: TAKEN_AT_MS,
+        hides_level: false,
+    };
     let (send, done) = channel();
     state.backup(head, out, move |result| drop(send.send(result))).expect("a thread");
     done
@@ -183,6 +188,12 @@ fn a_higher_format_level_is_refused() {
     state.commit(id(1, 1), None, &[Change::PutCounters(counters)]).expect("commit");
     let message = verify(&backup(&state)).expect_err("the level is too high");
     assert!(message.starts_with(&format!("x has format level {level}, ")), "{message}");
+
+    // `ferry backup` stores it, unless it is damaged.
+    let received = |bytes: &[u8]| Source::backup(bytes, "x").and_then(Source::verify_any_level);
+    let bytes = backup(&state);
+    assert_eq!(received(&bytes).expect("the checksums are right").counters.level, level);
+    assert!(received(&bytes[..bytes.len() - 1]).is_err());
 }
 
 /// The old cluster goes on after its backup, and so does each cluster that is restored from it.

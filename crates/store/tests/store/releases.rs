@@ -14,6 +14,7 @@ use std::process::Command;
 use std::sync::mpsc;
 
 use ferry_core::{Entry, FORMAT_LEVELS, Machine};
+use ferry_pages::Release;
 use ferry_store::{Log, LogEntry, LogId, LogOptions, Payload, State, StateOptions};
 use ferry_types::LogIndex;
 use proptest::prelude::*;
@@ -23,7 +24,7 @@ use prost::Message;
 use steps::progress::Progress;
 use tempfile::TempDir;
 
-const FORMAT_0: &str = "0da5c6b0/histories.tar.gz";
+const ARCHIVE: &str = "histories.tar.gz";
 const HISTORIES: usize = 24;
 const STEPS: usize = 300;
 /// Larger entries are left out, to keep the archives small.
@@ -31,10 +32,7 @@ const ENTRY_BYTES_MAX: usize = 64 << 10;
 
 #[test]
 fn the_entries_of_every_release_produce_the_state_that_they_did() {
-    let archives = entries_of(&releases()).into_iter().map(|dir| dir.join("histories.tar.gz"));
-    let archives: Vec<_> = archives.filter(|archive| archive.exists()).collect();
-    assert!(archives.len() >= 2, "only {archives:?} were found");
-    for archive in archives {
+    for archive in Release::all().iter().map(|release| release.file(ARCHIVE)) {
         let dir = unpack(&archive);
         let groups = entries_of(dir.path());
         assert!(groups.len() >= HISTORIES, "{} is incomplete", archive.display());
@@ -62,7 +60,7 @@ fn the_entries_of_this_version_produce_the_same_state_twice() {
 
 #[test]
 fn a_migration_keeps_the_owner_and_the_permissions() {
-    let dir = unpack(&releases().join(FORMAT_0));
+    let dir = unpack(&Release::named("0.0.1").file(ARCHIVE));
     let group = dir.path().join("0");
     fs::set_permissions(&group, Permissions::from_mode(0o700)).expect("the test owns the group");
     // Only root can give the group to another user.
@@ -76,7 +74,7 @@ fn a_migration_keeps_the_owner_and_the_permissions() {
 
 #[test]
 fn a_migration_does_not_move_a_log_from_another_disk() {
-    let dir = unpack(&releases().join(FORMAT_0));
+    let dir = unpack(&Release::named("0.0.1").file(ARCHIVE));
     let (group, elsewhere) = (dir.path().join("0"), dir.path().join("log"));
     fs::rename(group.join("log"), &elsewhere).expect("the log can be moved");
     symlink(&elsewhere, group.join("log")).expect("a link can be created");
@@ -86,10 +84,6 @@ fn a_migration_does_not_move_a_log_from_another_disk() {
     fs::remove_file(group.join("log")).expect("the link can be removed");
     fs::rename(&elsewhere, group.join("log")).expect("the log can be moved");
     assert!(is_reproduced(&group));
-}
-
-fn releases() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases")
 }
 
 fn unpack(archive: &Path) -> TempDir {

@@ -1,17 +1,12 @@
 //! An operator can hold the format level back, and sees which nodes do so.
 
-use ferry_tests::{Client, Cluster, ferry, wait};
+use ferry_tests::{Cluster, FORMAT_LEVEL, ferry};
 use serde_json::json;
 
 fn start_at_level_1(cluster: &mut Cluster, id: u64) {
     let mut command = cluster.node(id).command();
     command.args(["--format-level-max", "1"]);
     cluster.node(id).start_as(command);
-}
-
-async fn wait_for_level(client: &Client, level: u64) {
-    let has_level = async || client.get("/v1/cluster").await.body["format_level"] == level;
-    wait::until(&format!("format level {level}"), has_level).await;
 }
 
 #[tokio::test]
@@ -22,13 +17,14 @@ async fn the_level_rises_when_the_last_node_allows_it() {
     cluster.wait_all_ready().await;
     let client = cluster.client(1);
     client.enqueue("mail", json!({"payload": 1})).await;
-    wait_for_level(&client, 1).await;
+    client.wait_for_level(1).await;
     let status = ferry(client.base(), &["cluster"], "").ok().stdout;
-    assert!(status.ends_with("format level 1; level 2 waits for node 3\n"), "{status}");
+    let last_line = format!("format level 1; level {FORMAT_LEVEL} waits for node 3\n");
+    assert!(status.ends_with(&last_line), "{status}");
 
     cluster.node(3).kill();
     cluster.restart(3).await;
-    wait_for_level(&client, 2).await;
+    client.wait_for_level(FORMAT_LEVEL).await;
     assert!(!ferry(client.base(), &["cluster"], "").ok().stdout.contains("format level"));
 }
 
@@ -36,7 +32,7 @@ async fn the_level_rises_when_the_last_node_allows_it() {
 async fn a_node_below_the_level_of_the_cluster_is_not_added() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    wait_for_level(&client, 2).await;
+    client.wait_for_level(FORMAT_LEVEL).await;
     cluster.write_joining_node(2);
     start_at_level_1(&mut cluster, 2);
     let node = json!({"id": 2, "http": cluster.client(2).base(), "peer": cluster.peer_address(2)});

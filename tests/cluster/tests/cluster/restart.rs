@@ -9,6 +9,7 @@ use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_causes_no_errors() {
+    let _alone = ferry_tests::alone();
     let mut cluster = Cluster::start(3).await;
     let mut load = Workload::new(&cluster, "mail").producers(8).workers(8).start();
     load.wait_for_enqueues(100).await;

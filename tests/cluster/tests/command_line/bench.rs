@@ -65,6 +65,7 @@ async fn accepted(client: &Client) -> u64 {
 
 #[tokio::test]
 async fn results_match_the_metrics_of_the_servers() {
+    let _alone = ferry_tests::alone();
     let cluster = Cluster::start(3).await;
     let leader = cluster.client(cluster.leader().await);
     let follower = cluster.client(cluster.others(cluster.leader().await)[0]);
@@ -145,6 +146,7 @@ fn assert_well_formed(svg: &str) {
 
 #[tokio::test]
 async fn a_failover_benchmark_measures_a_gap_and_loses_no_task() {
+    let _alone = ferry_tests::alone();
     let folder = tempfile::tempdir().expect("the temporary folder is writable");
     let options = ["failover", "--cluster", "--rounds", "1", "--concurrency", "4"];
     let mut command = ferry_command(&["bench"]);
@@ -211,6 +213,7 @@ async fn a_shared_client_needs_fewer_requests_than_tasks() {
 
 #[tokio::test]
 async fn a_pause_is_listed_with_its_cause() {
+    let _alone = ferry_tests::alone();
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.client(cluster.leader().await);
     let arguments = ["pauses", "--client", "--json", "--seconds", "5", "--warmup", "0"];

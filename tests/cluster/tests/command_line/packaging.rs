@@ -23,6 +23,10 @@ fn the_version_names_a_commit_of_the_repository() {
     let line = ferry("", &["--version"], "").ok().stdout;
     let commit = line.strip_prefix(concat!("ferry ", env!("CARGO_PKG_VERSION"), " ("));
     let commit = commit.and_then(|rest| rest.strip_suffix(")\n")).expect(&line);
+    if !repository().join(".git").exists() {
+        // A source archive, whose build may be shared with a clone.
+        return assert!(!commit.is_empty(), "{line}");
+    }
     let kind = run("git", &["cat-file", "-t", commit.trim_end_matches("-dirty")]);
     assert_eq!(kind.stdout, b"commit\n", "{line}");
 }

@@ -27,6 +27,7 @@ async fn temporary_queue(client: &Client) -> String {
 
 #[tokio::test]
 async fn a_local_cluster_survives_kills_freezes_and_partitions() {
+    let _alone = ferry_tests::alone();
     let (verdict, report) = prove(&["--minutes", "0"]).await;
     assert_eq!(verdict["passed"], true, "{verdict}");
     assert_ne!(verdict["rejected_calls"], 0, "no ack was late");

@@ -18,6 +18,7 @@ const GAP_MEDIAN_MAX: Duration = Duration::from_millis(300);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_leader_is_replaced_without_errors_or_losses() {
+    let _alone = ferry_tests::alone();
     let rounds = rounds(3);
     let mut cluster = Cluster::start(3).await;
     let mut load = Workload::new(&cluster, "mail").producers(16).workers(16).start();
@@ -52,6 +53,7 @@ async fn a_killed_leader_is_replaced_without_errors_or_losses() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_follower_does_not_interrupt_writes() {
+    let _alone = ferry_tests::alone();
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let [victim, survivor] = cluster.others(leader)[..] else { panic!("not three nodes") };

@@ -64,12 +64,15 @@ async fn a_node_with_an_old_disk_elects_no_leader_that_lacks_a_confirmed_write()
     restore(&mut cluster, restored).await;
     stop(&mut cluster, witness).await;
 
+    // The copy has this file already if the node was behind at its first handshake.
+    let record = cluster.node(restored).data_dir().join("committed");
+    let _ = fs::remove_file(&record);
+
     // The witness starts no election, so the restored node learns of the write without getting it.
     let mut patient = cluster.node(witness).command();
     patient.args(["--election-min-ms", "200000", "--election-max-ms", "300000"]);
     cluster.node(witness).start_as(patient);
     cluster.node(restored).start();
-    let record = cluster.node(restored).data_dir().join("committed");
     wait::until("the nodes to meet", async || Path::exists(&record)).await;
     cluster.node(witness).kill();
     cluster.node(restored).kill();

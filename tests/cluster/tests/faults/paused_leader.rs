@@ -9,6 +9,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hanging_leader_is_replaced_and_no_task_is_lost() {
+    let _alone = ferry_tests::alone();
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let load = Workload::new(&cluster, "mail").only_at(&cluster.others(leader));

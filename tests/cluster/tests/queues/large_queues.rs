@@ -38,6 +38,7 @@ fn resident_bytes(pid: u32) -> u64 {
 /// `FERRY_BACKLOG` sets the number of tasks. The published results are for 1,000,000.
 #[tokio::test]
 async fn a_backlog_fits_in_memory_and_survives_a_restart_of_all_nodes() {
+    let _alone = ferry_tests::alone();
     let mut cluster = Cluster::start(3).await;
     let size = size_from("FERRY_BACKLOG", 200_000);
     let line = format!("\"{}\"\n", "x".repeat(254));
@@ -80,6 +81,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// `FERRY_DUE` sets the number of tasks. The published results are for 1,000,000.
 #[tokio::test]
 async fn tasks_due_at_once_are_delivered_without_delaying_others() {
+    let _alone = ferry_tests::alone();
     let cluster = Cluster::start(3).await;
     let client = cluster.client(cluster.leader().await);
     let size = size_from("FERRY_DUE", 20_000);

@@ -9,6 +9,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 #[tokio::test]
 async fn a_waiting_dequeue_returns_as_soon_as_a_task_arrives() {
+    let _alone = ferry_tests::alone();
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);

@@ -26,10 +26,7 @@ pub(super) fn text(path: &Path) -> &str {
 }
 
 pub(super) fn run(command: &mut Command) -> CommandOutput {
-    let output = command.output().expect("the program can be started");
-    let lossy = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    let (stdout, stderr) = (lossy(&output.stdout), lossy(&output.stderr));
-    CommandOutput { code: output.status.code(), stdout, stderr }
+    CommandOutput::of(command)
 }
 
 /// Returns the settings of a single node that elects itself at once.

@@ -1,20 +1,14 @@
 //! The data of each release opens whole in this version.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use ferry_tests::wait::{self, TIMEOUT};
-use ferry_tests::{assert_digests_equal, files_under, repository};
+use ferry_tests::{FORMAT_LEVEL, Release, assert_digests_equal, wait};
 use serde_json::{Value, json};
 
-use super::stored::{self, Stored};
+use ferry_tests::stored::{self, BACKUP, EXPORT, Stored};
 
+const ARCHIVE: &str = "data.tar.gz";
 const MINUTE: Duration = Duration::from_secs(60);
-const MIGRATED: &str = "data of format 0 migrated";
-
-fn format_0() -> PathBuf {
-    repository().join("tests/releases/0da5c6b0/data.tar.gz")
-}
 
 fn list(stored: &Stored, name: &str) -> Vec<Value> {
     let items = stored.contents[name].as_array().filter(|items| !items.is_empty());
@@ -27,8 +21,8 @@ fn text(value: &Value) -> &str {
 
 #[tokio::test]
 async fn the_data_of_every_release_opens_with_equal_contents() {
-    for archive in stored::archives() {
-        let mut stored = Stored::unpack(&archive, MINUTE).await;
+    for release in Release::all() {
+        let mut stored = Stored::unpack(&release.file(ARCHIVE), MINUTE).await;
         let client = stored.start_all().await;
         stored.assert_same_contents(&client).await;
         for write in list(&stored, "writes") {
@@ -41,7 +35,7 @@ async fn the_data_of_every_release_opens_with_equal_contents() {
         for lease in list(&stored, "leases") {
             client.settle(text(&lease["id"]), "ack", json!({})).await.expect(200);
         }
-        wait::until("level 2", async || client.metric("ferry_format_level").await >= 2.0).await;
+        client.wait_for_level(FORMAT_LEVEL).await;
         assert_digests_equal(&stored.cluster).await;
 
         // The second start finds rows and entries of both levels.
@@ -55,64 +49,46 @@ async fn the_data_of_every_release_opens_with_equal_contents() {
 }
 
 #[tokio::test]
+async fn the_backup_and_the_export_of_every_release_can_be_read() {
+    for release in Release::since_level(2) {
+        let mut stored = Stored::unpack(&release.file(ARCHIVE), MINUTE).await;
+        stored.wipe();
+        stored.ferry(&["restore", BACKUP, "--config", "node-1/ferry.toml"]);
+        stored.start(1, 0);
+        let first = stored.cluster.node(1);
+        wait::until("the start", async || first.log().contains("node started")).await;
+        (2..=3).for_each(|id| stored.start(id, 0));
+        stored.cluster.wait_all_ready().await;
+        let client = stored.cluster.client(1);
+        stored.assert_same_contents(&client).await;
+        assert_digests_equal(&stored.cluster).await;
+
+        let exported = exported_tasks(&client).await;
+        stored.wipe();
+        stored.start_all().await;
+        stored.ferry(&["import", EXPORT]);
+        assert_eq!(exported_tasks(&client).await, exported);
+    }
+}
+
+/// Returns the queue and the payload of each task that an export contains.
+async fn exported_tasks(client: &ferry_tests::Client) -> Vec<String> {
+    let mut tasks = client.all_pages("/v1/tasks", "tasks", "").await;
+    tasks.retain(|task| !["succeeded", "cancelled", "expired"].contains(&text(&task["state"])));
+    let describe = |task: &Value| format!("{} {}", task["queue"], task["payload"]);
+    let mut tasks: Vec<_> = tasks.iter().map(describe).collect();
+    tasks.sort();
+    tasks
+}
+
+#[tokio::test]
 async fn max_attempts_of_format_0_still_limits_lost_leases() {
-    let mut stored = Stored::unpack(&format_0(), 120 * MINUTE).await;
+    let mut stored = Stored::unpack(&Release::named("0.0.1").file(ARCHIVE), 120 * MINUTE).await;
     let client = stored.start_all().await;
     assert_eq!(client.queue("mail-1").await["settings"]["max_lost_leases"], 3);
     for lease in list(&stored, "leases") {
         let state = if lease["max_attempts"] == 1 { "dead" } else { "ready" };
         client.wait_for_state(text(&lease["task"]), state).await;
     }
-    assert_digests_equal(&stored.cluster).await;
-}
-
-/// In each round, the three nodes are killed at three consecutive steps.
-#[tokio::test]
-async fn a_migration_that_is_killed_at_any_step_loses_nothing() {
-    let mut stored = Stored::unpack(&format_0(), MINUTE).await;
-    for round in 0.. {
-        stored.reset(&format_0());
-        let mut migrated = 0;
-        for id in stored.cluster.ids() {
-            let before = stored.cluster.node(id).log().len();
-            stored.start(id, 3 * round + id);
-            let node = stored.cluster.node(id);
-            let has_migrated = wait::for_value("the end of the migration", TIMEOUT, async || {
-                let has_migrated = node.log()[before..].contains(MIGRATED);
-                (has_migrated || !node.is_running()).then_some(has_migrated)
-            });
-            migrated += u32::from(has_migrated.await);
-            node.kill();
-        }
-        let client = stored.start_all().await;
-        stored.assert_same_contents(&client).await;
-        assert_digests_equal(&stored.cluster).await;
-        let files = files_under(&stored.cluster.folder());
-        assert!(files.iter().all(|(path, _)| !path.to_string_lossy().contains(".migration")));
-        if migrated == 3 {
-            assert!(round > 10, "the nodes were killed at only {} steps", 3 * round);
-            return println!("killed at {} steps", 3 * round);
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_new_node_joins_a_migrated_cluster() {
-    let mut stored = Stored::unpack(&format_0(), MINUTE).await;
-    let client = stored.start_all().await;
-    stored.cluster.write_joining_node(4);
-    stored.start(4, 0);
-    let (http, peer) = (stored.cluster.client(4).base().to_owned(), stored.cluster.peer_address(4));
-    client
-        .post("/v1/cluster/nodes", json!({"id": 4, "http": http, "peer": peer}))
-        .await
-        .expect(201);
-    assert_digests_equal(&stored.cluster).await;
-
-    // Its log has entries of level 0, which must not be translated again.
-    stored.cluster.node(4).kill();
-    stored.start(4, 0);
-    stored.cluster.wait_ready(4).await;
-    assert!(!stored.cluster.node(4).log().contains("migrating"));
     assert_digests_equal(&stored.cluster).await;
 }

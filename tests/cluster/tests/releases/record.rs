@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use ferry_tests::{Client, assert_digests_equal};
+use ferry_tests::{Client, CommandOutput, assert_digests_equal, features, ferry_command};
 use serde_json::{Map, Value, json};
 
-use super::stored::{self, CONTENTS, Stored};
+use ferry_tests::stored::{self, BACKUP, CONTENTS, EXPORT, Stored};
 
 const HOUR_MS: u64 = 3_600_000;
 const MONTH_MS: u64 = 30 * 24 * HOUR_MS;
@@ -41,16 +41,22 @@ async fn record(archive: &Path) {
             assert!(answer.status < 300, "{}", answer.text);
         }
         if round == 2 {
+            features::use_all(&recorder.client).await;
             cluster.node(3).terminate();
             cluster.node(3).wait_exit(Duration::from_secs(15)).await;
         }
     }
     let contents = recorder.contents().await;
+    for arguments in [&["backup", BACKUP][..], &["export", "--output", EXPORT]] {
+        let mut command = ferry_command(arguments);
+        command.env("FERRY_SERVER", cluster.client(1).base());
+        CommandOutput::of(command.current_dir(cluster.folder())).ok();
+    }
     cluster.kill_all();
     fs::write(cluster.folder().join(CONTENTS), contents.to_string()).expect("it is writable");
     let mut tar = Command::new("tar");
     tar.args(["--owner=0", "--group=0", "-czf"]).arg(archive).current_dir(cluster.folder());
-    stored::run(tar.args([CONTENTS, "node-1/data", "node-2/data", "node-3/data"]));
+    stored::run(tar.args([CONTENTS, BACKUP, EXPORT, "node-1/data", "node-2/data", "node-3/data"]));
 }
 
 struct Recorder {
@@ -65,7 +71,14 @@ struct Recorder {
 
 impl Recorder {
     fn new(client: Client) -> Self {
-        let lists = ["tasks?limit=1000", "queues", "limits", "schedules"];
+        let lists = [
+            "tasks?limit=1000",
+            "queues",
+            "limits",
+            "schedules?details=true",
+            "workflows",
+            "api-keys",
+        ];
         let paths = lists.map(|list| format!("/v1/{list}")).into();
         Self { client, paths, writes: Vec::new(), leases: Vec::new() }
     }

@@ -86,6 +86,7 @@ fn conflicts(on_conflict: &str) -> Value {
 
 #[tokio::test]
 async fn thousands_of_types_with_the_same_locks_expire_and_are_purged() {
+    let _alone = ferry_tests::alone();
     let (mut cluster, client) = capped_cluster().await;
     let locks: Vec<String> = (0..100).map(|n| format!("l{n}")).collect();
     let task = |n| json!({"payload": 0, "type": format!("t{n}"), "locks": locks, "ttl_ms": 5_000});

@@ -28,6 +28,7 @@ const ATTACK_PAUSE: Duration = Duration::from_millis(100);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_connections_do_not_disturb_others() {
+    let _alone = ferry_tests::alone();
     withstand(
         Cluster::start(3).await,
         "5,000 connections that send a byte a second",
@@ -47,6 +48,7 @@ async fn slow_connections_do_not_disturb_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn incomplete_bodies_do_not_disturb_others() {
+    let _alone = ferry_tests::alone();
     const BODY: usize = 512 << 10;
     withstand(
         Cluster::start(3).await,
@@ -73,6 +75,7 @@ async fn incomplete_bodies_do_not_disturb_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_queries_do_not_disturb_others() {
+    let _alone = ferry_tests::alone();
     withstand(
         Cluster::start(3).await,
         "200 requests a second with the longest query",
@@ -93,6 +96,7 @@ async fn long_queries_do_not_disturb_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_http2_connections_do_not_disturb_others() {
+    let _alone = ferry_tests::alone();
     withstand(Cluster::start(3).await, "500 idle HTTP/2 connections", 500, |address| async move {
         let Some(mut stream) = connect(address).await else { return };
         // The preface and an empty SETTINGS frame.
@@ -106,6 +110,7 @@ async fn idle_http2_connections_do_not_disturb_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_with_very_many_requests_does_not_disturb_others() {
+    let _alone = ferry_tests::alone();
     // The attacker can open 4,000 connections with 2,000 waiting dequeues.
     let cluster = Cluster::builder(3).setting("connections_max", 8_000);
     let cluster = cluster.setting("waiters_max", 4_000).start().await;

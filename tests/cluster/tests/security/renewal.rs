@@ -23,6 +23,7 @@ const REVOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_fails_while_keys_and_certificates_are_replaced() {
+    let _alone = ferry_tests::alone();
     let mut cluster = SecureCluster::start(3).await;
     let create = ["api-keys", "create", "load", "--produce", "mail", "--consume", "mail"];
     let mut secret = secret(&cluster, &create);

@@ -143,10 +143,12 @@ async fn a_delayed_task_runs_once_and_not_early() {
 async fn a_delay_may_last_for_years() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
-    let id = client.enqueue("mail", json!({"payload": 1, "run_at": "2035-01-01T00:00:00Z"})).await;
+    let now = std::time::UNIX_EPOCH.elapsed().expect("the clock is after 1970");
+    let run_at = json!(format!("{}-01-01T00:00:00Z", 1970 + now.as_secs() / 31_556_952 + 9));
+    let id = client.enqueue("mail", json!({"payload": 1, "run_at": run_at})).await;
     let task = client.task(&id).await;
     assert_eq!(task["state"], "scheduled");
-    assert_eq!(millis(&task["run_at"]), millis(&json!("2035-01-01T00:00:00Z")));
+    assert_eq!(millis(&task["run_at"]), millis(&run_at));
 }
 
 #[tokio::test]

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use ferry_tests::Cluster;
+use ferry_tests::{Cluster, CommandOutput, Release};
 use serde_json::{Value, json};
 
-use super::{FORMAT_0, LEVEL_1, release_command};
+use super::{FORMAT_0, release_command};
 
 /// Commands of all releases, in order, each with a part of its output. The session of the worker
 /// has the first token.
@@ -51,7 +51,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("queues delete mail --force", ""),
 ];
 
-/// The first release rejects the settings of queues from every later one (see `docs/operate/upgrades.md`).
+/// The first release rejects the settings of queues from every later one (see `docs/operate/upgrade-format-0.md`).
 const COMMANDS_OF_LEVEL_1: &[(&str, &str)] = &[
     ("queues put bills --max-attempts 2", "max_attempts"),
     ("queues pause bills", ""),
@@ -98,6 +98,19 @@ async fn the_commands_of_format_0_work() {
 }
 
 #[tokio::test]
-async fn the_commands_of_level_1_work() {
-    run(LEVEL_1, &[COMMANDS, COMMANDS_OF_LEVEL_1].concat()).await;
+async fn the_commands_of_later_releases_work() {
+    for release in Release::since_level(1) {
+        run(&release.version, &[COMMANDS, COMMANDS_OF_LEVEL_1].concat()).await;
+    }
+}
+
+/// An application may upgrade its Python package, and keep the binary for its tests.
+#[test]
+fn the_python_package_starts_a_node_of_each_release() {
+    let program = "from ferry_queue.testing import Node\nwith Node() as node: print(node.url)";
+    for release in Release::all() {
+        let mut python = super::python();
+        python.args(["-c", program]).env("FERRY_BIN", super::built(&release).join("ferry"));
+        assert!(CommandOutput::of(&mut python).ok().stdout.starts_with("http://127.0.0.1:"));
+    }
 }

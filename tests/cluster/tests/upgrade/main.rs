@@ -1,19 +1,29 @@
-//! Tests with the binaries of the releases. `scripts/test-upgrade` builds them, and sets
-//! `FERRY_RELEASES` to the folder that contains `COMMIT/ferry` for each.
+//! Tests with the programs of the releases. `scripts/test upgrade` builds them, and sets
+//! `FERRY_RELEASES` to the folder that contains `COMMIT/ferry` and `COMMIT/source` for each.
 
 mod command_line;
+mod new_features;
 mod nodes;
 
 use std::path::PathBuf;
 use std::process::Command;
 
-const FORMAT_0: &str = "0da5c6b0";
-const LEVEL_1: &str = "28d0caf3";
+use ferry_tests::Release;
+
+const FORMAT_0: &str = "0.0.1";
+const LEVEL_1: &str = "0.0.2";
+
+fn built(release: &Release) -> PathBuf {
+    let releases = std::env::var_os("FERRY_RELEASES").expect("run scripts/test upgrade");
+    PathBuf::from(releases).join(&release.commit)
+}
 
 /// Creates a command for the `ferry` of a release, without the `FERRY_` variables of this process.
-fn release_command(commit: &str) -> Command {
-    let releases = std::env::var_os("FERRY_RELEASES").expect("run scripts/test-upgrade");
-    let mut command = Command::new(PathBuf::from(releases).join(commit).join("ferry"));
-    command.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "PATH"));
-    command
+fn release_command(version: &str) -> Command {
+    ferry_local_cluster::ferry_command(&built(&Release::named(version)).join("ferry"))
+}
+
+/// Creates a command for a Python that has the package of this source.
+fn python() -> Command {
+    Command::new(std::env::var_os("FERRY_PYTHON").expect("run scripts/test upgrade"))
 }

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use ferry_prove::{AttemptResult, Outcome};
 use ferry_tests::check::{self, Minimum};
-use ferry_tests::{Cluster, FaultKind, RunningWorkload, Workload, assert_digests_equal, wait};
+use ferry_tests::{
+    Cluster, FORMAT_LEVEL, FaultKind, Release, RunningWorkload, Workload, assert_digests_equal,
+    wait,
+};
 use serde_json::json;
 
 use super::{FORMAT_0, LEVEL_1, release_command};
@@ -15,23 +18,23 @@ use super::{FORMAT_0, LEVEL_1, release_command};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy)]
-enum Binary {
-    Release(&'static str),
+enum Binary<'a> {
+    Release(&'a str),
     New,
-    /// The new binary with `format_level_max = 1`.
-    NewAtLevel1,
+    /// The new binary with this `format_level_max`.
+    NewAtLevel(u32),
 }
 
-fn start(cluster: &mut Cluster, id: u64, binary: Binary) {
+fn start(cluster: &mut Cluster, id: u64, binary: Binary<'_>) {
     let mut command = cluster.node(id).command();
     match binary {
-        Binary::Release(commit) => {
-            let mut release = release_command(commit);
+        Binary::Release(version) => {
+            let mut release = release_command(version);
             release.args(command.get_args());
             command = release;
         }
         Binary::New => {}
-        Binary::NewAtLevel1 => drop(command.args(["--format-level-max", "1"])),
+        Binary::NewAtLevel(level) => drop(command.arg(format!("--format-level-max={level}"))),
     }
     cluster.node(id).start_as(command);
 }
@@ -45,11 +48,14 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    async fn begin(release: &'static str) -> Self {
+    async fn begin(release: &str) -> Self {
         let builder = Cluster::builder(3).setting("snapshot_entries", 200);
         let mut cluster = builder.setting("log_entries_kept", 10).prepare();
         (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(release)));
         cluster.wait_all_ready().await;
+        if release != FORMAT_0 {
+            cluster.client(1).wait_for_level(Release::named(release).level).await;
+        }
         cluster.client(1).put_queue("mail", json!({})).await;
         let load = Workload::new(&cluster, "mail").producers(8).workers(8).start();
         load.wait_for_enqueues(300).await;
@@ -64,7 +70,7 @@ impl Upgrade {
     }
 
     /// Stops a node as an operator does, and starts it with another binary.
-    async fn replace(&mut self, id: u64, binary: Binary) {
+    async fn replace(&mut self, id: u64, binary: Binary<'_>) {
         self.load.history().fault_begins(FaultKind::Terminated, id);
         self.cluster.node(id).terminate();
         assert_eq!(self.cluster.node(id).wait_exit(EXIT_TIMEOUT).await.code(), Some(0));
@@ -72,7 +78,7 @@ impl Upgrade {
         self.restarts += 1;
     }
 
-    async fn restart(&mut self, id: u64, binary: Binary) {
+    async fn restart(&mut self, id: u64, binary: Binary<'_>) {
         self.load.wait_for_enqueues(500).await;
         start(&mut self.cluster, id, binary);
         self.cluster.wait_ready(id).await;
@@ -84,9 +90,9 @@ impl Upgrade {
         self.cluster.client(self.cluster.leader().await).metric("ferry_format_level").await
     }
 
-    async fn wait_for_level_2(&self) {
+    async fn wait_for_new_level(&self) {
         for client in self.cluster.ids().into_iter().map(|id| self.cluster.client(id)) {
-            wait::until("level 2", async || client.metric("ferry_format_level").await == 2.0).await;
+            client.wait_for_level(FORMAT_LEVEL).await;
         }
     }
 
@@ -119,18 +125,20 @@ impl Upgrade {
 }
 
 async fn upgrade_in_order(is_leader_first: bool) {
-    let mut upgrade = Upgrade::begin(LEVEL_1).await;
-    let mut order = upgrade.leader_last().await;
-    if is_leader_first {
-        order.reverse();
+    for release in Release::since_level(1) {
+        let mut upgrade = Upgrade::begin(&release.version).await;
+        let mut order = upgrade.leader_last().await;
+        if is_leader_first {
+            order.reverse();
+        }
+        for id in order {
+            assert_eq!(upgrade.level().await, f64::from(release.level));
+            upgrade.replace(id, Binary::New).await;
+        }
+        upgrade.wait_for_new_level().await;
+        upgrade.assert_only_stopped_nodes_failed();
+        upgrade.finish().await;
     }
-    for id in order {
-        assert_eq!(upgrade.level().await, 1.0);
-        upgrade.replace(id, Binary::New).await;
-    }
-    upgrade.wait_for_level_2().await;
-    upgrade.assert_only_stopped_nodes_failed();
-    upgrade.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -145,34 +153,43 @@ async fn a_rolling_upgrade_with_the_leader_first() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_go_back_before_the_last_one_is_upgraded() {
-    let mut upgrade = Upgrade::begin(LEVEL_1).await;
-    for id in [1, 2] {
-        upgrade.replace(id, Binary::New).await;
+    for release in Release::since_level(1) {
+        let mut upgrade = Upgrade::begin(&release.version).await;
+        for id in [1, 2] {
+            upgrade.replace(id, Binary::New).await;
+        }
+        // Each version leads the other, and takes over from it.
+        for to in [1, 3, 2] {
+            let transfer = json!({"to": to});
+            upgrade
+                .cluster
+                .client(3)
+                .post("/v1/cluster/transfer-leader", transfer)
+                .await
+                .expect(200);
+            upgrade.load.wait_for_enqueues(300).await;
+        }
+        for id in [2, 1] {
+            upgrade.replace(id, Binary::Release(&release.version)).await;
+        }
+        assert_eq!(upgrade.level().await, f64::from(release.level));
+        upgrade.assert_only_stopped_nodes_failed();
+        upgrade.finish().await;
     }
-    // Each version leads the other, and takes over from it.
-    for to in [1, 3, 2] {
-        let transfer = json!({"to": to});
-        upgrade.cluster.client(3).post("/v1/cluster/transfer-leader", transfer).await.expect(200);
-        upgrade.load.wait_for_enqueues(300).await;
-    }
-    for id in [2, 1] {
-        upgrade.replace(id, Binary::Release(LEVEL_1)).await;
-    }
-    assert_eq!(upgrade.level().await, 1.0);
-    upgrade.assert_only_stopped_nodes_failed();
-    upgrade.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_go_back_while_the_level_is_held() {
-    let mut upgrade = Upgrade::begin(LEVEL_1).await;
-    for binary in [Binary::NewAtLevel1, Binary::Release(LEVEL_1)] {
-        for id in upgrade.leader_last().await {
-            upgrade.replace(id, binary).await;
+    for release in Release::since_level(1) {
+        let mut upgrade = Upgrade::begin(&release.version).await;
+        for binary in [Binary::NewAtLevel(release.level), Binary::Release(&release.version)] {
+            for id in upgrade.leader_last().await {
+                upgrade.replace(id, binary).await;
+            }
+            assert_eq!(upgrade.level().await, f64::from(release.level));
         }
-        assert_eq!(upgrade.level().await, 1.0);
+        upgrade.finish().await;
     }
-    upgrade.finish().await;
 }
 
 /// Returns the size of the files of the state that a node uses now.
@@ -191,55 +208,60 @@ fn state_bytes(dir: &Path) -> u64 {
 
 #[tokio::test]
 async fn the_old_binary_reads_a_state_from_which_a_drain_has_dropped_files() {
-    let mut cluster = Cluster::builder(1).prepare();
-    start(&mut cluster, 1, Binary::NewAtLevel1);
-    cluster.wait_all_ready().await;
-    let (client, mut random) = (cluster.client(1), fastrand::Rng::with_seed(1));
-    client.put_queue("mail", json!({"result_retention_ms": 0})).await;
-    let mut text = || json!(String::from_iter((0..8_000).map(|_| random.alphanumeric())));
-    let payloads: Vec<_> = (0..4_000).map(|_| text()).collect();
-    for payloads in payloads.chunks(100) {
-        let tasks: Vec<_> = payloads.iter().map(|payload| json!({"payload": payload})).collect();
-        client.post("/v1/queues/mail/tasks", json!({"tasks": tasks})).await.expect(201);
-    }
-    client.post("/v1/cluster/snapshot", json!({})).await.expect(200);
-    let full = state_bytes(&cluster.node(1).data_dir());
+    for release in Release::since_level(1) {
+        let mut cluster = Cluster::builder(1).prepare();
+        start(&mut cluster, 1, Binary::NewAtLevel(release.level));
+        cluster.wait_all_ready().await;
+        let (client, mut random) = (cluster.client(1), fastrand::Rng::with_seed(1));
+        client.put_queue("mail", json!({"result_retention_ms": 0})).await;
+        let mut text = || json!(String::from_iter((0..8_000).map(|_| random.alphanumeric())));
+        let payloads: Vec<_> = (0..4_000).map(|_| text()).collect();
+        for payloads in payloads.chunks(100) {
+            let tasks: Vec<_> =
+                payloads.iter().map(|payload| json!({"payload": payload})).collect();
+            client.post("/v1/queues/mail/tasks", json!({"tasks": tasks})).await.expect(201);
+        }
+        client.post("/v1/cluster/snapshot", json!({})).await.expect(200);
+        let full = state_bytes(&cluster.node(1).data_dir());
 
-    for _ in 0..30 {
-        let leases = client.dequeue("mail", json!({"max": 100})).await;
-        let acks: Vec<_> =
-            leases.iter().map(|it| json!({"lease": it.id, "action": "ack"})).collect();
-        client.post("/v1/leases/settle", json!({"settle": acks})).await.expect(200);
-    }
-    client.post("/v1/cluster/snapshot", json!({})).await.expect(200);
-    let dir = cluster.node(1).data_dir();
-    wait::until("dropped files", async || state_bytes(&dir) < full * 2 / 3).await;
-    cluster.kill_all();
+        for _ in 0..30 {
+            let leases = client.dequeue("mail", json!({"max": 100})).await;
+            let acks: Vec<_> =
+                leases.iter().map(|it| json!({"lease": it.id, "action": "ack"})).collect();
+            client.post("/v1/leases/settle", json!({"settle": acks})).await.expect(200);
+        }
+        client.post("/v1/cluster/snapshot", json!({})).await.expect(200);
+        let dir = cluster.node(1).data_dir();
+        wait::until("dropped files", async || state_bytes(&dir) < full * 2 / 3).await;
+        cluster.kill_all();
 
-    start(&mut cluster, 1, Binary::Release(LEVEL_1));
-    cluster.wait_all_ready().await;
-    let mut left = Vec::new();
-    while client.count("mail", "ready").await > 0 {
-        left.extend(client.dequeue_payloads("mail").await);
+        start(&mut cluster, 1, Binary::Release(&release.version));
+        cluster.wait_all_ready().await;
+        let mut left = Vec::new();
+        while client.count("mail", "ready").await > 0 {
+            left.extend(client.dequeue_payloads("mail").await);
+        }
+        assert!(left == payloads[3_000..], "{} tasks are left", left.len());
     }
-    assert!(left == payloads[3_000..], "{} tasks are left", left.len());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_old_binary_stops_after_the_level_has_risen_and_loses_nothing() {
-    let mut upgrade = Upgrade::begin(LEVEL_1).await;
-    for id in upgrade.leader_last().await {
-        upgrade.replace(id, Binary::New).await;
+    for release in Release::since_level(1).into_iter().filter(|it| it.level < FORMAT_LEVEL) {
+        let mut upgrade = Upgrade::begin(&release.version).await;
+        for id in upgrade.leader_last().await {
+            upgrade.replace(id, Binary::New).await;
+        }
+        upgrade.wait_for_new_level().await;
+        let [id, ..] = upgrade.leader_last().await;
+        upgrade.cluster.node(id).kill();
+        let before = upgrade.cluster.node(id).log().len();
+        start(&mut upgrade.cluster, id, Binary::Release(&release.version));
+        let output = upgrade.cluster.node(id).wait_error_exit(before, EXIT_TIMEOUT).await;
+        assert!(output.contains("upgrade the binary of this node"), "{output}");
+        upgrade.restart(id, Binary::New).await;
+        upgrade.finish().await;
     }
-    upgrade.wait_for_level_2().await;
-    let [id, ..] = upgrade.leader_last().await;
-    upgrade.cluster.node(id).kill();
-    let before = upgrade.cluster.node(id).log().len();
-    start(&mut upgrade.cluster, id, Binary::Release(LEVEL_1));
-    let output = upgrade.cluster.node(id).wait_error_exit(before, EXIT_TIMEOUT).await;
-    assert!(output.contains("upgrade the binary of this node"), "{output}");
-    upgrade.restart(id, Binary::New).await;
-    upgrade.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -249,7 +271,7 @@ async fn a_cluster_of_format_0_is_killed_under_load_and_migrates() {
     upgrade.cluster.kill_all();
     upgrade.cluster.start_all();
     upgrade.load.wait_for_enqueues(1_000).await;
-    upgrade.wait_for_level_2().await;
+    upgrade.wait_for_new_level().await;
     upgrade.finish().await;
 }
 
@@ -269,7 +291,7 @@ async fn a_migrated_node_rejects_nodes_of_format_0() {
         upgrade.cluster.node(id).start();
     }
     upgrade.load.wait_for_enqueues(500).await;
-    upgrade.wait_for_level_2().await;
+    upgrade.wait_for_new_level().await;
     upgrade.finish().await;
 }
 

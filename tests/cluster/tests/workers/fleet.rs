@@ -97,6 +97,7 @@ async fn now_ms(client: &ferry_tests::Client) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mixed_tasks_respect_the_capacity_of_workers_despite_failures() {
+    let _alone = ferry_tests::alone();
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let urls: Vec<_> =

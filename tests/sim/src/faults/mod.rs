@@ -198,7 +198,7 @@ impl<'a> Incident<'a> {
             Fault::TransferLeader => self.transfer_leader().await,
             Fault::Snapshot => self.request_snapshot(host).await,
             Fault::Upgrade => {
-                cluster.node(host).format_level = 2;
+                cluster.node(host).format_level = *ferry_core::FORMAT_LEVELS.end();
                 self.crash(Crash::Kill).await;
             }
         }

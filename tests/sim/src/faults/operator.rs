@@ -140,7 +140,7 @@ impl Incident<'_> {
     async fn add_node(&self) {
         let Self { cluster, host, .. } = *self;
         cluster.node(host).id += 10;
-        cluster.node(host).format_level = 2;
+        cluster.node(host).format_level = *ferry_core::FORMAT_LEVELS.end();
         self.change_files(empty);
         cluster.node(host).is_damaged = false;
         if random::one_in(2) {

@@ -57,6 +57,7 @@ pub(crate) fn use_one_core(position: usize) {
     let (this, mut one) = (Pid::from_raw(0), CpuSet::new());
     let allowed = sched_getaffinity(this).unwrap_or_default();
     let mut cores = (0..CpuSet::count()).filter(|core| allowed.is_set(*core) == Ok(true));
+    let position = position % cores.clone().count().max(1);
     // Failures only affect the speed.
     let _ = one.set(cores.nth(position).unwrap_or(0)).and_then(|()| sched_setaffinity(this, &one));
     // SAFETY: the pointer is valid during the call.

@@ -2,8 +2,12 @@
 //!
 //! A test fails if its page is outdated. With `FERRY_BLESS=1`, it writes the page instead.
 
+mod releases;
+
 use std::fs;
 use std::path::PathBuf;
+
+pub use releases::Release;
 
 /// Paragraphs are wrapped at the same column as those of the written pages.
 const COLUMNS_MAX: usize = 140;

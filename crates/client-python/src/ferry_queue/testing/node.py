@@ -5,8 +5,10 @@ from __future__ import annotations
 import concurrent.futures
 import contextlib
 import importlib.metadata
+import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -62,8 +64,7 @@ class Node:
         self._cleanup = contextlib.ExitStack()
         try:
             folder = Path(self._cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ferry-")))
-            if not any(self._start(binary, folder / str(start)) for start in range(STARTS_MAX)):
-                raise RuntimeError(f"the node does not start:\n{(folder / '0.log').read_text()}")
+            self._start(binary, folder)
         except BaseException:
             self.close()
             raise
@@ -97,24 +98,38 @@ class Node:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _start(self, binary: str, folder: Path) -> bool:
-        """Returns True once the node is the leader, or False if it ends."""
-        port, log = free_port(), folder.with_suffix(".log")
-        command = [binary, "dev", "--nodes=1", f"--http-port={port}", f"--data-dir={folder}"]
+    def _start(self, binary: str, folder: Path) -> None:
+        line = self._run(binary, folder / "node", ["--http-port=0", "--print-urls"], '"urls"')
+        if line:
+            self.url = json.loads(line)["urls"][0]
+            return
+        log = (folder / "node.log").read_text()
+        # Up to release 0.1.0, the program cannot choose its port, and refuses the option.
+        for start in range(STARTS_MAX if "'--help'" in log else 0):
+            port = free_port()
+            if self._run(binary, folder / str(start), [f"--http-port={port}"], "is the leader"):
+                self.url = f"http://127.0.0.1:{port}"
+                return
+            log = (folder / f"{start}.log").read_text()
+        raise RuntimeError(f"the node does not start:\n{log}")
+
+    def _run(self, binary: str, folder: Path, options: list[str], ready: str) -> str | None:
+        """Starts `ferry dev`. Returns its line that contains `ready`, or None if it ends."""
+        command = [binary, "dev", "--nodes=1", *options, f"--data-dir={folder}"]
+        log = folder.with_suffix(".log")
         # Variables such as FERRY_API_KEY are meant for another cluster.
         environment = {key: it for key, it in os.environ.items() if not key.startswith("FERRY_")}
         with log.open("wb") as output:
             process = subprocess.Popen(command, stdout=output, stderr=output, env=environment)
         self._cleanup.callback(stop, process)
         deadline = time.monotonic() + TIMEOUT
-        while b"is the leader" not in log.read_bytes():
-            if process.poll() is not None or b"exited" in log.read_bytes():
-                return False
+        while not (line := re.search(f".*{ready}.*\n", log.read_text(errors="replace"))):
+            if process.poll() is not None:
+                return None
             if time.monotonic() > deadline:
                 raise TimeoutError(f"the node does not start:\n{log.read_text()}")
             time.sleep(0.005)
-        self.url = f"http://127.0.0.1:{port}"
-        return True
+        return line[0]
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:

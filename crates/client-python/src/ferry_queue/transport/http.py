@@ -9,6 +9,8 @@ import httptools
 # Idle connections are not used after this time, in seconds, because a firewall may drop them.
 IDLE_TIME_MAX = 20.0
 IDLE_CONNECTIONS_MAX = 100
+# A literal, because a bundled application has no metadata of its packages.
+USER_AGENT = "ferry-python/0.2.0"
 
 
 class NotConnected(OSError):
@@ -27,11 +29,12 @@ class Endpoint:
         self.port = parts.port or (443 if self.is_tls else 80)
         self._prefix = quote(parts.path, safe="/%")
         host = f"[{self.host}]" if ":" in self.host else self.host
-        self._host_header = f"{host}:{parts.port}" if parts.port else host
+        authority = f"{host}:{parts.port}" if parts.port else host
+        self._headers = f"host: {authority}\r\nuser-agent: {USER_AGENT}\r\n"
 
     def message(self, method: str, path: str, headers: dict[str, str], content: bytes) -> bytes:
         """Returns a request. The caller must make sure that the headers are printable ASCII."""
-        lines = [f"{method} {self._prefix}{path} HTTP/1.1\r\nhost: {self._host_header}\r\n"]
+        lines = [f"{method} {self._prefix}{path} HTTP/1.1\r\n{self._headers}"]
         lines += [f"{name}: {value}\r\n" for name, value in headers.items()]
         if method != "GET":
             lines.append(f"content-length: {len(content)}\r\n")

@@ -78,6 +78,27 @@ impl Queue {
 }
 
 #[test]
+fn flushes_and_compactions_write_the_table_format_of_the_releases() {
+    let mut queue = Queue::new();
+    let check_tables = |queue: &Queue| {
+        let files = queue.db.files().live_files().expect("the files can be listed");
+        for file in &files {
+            let path = queue.dir.path().join(file.name.trim_start_matches('/'));
+            let table = fs::read(path).expect("the file exists");
+            // The footer begins with the type of the checksums, and has the format before its magic number.
+            let footer = &table[table.len() - 53..];
+            assert_eq!((footer[0], &footer[41..45]), (4, &[7, 0, 0, 0][..]), "{}", file.name);
+        }
+        files.into_iter().map(|file| file.name).collect::<BTreeSet<_>>()
+    };
+    queue.enqueue(0..2);
+    queue.change(0..1, Some("changed"));
+    let flushed = check_tables(&queue);
+    queue.db.files().compact_range(None::<&[u8]>, None::<&[u8]>);
+    assert!(!check_tables(&queue).is_subset(&flushed), "the compaction has written no file");
+}
+
+#[test]
 fn the_payloads_of_a_growing_queue_are_written_once() {
     let mut queue = Queue::new();
     let mut written = BTreeSet::new();

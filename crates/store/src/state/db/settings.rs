@@ -4,7 +4,9 @@ use std::ffi::CStr;
 
 use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, Env, InfoLogger, LogLevel, Options};
+use rocksdb::{
+    BlockBasedOptions, Cache, ChecksumType, DBCompressionType, Env, InfoLogger, LogLevel, Options,
+};
 
 use super::pacer::Pacer;
 use crate::activity::Running;
@@ -19,6 +21,9 @@ pub(super) const LAST_LEVEL: i32 = 6;
 const FIRST_LEVEL_BYTES: u64 = 16 << 20;
 /// Rows are mostly read in order, and larger blocks are cheaper to write.
 const BLOCK_BYTES: usize = 16 << 10;
+/// The format of the tables that all releases read. Snapshots carry tables to older nodes, so a new
+/// default of RocksDB must not change it.
+const TABLE_FORMAT: i32 = 7;
 /// Makes LZ4 skip data without repetitions sooner, at the price of slightly larger files.
 const LZ4_ACCELERATION: i32 = 4;
 /// Makes compactions write each type of row to its own files, so that no file reaches over the
@@ -47,6 +52,8 @@ fn blocks() -> BlockBasedOptions {
     // Most tasks have no result. The filter avoids most of the disk reads for missing keys.
     blocks.set_bloom_filter(10.0, false);
     blocks.set_block_size(BLOCK_BYTES);
+    blocks.set_format_version(TABLE_FORMAT);
+    blocks.set_checksum_type(ChecksumType::XXH3);
     blocks
 }
 

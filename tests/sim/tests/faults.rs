@@ -1,4 +1,4 @@
-//! Runs a few seeds with every change. `scripts/soak` runs many more.
+//! Runs some seeds with each fault. `scripts/test soak` runs many more.
 
 use std::process::Command;
 
@@ -12,7 +12,7 @@ fn simulate(arguments: &str) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_ferry-sim")).args(arguments.split(' ')).output();
     let output = output.expect("the simulator starts");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "scripts/sim {arguments}\n{text}");
+    assert!(output.status.success(), "scripts/test sim {arguments}\n{text}");
     text
 }
 

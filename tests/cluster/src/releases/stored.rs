@@ -1,12 +1,13 @@
 //! A stopped cluster of a release, as it is stored in `tests/releases/*/data.tar.gz`: the data
-//! directories of three nodes, and `contents.json` with what the release has answered.
+//! directories of three nodes, and `contents.json` with what the release has answered. From
+//! format level 2 on, the archive also has a backup and an export of the same state.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use ferry_tests::{Answer, Client, Cluster, Ports, repository};
+use crate::{Answer, Client, Cluster, CommandOutput, Ports, ferry_command, repository};
 use serde_json::Value;
 
 /// The addresses of the nodes are part of their data.
@@ -16,41 +17,34 @@ const PORTS: u16 = 11_000;
 /// payloads in `bytes`.
 const UNSTABLE: [&str; 5] = ["rates", "oldest_ready_age_ms", "tokens", "waits_for", "bytes"];
 
-pub(super) const CONTENTS: &str = "contents.json";
+pub const CONTENTS: &str = "contents.json";
+pub const BACKUP: &str = "backup.ferry";
+pub const EXPORT: &str = "export.jsonl";
 
-pub(super) struct Stored {
-    pub(super) cluster: Cluster,
-    pub(super) contents: Value,
+pub struct Stored {
+    pub cluster: Cluster,
+    pub contents: Value,
     /// Libraries that are loaded into the nodes.
     clock: PathBuf,
     kill: PathBuf,
 }
 
-/// Returns the archives of all releases.
-pub(super) fn archives() -> Vec<PathBuf> {
-    let folders = fs::read_dir(repository().join("tests/releases")).expect("there are releases");
-    let archives = folders.flatten().map(|folder| folder.path().join("data.tar.gz"));
-    let archives: Vec<_> = archives.filter(|archive| archive.exists()).collect();
-    assert!(archives.len() >= 2, "only {archives:?} were found");
-    archives
-}
-
 /// Writes the configuration that all stored clusters have.
-pub(super) async fn prepare() -> Cluster {
+pub async fn prepare() -> Cluster {
     Cluster::builder(3).name("stored").prepare_at(Ports::wait_for(PORTS).await)
 }
 
-pub(super) fn seconds_now() -> i64 {
+pub fn seconds_now() -> i64 {
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("the clock is after 1970");
     now.as_secs().try_into().expect("the clock is valid")
 }
 
-pub(super) fn run(command: &mut Command) {
+pub fn run(command: &mut Command) {
     assert!(command.status().expect("the program is installed").success(), "{command:?} failed");
 }
 
 /// Sends a recorded write, which must succeed.
-pub(super) async fn send(client: &Client, write: &Value) -> Answer {
+pub async fn send(client: &Client, write: &Value) -> Answer {
     let text = |name: &str| write[name].as_str().expect("the write is complete");
     let request = client.request(text("method"), text("path")).key(text("key"));
     let request = if write["body"].is_null() { request } else { request.json(&write["body"]) };
@@ -61,7 +55,7 @@ pub(super) async fn send(client: &Client, write: &Value) -> Answer {
 
 impl Stored {
     /// Unpacks an archive. The clocks of the nodes show a time `later` after it was recorded.
-    pub(super) async fn unpack(archive: &Path, later: Duration) -> Self {
+    pub async fn unpack(archive: &Path, later: Duration) -> Self {
         let cluster = prepare().await;
         let folder = cluster.folder();
         let compile = |source: &str, name: &str| {
@@ -82,18 +76,13 @@ impl Stored {
     }
 
     /// Kills the nodes, and replaces their data with that of the archive.
-    pub(super) fn reset(&mut self, archive: &Path) {
-        self.cluster.kill_all();
-        for id in self.cluster.ids() {
-            if self.cluster.node(id).data_dir().exists() {
-                self.cluster.node(id).wipe();
-            }
-        }
+    pub fn reset(&mut self, archive: &Path) {
+        self.wipe();
         run(Command::new("tar").arg("-xzf").arg(archive).current_dir(self.cluster.folder()));
     }
 
     /// Starts a node. If `kill_at` is not 0, it is killed at that step (see `kill.c`).
-    pub(super) fn start(&mut self, id: u64, kill_at: u64) {
+    pub fn start(&mut self, id: u64, kill_at: u64) {
         let mut command = self.cluster.node(id).command();
         command.env("LD_PRELOAD", format!("{} {}", self.clock.display(), self.kill.display()));
         command.env("CLOCK_ERROR_FILE", self.cluster.folder().join("clock"));
@@ -101,15 +90,34 @@ impl Stored {
         self.cluster.node(id).start_as(command);
     }
 
+    /// Runs `ferry` in the folder of the archive, with the clock of the nodes.
+    pub fn ferry(&self, arguments: &[&str]) -> CommandOutput {
+        let folder = self.cluster.folder();
+        let mut command = ferry_command(arguments);
+        command.env("LD_PRELOAD", &self.clock).env("CLOCK_ERROR_FILE", folder.join("clock"));
+        command.env("FERRY_SERVER", self.cluster.client(1).base());
+        CommandOutput::of(command.current_dir(folder)).ok()
+    }
+
+    /// Kills the nodes, and deletes their data.
+    pub fn wipe(&mut self) {
+        self.cluster.kill_all();
+        for id in self.cluster.ids() {
+            if self.cluster.node(id).data_dir().exists() {
+                self.cluster.node(id).wipe();
+            }
+        }
+    }
+
     /// Starts all nodes and waits until they are ready.
-    pub(super) async fn start_all(&mut self) -> Client {
+    pub async fn start_all(&mut self) -> Client {
         self.cluster.ids().into_iter().for_each(|id| self.start(id, 0));
         self.cluster.wait_all_ready().await;
         self.cluster.client(1)
     }
 
     /// Checks that every recorded read has the same answer. It may have additional fields.
-    pub(super) async fn assert_same_contents(&self, client: &Client) {
+    pub async fn assert_same_contents(&self, client: &Client) {
         let reads = self.contents["reads"].as_object().expect("reads are recorded");
         assert!(reads.len() > 20, "only {} reads are recorded", reads.len());
         for (path, old) in reads {
@@ -119,7 +127,7 @@ impl Stored {
 }
 
 /// Checks that `new` has all fields of `old`, with the same values.
-pub(super) fn assert_contains(new: &Value, old: &Value, path: &str) {
+pub fn assert_contains(new: &Value, old: &Value, path: &str) {
     match (new, old) {
         (Value::Object(new), Value::Object(old)) => {
             for (name, old) in old.iter().filter(|(name, _)| !UNSTABLE.contains(&name.as_str())) {

@@ -1,14 +1,8 @@
-//! Tests of whole clusters over HTTP and on the command line, one topic per file.
-//!
-//! The nodes are real processes that write to disk and communicate over loopback. All tests are in
-//! one executable, because linking is slow. `cargo nextest` still runs each test in its own
-//! process.
-
-mod architecture;
+//! The tests on real nodes that `quick.rs` leaves out, one topic per file. `scripts/test cluster`
+//! runs them.
 
 /// Settings and operations of queues, and the rules that determine the next task.
 mod queues {
-    mod administration;
     mod forecast;
     mod keys;
     mod large_queues;
@@ -25,10 +19,6 @@ mod tasks {
     mod events;
     mod find;
     mod history;
-    mod idempotency;
-    mod lease_deadlines;
-    mod leases;
-    mod lifecycle;
     mod transactions;
     mod ttl;
     mod workflow_options;
@@ -55,12 +45,9 @@ mod schedules {
 /// Membership, leadership, replication and consistency.
 mod cluster {
     mod api_keys;
-    mod consistency;
     mod digest;
     mod format_level;
-    mod forwarding;
     mod history;
-    mod log_size;
     mod lost_majority;
     mod membership;
     mod restart;
@@ -68,9 +55,8 @@ mod cluster {
 
 /// Data that the releases have stored.
 mod releases {
-    mod data;
+    mod migration;
     mod record;
-    mod stored;
 }
 
 /// Backups, and new clusters from a backup or from a surviving node.
@@ -86,13 +72,8 @@ mod recovery {
 /// Killed, paused and failing nodes.
 mod faults {
     mod bit_flips;
-    mod clocks;
     mod disk_full;
-    mod fail_stop;
-    mod failover;
     mod forwarded_writes;
-    mod old_disks;
-    mod paused_leader;
 }
 
 /// Proxies, name servers and container platforms.
@@ -106,7 +87,6 @@ mod networks {
 mod requests {
     pub(crate) mod bad_input;
     mod bad_operations;
-    mod combined_writes;
     mod dashboard;
     mod expensive;
     mod fuzz;
@@ -138,6 +118,7 @@ mod command_line {
     mod enqueue;
     mod errors;
     mod files;
+    mod free_ports;
     mod hostile_text;
     mod incidents;
     mod messages;

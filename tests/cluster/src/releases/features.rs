@@ -1,0 +1,146 @@
+//! Puts every feature of the log to use, for the tests with the data and the clients of releases.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::{Client, repository, wait};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Uses each variant of [`ferry_core::Feature`] in a queue with its name. Panics at a new one.
+pub async fn use_all(client: &Client) {
+    let source = fs::read_to_string(repository().join("crates/core/src/feature.rs"));
+    let source = source.expect("the file exists");
+    let lines = source.lines().skip_while(|line| *line != "pub enum Feature {");
+    let lines = lines.take_while(|line| *line != "}").filter(|line| !line.contains("//"));
+    let names: Vec<_> = lines.filter_map(|line| line.trim().strip_suffix(',')).collect();
+    assert!(names.contains(&"Annotations"), "only {names:?} were found");
+    for name in names {
+        Box::pin(Example { client, name }.create()).await;
+    }
+}
+
+struct Example<'a> {
+    client: &'a Client,
+    name: &'a str,
+}
+
+impl Example<'_> {
+    async fn create(&self) {
+        let Self { client, name } = *self;
+        match name {
+            // Every cluster uses these, or they leave nothing that a client can read.
+            "LostLeases" | "ErrorHistory" | "TextBytes" | "Search" | "BoundedWork"
+            | "TableShares" | "NumberedKeys" | "FirstStart" | "UnquotedKeys" | "WorkerOwners"
+            | "TimeOffset" | "BackupTime" | "UnregisteredDrain" => {}
+            "ApiKeys" => self.put("api-keys/*", json!({"secret_sha256": ["a".repeat(64)]})).await,
+            "SigningKeys" => {
+                let key = json!({"id": "FERRYABCDEFGHIJKLMNO", "secret": "s".repeat(40)});
+                let settings = json!({"secret_sha256": ["b".repeat(64)], "signing_keys": [key]});
+                self.put("api-keys/*", settings).await;
+            }
+            "Annotations" => {
+                let settings = json!({"annotations": {"owner": "shop"}, "assign": "least_loaded"});
+                self.put("queues/*", settings).await;
+                client.get("/?Action=CreateQueue&QueueName=Sqs").await.expect(200);
+            }
+            "QueueIfAbsent" => self.put("queues/*?if_absent=true", json!({})).await,
+            "ExactRates" => {
+                let rate = json!({"per_second": 0.000_25, "burst": 5});
+                self.put("queues/*", json!({"rate": rate})).await;
+                self.put("limits/*", json!({"match": {"queue": name}, "rate": rate})).await;
+            }
+            "MovedTasks" => {
+                self.put("queues/DeadLetters", json!({})).await;
+                self.put("queues/*", json!({"dead_letter_queue": "DeadLetters"})).await;
+                self.attempt("nack", json!({"error": "no stock", "dead": true})).await;
+                client.enqueue_many(name, 1).await;
+                self.post("queues/*/move", json!({"to": "DeadLetters"})).await;
+            }
+            "SettlementOptions" => {
+                self.attempt("ack", json!({"late": true})).await;
+                self.attempt("release", json!({"lost": true})).await;
+            }
+            "FailureDetails" | "FailureFilter" => {
+                let error =
+                    "Traceback (most recent call last):\n  File \"a.py\"\nOSError: HTTP 503";
+                let task = self.attempt("nack", json!({"error": error, "dead": true})).await;
+                let filter = json!({"failure": client.task(&task).await["failure"]});
+                self.post("queues/*/redrive", json!({"filter": filter})).await;
+            }
+            "TaskChanges" => {
+                let task = client.enqueue(name, json!({"payload": 1})).await;
+                self.send("PATCH", &format!("tasks/{task}"), json!({"priority": 7})).await;
+            }
+            "KeyBatches" => self.lease_batch().await,
+            "ForcedDelete" => {
+                self.lease_batch().await;
+                self.post("queues/*/purge?force=true", json!({"state": "all"})).await;
+            }
+            "Import" => self.import().await,
+            "ScheduleRuns" => self.run_schedule().await,
+            "WorkflowOptions" => self.stall_workflow().await,
+            _ => panic!("add an example of the feature {name} to {}", file!()),
+        }
+    }
+
+    async fn lease_batch(&self) {
+        let task = json!({"payload": 1, "key": "k"});
+        self.post("queues/*/tasks", json!({"tasks": [task, task]})).await;
+        let options = json!({"max": 2, "key_batch": true, "lease_ms": HOUR_MS});
+        assert_eq!(self.client.dequeue(self.name, options).await.len(), 2);
+    }
+
+    async fn import(&self) {
+        self.put("queues/*", json!({})).await;
+        let task = json!({
+            "queue": self.name, "task": {"payload": 1}, "dead": {"attempt": 2, "last_error": "no"},
+            "original": {"id": "t900000", "enqueued_at": "2026-01-31T12:00:00Z"},
+        });
+        self.post("tasks/import", json!({"tasks": [task]})).await;
+    }
+
+    async fn run_schedule(&self) {
+        let mut schedule = json!({"queue": self.name, "every_ms": 1_000, "task": {"payload": 1}});
+        self.put("queues/*", json!({})).await;
+        self.put("schedules/*", schedule.clone()).await;
+        wait::until("a firing", async || self.client.count(self.name, "ready").await > 0).await;
+        schedule["paused"] = true.into();
+        self.put("schedules/*", schedule).await;
+    }
+
+    async fn stall_workflow(&self) {
+        let tasks = json!([
+            {"ref": "a", "queue": self.name, "payload": 1},
+            {"ref": "b", "queue": self.name, "payload": 2, "depends_on": ["a"]},
+        ]);
+        let workflow =
+            json!({"name": "report", "keep_results": true, "wait_for_retry": true, "tasks": tasks});
+        self.post("workflows", workflow).await;
+        self.attempt("nack", json!({"dead": true})).await;
+    }
+
+    /// Enqueues a task, and settles the first one of the queue. Returns the id of that one.
+    async fn attempt(&self, action: &str, body: Value) -> String {
+        self.client.enqueue_many(self.name, 1).await;
+        let lease = self.client.dequeue_one(self.name, HOUR_MS).await;
+        self.client.settle(&lease.id, action, body).await.expect(200);
+        lease.task
+    }
+
+    async fn put(&self, path: &str, body: Value) {
+        self.send("PUT", path, body).await;
+    }
+
+    async fn post(&self, path: &str, body: Value) {
+        self.send("POST", path, body).await;
+    }
+
+    /// In the path, `*` stands for the name of the feature.
+    async fn send(&self, method: &str, path: &str, body: Value) {
+        let path = format!("/v1/{}", path.replace('*', self.name));
+        let answer = self.client.request(method, &path).json(&body).send().await;
+        assert!(answer.status < 300, "{method} {path}: {}", answer.text);
+    }
+}

@@ -1,0 +1,72 @@
+//! Responses to the requests of released clients. `scripts/test upgrade` runs the real ones.
+
+use ferry_tests::{Client, Cluster, CommandOutput, FORMAT_LEVEL, Request, ferry, ferry_command};
+use serde_json::{Value, json};
+
+const SECRET: &str = "Bearer the-secret-of-the-api-key-named-app";
+const SECRET_SHA256: &str = "a491eb7415fa54815b37d2ddf4ce0f33ee2e8d5c5c98907d196f60cde8fd5a15";
+const ORDERS: &str = "/v1/queues/orders";
+
+/// Begins a request with the headers of the Rust clients up to 0.1.0.
+fn unnamed(client: &Client, method: &str, path: &str) -> Request {
+    client.request(method, path).header("ferry-timeout-ms", "20000")
+}
+
+async fn start(nodes: u64, legacy_clients: &str) -> Cluster {
+    let cluster = Cluster::builder(nodes).setting("legacy_clients", legacy_clients).start().await;
+    let client = cluster.client(1);
+    client.wait_for_level(FORMAT_LEVEL).await;
+    let settings = json!({"dead_letter_queue": "lost", "annotations": {"owner": "shop"}});
+    client.put_queue("orders", settings).await;
+    let key = json!({"admin": true, "secret_sha256": [SECRET_SHA256]});
+    client.put("/v1/api-keys/app", key).await.expect(201);
+    cluster
+}
+
+async fn has_new_settings(request: Request) -> bool {
+    let response = request.send().await.expect(200).to_string();
+    assert!(response.contains("max_lost_leases"), "{response}");
+    assert_eq!(response.contains("annotations"), response.contains("dead_letter_queue"));
+    response.contains("annotations")
+}
+
+#[tokio::test]
+async fn legacy_clients_neither_see_nor_remove_newer_settings() {
+    let cluster = start(3, "*").await;
+    for client in cluster.ids().into_iter().map(|id| cluster.client(id)) {
+        let old = |method, path| unnamed(&client, method, path);
+        for request in [
+            old("GET", ORDERS),
+            old("GET", "/v1/queues"),
+            old("GET", "/v1/queues/orders?consistency=stale"),
+            old("POST", "/v1/queues/orders/pause"),
+            old("POST", "/v1/queues/orders/resume"),
+            old("PATCH", ORDERS).json(&json!({"max_tasks": 5})),
+            old("PUT", ORDERS).json(&json!({"max_attempts": 2})),
+        ] {
+            assert!(!has_new_settings(request).await);
+        }
+        let settings = client.queue("orders").await["settings"].take();
+        assert_eq!((&settings["max_attempts"], &settings["max_tasks"]), (&json!(2), &Value::Null));
+        assert!(has_new_settings(client.request("GET", ORDERS)).await);
+        assert!(has_new_settings(old("GET", ORDERS).header("user-agent", "curl/8")).await);
+        let shown = ferry(client.base(), &["queues", "show", "orders"], "").ok().stdout;
+        assert!(shown.contains("shop") && shown.contains("\"lost\""), "{shown}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_listed_keys_and_addresses_are_legacy_clients() {
+    for (list, expected) in [
+        ("", [true, true]),
+        ("other, 127.0.0.9, app", [true, false]),
+        ("127.0.0.1", [false, false]),
+    ] {
+        let cluster = start(1, list).await;
+        let request = || unnamed(&cluster.client(1), "GET", ORDERS);
+        let with_key = request().header("authorization", SECRET);
+        assert_eq!([has_new_settings(request()).await, has_new_settings(with_key).await], expected);
+    }
+    let refused = CommandOutput::of(&mut ferry_command(&["serve", "--legacy-clients", "a/8"]));
+    assert!(refused.stderr.contains("names of API keys, IP addresses or *"), "{}", refused.stderr);
+}

@@ -1,0 +1,44 @@
+//! The source has one version, and each release has all its guards.
+
+use std::fs;
+
+use ferry_tests::{FORMAT_LEVEL, Release, repository};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+fn read(path: &str) -> String {
+    fs::read_to_string(repository().join(path)).expect(path)
+}
+
+#[test]
+fn all_packages_have_the_same_version() {
+    let places = read("tests/releases/versions.txt");
+    for place in places.lines().filter(|line| !line.starts_with('#')) {
+        let (path, before) = place.split_once(' ').expect(place);
+        assert!(read(path).contains(&format!("{before}{VERSION}\"")), "{place}");
+    }
+}
+
+#[test]
+fn the_source_is_newer_than_every_release() {
+    let numbers = |version: &str| -> Vec<u32> {
+        version.split('.').map(|number| number.parse().expect(version)).collect()
+    };
+    let mut newer = (numbers(VERSION), FORMAT_LEVEL);
+    for release in Release::all() {
+        assert!(numbers(&release.version) < newer.0 && release.level <= newer.1, "{release:?}");
+        newer = (numbers(&release.version), release.level);
+    }
+}
+
+#[test]
+fn every_release_has_its_names_and_its_changes_recorded() {
+    for release in Release::all() {
+        let Release { version, commit, level, .. } = &release;
+        assert!(release.file("names.txt").exists(), "{version}");
+        assert!(*level < 2 || release.file("typescript.txt").exists(), "{version}");
+        assert!(read("docs/changelog.md").contains(&format!("\n## {version}\n")), "{version}");
+        let programs = read("crates/client/tests/releases/main.rs");
+        assert!(programs.contains(&format!("mod release_{commit};")), "{version}");
+    }
+}
