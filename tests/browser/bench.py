@@ -45,17 +45,13 @@ def fill_queue(number: int) -> None:
     ]
     send("POST", f"/v1{queue}/tasks", {"tasks": tasks})
     lease = {"max": 180, "worker": f"worker-{number}", "lease_ms": HOUR_MS}
-    leases = [
-        task["lease"]["id"] for task in api("POST", f"{queue}/dequeue", lease)["tasks"]
-    ]
+    leases = [task["lease"]["id"] for task in api("POST", f"{queue}/dequeue", lease)["tasks"]]
     settle: list[object] = [{"action": "ack", "lease": lease} for lease in leases[:80]]
     for index, lease_id in enumerate(leases[80:170]):
         frames = '  File "shop.py", line 3, in charge\n' * 10
         error = f"{string.ascii_letters[index % 50]}Error: timeout for user {index}"
         error = f"Traceback (most recent call last):\n{frames}{error}"
-        settle.append(
-            {"action": "nack", "lease": lease_id, "dead": True, "error": error}
-        )
+        settle.append({"action": "nack", "lease": lease_id, "dead": True, "error": error})
     send("POST", "/v1/leases/settle", {"settle": settle})
 
 
@@ -75,13 +71,8 @@ def fill() -> dict[str, str]:
             f"/limits/l{number}",
             {"match": {"type": f"t{number}"}, "max_concurrency": 5},
         )
-        steps = [
-            {**task, "ref": f"step-{index}", "depends_on": ["first"]}
-            for index in range(20)
-        ]
-        workflow = api(
-            "POST", "/workflows", {"tasks": [{**task, "ref": "first"}, *steps]}
-        )
+        steps = [{**task, "ref": f"step-{index}", "depends_on": ["first"]} for index in range(20)]
+        workflow = api("POST", "/workflows", {"tasks": [{**task, "ref": "first"}, *steps]})
     failure = api("GET", "/failures?limit=1")["failures"][0]
     paths = [
         "/",
@@ -103,9 +94,7 @@ def fill() -> dict[str, str]:
     pages = {path: path for path in [*paths, "/search/terms.txt"]}
     pages["a dead task"] = f"/tasks/{failure['last_task']}"
     pages["a workflow"] = f"/workflows/{workflow['id']}"
-    pages["a group of failures"] = (
-        f"/tasks?queue={failure['queue']}&failure={failure['failure']}"
-    )
+    pages["a group of failures"] = f"/tasks?queue={failure['queue']}&failure={failure['failure']}"
     for terms in [
         "queue:queue-7",
         "type:type-3 label:tenant=tenant-3",
@@ -128,9 +117,7 @@ def main() -> None:
     print(f"{'page':36} median ms  slowest ms")
     for name, path in pages.items():
         times = [milliseconds(path) for _ in range(ROUNDS)]
-        print(
-            f"{name:36} {statistics.median(times):9.1f} {max(times):11.1f}", flush=True
-        )
+        print(f"{name:36} {statistics.median(times):9.1f} {max(times):11.1f}", flush=True)
 
 
 if __name__ == "__main__":

@@ -39,9 +39,7 @@ def work(seconds: float) -> None:
 def deliver(to: str) -> None:
     work(0.15)
     if to.endswith(".invalid"):
-        raise smtplib.SMTPDataError(
-            550, f"no such mailbox: user {random.randrange(9999)}"
-        )
+        raise smtplib.SMTPDataError(550, f"no such mailbox: user {random.randrange(9999)}")
 
 
 @app.task(retry=Retry(attempts=3, delay=5))
@@ -60,9 +58,7 @@ def charge_card(order: Order) -> Order:
     if order.order % 97 == 0:
         raise CardDeclined(f"order {order.order}: insufficient funds")
     if random.random() < 0.03:
-        raise TimeoutError(
-            f"the bank did not answer in {random.randrange(5000, 9000)} ms"
-        )
+        raise TimeoutError(f"the bank did not answer in {random.randrange(5000, 9000)} ms")
     return order
 
 
@@ -145,9 +141,7 @@ def main(seconds: float) -> None:
         time.sleep(random.expovariate(8 + 4 * math.sin(elapsed / 45)))
         # A merchant uploads a whole catalogue.
         if number % 1500 == 0:
-            app.enqueue_many(
-                resize_image.step(f"import/{n}.jpg", [320]) for n in range(150)
-            )
+            app.enqueue_many(resize_image.step(f"import/{n}.jpg", [320]) for n in range(150))
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from image import Image, build
 def image() -> Iterator[Image]:
     """Builds the image and the bridge. Fixtures with a wider scope make their own `Engine`."""
     if not is_isolated():
-        pytest.skip("containers need root privileges and scripts/test-deploy")
+        pytest.skip("containers need root privileges and scripts/test deploy")
     create_bridge()
     with tempfile.TemporaryDirectory(prefix="ferry-image-") as folder:
         yield build(Path(folder))

@@ -36,7 +36,7 @@ _numbers = itertools.count(1)
 
 
 def is_isolated() -> bool:
-    """Returns true in the network and mount namespaces that scripts/test-deploy creates."""
+    """Returns true in the network and mount namespaces that scripts/test deploy creates."""
     outer = os.environ.get("FERRY_OUTER_NAMESPACES", "").split()
     own = {str(Path(f"/proc/self/ns/{kind}").readlink()) for kind in ["net", "mnt"]}
     return len(outer) == 2 and own.isdisjoint(outer)
@@ -44,7 +44,7 @@ def is_isolated() -> bool:
 
 def create_bridge() -> None:
     """Prepares the namespaces of the tests, once."""
-    assert is_isolated(), "run the tests with scripts/test-deploy"
+    assert is_isolated(), "run the tests with scripts/test deploy"
     subprocess.run(["mount", "--no-mtab", "-t", "tmpfs", "tmpfs", "/run"], check=True)
     _ip(
         "link set lo up",
@@ -169,7 +169,7 @@ class Engine:
     """Runs containers of one image, and removes them in `close`."""
 
     def __init__(self, image: Image, folder: Path) -> None:
-        assert is_isolated(), "run the tests with scripts/test-deploy"
+        assert is_isolated(), "run the tests with scripts/test deploy"
         self.image = image
         self.containers: list[Container] = []
         self._folder = folder

@@ -92,7 +92,7 @@ def test_the_python_files_pass_ruff(tmp_path):
     assert "worker.py" in [block.file_name for block in files]
     for block in files:
         (tmp_path / block.file_name).write_text(block.text)
-    options = ["--no-cache", "--config", Path(__file__).with_name("ruff.toml"), tmp_path]
+    options = ["--no-cache", "--config", ROOT / ".ruff.toml", tmp_path]
     for command in (["check", "--extend-select", "ANN"], ["format", "--diff"]):
         subprocess.run([sys.executable, "-m", "ruff", *command, *options], check=True)
 

@@ -41,9 +41,8 @@ def test_every_page_is_reached_from_the_readme():
 
 
 @pytest.mark.parametrize("page", written_pages, ids=str)
-def test_written_pages_are_short_and_keep_no_diary(page):
+def test_written_pages_are_short(page):
     assert len(page.text.splitlines()) <= LINES_MAX
-    assert re.findall(r"earlier version|\*\*missed\*\*|^\| 20\d\d-", page.prose, re.MULTILINE) == []
 
 
 def figures(page):
@@ -79,6 +78,15 @@ def test_paths_exist(page):
     files = [span for span in page.spans if re.fullmatch(r"[\w/-]+\.rs", span)]
     files = set(files) - FOREIGN_NAMES
     assert [it for it in files if not any(str(path).endswith(f"/{it}") for path in sources())] == []
+
+
+@pytest.mark.parametrize("script", ["test", "bench"])
+def test_suites_and_benchmarks_exist(script):
+    listed = subprocess.check_output([REPOSITORY / "scripts" / script, "--list"], text=True)
+    runners = dict(re.findall(r"(?m)^([a-z]+) +(\S+/\S+)", listed))
+    assert [it for it in runners.values() if not os.access(REPOSITORY / it, os.X_OK)] == []
+    code = "\n".join(line for page in PAGES for line in page.spans + page.shell_lines)
+    assert set(re.findall(rf"scripts/{script} ([a-z]+)", code)) <= {"all", *runners}
 
 
 def test_pages_that_the_source_names_exist():

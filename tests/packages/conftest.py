@@ -1,4 +1,4 @@
-"""scripts/test-packages provides the packages and a clean Debian."""
+"""scripts/test packages provides the packages and a clean Debian."""
 
 import os
 from pathlib import Path

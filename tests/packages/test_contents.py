@@ -61,7 +61,9 @@ def test_all_packages_have_the_licences(packages, with_binary):
     client = files_in(*packages.glob("ferry_queue-*.whl"))
     for_node = files_in(*packages.glob("ferry-queue-*.tgz"))
     assert {"package/dist/index.js", "package/dist/index.d.ts"} <= for_node.keys()
-    assert [one(files, "/LICENSE") for files in [client, for_node, *with_binary]] == [LICENSE] * 5
+    assert len(with_binary) == 3
+    for files in [client, for_node, *with_binary]:
+        assert {text for name, text in files.items() if name.endswith("/LICENSE")} == {LICENSE}
     for files in with_binary:
         others = one(files, "/third-party-licenses.txt").decode()
         for name in ["\ntokio ", "\nopenraft ", "The LevelDB Authors", "Yann Collet", "jemalloc"]:

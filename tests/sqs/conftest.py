@@ -5,8 +5,6 @@ import hashlib
 import itertools
 import json
 import os
-import signal
-import socket
 import subprocess
 import time
 import urllib.error
@@ -16,6 +14,8 @@ import boto3
 import botocore.config
 import botocore.exceptions
 import pytest
+
+from cluster import Cluster as DevCluster
 
 FERRY = os.environ["FERRY_BIN"]
 NUMBERS = itertools.count()
@@ -29,61 +29,11 @@ def wait_for(what, find, seconds=60):
     return found
 
 
-def free_port():
-    """Returns a port below those that the system hands out, with the others that `ferry dev` needs."""
-    for port in range(10_000 + os.getpid() % 5_000, 20_000, 3):
-        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
-            for offset in (0, 1, 2, 100, 101, 102):
-                stack.enter_context(socket.socket()).bind(("127.0.0.1", port + offset))
-            return port
-    raise AssertionError("no port is free")
-
-
-class Cluster:
-    def __init__(self, folder, operator_key=None):
-        self.data, self.operator_key = folder / "data", operator_key
-        port = free_port()
-        self.urls = [f"http://127.0.0.1:{port + offset}" for offset in range(3)]
-        commands = [["dev", "--http-port", str(port), "--data-dir", self.data]]
-        if operator_key:
-            commands = [
-                ["serve", "--config", self.configure(folder, port, node)]
-                for node in (1, 2, 3)
-            ]
-        with (folder / "log").open("w") as log:
-            self.processes = [
-                subprocess.Popen([FERRY, *it], stdout=log, stderr=log)
-                for it in commands
-            ]
-
-    def configure(self, folder, port, node):
-        """Returns the configuration of a node that requires API keys."""
-        path = folder / f"{node}.toml"
-        members = (
-            f'{{id = {id}, http = "{url}", peer = "127.0.0.1:{port + 99 + id}"}}'
-            for id, url in enumerate(self.urls, 1)
-        )
-        path.write_text(f"""
-            cluster = "secure"
-            node = {node}
-            data_dir = "{folder / str(node)}"
-            http_listen = "127.0.0.1:{port + node - 1}"
-            peer_listen = "127.0.0.1:{port + 99 + node}"
-            operator_key_sha256 = "{hashlib.sha256(self.operator_key.encode()).hexdigest()}"
-            members = [{", ".join(members)}]
-        """)
-        return path
-
-    def __enter__(self):
-        for url in self.urls:
-            wait_for(url, lambda url=url: self.http("GET", url + "/readyz")[0] == 200)
-        return self
-
-    def __exit__(self, *_):
-        for process in self.processes:
-            process.send_signal(signal.SIGINT)
-        for process in self.processes:
-            process.wait(60)
+class Cluster(DevCluster):
+    def __init__(self, operator_key=None):
+        digest = operator_key and hashlib.sha256(operator_key.encode()).hexdigest()
+        super().__init__(operator_key_sha256=digest or "")
+        self.urls, self.operator_key = self.servers, operator_key
 
     def http(self, method, url, body=None, headers=None):
         """Returns the status, the headers and the text of a response."""
@@ -123,11 +73,6 @@ class Cluster:
         nodes = json.loads(self.ferry("cluster", "--json"))["nodes"]
         return next(node for node in nodes if node["role"] == role)
 
-    def kill_leader(self):
-        self.ferry(
-            "dev", "--data-dir", str(self.data), "kill", str(self.node("leader")["id"])
-        )
-
     def client(self, url=None, key="any", secret="any", retries=0):
         """Returns a client of a follower. It leaves all checks to the server."""
         config = botocore.config.Config(
@@ -153,9 +98,7 @@ class Queue:
         self.url = sqs.create_queue(QueueName=name, Attributes=attributes)["QueueUrl"]
 
     def __getattr__(self, action):
-        return lambda **parameters: getattr(self.sqs, action)(
-            QueueUrl=self.url, **parameters
-        )
+        return lambda **parameters: getattr(self.sqs, action)(QueueUrl=self.url, **parameters)
 
     def send(self, body="body", **parameters):
         return self.send_message(MessageBody=body, **parameters)
@@ -180,10 +123,7 @@ class Queue:
     def counts(self):
         """Returns the numbers of visible, invisible and delayed messages."""
         attributes = self.attributes()
-        names = (
-            f"ApproximateNumberOfMessages{suffix}"
-            for suffix in ("", "NotVisible", "Delayed")
-        )
+        names = (f"ApproximateNumberOfMessages{suffix}" for suffix in ("", "NotVisible", "Delayed"))
         return tuple(int(attributes[name]) for name in names)
 
     def show(self, message, seconds=0):
@@ -212,8 +152,8 @@ def redrive(target, count):
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("cluster")) as cluster:
+def cluster():
+    with Cluster() as cluster:
         yield cluster
 
 

@@ -7,23 +7,20 @@ import pytest
 from botocore.auth import SigV4Auth, SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
+
 from conftest import Cluster, Queue, refused
 
 
 @pytest.fixture(scope="module")
-def secure(tmp_path_factory):
-    with Cluster(
-        tmp_path_factory.mktemp("secure"), operator_key="ferry_" + "k" * 43
-    ) as cluster:
+def secure():
+    with Cluster(operator_key="ferry_" + "k" * 43) as cluster:
         yield cluster
 
 
 def credentials(cluster, name, *permissions):
     if permissions:
         cluster.ferry("api-keys", "create", name, *permissions)
-    printed = dict(
-        line.split("=") for line in cluster.ferry("api-keys", "aws", name).split()
-    )
+    printed = dict(line.split("=") for line in cluster.ferry("api-keys", "aws", name).split())
     return {
         "key": printed["AWS_ACCESS_KEY_ID"],
         "secret": printed["AWS_SECRET_ACCESS_KEY"],
@@ -71,17 +68,13 @@ def test_the_permissions_of_the_key_apply(secure, owner):
 def test_dead_letters_need_the_permission_to_produce(secure, owner):
     target = Queue(owner, "target", {})
     manager = Queue(
-        secure.client(
-            **credentials(secure, "manager", "--manage", "own", "--read", "*")
-        ),
+        secure.client(**credentials(secure, "manager", "--manage", "own", "--read", "*")),
         "own",
         {},
     )
     with refused("AccessDenied", status=403):
         manager.set(
-            RedrivePolicy=json.dumps(
-                {"deadLetterTargetArn": target.arn, "maxReceiveCount": 1}
-            )
+            RedrivePolicy=json.dumps({"deadLetterTargetArn": target.arn, "maxReceiveCount": 1})
         )
 
 
@@ -122,24 +115,15 @@ def test_a_signature_covers_the_request_and_expires(secure, owner):
     )
     SigV4QueryAuth(pair, "sqs", "mars-1", expires=60).add_auth(presigned)
     assert secure.http("GET", presigned.url)[0] == 200
-    assert (
-        "SignatureDoesNotMatch"
-        in secure.http("GET", presigned.url.replace("a%20b", "a%20c"))[2]
-    )
+    assert "SignatureDoesNotMatch" in secure.http("GET", presigned.url.replace("a%20b", "a%20c"))[2]
 
     signed = AWSRequest("POST", queue.url, data=b"Action=SendMessage&MessageBody=b")
     SigV4Auth(pair, "sqs", "us-east-1").add_auth(signed)
     headers = dict(signed.headers)
     assert secure.http("POST", queue.url, signed.data, headers)[0] == 200
-    assert (
-        "SignatureDoesNotMatch"
-        in secure.http("POST", queue.url, signed.data + b"c", headers)[2]
-    )
+    assert "SignatureDoesNotMatch" in secure.http("POST", queue.url, signed.data + b"c", headers)[2]
     targeted = {**headers, "X-Amz-Target": "AmazonSQS.PurgeQueue"}
-    assert (
-        "IncompleteSignature"
-        in secure.http("POST", queue.url, signed.data, targeted)[2]
-    )
+    assert "IncompleteSignature" in secure.http("POST", queue.url, signed.data, targeted)[2]
     for minutes in (-16, 16):
         time = datetime.datetime.now(datetime.UTC) + datetime.timedelta(minutes=minutes)
         skewed = {**headers, "X-Amz-Date": time.strftime("%Y%m%dT%H%M%SZ")}

@@ -63,9 +63,7 @@ def test_a_move_task_returns_each_message_to_its_source(create, sqs):
     sqs.start_message_move_task(SourceArn=letters.arn, DestinationArn=other.arn)
     assert other.bodies() == ["one"]
     assert len(sqs.list_message_move_tasks(SourceArn=letters.arn)["Results"]) == 1
-    newest, oldest = sqs.list_message_move_tasks(SourceArn=letters.arn, MaxResults=10)[
-        "Results"
-    ]
+    newest, oldest = sqs.list_message_move_tasks(SourceArn=letters.arn, MaxResults=10)["Results"]
     assert newest.pop("StartedTimestamp") >= oldest["StartedTimestamp"] > 1e12
     assert newest == {
         "Status": "COMPLETED",
@@ -85,12 +83,8 @@ def test_the_rules_of_a_move_task(create, sqs):
         sqs.start_message_move_task(SourceArn=letters.arn)
     create(RedrivePolicy=redrive(letters, 1))
     for name in ("SourceArn", "DestinationArn"):
-        with refused(
-            "ResourceNotFoundException", f"for the {name} parameter doesn't exist.", 404
-        ):
-            sqs.start_message_move_task(
-                **{"SourceArn": letters.arn, name: letters.arn + "-gone"}
-            )
+        with refused("ResourceNotFoundException", f"for the {name} parameter doesn't exist.", 404):
+            sqs.start_message_move_task(**{"SourceArn": letters.arn, name: letters.arn + "-gone"})
     with refused(INVALID, "MaxResults"):
         sqs.list_message_move_tasks(SourceArn=letters.arn, MaxResults=11)
     with refused(INVALID, "Value for parameter TaskHandle is invalid."):

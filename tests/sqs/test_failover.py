@@ -9,12 +9,13 @@ import threading
 from pathlib import Path
 
 import pytest
+
 from conftest import Cluster, Queue, refused, wait_for
 
 
 @pytest.fixture
-def cluster(tmp_path):
-    with Cluster(tmp_path) as cluster:
+def cluster():
+    with Cluster() as cluster:
         yield cluster
 
 

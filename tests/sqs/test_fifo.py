@@ -45,10 +45,7 @@ def test_a_duplicate_gets_the_first_id_even_after_the_delete(fifo):
         }
         for index, it in enumerate("xdxy")
     ]
-    ids = [
-        entry["MessageId"]
-        for entry in fifo.send_message_batch(Entries=entries)["Successful"]
-    ]
+    ids = [entry["MessageId"] for entry in fifo.send_message_batch(Entries=entries)["Successful"]]
     assert (ids[1], ids[2], len(set(ids))) == (first["MessageId"], ids[0], 3)
     assert fifo.bodies() == ["0", "3"]
 
@@ -57,17 +54,12 @@ def test_deduplication_can_be_limited_to_a_group(create):
     fifo = create(FifoQueue="true", DeduplicationScope="messageGroup")
     for group in "aab":
         fifo.send(group, MessageGroupId=group, MessageDeduplicationId="d" * 128)
-    received = [
-        (it["Body"], it["Attributes"]["MessageDeduplicationId"])
-        for it in fifo.receive()
-    ]
+    received = [(it["Body"], it["Attributes"]["MessageDeduplicationId"]) for it in fifo.receive()]
     assert received == [("a", "d" * 128), ("b", "d" * 128)]
 
 
 def test_the_rules_of_a_send(fifo, create):
-    with refused(
-        "MissingParameter", "The request must contain the parameter MessageGroupId."
-    ):
+    with refused("MissingParameter", "The request must contain the parameter MessageGroupId."):
         fifo.send()
     with refused(INVALID, "MessageGroupId"):
         fifo.send_message_batch(Entries=[{"Id": "a", "MessageBody": "a"}])

@@ -7,6 +7,7 @@ import time
 import uuid
 
 import pytest
+
 from conftest import refused, wait_for
 
 INVALID = "InvalidParameterValue"
@@ -64,11 +65,7 @@ def test_a_message_arrives_as_it_was_sent(queue, name, attributes):
     assert (message["Body"], message.get("MessageAttributes", {})) == (body, attributes)
     assert sent["MD5OfMessageBody"] == message["MD5OfBody"] == md5(body.encode())
     digest = attributes_md5(attributes) if attributes else None
-    assert (
-        sent.get("MD5OfMessageAttributes")
-        == message.get("MD5OfMessageAttributes")
-        == digest
-    )
+    assert sent.get("MD5OfMessageAttributes") == message.get("MD5OfMessageAttributes") == digest
     assert uuid.UUID(sent["MessageId"]) == uuid.UUID(message["MessageId"])
     assert "SequenceNumber" not in sent
     uuid.UUID(sent["ResponseMetadata"]["RequestId"])
@@ -85,9 +82,7 @@ def test_a_receive_returns_only_what_it_asks_for(create):
         (["a.*"], ["a.text", "a.number"]),
         (["bytes", "a"], ["bytes"]),
     ]:
-        (message,) = queue.receive(
-            MessageAttributeNames=names, AttributeNames=["SenderId"]
-        )
+        (message,) = queue.receive(MessageAttributeNames=names, AttributeNames=["SenderId"])
         assert message["MD5OfMessageAttributes"] == attributes_md5(
             {it: ATTRIBUTES[it] for it in expected}
         )
@@ -104,19 +99,13 @@ def test_a_receive_returns_only_what_it_asks_for(create):
 
 
 def test_bodies_are_checked(create, queue):
-    with refused(
-        "MissingParameter", "The request must contain the parameter MessageBody."
-    ):
+    with refused("MissingParameter", "The request must contain the parameter MessageBody."):
         queue.send("")
     for body in ("\0", "\x1b", "\ufffe"):
-        with refused(
-            "InvalidMessageContents", "Valid unicode characters are #x9 | #xA | #xD"
-        ):
+        with refused("InvalidMessageContents", "Valid unicode characters are #x9 | #xA | #xD"):
             queue.send(body)
     queue.send("é" * 524_288)
-    with refused(
-        INVALID, "are invalid. Reason: Message must be shorter than 1048576 bytes."
-    ):
+    with refused(INVALID, "are invalid. Reason: Message must be shorter than 1048576 bytes."):
         queue.send("é" * 524_288 + "x")
     small = create(MaximumMessageSize="1024")
     small.send("x" * 1_016, MessageAttributes={"a": text()})
@@ -136,9 +125,7 @@ def test_attributes_are_checked(queue):
     ]
     too_many = {f"a{number}": text() for number in range(11)}
     for attributes in (
-        [{name: text()} for name in names]
-        + [{"a": value} for value in values]
-        + [too_many]
+        [{name: text()} for name in names] + [{"a": value} for value in values] + [too_many]
     ):
         with refused(INVALID):
             queue.send(MessageAttributes=attributes)
@@ -165,9 +152,7 @@ def test_parameters_have_ranges(queue):
                 queue.receive(**{name: value})
     with refused(INVALID, "Value 901 for parameter DelaySeconds"):
         queue.send(DelaySeconds=901)
-    with refused(
-        INVALID, "The request include parameter that is not valid for this queue type."
-    ):
+    with refused(INVALID, "The request include parameter that is not valid for this queue type."):
         queue.send(MessageDeduplicationId="a")
 
 
@@ -190,9 +175,7 @@ def test_a_long_poll_returns_with_the_first_message(create, cluster):
     metrics = cluster.node("leader")["http"] + "/metrics"
     with concurrent.futures.ThreadPoolExecutor() as pool:
         waiting = pool.submit(queue.bodies)
-        wait_for(
-            "the poll", lambda: "\nferry_waiters 1" in cluster.http("GET", metrics)[2]
-        )
+        wait_for("the poll", lambda: "\nferry_waiters 1" in cluster.http("GET", metrics)[2])
         queue.send("one")
         assert waiting.result(15) == ["one"]
     start = time.monotonic()
@@ -254,18 +237,12 @@ def test_the_entries_of_a_batch_fail_alone(queue):
     assert [(it["Id"], it["Code"], it["SenderFault"]) for it in sent["Failed"]] == [
         ("e3", "InvalidMessageContents", True)
     ]
-    assert sent["Successful"][-1]["MD5OfMessageAttributes"] == attributes_md5(
-        ATTRIBUTES
-    )
+    assert sent["Successful"][-1]["MD5OfMessageAttributes"] == attributes_md5(ATTRIBUTES)
     messages = queue.receive()
-    assert [it["MessageId"] for it in messages] == [
-        it["MessageId"] for it in sent["Successful"]
-    ]
+    assert [it["MessageId"] for it in messages] == [it["MessageId"] for it in sent["Successful"]]
     assert "".join(it["Body"] for it in messages) == "012456789"
 
-    handles = [
-        {"Id": it["Body"], "ReceiptHandle": it["ReceiptHandle"]} for it in messages
-    ]
+    handles = [{"Id": it["Body"], "ReceiptHandle": it["ReceiptHandle"]} for it in messages]
     shown = queue.change_message_visibility_batch(
         Entries=[{**it, "VisibilityTimeout": 0} for it in handles[:2]]
     )
@@ -274,23 +251,17 @@ def test_the_entries_of_a_batch_fail_alone(queue):
         None,
         (2, 7, 0),
     )
-    deleted = queue.delete_message_batch(
-        Entries=[{"Id": "bad", "ReceiptHandle": "x"}, *handles]
-    )
+    deleted = queue.delete_message_batch(Entries=[{"Id": "bad", "ReceiptHandle": "x"}, *handles])
     assert [(it["Id"], it["Code"]) for it in deleted["Failed"]] == [
         ("bad", "ReceiptHandleIsInvalid")
     ]
     assert (len(deleted["Successful"]), queue.counts()) == (9, (0, 0, 0))
 
 
-@pytest.mark.parametrize(
-    "action", ["SendMessage", "DeleteMessage", "ChangeMessageVisibility"]
-)
+@pytest.mark.parametrize("action", ["SendMessage", "DeleteMessage", "ChangeMessageVisibility"])
 def test_the_rules_of_a_batch(queue, sqs, action):
     method = next(
-        name
-        for name, api in sqs.meta.method_to_api_mapping.items()
-        if api == action + "Batch"
+        name for name, api in sqs.meta.method_to_api_mapping.items() if api == action + "Batch"
     )
     for ids, code, message in [
         (
@@ -322,9 +293,7 @@ def test_the_size_of_a_batch(queue, create):
         "longer than 1048576 bytes. You have sent 1048578 bytes.",
     ):
         queue.send_message_batch(Entries=entries)
-    (failed,) = create(MaximumMessageSize="1024").send_message_batch(
-        Entries=entries[:1]
-    )["Failed"]
+    (failed,) = create(MaximumMessageSize="1024").send_message_batch(Entries=entries[:1])["Failed"]
     assert failed["Message"].startswith("One or more parameters cannot be validated.")
     entries = [
         {"Id": "a", "MessageBody": "x" * 1_048_568, "MessageAttributes": {"a": text()}},

@@ -10,19 +10,10 @@ from conftest import Queue, refused
 def test_a_native_worker_sees_messages(queue, cluster):
     queue.send('{"to": "ada"}')
     queue.send("text")
-    sent = queue.send(
-        "[1]", MessageAttributes={"a": {"DataType": "String", "StringValue": "b"}}
-    )
+    sent = queue.send("[1]", MessageAttributes={"a": {"DataType": "String", "StringValue": "b"}})
     (found,) = cluster.native("GET", f"/tasks?queue={queue.name}&payload=ada")["tasks"]
-    assert (
-        "ada"
-        in cluster.http("GET", f"{cluster.node('leader')['http']}/tasks/{found['id']}")[
-            2
-        ]
-    )
-    one, two, three = cluster.native(
-        "POST", f"/queues/{queue.name}/dequeue", {"max": 3}
-    )["tasks"]
+    assert "ada" in cluster.http("GET", f"{cluster.node('leader')['http']}/tasks/{found['id']}")[2]
+    one, two, three = cluster.native("POST", f"/queues/{queue.name}/dequeue", {"max": 3})["tasks"]
     assert (one["payload"], base64.b64decode(two["payload_base64"])) == (
         {"to": "ada"},
         b"text",
@@ -52,19 +43,13 @@ def test_attributes_are_settings_and_tags_are_annotations(create, cluster):
     queue = create(VisibilityTimeout="7", MessageRetentionPeriod="60")
     settings = cluster.native("GET", f"/queues/{queue.name}")["settings"]
     assert (settings["lease_ms"], settings["ttl_ms"]) == (7_000, 60_000)
-    cluster.ferry(
-        "queues", "set", queue.name, "--annotation", "owner=mail", "--lease", "9s"
-    )
+    cluster.ferry("queues", "set", queue.name, "--annotation", "owner=mail", "--lease", "9s")
     assert queue.list_queue_tags()["Tags"] == {"owner": "mail"}
     assert queue.attributes()["VisibilityTimeout"] == "9"
     # Native workers need a lease, and an annotation can contain anything.
     queue.set(VisibilityTimeout="0")
-    cluster.ferry(
-        "queues", "set", queue.name, "--annotation", "aws:sqs:DelaySeconds=soon"
-    )
-    assert (
-        cluster.native("GET", f"/queues/{queue.name}")["settings"]["lease_ms"] == 9_000
-    )
+    cluster.ferry("queues", "set", queue.name, "--annotation", "aws:sqs:DelaySeconds=soon")
+    assert cluster.native("GET", f"/queues/{queue.name}")["settings"]["lease_ms"] == 9_000
     assert queue.attributes()["DelaySeconds"] == "0"
 
 

@@ -4,6 +4,7 @@ import json
 import time
 
 import pytest
+
 from conftest import redrive, refused
 
 NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
@@ -34,9 +35,7 @@ def test_a_new_queue_has_the_defaults(queue, sqs):
 def test_a_fifo_queue_has_more_attributes(create, queue):
     fifo = create(FifoQueue="true")
     added = {
-        name: value
-        for name, value in fifo.attributes().items()
-        if name not in queue.attributes()
+        name: value for name, value in fifo.attributes().items() if name not in queue.attributes()
     }
     assert added == {
         "FifoQueue": "true",
@@ -51,13 +50,9 @@ def test_a_fifo_queue_has_more_attributes(create, queue):
     with refused("InvalidAttributeValue", "FifoThroughputLimit"):
         fifo.set(FifoThroughputLimit="perMessageGroupId")
     fifo.set(FifoThroughputLimit="perMessageGroupId", DeduplicationScope="messageGroup")
-    with refused(
-        "InvalidAttributeName", "DeduplicationScope only when FifoQueue is set to true."
-    ):
+    with refused("InvalidAttributeName", "DeduplicationScope only when FifoQueue is set to true."):
         queue.set(DeduplicationScope="queue")
-    with refused(
-        "InvalidAttributeName", "Unknown Attribute ContentBasedDeduplication."
-    ):
+    with refused("InvalidAttributeName", "Unknown Attribute ContentBasedDeduplication."):
         queue.set(ContentBasedDeduplication="true")
 
 
@@ -75,13 +70,9 @@ def test_a_fifo_queue_has_more_attributes(create, queue):
 def test_an_attribute_has_a_range(queue, create, name, least, most):
     for value in map(str, (least, most)):
         queue.set(**{name: value})
-        assert queue.get_queue_attributes(AttributeNames=[name])["Attributes"] == {
-            name: value
-        }
+        assert queue.get_queue_attributes(AttributeNames=[name])["Attributes"] == {name: value}
     for value in map(str, (least - 1, most + 1, "soon", 10**30)):
-        with refused(
-            "InvalidAttributeValue", f"Invalid value for the parameter {name}."
-        ):
+        with refused("InvalidAttributeValue", f"Invalid value for the parameter {name}."):
             queue.set(**{name: value})
     with refused("InvalidAttributeValue"):
         create(**{name: str(most + 1)})
@@ -132,18 +123,14 @@ def test_names(sqs):
     for name in ("plain", ".fifo", "N" * 76 + ".fifo"):
         with refused("InvalidParameterValue", "must end with .fifo suffix"):
             sqs.create_queue(QueueName=name, Attributes={"FifoQueue": "true"})
-    with refused(
-        "MissingParameter", "The request must contain the parameter QueueName."
-    ):
+    with refused("MissingParameter", "The request must contain the parameter QueueName."):
         sqs.create_queue()
 
 
 def test_creating_a_queue_again_compares_the_given_attributes(create, sqs):
     queue = create(VisibilityTimeout="5")
     for attributes in ({}, {"VisibilityTimeout": "5", "DelaySeconds": "0"}):
-        again = sqs.create_queue(
-            QueueName=queue.name, Attributes=attributes, tags={"a": "b"}
-        )
+        again = sqs.create_queue(QueueName=queue.name, Attributes=attributes, tags={"a": "b"})
         assert again["QueueUrl"] == queue.url
     assert "Tags" not in queue.list_queue_tags()
     with pytest.raises(sqs.exceptions.QueueNameExists):
@@ -180,10 +167,7 @@ def test_a_deleted_queue_is_missing_for_every_action(queue, sqs):
 
 
 def test_lists_have_pages_only_on_request(sqs):
-    urls = [
-        sqs.create_queue(QueueName=f"listed-{number}")["QueueUrl"]
-        for number in range(5)
-    ]
+    urls = [sqs.create_queue(QueueName=f"listed-{number}")["QueueUrl"] for number in range(5)]
     whole = sqs.list_queues(QueueNamePrefix="listed-")
     assert (whole["QueueUrls"], whole.get("NextToken")) == (urls, None)
     pages = sqs.get_paginator("list_queues").paginate(
@@ -218,9 +202,7 @@ def test_tags(sqs, queue):
 
 def test_permissions_edit_the_policy(queue):
     queue.add_permission(Label="one", AWSAccountIds=["1"], Actions=["SendMessage"])
-    queue.add_permission(
-        Label="two", AWSAccountIds=["1", "2"], Actions=["SendMessage", "*"]
-    )
+    queue.add_permission(Label="two", AWSAccountIds=["1", "2"], Actions=["SendMessage", "*"])
     policy = json.loads(queue.attributes()["Policy"])
     assert (policy["Version"], policy["Id"]) == (
         "2008-10-17",
@@ -240,9 +222,7 @@ def test_permissions_edit_the_policy(queue):
     ):
         queue.add_permission(Label="one", AWSAccountIds=["1"], Actions=["SendMessage"])
     with refused("OverLimit", status=403):
-        queue.add_permission(
-            Label="many", AWSAccountIds=["1"], Actions=["SendMessage"] * 8
-        )
+        queue.add_permission(Label="many", AWSAccountIds=["1"], Actions=["SendMessage"] * 8)
     queue.remove_permission(Label="one")
     queue.remove_permission(Label="two")
     with refused("InvalidParameterValue", "can't find label."):

@@ -16,9 +16,7 @@ def post(cluster):
             "Content-Type": "application/x-amz-json-1.0; charset=UTF-8",
         }
         body = body if isinstance(body, bytes) else json.dumps(body).encode()
-        status, headers, text = cluster.http(
-            "POST", url or cluster.urls[0], body, headers
-        )
+        status, headers, text = cluster.http("POST", url or cluster.urls[0], body, headers)
         assert headers["Content-Type"] == "application/x-amz-json-1.0"
         assert headers["x-amzn-RequestId"]
         return status, headers.get("x-amzn-query-error"), json.loads(text)
@@ -75,9 +73,9 @@ def test_json(post, queue, create):
     }
     (message,) = post("ReceiveMessage", names, queue.url)[2]["Messages"]
     assert set(message["Attributes"]) == {"SenderId", "SentTimestamp"}
-    arn = post("GetQueueAttributes", {"AttributeNames": ["QueueArn"]}, queue.url)[2][
-        "Attributes"
-    ]["QueueArn"]
+    arn = post("GetQueueAttributes", {"AttributeNames": ["QueueArn"]}, queue.url)[2]["Attributes"][
+        "QueueArn"
+    ]
     assert arn == f"arn:aws:sqs:us-east-1:000000000000:{queue.name}"
     assert post("GetQueueUrl", {"QueueName": "none"}) == (
         400,

@@ -1,4 +1,4 @@
-"""Compares Ferry with Celery, Dramatiq and Taskiq, and prints a table. See `scripts/bench-python`.
+"""Compares Ferry with Celery, Dramatiq and Taskiq, and prints a table. See `scripts/bench python`.
 
 In each case, one producer thread enqueues empty jobs. Then one worker runs them.
 """
@@ -17,8 +17,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
+from cluster import Cluster
+
 HERE = Path(__file__).parent
-FERRY_PORT = 7621
 REDIS_PORT = 7629
 TIMEOUT = 120.0
 FERRY = "ferry_queue with_ferry --log-level warning"
@@ -91,22 +92,22 @@ def measure(producer: str, worker: str, jobs: int, folder: Path) -> dict[str, fl
 
 def main() -> None:
     """Starts the servers, and runs all cases in each round."""
-    parser = argparse.ArgumentParser(prog="scripts/bench-python")
+    parser = argparse.ArgumentParser(prog="scripts/bench python")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--jobs", type=int, default=10_000)
-    options, ferry = parser.parse_args(), os.environ["FERRY_BIN"]
+    options = parser.parse_args()
     results: dict[tuple[str, str], list[float]] = defaultdict(list)
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        dev = [ferry, "dev", f"--http-port={FERRY_PORT}", f"--data-dir={folder / 'ferry'}"]
+        cluster = stack.enter_context(Cluster())
         redis = ["redis-server", "--bind", "127.0.0.1", "--port", str(REDIS_PORT), "--save", ""]
-        for command, ready in ((dev, "is the leader"), (redis, "Ready to accept")):
-            log = folder / f"{Path(command[0]).name}.log"
-            wait_for(log, ready, stack.enter_context(running(command, log)), log)
-        servers = ",".join(f"http://127.0.0.1:{FERRY_PORT + node}" for node in range(3))
-        os.environ.update(FERRY_SERVER=servers, BENCH_REDIS=f"redis://127.0.0.1:{REDIS_PORT}")
-        status = json.loads(subprocess.check_output([ferry, "cluster", "--json"]))
-        os.environ["BENCH_LEADER"] = f"http://127.0.0.1:{FERRY_PORT + status['leader'] - 1}"
+        log = folder / "redis.log"
+        wait_for(log, "Ready to accept", stack.enter_context(running(redis, log)), log)
+        os.environ.update(
+            FERRY_SERVER=",".join(cluster.servers),
+            BENCH_LEADER=cluster.url(cluster.get("/v1/cluster")["leader"]),
+            BENCH_REDIS=f"redis://127.0.0.1:{REDIS_PORT}",
+        )
         for round_number in range(options.rounds):
             for case, (name, producer, worker) in enumerate(CASES):
                 result = measure(producer, worker, options.jobs, folder / f"q{round_number}_{case}")

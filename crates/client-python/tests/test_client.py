@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import importlib.metadata
 import json
 import ssl
 import subprocess
@@ -214,6 +215,12 @@ def test_certificates_of_nodes_are_checked(tmp_path: Path) -> None:
         pytest.raises(ClusterUnavailable, match="not valid for"),
     ):
         write(url, authority=authority, timeout=0.2)
+
+
+def test_requests_name_the_package() -> None:
+    with fake_node([SUCCEED], "user-agent") as (url, agents):
+        write(url)
+    assert agents == [f"ferry-python/{importlib.metadata.version('ferry-queue')}"]
 
 
 def setup(folder: Path, *hosts: str) -> None:

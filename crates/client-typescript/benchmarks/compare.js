@@ -5,34 +5,27 @@ import assert from "node:assert";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { parseArgs } from "node:util";
-import { binary, freePorts, temporaryFolder, until } from "../tests/processes.js";
+import { freePort, startCluster, until } from "../tests/processes.js";
 
 const options = { rounds: { type: "string", default: "5" }, jobs: { type: "string", default: "100000" } };
 const { rounds, jobs } = parseArgs({ options }).values;
 assert(jobs % 10_000 === 0, "--jobs must be a multiple of 10000");
 
+async function startRedis() {
+  const port = await freePort();
+  const settings = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no"];
+  const redis = spawn("redis-server", settings, { stdio: "ignore" });
+  await until("Redis is ready", () => spawnSync("redis-cli", ["-p", port, "ping"]).status === 0);
+  return { port, stop: () => redis.kill("SIGINT") && once(redis, "exit") };
+}
+
 async function measure(library) {
-  const port = await freePorts();
-  const urls = [0, 1, 2].map((offset) => `http://127.0.0.1:${port + offset}`);
-  const isFerry = library === "ferry";
-  const server = isFerry
-    ? spawn(binary, ["dev", "--http-port", port, "--data-dir", temporaryFolder()], { stdio: "ignore" })
-    : spawn("redis-server", ["--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no"], {
-        stdio: "ignore",
-      });
-  const isReady = (url) =>
-    fetch(`${url}/readyz`).then(
-      ({ ok }) => ok,
-      () => false,
-    );
+  const server = await (library === "ferry" ? startCluster() : startRedis());
   try {
-    if (isFerry) for (const url of urls) await until(`${url} is ready`, () => isReady(url));
-    else await until("Redis is ready", () => spawnSync("redis-cli", ["-p", port, "ping"]).status === 0);
-    const args = [`${import.meta.dirname}/measure.js`, library, isFerry ? urls.join() : port, jobs];
+    const args = [`${import.meta.dirname}/measure.js`, library, server.urls?.join() ?? server.port, jobs];
     return JSON.parse(execFileSync(process.execPath, args, { timeout: 600_000 }));
   } finally {
-    server.kill("SIGINT");
-    await once(server, "exit");
+    await server.stop();
   }
 }
 

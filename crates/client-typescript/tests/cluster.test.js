@@ -8,7 +8,7 @@ import { ClusterUnavailable, Ferry, OutcomeUnknown, TaskFailed } from "ferry-que
 import {
   binary,
   Cluster,
-  freePorts,
+  freePort,
   serve,
   startNode,
   startProgram,
@@ -20,6 +20,18 @@ import {
 const cluster = await Cluster.start();
 const NOWHERE = "http://127.0.0.1:1";
 const problem = (status, code) => ({ status, text: JSON.stringify({ status, code, detail: "for a test" }) });
+
+test("every request names the package", async (context) => {
+  const proxy = await startProxy(context, cluster.urls[0], (_, forward) => forward());
+  const ferry = cluster.app({ servers: proxy.url });
+  const mail = ferry.task({ name: "mail", run() {} });
+  const worker = serve(context, ferry);
+  await (await mail.enqueue()).result();
+  await worker.stop();
+  const { version } = JSON.parse(readFileSync(join(import.meta.dirname, "../package.json")));
+  const agents = new Set(proxy.requests.map(({ headers }) => headers["user-agent"]));
+  assert.deepEqual([...agents], [`ferry-node/${version}`]);
+});
 
 test("rejected, not written and unknown are different errors", async (context) => {
   const enqueueThrough = async (handle) => {
@@ -210,7 +222,7 @@ for (const signal of ["SIGKILL", "SIGSTOP"]) {
 
 test("TLS and API keys come from the variables, and a key can be replaced", async (context) => {
   const folder = temporaryFolder();
-  const host = `127.0.0.1:${await freePorts()}`;
+  const host = `127.0.0.1:${await freePort()}`;
   execFileSync(binary, ["setup", "--cluster", "secure", host, "--to", folder], { stdio: "ignore" });
   const node = spawn(binary, ["serve", "--config", "ferry.toml"], { cwd: join(folder, "node-1"), stdio: "ignore" });
   context.after(() => node.kill("SIGKILL") && once(node, "exit"));

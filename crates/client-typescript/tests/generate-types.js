@@ -2,23 +2,14 @@
 // With FERRY_BLESS=1, writes the file.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import { binary, freePorts, temporaryFolder, until } from "./processes.js";
+import { startCluster } from "./processes.js";
 
-const port = await freePorts();
-const node = spawn(binary, ["dev", "--nodes", "1", "--http-port", port, "--data-dir", temporaryFolder()], {
-  stdio: "ignore",
-});
-const download = () =>
-  fetch(`http://127.0.0.1:${port}/openapi.json`).then(
-    (response) => response.json(),
-    () => undefined,
-  );
-const document = await until("the node answers", download).finally(() => node.kill("SIGINT") && once(node, "exit"));
+const node = await startCluster("--nodes=1");
+const download = async () => (await fetch(`${node.urls[0]}/openapi.json`)).json();
+const document = await download().finally(node.stop);
 
 const source = join(import.meta.dirname, "../src");
 const files = readdirSync(source, { recursive: true }).filter((file) => /(?<!openapi)\.ts$/.test(file));
@@ -32,7 +23,7 @@ const { default: generate, astToString } = createRequire(`${process.env.FERRY_NO
 const schemas = Object.fromEntries([...names].sort().map((name) => [name, document.components.schemas[name]]));
 const types = await generate({ ...document, paths: {}, components: { schemas } }, { defaultNonNullable: false });
 const [, body] = /^ {4}schemas: \{\n(.*?)^ {4}\};/ms.exec(astToString(types));
-const wanted = `// Generated from the OpenAPI document. Run scripts/test-typescript with FERRY_BLESS=1.
+const wanted = `// Generated from the OpenAPI document. Run scripts/test typescript with FERRY_BLESS=1.
 
 /** The schemas of the HTTP API that this package uses, by name. */
 export interface Api {
@@ -43,5 +34,5 @@ const file = join(source, "transport/openapi.ts");
 if (process.env.FERRY_BLESS) writeFileSync(file, wanted);
 assert(
   readFileSync(file, "utf8") === wanted,
-  "the HTTP API has changed: run scripts/test-typescript with FERRY_BLESS=1",
+  "the HTTP API has changed: run scripts/test typescript with FERRY_BLESS=1",
 );

@@ -1,10 +1,13 @@
 // The binary, ports and folders for the processes of tests and benchmarks.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 
 export const binary = process.env.FERRY_BIN;
@@ -26,16 +29,26 @@ export function temporaryFolder() {
   return folder;
 }
 
-/** Returns the first of three free HTTP ports, below those of outgoing connections. Peers use those 100 above. */
-export async function freePorts() {
+/** Runs `ferry dev` on free ports. Returns its URLs, its options for the data directory, and a function `stop`. */
+export async function startCluster(...options) {
+  const data = ["--data-dir", join(temporaryFolder(), "data")];
+  const dev = spawn(binary, ["dev", "--http-port=0", "--print-urls", ...data, ...options]);
+  const ended = once(dev, "close");
+  let log = "";
+  dev.stderr.on("data", (chunk) => (log += chunk));
+  const [line] = await Promise.race([once(createInterface(dev.stdout), "line"), ended.then(() => [])]);
+  assert(line, `the cluster does not start:\n${log}`);
+  return { urls: JSON.parse(line).urls, data, stop: () => dev.kill("SIGINT") && ended };
+}
+
+/** Returns a port for another server, below those of outgoing connections. The one 100 above is free too. */
+export async function freePort() {
   const isFree = (port) =>
     new Promise((resolve) => {
       const probe = net.createServer().on("error", () => resolve(false));
       probe.listen(port, "127.0.0.1", () => probe.close(() => resolve(true)));
     });
-  for (let block = process.pid; ; block++) {
-    const first = 14_000 + (block % 30) * 128;
-    if ((await Promise.all([0, 1, 2, 100, 101, 102].map((offset) => isFree(first + offset)))).every(Boolean))
-      return first;
+  for (let port = 21_000 + (process.pid % 5_000); ; port++) {
+    if ((await isFree(port)) && (await isFree(port + 100))) return port;
   }
 }

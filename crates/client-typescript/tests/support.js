@@ -5,13 +5,12 @@ import { spawn, spawnSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import http from "node:http";
-import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after } from "node:test";
 import { Ferry } from "ferry-queue";
-import { binary, freePorts, temporaryFolder, until } from "./processes.js";
+import { binary, freePort, startCluster, temporaryFolder, until } from "./processes.js";
 
-export { binary, freePorts, temporaryFolder, until };
+export { binary, freePort, temporaryFolder, until };
 
 /** Runs `ferry dev`. */
 export class Cluster {
@@ -23,18 +22,9 @@ export class Cluster {
   }
 
   async start() {
-    const port = await freePorts();
-    this.data = ["--data-dir", join(temporaryFolder(), "data")];
-    this.urls = [0, 1, 2].map((offset) => `http://127.0.0.1:${port + offset}`);
-    this.process = spawn(binary, ["dev", "--http-port", String(port), ...this.data], { stdio: "ignore" });
+    Object.assign(this, await startCluster());
     this.admin = new Ferry({ servers: this.urls });
-    await this.untilReady();
     return this;
-  }
-
-  async stop() {
-    this.process.kill("SIGINT");
-    await once(this.process, "exit");
   }
 
   async untilReady() {

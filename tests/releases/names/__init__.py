@@ -1,4 +1,4 @@
-"""Checks that the public names of every release still work. `scripts/test-names` runs it.
+"""Checks that the public names of every release still work. `scripts/test` runs it.
 
 The file `names.txt` of a release has one name per line. The first word of a line is its kind, and
 the module that records a kind explains its lines:

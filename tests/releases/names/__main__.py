@@ -7,6 +7,8 @@ import sys
 import warnings
 from pathlib import Path
 
+from django.conf import settings
+
 from cluster import Cluster, binary
 from names import command_line, measurements, openapi, python_api
 
@@ -16,22 +18,24 @@ COMMAND_LINE = ("command", "flag", "setting", "variable")
 
 def main() -> int:
     """Returns the exit code."""
-    parser = argparse.ArgumentParser(prog="scripts/test-names", description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/releases/names/run", description=__doc__)
     parser.add_argument(
         "--record",
         nargs=2,
-        metavar=("COMMIT", "SOURCES"),
+        metavar=("FOLDER", "SOURCES"),
         help="write the list of a release from FERRY_BIN and the folder with its sources",
     )
     arguments = parser.parse_args()
+    # The backend for Django cannot be imported without settings.
+    settings.configure()
     warnings.simplefilter("ignore", DeprecationWarning)
     if arguments.record:
-        record(arguments.record[0], Path(arguments.record[1]))
+        record(Path(arguments.record[0]), Path(arguments.record[1]))
         return 0
     return 0 if check(RELEASES, binary_names()) else 1
 
 
-def record(commit: str, repository: Path) -> None:
+def record(folder: Path, repository: Path) -> None:
     """Writes the list of a release."""
     sources = repository.resolve(strict=True) / "crates/client-python/src"
     sys.path.insert(0, str(sources))
@@ -39,10 +43,10 @@ def record(commit: str, repository: Path) -> None:
     if not python:
         sys.exit(f"{sources} contains no Python package")
     lines = sorted(binary_names() | python)
-    file = RELEASES / commit / "names.txt"
+    file = folder / "names.txt"
     file.parent.mkdir(exist_ok=True)
     file.write_text("".join(f"{line}\n" for line in lines))
-    print(f"{commit}: recorded {len(lines)} names")
+    print(f"{folder.name}: recorded {len(lines)} names")
 
 
 def check(releases: Path, current: set[str]) -> bool:

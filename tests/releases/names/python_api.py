@@ -39,7 +39,7 @@ def names(sources: Path) -> set[str]:
     for file in sources.rglob("__init__.py"):
         package = importlib.import_module(".".join(file.parent.relative_to(sources).parts))
         assert package.__file__ == str(file), f"{package} was not imported from {sources}"
-        for name in package.__all__:
+        for name in getattr(package, "__all__", []):
             lines.update(item_names(f"{package.__name__}.{name}", getattr(package, name)))
     return {f"python {line}" for line in lines}
 

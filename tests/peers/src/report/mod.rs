@@ -2,41 +2,22 @@
 
 mod chart;
 mod conditions;
+mod document;
 mod results;
 mod rows;
 mod summary;
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
-
-use ferry_bench::RequestError;
 
 use crate::case::Case;
 use crate::system::System;
 pub(crate) use chart::chart;
 pub(crate) use conditions::conditions;
+pub(crate) use document::replace_in_document;
 use results::error_count;
 pub(crate) use results::{Observation, Results};
 use rows::{CPU_MICROSECONDS, DISK_BYTES, LONGEST_GAP_MS, P99_MS, RATE, ROUND_TRIP_MS, ROWS};
 pub(crate) use summary::{SUMMARY, summary};
-
-const BEGIN: &str = "<!-- peers: begin -->";
-const END: &str = "<!-- peers: end -->";
-
-/// Replaces the content between the markers in a Markdown file.
-pub(crate) fn replace_in_document(path: &Path, text: &str) -> Result<(), RequestError> {
-    let fail = |error: &str| RequestError::new(format!("{}: {error}", path.display()));
-    let old = fs::read_to_string(path).map_err(|error| fail(&error.to_string()))?;
-    let new = replace_between_markers(&old, text).ok_or_else(|| fail("the markers are missing"))?;
-    fs::write(path, new).map_err(|error| fail(&error.to_string()))
-}
-
-fn replace_between_markers(old: &str, text: &str) -> Option<String> {
-    let (before, rest) = old.split_once(BEGIN)?;
-    let (_, after) = rest.split_once(END)?;
-    Some(format!("{before}{BEGIN}\n{}\n{END}{after}", text.trim_end()))
-}
 
 /// Returns the comparison as a Markdown table, followed by notes on missing values and errors.
 pub(crate) fn table(results: &Results, systems: &[System]) -> String {
@@ -115,18 +96,11 @@ fn number(value: f64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ferry_bench::RequestError;
+
     use super::results::tests::outcome;
     use super::*;
     use crate::case::tests::named;
-
-    #[test]
-    fn only_the_text_between_the_markers_is_replaced() {
-        let old = format!("# Title\n\n{BEGIN}\nold\n{END}\nend\n");
-        let new = replace_between_markers(&old, "new\n\nlines\n").expect("the text has markers");
-        assert_eq!(new, format!("# Title\n\n{BEGIN}\nnew\n\nlines\n{END}\nend\n"));
-        assert_eq!(replace_between_markers(&new, "new\n\nlines").as_ref(), Some(&new));
-        assert_eq!(replace_between_markers("no markers", "new"), None);
-    }
 
     #[test]
     fn numbers_have_three_significant_digits() {
