@@ -23,10 +23,10 @@ test("the guard notices removed and newly required names, and accepts additions"
     text
       .replace("export { Ferry,", "export { type Ferry,")
       .replace("interface Options {", "$& optional?: number;")
-      .replace("interface Retry {", "$& required: number;")
+      .replace("interface WaitOptions {", "$& required: number;")
       .replace("slots?:", "renamed?:");
   const found = broken(edit);
-  for (const line of ["Ferry value", "Retry requires nothing", "WorkerOptions.slots"]) {
+  for (const line of ["Ferry value", "WaitOptions requires nothing", "WorkerOptions.slots"]) {
     assert(found.includes(`ferry-queue.${line}`), line);
   }
   assert(!found.some((line) => line.startsWith("ferry-queue.Options")));
