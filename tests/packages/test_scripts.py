@@ -76,6 +76,7 @@ def test_a_release_is_listed_and_the_source_gets_the_next_version(copy):
 
     assert "must be above" in copy.run(f"scripts/release {version}", status=1)
     copy.run("PROVE=false scripts/release 90.0.0", status=1)
+    copy.run("PROVE=true scripts/release 90.0.0 --quick")
     copy.run("PROVE=true scripts/release 90.0.0")
     assert re.search(
         rf"-:\|\n\| {version} \| [\d-]+ \| `{commit}` \| \d+ \|", copy.read("docs/releases.md")

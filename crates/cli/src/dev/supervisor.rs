@@ -1,5 +1,5 @@
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -238,7 +238,8 @@ impl Supervisor {
             format!("{seconds:9.3} s  {text}")
         };
         if self.prints_urls {
-            eprintln!("{}", escape_line(&describe(event)));
+            // A program that has got the URLs may close its pipes.
+            let _ = writeln!(std::io::stderr(), "{}", escape_line(&describe(event)));
             return Ok(());
         }
         self.output.show(event, describe)

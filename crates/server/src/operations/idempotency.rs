@@ -25,6 +25,8 @@ pub(super) enum ProposalStep {
     Lease,
     /// A later step of a sweep, with the number of such steps that began at the same position.
     Sweep(Sweep, u64),
+    /// A further attempt at the effect of the first proposal, with its number.
+    Correction(u64),
 }
 
 /// Returns a key that is different for each API key and for each step of a request.
@@ -35,6 +37,7 @@ fn step_key(caller: &Caller, key: &IdempotencyKey, step: ProposalStep) -> String
     };
     match step {
         ProposalStep::First => key,
+        ProposalStep::Correction(number) => format!("{key} correction {number}"),
         ProposalStep::Lease => format!("{key} lease"),
         ProposalStep::Sweep(Sweep { after, before, done }, 0) => {
             format!("{key} from {after} {before} {done}")

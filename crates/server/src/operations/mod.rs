@@ -32,4 +32,4 @@ pub(crate) use task_documents::{task_document, task_documents};
 pub(crate) use typed_command::TypedCommand;
 #[cfg(test)]
 pub(crate) use write::explain_rejection;
-pub(crate) use write::{Applied, propose, propose_with};
+pub(crate) use write::{Applied, propose, propose_correction, propose_with};

@@ -64,6 +64,20 @@ pub(crate) async fn propose_with<C: TypedCommand, T>(
     propose_step(services, request, &mut router, ProposalStep::First, build).await
 }
 
+/// Proposes a further command, after a concurrent request has left the previous one without effect.
+pub(crate) async fn propose_correction<C: TypedCommand>(
+    services: &Services,
+    request: &ApiRequest,
+    number: u64,
+    build: impl Fn() -> Result<C, ApiError>,
+) -> Result<(Applied, C::Reply), Exit> {
+    let mut router = LeaderRouter::new(services, request, RequestKind::Write);
+    let step = ProposalStep::Correction(number);
+    let build = || Ok((build()?, ()));
+    let (applied, reply, ()) = propose_step(services, request, &mut router, step, build).await?;
+    Ok((applied, reply))
+}
+
 /// Proposes one command of a request, or forwards the whole request to the leader.
 pub(super) async fn propose_step<C: TypedCommand, T>(
     services: &Services,
@@ -100,8 +114,10 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
         // The steps of a sweep are one change.
         let audit = match step {
             ProposalStep::First => access::audit(services, request, &command),
-            ProposalStep::Lease | ProposalStep::Sweep(..) => None,
+            ProposalStep::Lease | ProposalStep::Sweep(..) | ProposalStep::Correction(_) => None,
         };
+        let may_create =
+            matches!(command, Command::PutQueue(_)) && request.method == hyper::Method::PUT;
         let proposal = Proposal { command: Some(command), idempotency, audit };
         let proposed = services.replica.propose(proposal, router.remaining());
         match announcements.follow(proposed).await {
@@ -111,6 +127,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
                     Ok(reply) => return Ok((applied, C::unpack(reply)?, context)),
                     // `build` reads the new settings.
                     Err(Rejection::SettingsChanged(_)) => {}
+                    Err(Rejection::QueueNotFound(_)) if may_create => {}
                     Err(rejection) => return Err(ApiError::rejected(&rejection, index).into()),
                 }
             }

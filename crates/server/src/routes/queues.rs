@@ -11,13 +11,14 @@ use ferry_core::command::{
     self, ChangeTasks, DeleteQueue, PauseQueue, PutQueue, TaskAction, TaskFilter,
 };
 use ferry_core::rejection::{QueueNotFound, Rejection};
+use ferry_core::reply::QueuePut;
 use ferry_core::{Machine, QueueView, StateName};
 use ferry_types::{Permission, QueueName, Timestamp};
 use hyper::StatusCode;
 
-use self::legacy::{KnownSettings, keep_hidden};
+use self::legacy::KnownSettings;
 use crate::access::{self, Grants};
-use crate::operations::{change_tasks, count_tasks, propose, respond, respond_with_page};
+use crate::operations::{Applied, change_tasks, count_tasks, propose, respond, respond_with_page};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
@@ -29,16 +30,10 @@ pub(super) async fn put(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    let read = || {
-        let settings = request.json()?;
-        match KnownSettings::of(&services, &request) {
-            KnownSettings::All => Ok((settings, None)),
-            KnownSettings::Legacy => {
-                Ok(keep_hidden(settings, current_settings(&services, &request, &queue)?))
-            }
-        }
-    };
-    put_settings(&services, &request, &queue, read).await
+    if legacy::must_keep_settings(&services, &request)? {
+        return Box::pin(legacy::put(&services, &request, &queue)).await;
+    }
+    put_settings(&services, &request, &queue, || Ok((request.json()?, None))).await
 }
 
 /// `PATCH /v1/queues/{queue}`: changes some settings of a queue.
@@ -78,14 +73,30 @@ async fn put_settings(
 ) -> Result<Response, Exit> {
     let build = || {
         let (settings, expected) = read()?;
-        let settings = translate::queue_settings(&settings, services.replica.format_level())?;
-        if settings.dead_letter_queue.as_deref() == Some(queue.as_str()) {
-            return Err(ApiError::invalid("dead_letter_queue", "must be another queue"));
-        }
         let if_absent = request.query.flag("if_absent", false)?;
-        Ok(PutQueue { queue: queue.as_str().into(), settings, expected, if_absent })
+        Ok(PutQueue { expected, if_absent, ..put_command(services, queue, &settings)? })
     };
-    let (applied, put) = propose(services, request, build).await?;
+    put_response(services, request, queue, propose(services, request, build).await?)
+}
+
+fn put_command(
+    services: &Services,
+    queue: &QueueName,
+    settings: &QueueSettings,
+) -> Result<PutQueue, ApiError> {
+    let settings = translate::queue_settings(settings, services.replica.format_level())?;
+    if settings.dead_letter_queue.as_deref() == Some(queue.as_str()) {
+        return Err(ApiError::invalid("dead_letter_queue", "must be another queue"));
+    }
+    Ok(PutQueue { queue: queue.as_str().into(), settings, expected: None, if_absent: false })
+}
+
+fn put_response(
+    services: &Services,
+    request: &ApiRequest,
+    queue: &QueueName,
+    (applied, put): (Applied, QueuePut),
+) -> Result<Response, Exit> {
     let status = put.status.ok_or_else(ApiError::outcome_unknown)?;
     let document = translate::queue_document_after_write(queue.clone(), &status, put.created);
     Ok(applied.created_or_ok(put.created, &KnownSettings::of(services, request).show(document)))

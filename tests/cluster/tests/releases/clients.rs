@@ -70,3 +70,25 @@ async fn only_the_listed_keys_and_addresses_are_legacy_clients() {
     let refused = CommandOutput::of(&mut ferry_command(&["serve", "--legacy-clients", "a/8"]));
     assert!(refused.stderr.contains("names of API keys, IP addresses or *"), "{}", refused.stderr);
 }
+
+/// In either order, the queue ends with the hidden settings, and the `PUT` takes effect.
+#[tokio::test]
+async fn a_legacy_put_is_atomic_beside_other_changes_of_its_queue() {
+    let cluster = start(3, "*").await;
+    for round in 0..30 {
+        let client = cluster.client(1 + round % 3);
+        let path = format!("/v1/queues/q{round}");
+        let hidden = json!({"dead_letter_queue": "lost", "annotations": {"owner": "shop"}});
+        let old_put = async || {
+            let put = unnamed(&client, "PUT", &path).json(&json!({"max_attempts": 2})).send().await;
+            assert_eq!(put.body["settings"]["max_attempts"], 2, "{}", put.text);
+        };
+        // The first creates the queue, and the second changes one without hidden settings.
+        for method in ["PUT", "PATCH"] {
+            tokio::join!(client.request(method, &path).json(&hidden).send(), old_put());
+            assert!(has_new_settings(client.request("GET", &path)).await, "{method}");
+            tokio::join!(client.delete(&path), old_put());
+            old_put().await;
+        }
+    }
+}

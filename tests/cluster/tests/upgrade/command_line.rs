@@ -108,8 +108,9 @@ async fn the_commands_of_later_releases_work() {
 #[test]
 fn the_python_package_starts_a_node_of_each_release() {
     let program = "from ferry_queue.testing import Node\nwith Node() as node: print(node.url)";
-    for release in Release::all() {
+    for release in Release::since_level(1) {
         let mut python = super::python();
+        python.env("CLICOLOR_FORCE", "1");
         python.args(["-c", program]).env("FERRY_BIN", super::built(&release).join("ferry"));
         assert!(CommandOutput::of(&mut python).ok().stdout.starts_with("http://127.0.0.1:"));
     }

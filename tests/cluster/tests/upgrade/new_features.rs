@@ -73,12 +73,12 @@ async fn the_command_of_each_release_reads_everything_and_works() {
         mixed.for_each("workflows", "id", &["workflows show *"]).await;
         mixed.for_each("limits", "limit", &["limits"]).await;
         mixed.for_each("schedules", "schedule", &["schedules", "schedules pause *"]).await;
-        for task in mixed.client.all_pages("/v1/tasks", "tasks", "").await {
-            mixed.ferry(&format!("tasks history {}", task["id"].as_str().expect("an id"))).await;
-        }
-        // The first release reads the queues of no later one.
+        // The first release cannot read the queues and histories of the second.
         if level == 0 {
             continue;
+        }
+        for task in mixed.client.all_pages("/v1/tasks", "tasks", "").await {
+            mixed.ferry(&format!("tasks history {}", task["id"].as_str().expect("an id"))).await;
         }
         for command in ["cluster", "workers", "failures", "audit", "history", "workflows list"] {
             mixed.ferry(command).await;

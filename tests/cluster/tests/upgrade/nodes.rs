@@ -53,7 +53,7 @@ impl Upgrade {
         let mut cluster = builder.setting("log_entries_kept", 10).prepare();
         (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(release)));
         cluster.wait_all_ready().await;
-        if release != FORMAT_0 {
+        if Release::named(release).level > 1 {
             cluster.client(1).wait_for_level(Release::named(release).level).await;
         }
         cluster.client(1).put_queue("mail", json!({})).await;

@@ -105,7 +105,7 @@ class Node:
             return
         log = (folder / "node.log").read_text()
         # Up to release 0.1.0, the program cannot choose its port, and refuses the option.
-        for start in range(STARTS_MAX if "'--help'" in log else 0):
+        for start in range(STARTS_MAX if "--help" in log else 0):
             port = free_port()
             if self._run(binary, folder / str(start), [f"--http-port={port}"], "is the leader"):
                 self.url = f"http://127.0.0.1:{port}"

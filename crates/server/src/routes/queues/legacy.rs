@@ -1,11 +1,16 @@
 //! Queues for the Rust client of release 0.0.2, which rejects settings that it does not know.
 
-use ferry_api::{QueueDocument, QueueSettings};
-use ferry_core::command;
+use axum::response::Response;
+use ferry_api::QueueDocument;
+use ferry_core::Feature;
+use ferry_core::command::{PutQueue, QueueSettings};
+use ferry_types::QueueName;
 
+use super::{current_settings, put_command, put_response};
+use crate::operations::{propose, propose_correction};
 use crate::request::ApiRequest;
+use crate::response::{ApiError, Exit};
 use crate::state::Services;
-use crate::translate;
 
 /// The settings that a client can read.
 #[derive(Clone, Copy)]
@@ -29,18 +34,51 @@ impl KnownSettings {
     }
 }
 
-/// Adds the current settings that a legacy client cannot see, so that writing back what it has read
-/// does not remove them. Also returns the settings that the queue must still have.
-pub(super) fn keep_hidden(
-    mut new: QueueSettings,
-    current: Option<command::QueueSettings>,
-) -> (QueueSettings, Option<command::QueueSettings>) {
-    let current = current.filter(|it| it.dead_letter_queue.is_some() || !it.annotations.is_empty());
-    if let Some(kept) = current.clone().map(translate::settings_document) {
-        new.dead_letter_queue = new.dead_letter_queue.or(kept.dead_letter_queue);
-        if new.annotations.is_empty() {
-            new.annotations = kept.annotations;
-        }
+/// Returns true if a `PUT` could remove settings that its client cannot see.
+pub(super) fn must_keep_settings(
+    services: &Services,
+    request: &ApiRequest,
+) -> Result<bool, ApiError> {
+    Ok(request.is_legacy(&services.config.legacy_clients)
+        && services.replica.format_level() >= Feature::QueueIfAbsent.level()
+        && !request.query.flag("if_absent", false)?)
+}
+
+/// Replaces the settings that a legacy client can see, and keeps the others, also if another client
+/// sets them at the same time.
+pub(super) async fn put(
+    services: &Services,
+    request: &ApiRequest,
+    queue: &QueueName,
+) -> Result<Response, Exit> {
+    let wanted = put_command(services, queue, &request.json()?)?;
+    let build = || {
+        Ok(match current_settings(services, request, queue)? {
+            None => PutQueue { if_absent: true, ..wanted.clone() },
+            Some(current) => {
+                let settings = with_hidden(&wanted.settings, &current);
+                PutQueue { settings, expected: Some(current), ..wanted.clone() }
+            }
+        })
+    };
+    let is_wanted = |stored: &QueueSettings| *stored == with_hidden(&wanted.settings, stored);
+    let (mut applied, mut reply) = propose(services, request, build).await?;
+    let mut corrections = 0;
+    // `if_absent` has changed nothing if another request has just created the queue.
+    while !reply.created && reply.status.as_ref().is_some_and(|it| !is_wanted(&it.settings)) {
+        corrections += 1;
+        (applied, reply) = propose_correction(services, request, corrections, build).await?;
     }
-    (new, current)
+    put_response(services, request, queue, (applied, reply))
+}
+
+fn with_hidden(wanted: &QueueSettings, current: &QueueSettings) -> QueueSettings {
+    let mut settings = wanted.clone();
+    if settings.dead_letter_queue.is_none() {
+        settings.dead_letter_queue.clone_from(&current.dead_letter_queue);
+    }
+    if settings.annotations.is_empty() {
+        settings.annotations.clone_from(&current.annotations);
+    }
+    settings
 }
