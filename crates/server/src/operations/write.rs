@@ -113,8 +113,10 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
         let announcements = Announcements::of(services, [&command]);
         // The steps of a sweep are one change.
         let audit = match step {
-            ProposalStep::First => access::audit(services, request, &command),
-            ProposalStep::Lease | ProposalStep::Sweep(..) | ProposalStep::Correction(_) => None,
+            ProposalStep::First | ProposalStep::Correction(_) => {
+                access::audit(services, request, &command)
+            }
+            ProposalStep::Lease | ProposalStep::Sweep(..) => None,
         };
         let may_create =
             matches!(command, Command::PutQueue(_)) && request.method == hyper::Method::PUT;
