@@ -26,7 +26,11 @@ async fn a_long_lease_does_not_prevent_log_truncation() {
     }
     let completed = (40 * BATCH * PAYLOAD_BYTES) as u64;
     assert!(completed > SEGMENTS_BYTES * 3 / 2, "too few payloads to fill the log");
-    let are_short = async || log_bytes(&mut cluster).iter().all(|bytes| *bytes < SEGMENTS_BYTES);
+    // A purge ends at the last complete snapshot. If that was slow, only the next writes catch up.
+    let are_short = async || {
+        complete_tasks(&client, 1).await;
+        log_bytes(&mut cluster).iter().all(|bytes| *bytes < SEGMENTS_BYTES)
+    };
     wait::until("all logs to be truncated", are_short).await;
     let answer = client.settle(&lease.id, "ack", json!({})).await.expect(200);
     assert_eq!((&answer["state"], &answer["attempt"]), (&json!("succeeded"), &json!(1)));
