@@ -4,7 +4,13 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use super::{Cluster, TIMEOUT, enqueue};
-use crate::Replica;
+use crate::{Replica, ReplicaOptions};
+
+/// Starts nodes whose leader hands over long before a hanging disk stops it.
+async fn start() -> Cluster {
+    let election = (Duration::from_millis(400), Duration::from_millis(800));
+    Cluster::start_with(3, |options| ReplicaOptions { election, ..options }).await
+}
 
 /// Blocks the thread that writes the log, like a disk that does not answer, until the returned
 /// sender is dropped.
@@ -22,7 +28,7 @@ fn hang(node: &Replica) -> Sender<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_hangs_hands_over_and_stops() {
-    let cluster = Cluster::start(3).await;
+    let cluster = start().await;
     let leader = cluster.leader().await;
     leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
     let disk = hang(leader);
@@ -54,7 +60,7 @@ async fn a_leader_whose_disk_hangs_hands_over_and_stops() {
 /// the thread.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_cannot_apply_hands_over() {
-    let cluster = Cluster::start(3).await;
+    let cluster = start().await;
     let leader = cluster.leader().await;
     leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
     let (resume, paused) = channel::<()>();

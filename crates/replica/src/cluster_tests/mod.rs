@@ -184,7 +184,8 @@ fn options(
         data_dir: dir.path().to_owned(),
         bootstrap: Bootstrap::Members(members),
         heartbeat: Duration::from_millis(100),
-        election: (Duration::from_millis(400), Duration::from_millis(800)),
+        // Most tests rely on their first leader, which must outlast a stall of a busy machine.
+        election: (Duration::from_secs(2), Duration::from_secs(3)),
         snapshot_entries: 200,
         snapshot_bytes: 64 << 20,
         log_entries_kept: 100,
