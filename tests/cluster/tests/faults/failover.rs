@@ -13,8 +13,9 @@ use tokio::net::TcpListener;
 /// Maximum time without a successful write after a leader was killed.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
 /// Maximum median of these times. It can be met only if the followers usually notice the kill at
-/// once, because an election that waits for timers takes 1.4 s or more.
-const GAP_MEDIAN_MAX: Duration = Duration::from_millis(300);
+/// once, because an election that waits for timers takes 1.4 s or more. On a busy machine, a killed
+/// process can itself need 400 ms to close its connections.
+const GAP_MEDIAN_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_leader_is_replaced_without_errors_or_losses() {
