@@ -28,7 +28,7 @@ pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
 pub use audit::{Audit, RecordBackup, RecordChange};
 pub use dequeue::Dequeue;
 pub use enqueue::{AttemptLimits, Enqueue, NewTask, OnConflict, Requirements, TaskOptions, Unique};
-pub use import::{DeadTask, Import, ImportedTask, TaskIdentity};
+pub use import::{DeadLetter, DeadTask, Import, ImportedTask, TaskIdentity};
 pub use limit::{DeleteLimit, LimitScope, LimitSettings, PutLimit, Rate};
 pub use queue::{DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy};
 pub use schedule::{
@@ -88,7 +88,7 @@ pub struct DigestAt {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TableLimits {
     /// Maximum number of replies cached for clients' idempotency keys. A separate limit of the same
-    /// size applies to the keys of forwarding nodes.
+    /// size applies to the keys of forwarding nodes, and another to held unique keys.
     #[prost(uint64, tag = "1")]
     pub idempotency_keys_max: u64,
     /// Maximum number of succeeded, cancelled and expired tasks that are kept.

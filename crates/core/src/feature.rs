@@ -11,7 +11,7 @@
 use std::fmt;
 
 use crate::Command;
-use crate::command::{Action, Dequeue, Rate, Settle, Settlement, TaskAction};
+use crate::command::{Action, Dequeue, ImportedTask, Rate, Settle, Settlement, TaskAction};
 
 /// Content or behaviour that entries have from some format level on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +76,22 @@ pub enum Feature {
     SigningKeys,
     /// Quotes around an idempotency key are not a part of it.
     UnquotedKeys,
+    /// A dead letter counts as dead for its schedule, its dependants and its group of failures. A
+    /// move back skips full queues.
+    DeadLetters,
+    /// A unique key with a time stays taken when its task is removed or moved.
+    HeldUniqueKeys,
+    /// Replies to workers have their own shares, and numbered replies count with their real size.
+    WorkerReplies,
+    /// A task keeps the tokens of its leases, and a late ack must have one of them.
+    PastLeases,
+    /// An import can add dead letters and find moved tasks. Dead tasks need no room, and cancelled
+    /// tasks own no unique key.
+    WholeImports,
+    /// The ages of tasks agree with real time, even after it was set back several times.
+    RealAges,
+    /// A task can take a free lock although its class is not among those that compete for it.
+    CrowdedLocks,
 }
 
 impl Feature {
@@ -110,6 +126,13 @@ impl Feature {
             | Self::SigningKeys
             | Self::UnquotedKeys
             | Self::WorkflowOptions => 2,
+            Self::DeadLetters
+            | Self::HeldUniqueKeys
+            | Self::WorkerReplies
+            | Self::PastLeases
+            | Self::WholeImports
+            | Self::RealAges
+            | Self::CrowdedLocks => 3,
         }
     }
 }
@@ -146,6 +169,13 @@ impl fmt::Display for Feature {
             Self::SigningKeys => "a signing key",
             Self::UnquotedKeys => "ignoring quotes around a key",
             Self::WorkflowOptions => "a workflow with options",
+            Self::DeadLetters => "counting dead letters as dead",
+            Self::HeldUniqueKeys => "keeping the unique keys of removed tasks",
+            Self::WorkerReplies => "evicting the responses to workers first",
+            Self::PastLeases => "checking the token of a late ack",
+            Self::WholeImports => "importing dead letters or following moves",
+            Self::RealAges => "counting ages in real time",
+            Self::CrowdedLocks => "offering a lock to all classes of tasks",
         })
     }
 }
@@ -182,6 +212,9 @@ impl Command {
             Self::ChangeTask(_) => Some(Feature::TaskChanges),
             Self::Fire(fire) if fire.only_moves => Some(Feature::TimeOffset),
             Self::Dequeue(dequeue) if !dequeue.api_key.is_empty() => Some(Feature::WorkerOwners),
+            Self::Import(import) if import.tasks.iter().any(knows_moves) => {
+                Some(Feature::WholeImports)
+            }
             Self::Import(_) => Some(Feature::Import),
             // `expected` is a copy of the state, so it has a divisor only with the feature.
             Self::PutQueue(put) if Rate::has_divisor(put.settings.rate.as_ref()) => {
@@ -223,6 +256,10 @@ impl Command {
             | Self::RecordChange(_) => None,
         }
     }
+}
+
+const fn knows_moves(imported: &ImportedTask) -> bool {
+    imported.dead_letter.is_some() || imported.task.task.options.follows_moves
 }
 
 fn has_options(settlement: &Settlement) -> bool {

@@ -11,7 +11,7 @@ use ferry_types::limits::LARGE_ROW_BYTES;
 use crate::Reply;
 use crate::command::{QueueSettings, Requirements, ScheduleSettings, TaskOptions, WorkerSettings};
 use crate::reply::{Done, Enqueued, OperationResult, QueueStatus, WorkerStatus};
-use crate::row::TaskRow;
+use crate::row::{ReplyKind, TaskRow};
 
 /// Memory of a string without its text.
 const STRING: u64 = 48;
@@ -19,6 +19,8 @@ const STRING: u64 = 48;
 const ID: u64 = 8;
 /// Memory of a lease, settlement or result in a reply.
 const ITEM: u64 = 96;
+/// Memory of a numbered reply without its encoding.
+const NUMBER: u64 = 12;
 /// Memory of a task in a reply, without its lists and its error.
 const ROW: u64 = 512;
 
@@ -121,6 +123,26 @@ impl Reply {
             | Self::ApiKeyPut(_)
             | Self::ApiKeyDeleted(_)
             | Self::ChangeRecorded(_) => 0,
+        }
+    }
+
+    /// Returns the bytes that a cached reply counts towards `table_bytes_max`.
+    pub(crate) fn cached_bytes(&self, kind: ReplyKind) -> u64 {
+        let estimate = counted(self.footprint());
+        if let Self::Numbered(all) = self
+            && estimate > 0
+            && kind != ReplyKind::Unmarked
+        {
+            return LARGE_ROW_BYTES
+                .max(NUMBER * all.numbers.len() as u64 + all.replies.len() as u64);
+        }
+        estimate
+    }
+
+    /// Leaves out the lists of the task in the reply, if they are larger than `bytes_max`.
+    pub fn limit_lists(&mut self, bytes_max: u64) {
+        if let Some(row) = self.task_mut().filter(|row| row.lists_bytes() > bytes_max) {
+            row.clear_lists();
         }
     }
 

@@ -17,8 +17,8 @@
 //! - **I7** The counts and bytes of a queue are exact, and no command raises them above its
 //!   bounds (G6).
 //! - **I8** The numbers of queues, named limits, workers, schedules, API keys, cached replies, events,
-//!   audits, groups of failures and finished tasks are limited, and so are their bytes (G6). Dead
-//!   tasks are an exception.
+//!   audits, groups of failures, held unique keys and finished tasks are limited, and so are their
+//!   bytes (G6). Dead tasks are an exception.
 //! - **I9** An idempotency key returns the same reply for the same request, and is rejected for a
 //!   different one (G5).
 //! - **I10** A rejected command changes nothing but the time. Exception: if an ack or nack is
@@ -60,6 +60,7 @@ pub use effect::Effect;
 pub use event::EventName;
 pub use feature::Feature;
 pub use format_level::{FORMAT_LEVELS, UnreadableEntry};
+pub use machine::dead_letter::Death;
 pub use machine::restore::RestoreBuilder;
 pub use machine::{Applied, Machine, Outcome};
 pub use rejection::Rejection;

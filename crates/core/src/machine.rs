@@ -1,13 +1,14 @@
 //! State of all queues and tasks, and the code that changes it.
 //!
 //! The modules build on each other in this order: `task`, `collections`, `workers`, `queue`,
-//! `stats`, `tables`, this file, `select`, `search`, `apply`, `commands`, and last `invariants`,
-//! `queues_of`, `explain`, `query` and `restore`. Each may use only the ones before it.
-//! [`Machine::apply`] is in `commands`.
+//! `stats`, `tables`, this file, `dead_letter`, `select`, `search`, `apply`, `commands`, and last
+//! `invariants`, `queues_of`, `explain`, `query` and `restore`. Each may use only the ones before
+//! it. [`Machine::apply`] is in `commands`.
 
 mod apply;
 mod collections;
 mod commands;
+pub(crate) mod dead_letter;
 mod explain;
 mod invariants;
 pub(crate) mod query;
@@ -76,6 +77,8 @@ pub struct Machine {
     totals: QueueTotals,
     /// Number of cached replies that this node evicted before they expired.
     evicted_replies: u64,
+    /// Number of held unique keys that this node evicted before their time.
+    evicted_unique_keys: u64,
 }
 
 impl Default for Machine {
@@ -106,6 +109,7 @@ impl Default for Machine {
             stats: BTreeMap::new(),
             totals: QueueTotals::default(),
             evicted_replies: 0,
+            evicted_unique_keys: 0,
         }
     }
 }
@@ -127,6 +131,7 @@ impl PartialEq for Machine {
             stats: _,
             totals: _,
             evicted_replies: _,
+            evicted_unique_keys: _,
         } = self;
         *counters == other.counters
             && *queues == other.queues
@@ -150,6 +155,13 @@ impl Machine {
     /// Returns the offset between replicated time and real time.
     pub fn time_offset(&self) -> TimeOffset {
         self.counters.time_offset.unwrap_or_default()
+    }
+
+    /// Returns the replicated time that is as long ago as `at` is in real time. The two differ if the
+    /// time was set back since.
+    pub(crate) fn aged(&self, at: Timestamp) -> Timestamp {
+        let offset = self.counters.time_offset.as_ref().filter(|_| self.has(Feature::RealAges));
+        offset.map_or(at, |offset| offset.replicated(offset.real(at)))
     }
 
     /// Returns the highest format level of all applied entries, or 0 if there are none.

@@ -302,7 +302,7 @@ pub struct Swept {
     /// Position at which the next command continues. Not set after the last command.
     #[prost(message, optional, tag = "2")]
     pub next: Option<Sweep>,
-    /// True if the operation ended early because a queue has no space for another retried task.
+    /// True if a queue had no space for a task. This ends the operation, unless it moves tasks back.
     #[prost(bool, tag = "3")]
     pub full: bool,
 }

@@ -2,6 +2,7 @@
 
 mod api_key;
 mod event;
+mod past;
 mod queue;
 mod schedule;
 mod time_offset;
@@ -18,9 +19,10 @@ pub use api_key::{ApiKeyRow, AuditRow};
 pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,
 };
+pub use past::{Moved, PastLeases};
 pub use queue::{KeyTurnRow, LimitRow, OldKeyRules, QueueRow, ReleasedLockRow};
 pub use schedule::{Run, ScheduleRow, Skip, SkipReason};
-pub use time_offset::TimeOffset;
+pub use time_offset::{OlderOffset, TimeOffset};
 
 /// The replicated time, and counters for ids and other numbers. There is one such row.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -211,20 +213,9 @@ pub struct TaskRow {
     /// Set if the task has moved to its queue after a lease in another one.
     #[prost(message, optional, boxed, tag = "37")]
     pub moved: Option<Box<Moved>>,
-}
-
-/// The past of a task in other queues.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Moved {
-    /// The queue in which it died, if this is its dead-letter queue.
-    #[prost(string, optional, tag = "1")]
-    pub from: Option<String>,
-    /// Number of its attempts before it came to this dead-letter queue.
-    #[prost(uint32, tag = "2")]
-    pub attempts: u32,
-    /// Leases with lower tokens were taken in other queues.
-    #[prost(uint64, tag = "3")]
-    pub first_token: u64,
+    /// Set if a lease has ended without an ack. From format level 3.
+    #[prost(message, optional, boxed, tag = "38")]
+    pub past_leases: Option<Box<PastLeases>>,
 }
 
 /// The last report of a task's worker. Deleted with the task.
@@ -326,6 +317,23 @@ pub struct IdempotencyRow {
     /// Reply to return if the request is repeated.
     #[prost(message, required, tag = "6")]
     pub reply: StoredReply,
+    /// Decides when the row is evicted.
+    #[prost(enumeration = "ReplyKind", tag = "7")]
+    pub kind: i32,
+}
+
+/// The use of a cached reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum ReplyKind {
+    /// Any reply below format level 3.
+    Unmarked = 0,
+    /// The reply to a dequeue or to settlements.
+    Worker = 1,
+    /// The reply to any other command.
+    Other = 2,
+    /// The enqueue of a task that has left its queue, under the unique key that it still owns.
+    UniqueKey = 3,
 }
 
 /// Wraps a reply, because protobuf allows a `oneof` only inside a message.

@@ -176,6 +176,8 @@ pub enum Hold {
     Key(String, Option<TaskId>),
     /// Another task holds the lock.
     Lock(String, TaskId),
+    /// Too many other classes of tasks wait for the lock.
+    CrowdedLock(String),
     /// No registered worker has the required labels and resources, even without other tasks.
     Requirements,
     /// This task is leased first.

@@ -12,14 +12,15 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use ferry_core::command::{
-    ChangeTasks, DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, RecordBackup,
+    ChangeTasks, DeadLetter, DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, RecordBackup,
     SubmitWorkflow, TableLimits, TaskFilter, TaskIdentity, WorkflowOptions, WorkflowTask,
 };
 use ferry_core::rejection::{Deferred, TableFull};
 use ferry_core::reply::{NumberedReplies, Refused, WorkflowView};
 use ferry_core::row::{
-    CountersRow, FailureRow, OldKeyRules, QueueRow, ReleasedLockRow, Run, ScheduleRow, StoredReply,
-    TaskRow, TimeOffset, WaitRow, WorkflowRow,
+    CountersRow, FailureRow, IdempotencyRow, OldKeyRules, OlderOffset, PastLeases, QueueRow,
+    ReleasedLockRow, ReplyKind, Run, ScheduleRow, StoredReply, TaskRow, TimeOffset, WaitRow,
+    WorkflowRow,
 };
 use ferry_core::{Command, Entry, FORMAT_LEVELS, Proposal, Rejection, Reply, StateName};
 use prost::Message;
@@ -119,7 +120,32 @@ fn encodings_have_not_changed() {
     check_failure_filter_and_runs(&mut golden);
     samples::moves::commands().into_iter().for_each(|sample| golden.check(sample));
     golden.check(("row-task-moved", samples::moves::task()));
+    check_combinations(&mut golden);
     golden.finish();
+}
+
+fn check_combinations(golden: &mut Golden) {
+    let letter = DeadLetter { from: "q".into(), attempts: 901, last_error: Some("e".into()) };
+    let letter = ImportedTask { dead_letter: Some(letter), ..ImportedTask::default() };
+    let mut following = ImportedTask::default();
+    following.task.task.options.follows_moves = true;
+    for (name, task) in [("command-import-letter", letter), ("command-import-moves", following)] {
+        let command = Some(Command::Import(Import { tasks: vec![task], ..Import::default() }));
+        let proposals = vec![Proposal { command, ..Proposal::default() }];
+        golden.check((name, Entry { proposals, ..tick().1 }));
+    }
+    let past = PastLeases { tokens: vec![902], payload_token: 903, late_token: Some(904) };
+    let mut task = TaskRow { past_leases: Some(Box::new(past)), ..rows().task };
+    task.options.has_moved = true;
+    golden.check(("row-task-past-leases", task));
+    let kind = ReplyKind::UniqueKey.into();
+    golden.check(("row-held-unique-key", IdempotencyRow { kind, ..rows().idempotency }));
+    let [second, third, fourth, fifth] =
+        [2, 3, 4, 5].map(|ms| Some(OlderOffset { before_ms: 905, ms }));
+    golden.check((
+        "row-older-offsets",
+        TimeOffset { second, third, fourth, fifth, ..TimeOffset::default() },
+    ));
 }
 
 fn check_rows(golden: &mut Golden) {
@@ -179,7 +205,8 @@ fn check_time_offset(golden: &mut Golden) {
     let command = Some(Command::Fire(Fire { only_moves: true, ..Fire::default() }));
     let proposals = vec![Proposal { command, ..Proposal::default() }];
     golden.check(("entry-time-offset", Entry { time_offset_ms: 9, proposals, ..tick().1 }));
-    let time_offset = Some(TimeOffset { ms: 9, from_ms: 8, earlier_ms: 7 });
+    let time_offset =
+        Some(TimeOffset { ms: 9, from_ms: 8, earlier_ms: 7, ..TimeOffset::default() });
     golden.check(("row-counters-time-offset", CountersRow { time_offset, ..Default::default() }));
 }
 
@@ -193,6 +220,7 @@ fn check_recovery(golden: &mut Golden) {
         original: TaskIdentity { task: 602, enqueued_at_ms: 603 },
         original_dependencies: vec![TaskIdentity { task: 604, enqueued_at_ms: 605 }],
         dead: Some(DeadTask { attempt: 606, last_error: Some("e".into()) }),
+        dead_letter: None,
     };
     let import = Import {
         tasks: vec![task],

@@ -1,11 +1,14 @@
 //! Applies random histories to the state machine and to a simple reference implementation, and
 //! compares the results.
 //!
-//! `PROPTEST_CASES` sets the number of histories. A failure prints the smallest failing history and
-//! saves its seed in `model.failures`, which is replayed first from then on. Add a script for each
-//! bug found this way.
+//! `PROPTEST_CASES` sets the number of histories, and `FERRY_SEED` chooses others. A failure prints
+//! the smallest failing history and saves its seed in `model.failures`, which is replayed first from
+//! then on. Add a script for each bug found this way.
 
 mod checked_machine;
+#[allow(dead_code, reason = "other tests use the rest")]
+mod commands;
+mod laws;
 mod numbered_keys;
 mod reference;
 mod steps;
@@ -23,7 +26,7 @@ use ferry_core::{
 };
 use ferry_types::{LeaseId, LeaseToken, TaskId, Timestamp, WorkflowId};
 use proptest::prelude::*;
-use proptest::test_runner::FileFailurePersistence;
+use proptest::test_runner::{FileFailurePersistence, RngSeed};
 use reference::workers::{Requester, WorkerState};
 use reference::{Reference, Task};
 use steps::api_keys::DIGESTS;
@@ -36,7 +39,9 @@ const STEPS_MAX: usize = 400;
 
 fn config() -> ProptestConfig {
     let cases = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
+    let seed = std::env::var("FERRY_SEED").ok().and_then(|seed| seed.parse().ok());
     ProptestConfig {
+        rng_seed: RngSeed::Fixed(seed.unwrap_or(0)),
         cases: cases.unwrap_or(40),
         failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("failures"))),
         max_shrink_iters: 20_000,

@@ -118,17 +118,27 @@ impl Replica {
     }
 
     /// Like [`propose`](Self::propose), for independent commands that should share an entry. Returns
-    /// their results in order.
+    /// a future for each result, in order, so that the caller need not keep all of them at once.
     pub async fn propose_all(
         &self,
         proposals: Vec<Proposal>,
         timeout: Duration,
-    ) -> Vec<Result<Answer, ProposeError>> {
-        let features = proposals.iter().filter_map(|it| it.command.as_ref()?.feature());
-        match self.may_propose(features.max_by_key(|feature| feature.level())).await {
-            Ok(()) => self.inner.proposer.propose_all(proposals, timeout).await,
-            Err(error) => vec![Err(error); proposals.len()],
+    ) -> Vec<impl Future<Output = Result<Answer, ProposeError>>> {
+        let feature = |proposal: &Proposal| proposal.command.as_ref().and_then(Command::feature);
+        let mut checks = Vec::new();
+        for needed in proposals.iter().map(feature) {
+            if checks.iter().all(|(checked, _)| *checked != needed) {
+                checks.push((needed, self.may_propose(needed).await));
+            }
         }
+        checks.retain(|(_, check)| check.is_err());
+        let deadline = tokio::time::Instant::now() + timeout;
+        let propose = |proposal| {
+            let refusal = checks.iter().find(|(checked, _)| *checked == feature(&proposal));
+            let check = refusal.map_or(Ok(()), |(_, refusal)| refusal.clone());
+            self.inner.proposer.propose_checked(check.map(|()| proposal), deadline)
+        };
+        proposals.into_iter().map(propose).collect()
     }
 
     async fn may_propose(&self, feature: Option<Feature>) -> Result<(), ProposeError> {

@@ -20,6 +20,9 @@ use crate::{request, translate};
 /// The format level that a cluster needs for an import.
 pub const IMPORT_LEVEL: u32 = Feature::Import.level();
 
+/// The format level from which an import keeps dead letters, and knows moved tasks.
+pub const WHOLE_IMPORT_LEVEL: u32 = Feature::WholeImports.level();
+
 impl Config {
     /// Describes this node as the first one of a restored cluster. A node that is configured to join
     /// a cluster becomes its only member.

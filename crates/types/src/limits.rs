@@ -88,7 +88,7 @@ pub const IMPORT_RETENTION: Duration = Duration::from_secs(30 * 86_400);
 pub const FORWARDED_RETENTION: Duration = Duration::from_secs(300);
 /// Maximum number of answers stored for clients' idempotency keys. A separate limit of the same
 /// size applies to the keys of forwarding nodes. The API key with the most answers loses its oldest.
-pub const IDEMPOTENCY_KEYS_MAX: u64 = 1_000_000;
+pub const IDEMPOTENCY_KEYS_MAX: u64 = 1_250_000;
 /// Maximum number of succeeded, cancelled and expired tasks that are kept. The queue with the most
 /// loses its oldest.
 pub const FINISHED_TASKS_MAX: u64 = 1_000_000;

@@ -107,7 +107,7 @@ fn tasks() -> Rows {
         ("Locks of a task", count(LOCKS_MAX)),
         ("Name of a lock", bytes(KEY_BYTES_MAX)),
         (
-            "Combinations of queue, type and requirements that compete for one lock; further ones wait",
+            "Combinations of queue, type and requirements to which a lock is offered; dequeues search for further ones",
             count(LOCK_CLASSES_MAX),
         ),
     ]

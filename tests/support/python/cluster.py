@@ -32,11 +32,15 @@ TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 class Cluster:
     """A cluster that runs until the end of its `with` block."""
 
-    def __init__(self, **settings: str) -> None:
+    def __init__(
+        self, nodes: int = NODES, environment: dict[str, str] | None = None, **settings: str
+    ) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="ferry-python-"))
         self.data = self.folder / "data"
         command = [binary(), "dev", "--http-port=0", "--print-urls", f"--data-dir={self.data}"]
         variables = {f"FERRY_{name.upper()}": value for name, value in settings.items()}
+        variables |= environment or {}
+        command.append(f"--nodes={nodes}")
         log = self.folder / "dev.log"
         with log.open("w") as messages:
             self.process = subprocess.Popen(

@@ -43,7 +43,8 @@ pub struct AckRequest {
     pub result: Option<Box<RawValue>>,
     /// The last progress and log of the attempt.
     pub report: Option<Report>,
-    /// Completes the task even if the lease has ended, and another worker may have it now.
+    /// Completes the task even if the lease has ended, and another worker may have it now. Fails if
+    /// the task has moved or got another payload since.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
 }

@@ -126,7 +126,7 @@ impl MoveRequest {
 pub struct Moved {
     /// The number of moved tasks.
     pub moved: u64,
-    /// `queue_full` if a queue became full before all tasks were moved; otherwise left out.
+    /// `queue_full` if tasks stayed because their target was full; otherwise left out.
     pub stopped: Option<Code>,
 }
 

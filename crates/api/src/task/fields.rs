@@ -80,8 +80,8 @@ pub struct NewTask {
     #[schemars(length(min = 1, max = KEY_BYTES_MAX))]
     pub key: Option<String>,
     /// Names of locks that the task holds while it is leased. Only one task can hold a lock at a
-    /// time, across all queues. At most 1,000 combinations of queue, type and requirements compete
-    /// for a lock; the others wait until one of these is done.
+    /// time, across all queues. Use few combinations of queue, type and requirements for one lock:
+    /// beyond 1,000 of them, dequeues become slower.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
     #[schemars(length(max = LOCKS_MAX), inner(length(min = 1, max = KEY_BYTES_MAX)))]
     pub locks: Vec<String>,

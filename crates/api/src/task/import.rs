@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use ferry_types::limits::{
     DEPENDENCIES_MAX, TASKS_PER_REQUEST_MAX, WORKFLOW_DEPENDENCIES_MAX, WORKFLOW_TASKS_MAX,
 };
-use ferry_types::{QueueName, TaskId, TaskRef, Timestamp};
+use ferry_types::{QueueName, ScheduleName, TaskId, TaskRef, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 
 use super::check_optional;
 use crate::json::Rfc3339;
-use crate::{EnqueuedTask, InvalidField, NewTask, WorkflowOptions};
+use crate::{EnqueuedTask, FiringDocument, InvalidField, NewTask, TaskDocument, WorkflowOptions};
 
 /// Maximum length of a trace context, in bytes.
 const TRACEPARENT_BYTES_MAX: usize = 128;
@@ -63,6 +63,41 @@ pub struct ImportedTask {
     pub traceparent: Option<String>,
     /// Adds the task as a dead task, with these attempts.
     pub dead: Option<DeadTask>,
+    /// Adds the task as a dead letter, which can return to its queue. Needs the permission `produce`
+    /// or `manage` for that queue. Not possible in a workflow.
+    pub dead_letter: Option<DeadLetter>,
+    /// The firing of a schedule that created the original.
+    pub firing: Option<ImportedFiring>,
+    /// Also adds nothing if the original, or a copy with this option, has moved to another queue.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(deserialize_with = "crate::json::or_default")]
+    pub follow_moves: bool,
+}
+
+/// The past of a task in a dead-letter queue.
+#[skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// The queue in which it has died.
+    pub moved_from: QueueName,
+    /// The number of its attempts before it came to the dead-letter queue.
+    pub earlier_attempts: u32,
+    /// The error of the last attempt.
+    pub last_error: Option<String>,
+}
+
+/// The firing that created an exported task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ImportedFiring {
+    /// The name of the schedule.
+    pub schedule: ScheduleName,
+    /// The scheduled time.
+    #[serde(with = "Rfc3339")]
+    pub at: Timestamp,
 }
 
 /// Distinguishes a task from one of another cluster that has the same id.
@@ -107,6 +142,23 @@ impl TaskIdentity {
     }
 }
 
+impl DeadLetter {
+    /// Returns the past of a task, or `None` if it is not a dead letter.
+    pub fn of(task: &TaskDocument) -> Option<Self> {
+        Some(Self {
+            moved_from: task.moved_from.clone()?,
+            earlier_attempts: task.earlier_attempts.unwrap_or_default(),
+            last_error: task.last_error.clone(),
+        })
+    }
+}
+
+impl From<FiringDocument> for ImportedFiring {
+    fn from(FiringDocument { schedule, at }: FiringDocument) -> Self {
+        Self { schedule, at }
+    }
+}
+
 impl ImportedTask {
     /// Creates an unfinished task without further dependencies.
     pub const fn new(queue: QueueName, original: TaskIdentity, task: NewTask) -> Self {
@@ -119,6 +171,9 @@ impl ImportedTask {
             original_dependencies: Vec::new(),
             traceparent: None,
             dead: None,
+            dead_letter: None,
+            firing: None,
+            follow_moves: false,
         }
     }
 
@@ -161,6 +216,12 @@ impl ImportRequest {
     ) -> Result<(), InvalidField> {
         if self.workflow && !is_named {
             return Err(InvalidField::new("ref", "must be set, and be unique in the workflow"));
+        }
+        if let Some(letter) = &task.dead_letter
+            && (self.workflow || task.task.unique.is_some() || letter.moved_from == task.queue)
+        {
+            let rule = "must come from another queue, and have neither a workflow nor a unique key";
+            return Err(InvalidField::new("dead_letter", rule));
         }
         let (end, max, allowed) = match self.workflow {
             true => (self.tasks.len(), WORKFLOW_TASKS_MAX, "tasks"),

@@ -120,7 +120,8 @@ impl Queues {
                 let mut request = MoveRequest::default();
                 (request.to, request.max) = (to, max);
                 let moved = fetch(global.bulk_client().await?.move_tasks(&queue, &request)).await?;
-                let stopped = if moved.stopped.is_some() { "; a queue is full" } else { "" };
+                let stopped =
+                    if moved.stopped.is_some() { "; tasks for a full queue stayed" } else { "" };
                 output
                     .show(&moved, |moved| format!("moved {}{stopped}", output::tasks(moved.moved)))
             }

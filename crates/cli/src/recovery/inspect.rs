@@ -20,7 +20,8 @@ use crate::output::{self, Output, Table};
   age -d -i key.txt monday.ferry.age | ferry inspect -
   ferry inspect /var/lib/ferry
 
-Nothing is changed. The log of a data directory is applied to a copy in TMPDIR.")]
+Nothing is changed. The tasks are loaded into memory without their payloads, as a restore does.
+The log of a data directory is applied to a copy in TMPDIR.")]
 pub(crate) struct Inspect {
     /// Backup, - for a backup on stdin, or data directory
     #[arg(value_name = "PATH")]

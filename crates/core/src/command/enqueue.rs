@@ -95,6 +95,13 @@ pub struct TaskOptions {
     /// The exported task of which this is a copy. Only an `Import` sets it.
     #[prost(message, optional, boxed, tag = "15")]
     pub imported_from: Option<Box<TaskIdentity>>,
+    /// True if the copy stands for its original in any queue to which it moves. Only an `Import` sets
+    /// it, which then adds nothing if the original or such a copy has moved.
+    #[prost(bool, tag = "16")]
+    pub follows_moves: bool,
+    /// True if the task has moved before its first lease. No command sets it.
+    #[prost(bool, tag = "17")]
+    pub has_moved: bool,
 }
 
 /// Limits of the attempts of a task. If one is missing, that of the queue applies.

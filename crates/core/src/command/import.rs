@@ -34,6 +34,23 @@ pub struct ImportedTask {
     /// Set if the task is added as a dead task.
     #[prost(message, optional, tag = "4")]
     pub dead: Option<DeadTask>,
+    /// Set if the task has died in another queue. Ignored in a workflow.
+    #[prost(message, optional, tag = "5")]
+    pub dead_letter: Option<DeadLetter>,
+}
+
+/// The past of an imported dead letter.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct DeadLetter {
+    /// The queue in which it died.
+    #[prost(string, tag = "1")]
+    pub from: String,
+    /// Number of its attempts before it came to the dead-letter queue.
+    #[prost(uint32, tag = "2")]
+    pub attempts: u32,
+    /// Error of the last attempt.
+    #[prost(string, optional, tag = "3")]
+    pub last_error: Option<String>,
 }
 
 /// Distinguishes a task from one of another cluster that has the same id.

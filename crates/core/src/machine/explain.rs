@@ -95,7 +95,11 @@ impl Machine {
             return Some(Hold::Requirements);
         }
         let next = self.next_ready_task(queue, Requester::AnyWorker).ok();
-        next.filter(|next| *next != id).map(Hold::Behind)
+        let is_crowded = |lock: &&String| self.queues.locks.is_crowded_at(lock, id);
+        match next {
+            Some(next) => (next != id).then_some(Hold::Behind(next)),
+            None => task.locks().iter().find(is_crowded).cloned().map(Hold::CrowdedLock),
+        }
     }
 }
 

@@ -21,7 +21,7 @@ impl Machine {
         for (id, task) in self.tasks.after(None) {
             self.check_task(task).map_err(|error| format!("{id} {error}: {task:?}"))?;
         }
-        for namespace in [self.idempotency.namespace(false), self.idempotency.namespace(true)] {
+        for namespace in self.idempotency.namespaces() {
             namespace.check()?;
             if namespace.last_number() >= Some(self.counters.next_idempotency) {
                 return Err("the number of the next cached reply is taken".into());
@@ -129,7 +129,7 @@ impl Machine {
             }
         }
         for (id, waiting) in self.tasks.waits.pairs() {
-            let waiting = self.tasks.get(waiting).filter(|task| task.is_unfinished());
+            let waiting = self.tasks.get(waiting).filter(|task| !task.may_have_abandoned_waits());
             if waiting.is_some_and(|task| !task.waits().is_some_and(|waits| waits.contains(&id))) {
                 return Err(format!("a task is indexed that does not wait for {id}"));
             }

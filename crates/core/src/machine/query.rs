@@ -16,7 +16,7 @@ use crate::machine::Machine;
 use crate::machine::queue::{Limit, Queue};
 use crate::machine::search::{Found, Search};
 use crate::machine::stats::Traffic;
-use crate::machine::tables::failure_id;
+use crate::machine::tables::{Namespace, failure_id};
 use crate::machine::task::Task;
 use crate::machine::workers::Worker;
 use crate::row::{FailureRow, TaskRow};
@@ -84,12 +84,19 @@ impl Machine {
     /// Returns true if a reply is cached under an idempotency key. `forwarded` is true for keys
     /// that a forwarding node generated, and false for keys of clients.
     pub fn has_cached_reply(&self, key: &str, forwarded: bool) -> bool {
-        self.idempotency.namespace(forwarded).has(key)
+        self.idempotency.namespace(Namespace::of_request(forwarded)).has(key)
     }
 
     /// Returns the number of cached replies for keys of clients, and for keys of forwarding nodes.
     pub fn cached_replies(&self) -> (u64, u64) {
-        (self.idempotency.namespace(false).len(), self.idempotency.namespace(true).len())
+        let count = |name| self.idempotency.namespace(name).len();
+        (count(Namespace::Callers), count(Namespace::Forwarders))
+    }
+
+    /// Returns the number of unique keys that outlast their tasks, and of those that this node has
+    /// evicted before their time.
+    pub fn held_unique_keys(&self) -> (u64, u64) {
+        (self.idempotency.namespace(Namespace::UniqueKeys).len(), self.evicted_unique_keys)
     }
 
     /// Returns the number of replies that this node has evicted before they expired. Not part of
@@ -158,7 +165,7 @@ impl Machine {
             paused: queue.paused,
             counts: queue.counts(),
             bytes: self.bytes(queue.size()),
-            oldest_ready_at: oldest_ready.map(|task| task.enqueued_at),
+            oldest_ready_at: oldest_ready.map(|task| self.aged(task.enqueued_at)),
             enqueued_recently,
             acked_recently,
             totals: stats.map(|stats| stats.totals).unwrap_or_default(),
@@ -183,7 +190,7 @@ impl Machine {
                 number,
                 totals: self.stats.get(&number).map(|stats| stats.totals).unwrap_or_default(),
                 counts: queue.counts(),
-                oldest_ready_at: oldest_ready.map(|task| task.enqueued_at),
+                oldest_ready_at: oldest_ready.map(|task| self.aged(task.enqueued_at)),
             }
         };
         self.queues.active_after(after).take(limit).map(load).collect()

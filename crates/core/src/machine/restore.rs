@@ -5,7 +5,7 @@ use ferry_types::{QueueName, TaskId, Timestamp};
 use crate::Feature;
 use crate::machine::Machine;
 use crate::machine::queue::{Limit, Queue, TokenBucket};
-use crate::machine::tables::{CachedReply, Leaders, Schedule};
+use crate::machine::tables::{CachedReply, Leaders, Namespace, Schedule};
 use crate::machine::task::{Task, TaskState};
 use crate::machine::workers::Worker;
 use crate::row::{
@@ -247,17 +247,19 @@ impl Machine {
     }
 
     fn restore_reply(&mut self, row: IdempotencyRow) -> Result<(), String> {
-        let IdempotencyRow { id, key, forwarded, fingerprint, expires_at_ms, reply } = row;
+        let kind = row.kind();
+        let IdempotencyRow { id, key, forwarded, fingerprint, expires_at_ms, reply, .. } = row;
         if id >= self.counters.next_idempotency {
             return Err(format!("the cached reply {id} is newer than the counters"));
         }
         let cached = CachedReply {
+            kind,
             key: key.into(),
             fingerprint: fingerprint.as_ref().into(),
             expires_at: Timestamp::from_millis(expires_at_ms),
             reply: reply.reply.ok_or(format!("the cached reply {id} is empty"))?,
         };
-        let namespace = self.idempotency.namespace_mut(forwarded);
+        let namespace = self.idempotency.namespace_mut(Namespace::of(forwarded, kind));
         let is_new = !namespace.contains(id) && namespace.insert(id, cached).is_none();
         if is_new {
             Ok(())
@@ -362,7 +364,7 @@ impl Machine {
             let WaitRow { task, dependency, .. } = row;
             let position = tasks.binary_search_by_key(&task, |(id, _)| id.get());
             let waiting = position.ok().map(|position| &mut tasks[position].1);
-            let is_valid = match waiting.filter(|waiting| waiting.is_unfinished()) {
+            let is_valid = match waiting.filter(|waiting| !waiting.may_have_abandoned_waits()) {
                 Some(waiting) => waiting.add_wait(TaskId::new(dependency)),
                 None => self.has(Feature::BoundedWork) && self.tasks.waits.insert(row),
             };

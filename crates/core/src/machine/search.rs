@@ -89,12 +89,13 @@ impl Machine {
                 steps += 1;
                 found.examined += conditions;
                 let task = self.known_task(id);
-                let mut task = task.filter(|task| matches(filter, task) && is_wanted(id, task));
+                let mut task =
+                    task.filter(|task| matches(self, filter, task) && is_wanted(id, task));
                 if let (Some(wanted), Some(candidate)) = (filter.failure, task) {
                     let cost = candidate.last_error().map_or(0, |_| FAILURE_STEPS);
                     steps += cost;
                     found.examined += cost as u64;
-                    task.take_if(|task| self.failure_of(task) != Some(FailureId::new(wanted)));
+                    task.take_if(|task| self.failures_of(task).all(|id| id.get() != wanted));
                 }
                 found.ids.extend(task.map(|_| id));
                 found.next = Some(id);
@@ -127,7 +128,7 @@ impl Machine {
                 return Ok(found);
             }
             let has_state = filter.state.is_none_or(|state| state == task.state().name() as i32);
-            if has_state && !task.has_lease() && matches(filter, task) {
+            if has_state && !task.has_lease() && matches(self, filter, task) {
                 found.ids.push(id);
                 waits += task.workflow_waits().map_or(0, BTreeSet::len);
             }
@@ -138,17 +139,27 @@ impl Machine {
 
     /// Returns the group of failures to which the last error of a task belongs.
     pub fn failure_of_task(&self, id: TaskId) -> Option<FailureId> {
-        self.failure_of(self.known_task(id)?)
+        self.failures_of(self.known_task(id)?).next()
     }
 
-    fn failure_of(&self, task: &Task) -> Option<FailureId> {
+    /// Returns the groups of the last error, the likeliest first. A dead letter may have got the error
+    /// in either of its queues.
+    fn failures_of<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = FailureId> {
         // A worker can fail an attempt without reporting an error.
-        let has_failed = matches!(task.state().name(), StateName::Retrying | StateName::Dead);
-        let error = task.last_error().or(has_failed.then_some(""))?;
+        let has_failed = matches!(self.outcome(task), StateName::Retrying | StateName::Dead);
         let has_details = self.has(Feature::FailureDetails);
-        let error = without_numbers(error_line(error, has_details), has_details);
-        let queue = self.queues.get(task.queue)?.name.as_str();
-        Some(failure_id(queue, task.task_type().unwrap_or_default(), &error))
+        let error = task.last_error().or(has_failed.then_some(""));
+        let error = error.map(|error| without_numbers(error_line(error, has_details), has_details));
+        let died_in = task.died_in().filter(|_| self.has(Feature::DeadLetters));
+        let mut queues = [died_in, self.queues.name(task.queue)];
+        let is_unharmed = matches!(task.state().name(), StateName::Leased | StateName::Succeeded);
+        if task.attempt > u32::from(is_unharmed) {
+            queues.reverse();
+        }
+        let task_type = task.task_type().unwrap_or_default();
+        queues
+            .into_iter()
+            .filter_map(move |queue| Some(failure_id(queue?, task_type, error.as_ref()?)))
     }
 
     fn tasks_of(&self, queue: &str) -> Result<&IdSet, Rejection> {
@@ -213,12 +224,12 @@ fn attributes(filter: &TaskFilter) -> impl Iterator<Item = Attribute<'_>> {
 }
 
 /// Checks all fields except the queue, the state and the group of failures.
-fn matches(filter: &TaskFilter, task: &Task) -> bool {
+fn matches(machine: &Machine, filter: &TaskFilter, task: &Task) -> bool {
     let lease = task.lease().filter(|_| task.has_lease());
     let worker = lease.and_then(|lease| lease.worker.as_deref());
     let label = |name| task.options().and_then(|options| options.labels.get(name));
     let error = || task.last_error().unwrap_or("");
-    let since = || task.in_state_since().as_millis();
+    let since = || machine.aged(task.in_state_since()).as_millis();
     filter.worker.as_deref().is_none_or(|wanted| worker == Some(wanted))
         && filter.task_type.as_deref().is_none_or(|wanted| task.task_type() == Some(wanted))
         && filter.key.as_deref().is_none_or(|wanted| task.key() == Some(wanted))

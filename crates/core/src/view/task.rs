@@ -28,6 +28,8 @@ pub struct TaskView {
     /// Start of the first lease, if there was a later one.
     pub first_started_at: Option<Timestamp>,
     pub moved: Option<Box<Moved>>,
+    /// Leases with lower tokens had another payload.
+    pub payload_token: u64,
     pub finished_at: Option<Timestamp>,
     pub last_error: Option<String>,
     /// The current lease. A cancelled task keeps it until the lease ends.
@@ -69,6 +71,7 @@ impl TaskView {
             started_at: row.started_at_ms.map(Timestamp::from_millis),
             first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),
             moved: row.moved,
+            payload_token: row.past_leases.map_or(0, |past| past.payload_token),
             finished_at: row.finished_at_ms.map(Timestamp::from_millis),
             last_error: row.last_error,
             lease: lease.map(|(token, expires_at_ms)| TaskLease {

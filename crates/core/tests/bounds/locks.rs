@@ -1,8 +1,11 @@
-use ferry_core::command::{Ack, Action, Cancel, NewTask};
-use ferry_core::{Change, Command};
+use ferry_core::command::{
+    Ack, Action, Assign, AssignPolicy, Assignment, BestFit, Cancel, NewTask, PauseQueue, PutQueue,
+    QueueSettings, Session,
+};
+use ferry_core::{Change, Command, Hold, ScanStep, StateName};
 use ferry_types::limits::{LOCK_CLASSES_MAX, LOCKS_MAX};
 
-use crate::commands::{enqueue, settle, task};
+use crate::commands::{enqueue, put_worker, settle, task};
 use crate::{Node, count, ids};
 
 fn locking(task_type: usize, locks: impl Iterator<Item = usize>) -> NewTask {
@@ -43,6 +46,42 @@ fn classes_are_limited_from_level_2() {
     let mut node = crowded(1);
     node.entry.level = 2;
     assert_eq!(node.lease("late"), []);
+}
+
+#[test]
+fn tasks_that_cannot_run_keep_no_free_lock_from_others() {
+    let mut node = crowded(2);
+    node.accept(Command::PauseQueue(PauseQueue { queue: "early".into(), paused: true }));
+    assert_eq!(node.machine().hold_of_queue("late"), Some(Hold::CrowdedLock("0".into())));
+    node.entry.level = 3;
+    node.accept(enqueue("last", [locking(0, 0..2)]));
+    let held = node.lease("late");
+    assert_eq!((held.len(), node.lease("last")), (1, Vec::new()));
+    // The checked machine verifies that this wakes the other queue.
+    node.accept(settle(&held, &Action::Ack(Ack::default())));
+    assert_eq!(node.lease("last").len(), 1);
+}
+
+#[test]
+fn a_surplus_class_can_be_assigned() {
+    let mut node = crowded(3);
+    let settings = QueueSettings {
+        assign: Some(AssignPolicy::BestFit(BestFit {})),
+        ..QueueSettings::standard()
+    };
+    node.accept(Command::PutQueue(Box::new(PutQueue {
+        queue: "late".into(),
+        settings,
+        ..PutQueue::default()
+    })));
+    node.accept(put_worker("w", "", |worker| worker.queues = vec!["late".into()]));
+    let (to, mut items) = (Session { worker: "w".into(), session: 1 }, Vec::new());
+    node.machine().scan_candidates("late", node.machine().now(), |task| {
+        items.push(Assignment { task: task.id.get(), to: to.clone() });
+        ScanStep::Assigned
+    });
+    node.accept(Command::Assign(Assign { items }));
+    assert_eq!(node.state(LOCK_CLASSES_MAX as u64 + 1), Some(StateName::Leased));
 }
 
 #[test]

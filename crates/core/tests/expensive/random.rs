@@ -1,19 +1,15 @@
-/// SplitMix64. A seed gives the same numbers with every version of every dependency.
-pub(crate) struct Random(u64);
+pub(crate) struct Random(fastrand::Rng);
 
 impl Random {
-    pub(crate) const fn new(seed: u64) -> Self {
-        Self(seed)
+    pub(crate) fn new(seed: u64) -> Self {
+        Self(fastrand::Rng::with_seed(seed))
     }
 
     pub(crate) fn pick<T: Copy>(&mut self, values: &[T]) -> T {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        values[((mixed ^ (mixed >> 31)) % values.len() as u64) as usize]
+        values[self.0.usize(..values.len())]
     }
 
     pub(crate) fn flag(&mut self) -> bool {
-        self.pick(&[false, true])
+        self.0.bool()
     }
 }

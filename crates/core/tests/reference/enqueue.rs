@@ -66,7 +66,7 @@ impl Reference {
         self.require_capacity(&queue, count, bytes.saturating_sub(replaced_bytes))?;
         replacements.into_iter().for_each(|(task, new)| self.replace(task, new));
         if let ([only], 0) = (&mut existing[..], count) {
-            only.row = Some(Box::new(self.find_task(only.task)?.row.clone()));
+            only.row = Some(Box::new(self.owner_row(&queue, only.task)));
         }
         let first_task = self.last_task + 1;
         let has_dependencies = matches!(&tasks[..], [task] if !task.options.depends_on.is_empty());

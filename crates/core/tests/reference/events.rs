@@ -42,6 +42,12 @@ impl Reference {
         let index = self.index;
         let row = &mut self.task_mut(id).row;
         let worker = row.worker.take();
+        if let Some(token) = row.token.filter(|_| state != StateName::Succeeded) {
+            row.past_leases.get_or_insert_default().tokens.push(token);
+        }
+        if let Some(past) = row.past_leases.as_mut().filter(|past| past.tokens.len() > 25) {
+            past.tokens.remove(0);
+        }
         row.state = state.into();
         row.index = index;
         row.token = None;

@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 
 use ferry_core::StateName::{Cancelled, Expired, Succeeded};
 
+use ferry_core::Reply;
+
 use super::Reference;
 
 impl Reference {
@@ -14,16 +16,29 @@ impl Reference {
                 self.cached_replies.remove(position);
             }
         }
+        while let Some(position) = self.surplus_key() {
+            self.held_keys.remove(position);
+        }
         while let Some(id) = self.surplus_task() {
             self.remove(|task| task.row.id == id);
         }
     }
 
     fn surplus_reply(&self, forwarded: bool) -> Option<usize> {
-        let requests = self.cached_replies.iter().map(|cached| &cached.request).enumerate();
-        let rows = requests.filter(|(_, request)| request.forwarded == forwarded);
-        let rows = rows.map(|(position, request)| (request.key.split(' ').nth(1), position));
-        surplus(&rows.collect::<Vec<_>>(), self.limits.idempotency_keys_max)
+        let rows = self.cached_replies.iter().enumerate();
+        let rows = rows.filter(|(_, cached)| cached.request.forwarded == forwarded);
+        let rows = rows.map(|(position, cached)| {
+            let is_worker = matches!(cached.reply, Reply::Dequeued(_) | Reply::Settled(_));
+            ((cached.request.key.split(' ').nth(1), is_worker), position)
+        });
+        surplus(&rows.collect::<Vec<_>>(), self.limits.idempotency_keys_max, |(_, is_worker)| {
+            if *is_worker { 4 } else { 1 }
+        })
+    }
+
+    fn surplus_key(&self) -> Option<usize> {
+        let rows: Vec<_> = self.held_keys.iter().map(|held| held.row.queue).zip(0..).collect();
+        surplus(&rows, self.limits.idempotency_keys_max, |_| 1)
     }
 
     fn surplus_task(&self) -> Option<u64> {
@@ -33,13 +48,18 @@ impl Reference {
         let rows = rows.filter(|row| !row.kept_for_workflow);
         let rows = rows.map(|row| (row.queue, (row.kept_from_ms.or(row.finished_at_ms), row.id)));
         let rows: Vec<_> = rows.collect();
-        surplus(&rows, self.limits.finished_tasks_max).map(|(_, id)| id)
+        surplus(&rows, self.limits.finished_tasks_max, |_| 1).map(|(_, id)| id)
     }
 }
 
 /// Returns the oldest row of the owners that have the most, if there are more than `max` rows.
-fn surplus<Owner: PartialEq, Row: Copy + Ord>(rows: &[(Owner, Row)], max: u64) -> Option<Row> {
+fn surplus<Owner: PartialEq, Row: Copy + Ord>(
+    rows: &[(Owner, Row)],
+    max: u64,
+    weight: fn(&Owner) -> usize,
+) -> Option<Row> {
     let share = |owner: &Owner| rows.iter().filter(|(other, _)| other == owner).count();
-    let first = rows.iter().min_by_key(|(owner, row)| (Reverse(share(owner)), *row));
+    let first =
+        rows.iter().min_by_key(|(owner, row)| (Reverse(weight(owner) * share(owner)), *row));
     first.filter(|_| rows.len() as u64 > max).map(|(_, row)| *row)
 }

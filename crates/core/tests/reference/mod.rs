@@ -6,6 +6,7 @@ mod dequeue;
 mod enqueue;
 mod events;
 mod eviction;
+mod held_keys;
 mod moves;
 mod operate;
 mod order;
@@ -41,6 +42,7 @@ pub(crate) struct Reference {
     /// Events of the last entry.
     pub(crate) events: Vec<TaskEvent>,
     cached_replies: Vec<CachedReply>,
+    held_keys: Vec<held_keys::HeldKey>,
     /// All tasks that have finished or were removed; true if the task did not succeed.
     pub(crate) failed: BTreeMap<u64, bool>,
     pub(crate) index: u64,
@@ -144,6 +146,7 @@ impl Reference {
         }
         self.remove(Task::is_queue_deleted);
         self.cached_replies.retain(|cached| cached.expires_at > self.now);
+        self.held_keys.retain(|held| held.until > self.now);
         self.unblock(|_| true);
         let mut outcomes = Vec::new();
         for proposal in &entry.proposals {
@@ -168,6 +171,7 @@ impl Reference {
             self.record_event(id, EventName::Removed, None);
             self.remove_from_workflow(id);
             self.remove_from_schedule(id);
+            self.hold_unique_key(id);
         }
         self.tasks.retain(|task| !is_gone(task));
     }
@@ -176,6 +180,7 @@ impl Reference {
         let deadline =
             |task: &Task| if task.is_queue_deleted() { Some(self.now) } else { task.deadline() };
         let tasks = self.tasks.iter().filter_map(deadline);
+        let tasks = tasks.chain(self.held_keys.iter().map(|held| held.until));
         tasks.chain(self.cached_replies.iter().map(|cached| cached.expires_at)).min()
     }
 
@@ -338,7 +343,7 @@ impl Reference {
             Command::DeleteApiKey(delete) => self.delete_api_key(delete),
             Command::RecordChange(RecordChange {}) => Ok(Reply::ChangeRecorded(ChangeRecorded {})),
             Command::Import(_) | Command::RecordBackup(_) => {
-                unreachable!("the model test has no such steps; see tests/import.rs")
+                unreachable!("only the histories of the laws have such steps")
             }
         }
     }

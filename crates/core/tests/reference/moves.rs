@@ -3,6 +3,14 @@ use ferry_core::{EventName, Rejection, StateName};
 
 use super::{Reference, Task, counted_bytes};
 
+impl Task {
+    /// Returns the state that others see. A dead letter is dead.
+    pub(crate) fn outcome(&self) -> StateName {
+        let has_died = self.row.moved.as_ref().is_some_and(|moved| moved.from.is_some());
+        if has_died { StateName::Dead } else { self.row.state() }
+    }
+}
+
 impl Reference {
     /// Returns the queue to which a task may move.
     pub(crate) fn destination(&self, task: &Task, to: Option<&String>) -> Option<String> {
@@ -32,6 +40,7 @@ impl Reference {
         from: Option<String>,
     ) -> Result<(), Rejection> {
         self.require_capacity(&target, 1, counted_bytes(&self.task(id).row))?;
+        self.hold_unique_key(id);
         let history = self.task(id).history.clone();
         self.record_event(id, EventName::Removed, None);
         let (now, first_token) = (self.now, self.last_token + 1);
@@ -44,6 +53,7 @@ impl Reference {
         let (start, attempts) =
             if from.is_some() { (row.enqueued_at_ms, earlier) } else { (now, 0) };
         row.moved = row.started_at_ms.map(|_| Box::new(Moved { from, attempts, first_token }));
+        row.options.has_moved |= row.moved.is_none();
         (row.queue, row.attempt, row.lost_leases) = (number, 0, 0);
         (row.options.unique, row.options.ttl_ms) = (None, ttl_ms);
         (row.finished_at_ms, row.kept_until_ms) = (None, None);

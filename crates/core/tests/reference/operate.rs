@@ -83,12 +83,13 @@ impl Reference {
 
     pub(crate) fn replace_fields(&mut self, change: ChangeTask) {
         use StateName::{Blocked, Ready, Retrying, Scheduled};
-        let (id, now) = (change.task, self.now);
+        let (id, now, next_token) = (change.task, self.now, self.last_token + 1);
         let due = change.run_at_ms.or(change.delay_ms.map(|delay| now + delay));
         let task = self.task_mut(id);
         if let Some(payload) = change.payload {
             task.row.payload_bytes = payload.len() as u64;
             task.row.payload_is_bytes = change.payload_is_bytes;
+            task.row.past_leases.iter_mut().for_each(|past| past.payload_token = next_token);
         }
         task.row.priority = change.priority.unwrap_or(task.row.priority);
         let mut state = task.row.state();
@@ -124,9 +125,14 @@ impl Reference {
         let max = change.max.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));
         let tasks = self.tasks.iter().filter(|task| !task.is_queue_deleted());
         let found = tasks.filter(|task| self.is_changeable(task, change) && matches(task, filter));
-        let found: Vec<u64> = found.take(max).map(|task| task.row.id).collect();
-        let mut done = 0;
+        let skips_full = action == TaskAction::Move && change.to.is_none();
+        let found: Vec<u64> =
+            found.take(if skips_full { usize::MAX } else { max }).map(|task| task.row.id).collect();
+        let (mut done, mut full) = (0, None);
         for id in found {
+            if Some(done) == change.max || (full.is_some() && !skips_full) {
+                break;
+            }
             // Earlier changes of this command may have cancelled the task.
             if !self.find_task(id).is_ok_and(|task| self.is_changeable(task, change)) {
                 continue;
@@ -146,16 +152,15 @@ impl Reference {
                     .map(|()| self.reset_attempts(id, EventName::Redriven)),
                 TaskAction::Move => self.move_task(id, target.expect("the task can move"), None),
             };
-            match changed {
-                Ok(()) => {}
-                Err(full) if done == 0 => return Err(full),
-                Err(_) => {
-                    return Ok(Reply::TasksChanged(Swept { tasks: done, next: None, full: true }));
-                }
-            }
-            done += 1;
+            done += u64::from(changed.is_ok());
+            full = full.or(changed.err());
         }
-        Ok(Reply::TasksChanged(Swept { tasks: done, next: None, full: false }))
+        match full {
+            Some(full) if done == 0 => Err(full),
+            full => {
+                Ok(Reply::TasksChanged(Swept { tasks: done, next: None, full: full.is_some() }))
+            }
+        }
     }
 
     fn is_changeable(&self, task: &Task, change: &ChangeTasks) -> bool {

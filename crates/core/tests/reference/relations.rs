@@ -42,7 +42,7 @@ impl Reference {
     /// Returns the task that owns a unique key.
     pub(crate) fn unique_key_owner(&self, queue: &str, key: &str) -> Option<u64> {
         let owns_key = |task: &&Task| task.queue == queue && task.has_unique(key, self.now);
-        self.tasks.iter().find(owns_key).map(|task| task.row.id)
+        self.tasks.iter().find(owns_key).map(|task| task.row.id).or_else(|| self.holder(queue, key))
     }
 
     /// Returns the tasks that an enqueue returns or changes, with their positions in the batch.
@@ -62,7 +62,9 @@ impl Reference {
             let may_exist = |owner: u64| match unique.on_conflict() {
                 OnConflict::Reject => false,
                 OnConflict::Return => true,
-                OnConflict::Replace => self.find_task(owner).is_ok_and(Task::is_waiting),
+                OnConflict::Replace => {
+                    self.find_task(owner).is_ok_and(|it| it.is_waiting() && it.queue == queue)
+                }
             };
             if sibling.is_some() || owner.is_some_and(|owner| !may_exist(owner)) {
                 return Err(Rejection::AlreadyExists(AlreadyExists {
@@ -83,9 +85,14 @@ impl Reference {
         let task = |id: &u64| {
             self.find_task(*id).expect("the caller has checked that the dependencies exist")
         };
-        let waits: BTreeSet<u64> =
-            new.options.depends_on.iter().copied().filter(|id| task(id).is_unfinished()).collect();
-        let nack = |id: &u64| !task(id).is_unfinished() && !task(id).is(StateName::Succeeded);
+        let waits: BTreeSet<u64> = new
+            .options
+            .depends_on
+            .iter()
+            .copied()
+            .filter(|id| !task(id).outcome().is_finished())
+            .collect();
+        let nack = |id: &u64| !waits.contains(id) && task(id).outcome() != StateName::Succeeded;
         let failed =
             new.options.depends_on.iter().any(nack) && !new.options.run_on_dependency_failure;
         (waits.into_iter().collect(), failed)

@@ -93,7 +93,7 @@ impl Reference {
         }
         let is_running = schedule.last.is_some_and(|(_, task)| {
             self.tasks.iter().any(|other| {
-                other.row.id == task && other.is_unfinished() && !other.is_queue_deleted()
+                other.row.id == task && !other.outcome().is_finished() && !other.is_queue_deleted()
             })
         });
         let fired = if fire.missed && schedule.settings.catch_up() == CatchUp::None {
@@ -142,7 +142,8 @@ impl Reference {
     }
 
     pub(crate) fn remove_from_schedule(&mut self, id: u64) {
-        let row = self.task(id).row.clone();
+        let mut row = self.task(id).row.clone();
+        row.set_state(self.task(id).outcome());
         let Some(firing) = row.options.firing.as_ref().filter(|_| row.state().is_finished()) else {
             return;
         };
@@ -155,7 +156,7 @@ impl Reference {
     pub(crate) fn schedule_runs(&self, name: &str) -> Vec<Run> {
         let current = |run: &Run| {
             let task = self.find_task(run.task).ok();
-            Run { state: task.map(|task| task.row.state).or(run.state), ..*run }
+            Run { state: task.map(|task| task.outcome().into()).or(run.state), ..*run }
         };
         let schedules = self.schedules.iter().filter(|schedule| schedule.name == name);
         schedules.flat_map(|it| it.runs.iter().rev().take(SCHEDULE_RUNS_MAX)).map(current).collect()

@@ -36,7 +36,10 @@ impl Reference {
             attempt,
             expires_at_ms: None,
         };
-        if state == StateName::Succeeded && shows_token && matches!(action, Some(Action::Ack(_))) {
+        let past = task.row.past_leases.clone().unwrap_or_default();
+        let is_late = matches!(action, Some(Action::Ack(Ack { late: true, .. })));
+        let is_repeated = shows_token || (is_late && past.late_token == Some(token));
+        if state == StateName::Succeeded && is_repeated && matches!(action, Some(Action::Ack(_))) {
             return Ok(accepted(state, attempt));
         }
         if state == StateName::Cancelled && shows_token {
@@ -52,17 +55,12 @@ impl Reference {
             return Err(wrong_state(id, state));
         }
         let is_live = task.row.expires_at_ms.is_some_and(|at| at > self.now);
-        if state != StateName::Leased || !shows_token || !is_live {
-            let first_token = task.row.moved.as_ref().map_or(0, |moved| moved.first_token);
-            let may_be_late = task.is_unfinished() && attempt > 0;
-            if let Some(Action::Ack(ack @ Ack { late: true, .. })) = action
-                && may_be_late
-                && (first_token..=self.last_token).contains(&token)
-            {
-                self.last_token += 1;
-                self.ack(id, self.last_token, ack);
-                return Ok(accepted(StateName::Succeeded, attempt));
-            }
+        let is_lost = state != StateName::Leased || !shows_token || !is_live;
+        let first_token = task.row.moved.as_ref().map_or(0, |moved| moved.first_token);
+        let is_forgotten = past.tokens.len() == 25 && token < past.tokens[0];
+        let was_own = (shows_token || past.tokens.contains(&token) || is_forgotten)
+            && token >= first_token.max(past.payload_token);
+        if is_lost && !(is_late && was_own && task.is_unfinished() && attempt > 0) {
             let state = state.into();
             return Err(Rejection::LeaseLost(LeaseLost { task: id, token, state, attempt }));
         }
@@ -73,7 +71,12 @@ impl Reference {
         }
         match action.expect("random settlements have an action") {
             Action::Ack(ack) => {
-                self.ack(id, token, ack);
+                if is_lost {
+                    self.last_token += 1;
+                    self.task_mut(id).row.past_leases.get_or_insert_default().late_token =
+                        Some(token);
+                }
+                self.ack(id, if is_lost { self.last_token } else { token }, ack);
                 Ok(accepted(StateName::Succeeded, attempt))
             }
             Action::Nack(nack) => Ok(accepted(self.nack(id, EventName::Nacked, nack), attempt)),

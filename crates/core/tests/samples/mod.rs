@@ -360,6 +360,7 @@ pub(crate) fn rows() -> Rows {
         ..CountersRow::default()
     };
     let idempotency = IdempotencyRow {
+        kind: 0,
         id: 86,
         key: "key".into(),
         forwarded: true,

@@ -2,6 +2,7 @@
 //! they remain valid when a failing history is shortened.
 
 pub(crate) mod api_keys;
+pub(crate) mod large;
 mod order;
 pub(crate) mod progress;
 mod queues;
@@ -297,10 +298,10 @@ fn enqueue() -> impl Strategy<Value = (Enqueue, Vec<usize>)> {
                     task_type,
                     key,
                     locks,
-                    firing: None,
-                    imported_from: None,
+
                     attempt_limits,
                     labels: (0..labels).map(|n| (format!("k{n}"), "v".into())).collect(),
+                    ..TaskOptions::default()
                 },
                 requirements: Requirements::new(needs.0, needs.1),
             };

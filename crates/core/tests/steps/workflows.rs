@@ -13,6 +13,13 @@ use super::{half_seconds, order, queue};
 
 /// Generates a command that submits a workflow, usually without a cycle, or cancels one.
 pub(super) fn workflow_command() -> impl Strategy<Value = Command> {
+    let submit = submission().prop_map(Command::SubmitWorkflow);
+    let cancel = (0..8_u64)
+        .prop_map(|workflow| Command::CancelWorkflow(CancelWorkflow { workflow, from: None }));
+    prop_oneof![4 => submit, 2 => cancel]
+}
+
+pub(super) fn submission() -> impl Strategy<Value = SubmitWorkflow> {
     let after = prop_oneof![1 => Just(Vec::new()), 2 => vec(0..5_u32, 1..3)];
     let task =
         (queue(), relations(), after, order::key(), 0..20_usize, half_seconds(0..3), 0..10_u32);
@@ -38,18 +45,15 @@ pub(super) fn workflow_command() -> impl Strategy<Value = Command> {
     });
     let options = option::weighted(0.7, options);
     let tasks = (vec(task, 1..5), prop::bool::weighted(0.9), any::<bool>(), options);
-    let submit = tasks.prop_map(|(mut tasks, is_acyclic, create_queues, options)| {
+    tasks.prop_map(|(mut tasks, is_acyclic, create_queues, options)| {
         for (position, task) in (0..).zip(&mut tasks) {
             task.task_ref = format!("r{position}");
             if is_acyclic {
                 task.after.retain(|after| *after < position);
             }
         }
-        Command::SubmitWorkflow(SubmitWorkflow { tasks, create_queues, options })
-    });
-    let cancel = (0..8_u64)
-        .prop_map(|workflow| Command::CancelWorkflow(CancelWorkflow { workflow, from: None }));
-    prop_oneof![4 => submit, 2 => cancel]
+        SubmitWorkflow { tasks, create_queues, options }
+    })
 }
 
 /// Converts offsets of tasks and workflows to ids.
@@ -57,6 +61,11 @@ pub(super) fn with_ids(command: &Command, tasks: u64) -> Command {
     let mut command = command.clone();
     if let Command::SubmitWorkflow(submit) = &mut command {
         for id in submit.tasks.iter_mut().flat_map(|task| &mut task.task.options.depends_on) {
+            *id = tasks.saturating_sub(*id);
+        }
+    }
+    if let Command::Import(import) = &mut command {
+        for id in import.tasks.iter_mut().flat_map(|it| &mut it.task.task.options.depends_on) {
             *id = tasks.saturating_sub(*id);
         }
     }

@@ -23,7 +23,7 @@ fn source(utilisation: f64, servers: u32) -> Source {
 
 /// Simulates a queue. From 400,000 tasks on, the random error of the mean wait is a few percent.
 fn run(source: &Source, servers: u32, tasks: u64) -> Outcome {
-    let seed = 20_260_101;
+    let seed = std::env::var("FERRY_SEED").map_or(0, |it| it.parse().expect("it is a number"));
     println!("seed {seed}");
     simulate(source, servers, tasks, &mut Random::new(seed))
 }
@@ -108,7 +108,8 @@ fn arrivals_in_batches_have_an_error_below_25_percent() {
     for batch in [2, 10, 100] {
         let single = source(0.9, 4);
         let source = Source { batch, gap: single.gap * batch as f64, ..single };
-        let outcome = run(&source, 4, 1_000_000);
+        // The random error depends on the number of batches.
+        let outcome = run(&source, 4, 300_000 * batch);
         let station = outcome.observed.station(outcome.millis, 4).expect("tasks are completed");
         let forecast = station.mean_wait().expect("the queue is stable");
         assert_near(forecast, outcome.mean_wait(), 0.25, &format!("batches of {batch}"));

@@ -1,5 +1,4 @@
-/// Seeded random numbers from the generator `splitmix64`.
-pub(crate) struct Random(u64);
+pub(crate) struct Random(fastrand::Rng);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Distribution {
@@ -15,16 +14,12 @@ pub(crate) enum Distribution {
 
 impl Random {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(fastrand::Rng::with_seed(seed))
     }
 
     /// Returns a number above 0, up to 1.
     fn share(&mut self) -> f64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) >> 11) as f64 / (1_u64 << 53) as f64 + f64::EPSILON / 2.0
+        1.0 - self.0.f64()
     }
 
     fn exponential(&mut self, mean: f64) -> f64 {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferry_core::Change;
+use ferry_core::row::TaskRow;
 use ferry_types::TaskId;
 use ferry_types::limits::WAITERS_MAX;
 use tokio::sync::watch;
@@ -42,14 +43,14 @@ impl TaskWaiters {
         Some(TaskWaiter { waiters: self.clone(), task, woken })
     }
 
-    /// Wakes the waiters of tasks that are finished or deleted.
+    /// Wakes the waiters of tasks that are finished, deleted or dead letters.
     pub(crate) fn wake(&self, changes: &[Change]) {
         if self.0.count.load(Ordering::SeqCst) == 0 {
             return;
         }
         let ended = |change: &Change| {
             let (id, row) = change.task()?;
-            row.is_none_or(|row| row.state().is_finished()).then_some(id)
+            row.is_none_or(TaskRow::has_outcome).then_some(id)
         };
         let tasks = self.tasks();
         for waiters in changes.iter().filter_map(ended).filter_map(|id| tasks.get(&id)) {

@@ -82,23 +82,15 @@ impl Proposer {
         self.send(Request::Propose(proposal, result), receiver, timeout)
     }
 
-    /// Proposes commands one after another, and waits until all are applied.
-    pub(crate) async fn propose_all(
+    /// Like [`propose`](Self::propose), but passes on the error of a command that was refused.
+    pub(crate) fn propose_checked(
         &self,
-        proposals: Vec<Proposal>,
-        timeout: Duration,
-    ) -> Vec<ProposeResult> {
-        let deadline = Instant::now() + timeout;
-        let queue = |proposal| {
-            let (result, receiver) = oneshot::channel();
-            self.queue(Request::Propose(proposal, result)).map(|()| receiver)
-        };
-        let queued: Vec<_> = proposals.into_iter().map(queue).collect();
-        let mut results = Vec::with_capacity(queued.len());
-        for receiver in queued {
-            results.push(wait(receiver, deadline).await);
-        }
-        results
+        checked: Result<Proposal, ProposeError>,
+        deadline: Instant,
+    ) -> impl Future<Output = ProposeResult> {
+        let (result, receiver) = oneshot::channel();
+        let queued = checked.and_then(|proposal| self.queue(Request::Propose(proposal, result)));
+        wait(queued.map(|()| receiver), deadline)
     }
 
     /// Moves replicated time forward with the next entry, or with a separate entry if no other is

@@ -1,13 +1,14 @@
+mod leases;
+
 use std::time::Duration;
 
 use ferry_api::routes::Access;
 use ferry_api::{CheckedDequeue, Code};
 use ferry_core::command::{
-    Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, Settlement, Step,
+    ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, Step,
 };
 use ferry_core::rejection::{
-    LeaseNotFound, OperationRefused, ScheduleNotFound, TaskNotFound, WorkerNotFound, WorkerTaken,
-    WorkflowNotFound,
+    OperationRefused, ScheduleNotFound, TaskNotFound, WorkerNotFound, WorkerTaken, WorkflowNotFound,
 };
 use ferry_core::reply::Refused;
 use ferry_core::{Feature, Machine, Rejection};
@@ -18,13 +19,10 @@ use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
 
-/// Task id of settlements that must fail, because the caller may not know the task. No task has it.
-const NO_TASK: u64 = 0;
-
 /// Checks that the caller may propose a command. Also adds the name of the caller to the
 /// registration of a worker, and to a dequeue in the name of one.
 ///
-/// A list of settlements can contain leases that the caller may not know. They are changed, so that
+/// A list of settlements can contain leases that the caller may not use. They are changed, so that
 /// the state machine rejects them like leases that do not exist.
 ///
 /// # Errors
@@ -107,6 +105,10 @@ impl CommandCheck<'_> {
             }),
             Command::Import(import) => import.tasks.iter_mut().try_for_each(|imported| {
                 self.queue(Permission::Manage, &imported.task.queue)?;
+                imported
+                    .dead_letter
+                    .iter()
+                    .try_for_each(|letter| self.payload_for(&letter.from))?;
                 imported.original_dependencies.retain(|it| !self.is_hidden(it.task));
                 imported.task.task.options.depends_on.retain(|task| !self.is_hidden(*task));
                 Ok(())
@@ -121,9 +123,9 @@ impl CommandCheck<'_> {
                     }
                     worker => self.worker_name(worker.as_deref())?,
                 }
-                self.settlements(&mut dequeue.settle)
+                self.settlements(&mut dequeue.settle).map(drop)
             }
-            Command::Settle(settle) => self.settlements(&mut settle.items),
+            Command::Settle(settle) => self.settlements(&mut settle.items)?.map_err(Denied::from),
             Command::PutQueue(put) => {
                 self.queue(Permission::Manage, &put.queue)?;
                 let current = self.machine.queue_settings(&put.queue);
@@ -134,13 +136,16 @@ impl CommandCheck<'_> {
             }
             Command::DeleteQueue(delete) => self.queue(Permission::Manage, &delete.queue),
             Command::PauseQueue(pause) => self.queue(Permission::Manage, &pause.queue),
-            Command::ChangeTasks(change) => {
-                self.grants.check_filter(Permission::Manage, &change.filter)?;
-                change.to.iter().try_for_each(|queue| self.queue(Permission::Produce, queue))
-            }
+            Command::ChangeTasks(change) => self.change_tasks(change),
             Command::Cancel(cancel) => self.task(Permission::Manage, cancel.task),
             Command::Retry(retry) => self.task(Permission::Manage, retry.task),
-            Command::ChangeTask(change) => self.task(Permission::Manage, change.task),
+            Command::ChangeTask(change) => {
+                self.task(Permission::Manage, change.task)?;
+                let died_in = self.machine.died_in(TaskId::new(change.task));
+                died_in
+                    .filter(|_| change.payload.is_some())
+                    .map_or(Ok(()), |it| self.payload_for(it))
+            }
             Command::RunNow(run_now) => self.task(Permission::Manage, run_now.task),
             Command::CancelWorkflow(cancel) => self.workflow(cancel.workflow),
             Command::Transact(transact) => {
@@ -176,6 +181,31 @@ impl CommandCheck<'_> {
             | Command::EndSessions(_)
             | Command::Assign(_)
             | Command::Fire(_) => Ok(()),
+        }
+    }
+
+    fn change_tasks(&self, change: &mut ChangeTasks) -> Result<(), Denied> {
+        let only = change.from.filter(|from| from.before.saturating_sub(from.after) <= 2);
+        if let Some(only) = only.filter(|_| change.filter.queue.is_none())
+            && self.grants.check_filter(Permission::Manage, &change.filter).is_err()
+        {
+            // The deletion of one task needs only the permission for its queue.
+            let id = TaskId::new(only.after + 1);
+            let is_visible = self.sees_task(Permission::Manage, id.get())?;
+            let queue = self.machine.queue_of_task(id).filter(|_| is_visible);
+            let queue = queue.ok_or_else(|| ApiError::task_not_found(id))?;
+            change.filter.queue = Some(queue.as_str().into());
+        }
+        self.grants.check_filter(Permission::Manage, &change.filter)?;
+        change.to.iter().try_for_each(|queue| self.queue(Permission::Produce, queue))
+    }
+
+    /// Checks that the caller may choose the payload of a dead letter, which any move can return to
+    /// this queue.
+    fn payload_for(&self, queue: &str) -> Result<(), Denied> {
+        match self.grants.allows(Permission::Manage, queue) {
+            true => Ok(()),
+            false => self.queue(Permission::Produce, queue),
         }
     }
 
@@ -227,26 +257,12 @@ impl CommandCheck<'_> {
         }
     }
 
-    fn lease(&self, task: u64, token: u64) -> Result<(), Denied> {
-        match self.sees_task(Permission::Consume, task)? {
-            true => Ok(()),
-            false => Err(Denied::Missing(Rejection::LeaseNotFound(LeaseNotFound { task, token }))),
-        }
-    }
-
-    fn settlements(&self, settlements: &mut [Settlement]) -> Result<(), Denied> {
-        for settlement in settlements {
-            if !self.sees_task(Permission::Consume, settlement.task)? {
-                settlement.task = NO_TASK;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns true for a task in a queue for which the caller has no permission.
+    /// Returns true if the caller has no permission for the queue of a task, nor for the one in
+    /// which it has died.
     fn is_hidden(&self, task: u64) -> bool {
-        let queue = self.machine.queue_of_task(TaskId::new(task));
-        queue.is_some_and(|queue| !self.grants.knows(queue.as_str()))
+        let id = TaskId::new(task);
+        self.machine.queue_of_task(id).is_some_and(|queue| !self.grants.knows(queue.as_str()))
+            && !self.machine.died_in(id).is_some_and(|queue| self.grants.knows(queue))
     }
 
     /// Rejects dependencies on tasks in queues for which the caller has no permission.

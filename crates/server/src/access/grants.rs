@@ -1,7 +1,7 @@
 use ferry_api::Code;
 use ferry_api::routes::Access;
 use ferry_core::command::TaskFilter;
-use ferry_core::{ApiKeyView, Machine, WorkerView};
+use ferry_core::{ApiKeyView, Death, Machine, WorkerView};
 use ferry_types::{Permission, TaskId, Timestamp};
 
 use crate::request::Caller;
@@ -110,6 +110,23 @@ impl<'a> Grants<'a> {
     ) -> Result<Option<TaskId>, ApiError> {
         let Some(queue) = machine.queue_of_task(id) else { return Ok(None) };
         Ok(self.sees(Permission::Read, queue.as_str())?.then_some(id))
+    }
+
+    /// Returns the death of a dead letter if the caller may read only the queue in which it died.
+    pub(crate) fn only_death(&self, machine: &Machine, id: TaskId) -> Option<Death> {
+        let may_read = |queue: &str| self.allows(Permission::Read, queue);
+        let is_limited =
+            may_read(machine.died_in(id)?) && !may_read(machine.queue_of_task(id)?.as_str());
+        is_limited.then(|| machine.death(id))?
+    }
+
+    /// Returns true if the response to a write may contain the stored payload of a task.
+    pub(crate) fn sees_payload(&self, machine: &Machine, id: TaskId) -> bool {
+        let sees = |queue: &str| {
+            self.allows(Permission::Read, queue) || self.allows(Permission::Manage, queue)
+        };
+        machine.queue_of_task(id).is_none_or(|queue| sees(queue.as_str()))
+            || machine.death(id).is_some_and(|it| it.has_payload && sees(it.task.queue.as_str()))
     }
 
     /// Returns true if the caller has any permission for the queue.

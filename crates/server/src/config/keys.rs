@@ -237,7 +237,7 @@ pub const KEYS: &[ConfigKey] = &[
         "idempotency_keys_max",
         (1_000, 100_000_000),
         limits::IDEMPOTENCY_KEYS_MAX,
-        "Maximum number of stored responses, counted separately for the keys of clients and of nodes. The API key with the most loses its oldest.",
+        "Maximum number of stored responses, counted separately for the keys of clients and of nodes. The API key with the most loses its oldest. Also the maximum number of unique keys that outlast their tasks.",
     ),
     integer(
         "finished_tasks_max",

@@ -108,6 +108,11 @@ pub(crate) fn text(process: &ProcessState) -> String {
         .by("keys", [("callers", stored.0), ("forwarders", stored.1)]);
     let help = "Stored responses that were deleted early, because there were too many.";
     out.counter("ferry_idempotency_answers_evicted_total", help).value(evicted);
+    let (held, evicted) = services.replica.view(|_, machine| machine.held_unique_keys());
+    let help = "Unique keys that are taken until a time, although their tasks have left the queue.";
+    out.gauge("ferry_held_unique_keys", help).value(held);
+    let help = "Such keys that became free early, because there were too many.";
+    out.counter("ferry_held_unique_keys_evicted_total", help).value(evicted);
     let last_backup = services.replica.view(|_, machine| machine.last_backup());
     let help = "Time at which the last complete backup was taken, or 0 if there is none.";
     out.gauge("ferry_last_backup_at_seconds", help)

@@ -5,6 +5,7 @@ use ferry_api::routes::Access;
 use ferry_core::{Command, Proposal, Reply};
 use ferry_replica::{Answer, ProposeError};
 use ferry_types::IdempotencyKey;
+use ferry_types::limits::BODY_BYTES_MAX;
 
 use super::idempotency;
 use super::write::{Announcements, Applied, needs_space};
@@ -18,14 +19,20 @@ pub(crate) struct CombinedProposals<'a> {
     request: &'a ApiRequest,
     /// True if this node has applied all replies that were stored before the request.
     is_current: bool,
+    prepared: Vec<Proposal>,
+    /// Size above which an existing task is returned without its lists. With them, the response to
+    /// a small request with many writes could have a gigabyte.
+    lists_bytes_max: u64,
 }
 
 impl<'a> CombinedProposals<'a> {
-    pub(crate) fn new(services: &'a Services, request: &'a ApiRequest) -> Self {
-        Self { services, request, is_current: false }
+    pub(crate) fn new(services: &'a Services, request: &'a ApiRequest, writes: usize) -> Self {
+        let lists_bytes_max = (BODY_BYTES_MAX / writes) as u64;
+        Self { services, request, is_current: false, prepared: Vec::new(), lists_bytes_max }
     }
 
-    /// Checks that a write may be proposed, and adds its idempotency key.
+    /// Checks a write, and adds it to the next proposals. Returns its stored reply instead if the
+    /// caller may only repeat it.
     pub(crate) async fn prepare(
         &mut self,
         mut command: Command,
@@ -33,13 +40,21 @@ impl<'a> CombinedProposals<'a> {
         key: &IdempotencyKey,
         path: &str,
         body: &[u8],
-    ) -> Result<Proposal, ApiError> {
+    ) -> Result<Option<(Applied, Reply)>, ApiError> {
         let Self { services, request, .. } = *self;
+        let idempotency = idempotency::for_write(services, &request.caller, key, path, body);
         if request.caller.restricted().is_some() {
             access::view(services, request, |_, _, grants| grants.check_route(route))?;
-            access::authorize(services, request, &mut command, request.remaining()).await?;
+            let authorized =
+                access::authorize(services, request, &mut command, request.remaining());
+            if let Err(denial) = authorized.await {
+                let (index, mut reply) =
+                    idempotency::replay_denied(services, Some(&idempotency), denial)?;
+                reply.limit_lists(self.lists_bytes_max);
+                return Ok(Some((Applied { index, is_replayed: true }, reply)));
+            }
         }
-        let idempotency = idempotency::for_write(services, &request.caller, key, path, body);
+
         if needs_space(&command)
             && let Some((node, shortage)) = services.resources.shortage()
         {
@@ -53,18 +68,29 @@ impl<'a> CombinedProposals<'a> {
                 return Err(ApiError::out_of_space(node, &shortage));
             }
         }
-        Ok(Proposal { command: Some(command), idempotency: Some(idempotency), audit: None })
+        let (command, idempotency) = (Some(command), Some(idempotency));
+        self.prepared.push(Proposal { command, idempotency, audit: None });
+        Ok(None)
     }
 
-    /// Returns the result of each proposal, in order.
-    pub(crate) async fn propose(
-        &self,
-        proposals: Vec<Proposal>,
-    ) -> Vec<Result<(Applied, Reply), ApiError>> {
+    /// Proposes the prepared writes, and returns their results in order. Large lists are dropped as
+    /// each reply arrives.
+    pub(crate) async fn propose(&mut self) -> Vec<Result<(Applied, Reply), ApiError>> {
+        let proposals = std::mem::take(&mut self.prepared);
         let commands = proposals.iter().filter_map(|proposal| proposal.command.as_ref());
         let announcements = Announcements::of(self.services, commands);
         let proposed = self.services.replica.propose_all(proposals, self.request.remaining());
-        announcements.follow(proposed).await.into_iter().map(result).collect()
+        let collect = async {
+            let answers = proposed.await;
+            let mut results = Vec::with_capacity(answers.len());
+            for answer in answers {
+                let mut result = result(answer.await);
+                result.iter_mut().for_each(|(_, reply)| reply.limit_lists(self.lists_bytes_max));
+                results.push(result);
+            }
+            results
+        };
+        announcements.follow(collect).await
     }
 }
 

@@ -354,9 +354,10 @@ impl<'a> DequeueOperation<'a> {
         }
         let mut leases = dequeued.leases.iter();
         let worker = self.dequeue.worker.as_ref();
-        let document = |LeasedTask { task, payload }| {
+        let document = |LeasedTask { mut task, payload }| {
             // Both lists have the same order. `leased` lacks tasks that have been deleted.
             let lease = leases.find(|lease| lease.task == task.id.get())?;
+            translate::undo_changes_since(&mut task, lease, &self.dequeue.queues)?;
             Some(translate::leased_task_document(task, payload, lease, worker, offset))
         };
         let tasks = leased.into_iter().filter_map(document).collect();

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_api::routes;
-use ferry_core::Feature;
 use ferry_core::command::{self, Sweep};
-use ferry_types::{IdempotencyKey, limits};
-use hyper::Method;
+use ferry_core::{Feature, Reply};
+use ferry_types::{IdempotencyKey, LogIndex, limits};
+use hyper::{Method, StatusCode};
 use sha2::{Digest, Sha256};
 
 use crate::request::{ApiRequest, Caller, StoredKey};
+use crate::response::ApiError;
 use crate::state::Services;
 
 /// The proposal to which a key belongs. Some requests need several proposals, and a retry must find
@@ -137,6 +138,20 @@ pub(super) fn has_stored_reply(
         let key = stored_key(services, request, key, step);
         services.replica.view(|_, machine| machine.has_cached_reply(&key, by_node))
     })
+}
+
+/// Returns the stored reply to a command that the caller may no longer propose, or else the denial.
+/// Permissions depend on the queue of a task, which the first attempt may have changed (G5).
+pub(super) fn replay_denied(
+    services: &Services,
+    request: Option<&command::Idempotency>,
+    denial: ApiError,
+) -> Result<(LogIndex, Reply), ApiError> {
+    let is_denied = matches!(denial.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
+    let find = |request| {
+        services.replica.view(|index, machine| Some((index, machine.stored_reply(request)?)))
+    };
+    request.filter(|_| is_denied).and_then(find).ok_or(denial)
 }
 
 fn fingerprint(method: &Method, path: &str, query: Option<&str>, body: &[u8]) -> Bytes {

@@ -30,7 +30,13 @@ pub(crate) async fn change_tasks(
     change: &ChangeTasks,
 ) -> Result<(Applied, Swept), Exit> {
     let build = |from| ChangeTasks { from, ..change.clone() };
-    run_in_steps(services, request, build, |swept| swept.next).await
+    let mut full = false;
+    let next = |step: &Swept| {
+        full |= step.full;
+        step.next
+    };
+    let (applied, last) = run_in_steps(services, request, build, next).await?;
+    Ok((applied, Swept { full, ..last }))
 }
 
 /// Counts the tasks that [`change_tasks`] would change. `render` also gets the first of them.
@@ -66,7 +72,7 @@ pub(crate) async fn run_in_steps<C: TypedCommand>(
     services: &Services,
     request: &ApiRequest,
     build: impl Fn(Option<Sweep>) -> C,
-    next_position: impl Fn(&C::Reply) -> Option<Sweep>,
+    mut next_position: impl FnMut(&C::Reply) -> Option<Sweep>,
 ) -> Result<(Applied, C::Reply), Exit> {
     request.key.get_or_generate(|| services.forwarder.generate_key());
     let mut router = LeaderRouter::new(services, request, RequestKind::Write);

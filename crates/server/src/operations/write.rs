@@ -97,7 +97,12 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
         }
         let (mut command, context) = build()?;
         let authorized = access::authorize(services, request, &mut command, router.remaining());
-        authorized.await.map_err(|error| router.final_error(error))?;
+        if let Err(denial) = authorized.await {
+            let key = idempotency::for_proposal(services, request, step);
+            let stored = idempotency::replay_denied(services, key.as_ref(), denial);
+            let (index, reply) = stored.map_err(|error| router.final_error(error))?;
+            return Ok((Applied { index, is_replayed: true }, C::unpack(reply)?, context));
+        }
         if needs_space(&command)
             && let Some((node, shortage)) = services.resources.shortage()
         {

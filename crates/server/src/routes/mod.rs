@@ -57,7 +57,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::DELETE_TASK, tasks::delete::post)
         .on(routes::RUN_NOW, tasks::run_now)
         .on(routes::GET_TASK_HISTORY, tasks::history)
-        .on(routes::GET_TASK_RESULT, tasks::result)
+        .on(routes::GET_TASK_RESULT, tasks::result::get)
         .on(routes::LIST_FAILURES, tasks::failures)
         .on(routes::SETTLE, leases::settle)
         .on(routes::ACK, leases::ack)

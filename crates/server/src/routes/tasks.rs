@@ -2,6 +2,7 @@
 
 pub(super) mod delete;
 pub(super) mod import;
+pub(super) mod result;
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -15,18 +16,16 @@ use ferry_core::reply::TaskChanged;
 use ferry_core::{Machine, Rejection, TaskView};
 use ferry_types::{LogIndex, Permission, QueueName, TaskId};
 use hyper::StatusCode;
-use hyper::header::HeaderValue;
-use tokio::time::{Instant, timeout_at};
 
 use super::writes::Write;
 use crate::access::{self, Grants};
 use crate::operations::{
-    TypedCommand, change_tasks, count_tasks, find_tasks, prepare_local_read, prepare_read,
-    propose_with, respond, task_document,
+    TypedCommand, change_tasks, count_tasks, find_tasks, prepare_read, propose_with, respond,
+    task_document,
 };
-use crate::request::{ApiRequest, NAME_GRAMMAR, Page, PathParam, negotiation};
-use crate::response::{self, ApiError, Exit};
-use crate::state::{NodeServices, Services};
+use crate::request::{ApiRequest, NAME_GRAMMAR, Page, PathParam};
+use crate::response::{ApiError, Exit};
+use crate::state::Services;
 use crate::translate::{self, TaskSearch};
 
 /// `POST /v1/queues/{queue}/tasks`: returns 201 when a majority of the nodes has stored the tasks.
@@ -115,6 +114,11 @@ pub(super) async fn history(
 ) -> Result<Response, Exit> {
     let freshness = prepare_read(&services, &request).await?;
     let (index, events) = access::view(&services, &request, |index, machine, grants| {
+        if let Some(death) = grants.only_death(machine, id) {
+            let mut events = machine.history(id).unwrap_or_default();
+            events.retain(|event| Some(event.index) <= death.index);
+            return Ok((index, Some(events)));
+        }
         Ok((index, grants.visible_task(machine, id)?.and_then(|id| machine.history(id))))
     })?;
     let events = events.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
@@ -149,60 +153,6 @@ pub(super) async fn failures(services: Services, request: ApiRequest) -> Result<
         Ok(FailureList { failures: views.into_iter().map(document).collect() })
     })
     .await
-}
-
-/// `GET /v1/tasks/{task}/result`: returns 200 if the task has finished, otherwise 202. With
-/// `Prefer: wait=SECONDS`, waits up to that long for the task to finish.
-///
-/// Each node serves these requests itself, since each node applies the log entry that ends the
-/// task.
-pub(super) async fn result(
-    PathParam(id): PathParam<TaskId>,
-    services: Services,
-    request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let wait = negotiation::preferred_wait(&request.headers)?;
-    let _share =
-        wait.map(|_| NodeServices::reserve(&services.long_requests, &request)).transpose()?;
-    // Subscribed before the task is read, so that its end is not missed.
-    let subscription = match wait {
-        Some(_) => Some(services.replica.wait_for_task(id).ok_or_else(too_many_waiters)?),
-        None => None,
-    };
-    let deadline = request.received_at + request.timeout;
-    let mut freshness = prepare_local_read(&services, &request, deadline).await?;
-    let (mut index, mut task) = find_task(&services, &request, id).await?;
-    if let (Some(mut subscription), Some(wait)) = (subscription, wait) {
-        let until = request.received_at + wait;
-        while !task.state.is_finished() && Instant::now() < until {
-            tokio::select! {
-                ended = timeout_at(until, subscription.ended()) => if ended.is_err() {
-                    // The state of this node may have become stale while it waited.
-                    let deadline = until + request.timeout;
-                    freshness = prepare_local_read(&services, &request, deadline).await?;
-                },
-                () = services.stopping.cancelled() => return Err(ApiError::shutting_down()),
-                () = access::until_revoked(&services, &request) => {
-                    return Err(ApiError::unauthorized());
-                }
-            }
-            (index, task) = find_task(&services, &request, id).await?;
-        }
-    }
-    let status = if task.state.is_finished() { StatusCode::OK } else { StatusCode::ACCEPTED };
-    let mut response = freshness.add_header(response::json(status, index, &task));
-    if let Some(wait) = wait {
-        let applied = HeaderValue::from_str(&format!("wait={}", wait.as_secs()));
-        let applied = applied.expect("digits are valid in a header");
-        response.headers_mut().insert(response::PREFERENCE_APPLIED, applied);
-    }
-    Ok(response)
-}
-
-fn too_many_waiters() -> ApiError {
-    let detail = "too many requests are waiting for results on this node; try again later or use \
-                  another node";
-    ApiError::new(Code::TooManyWaiters, detail).retry_after_ms(1_000)
 }
 
 /// `DELETE /v1/tasks/{task}`: cancels a task.
@@ -285,5 +235,14 @@ pub(super) async fn changed_task(
     }
     // The change was made, so the response must not say that nothing was written.
     let document = task_document(services, request, index, view).await;
-    document.map_err(|_| ApiError::outcome_unknown())
+    let mut document = document.map_err(|_| ApiError::outcome_unknown())?;
+    // The reply may be a stored one, and its task may have moved to a queue of others since.
+    let may_see = access::view(services, request, |_, machine, grants| {
+        Ok(grants.sees_payload(machine, document.id))
+    });
+    if !may_see.unwrap_or(false) {
+        (document.payload, document.payload_base64, document.result, document.report) =
+            Default::default();
+    }
+    Ok(document)
 }

@@ -4,8 +4,8 @@ mod write;
 
 use axum::response::Response;
 use ferry_api::{CombinedWrite, WritesRequest, routes};
-use ferry_core::{Proposal, Reply};
-use ferry_types::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, WRITES_PER_REQUEST_MAX};
+use ferry_core::Reply;
+use ferry_types::limits::{ENTRY_BYTES_MAX, WRITES_PER_REQUEST_MAX};
 use ferry_types::{IdempotencyKey, LogIndex};
 use hyper::StatusCode;
 use tokio::time::timeout;
@@ -68,22 +68,21 @@ async fn reserve(services: &Services, request: &ApiRequest) -> Result<Option<Sha
 /// requests for long.
 async fn execute(services: &Services, request: &ApiRequest, writes: Vec<CombinedWrite>) -> Results {
     let mut results = Results::new(writes.len(), negotiation::prefers_minimal(&request.headers));
-    let (mut proposals, mut writes) = (CombinedProposals::new(services, request), writes.iter());
+    let (mut proposals, mut writes) =
+        (CombinedProposals::new(services, request, writes.len()), writes.iter());
     while writes.len() > 0 {
-        let (mut group, mut pending, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut pending, mut bytes) = (Vec::new(), 0);
         while bytes < ENTRY_BYTES_MAX
             && let Some(write) = writes.next()
         {
             bytes += body(write).len();
-            pending.push(prepare(services, &mut proposals, write).await.map(|(proposal, rest)| {
-                group.push(proposal);
-                rest
-            }));
+            pending.push(prepare(services, &mut proposals, write).await);
         }
-        let mut replies = proposals.propose(group).await.into_iter();
+        let mut replies = proposals.propose().await.into_iter();
         for pending in pending {
+            let next = || replies.next().expect("each proposal has a result");
             let reply =
-                |pending| Ok((pending, replies.next().expect("each proposal has a result")?));
+                |(pending, stored): (_, Option<_>)| Ok((pending, stored.map_or_else(next, Ok)?));
             results.add(services, pending.and_then(reply));
         }
     }
@@ -98,7 +97,7 @@ async fn prepare(
     services: &Services,
     proposals: &mut CombinedProposals<'_>,
     combined: &CombinedWrite,
-) -> Result<(Proposal, Pending), ApiError> {
+) -> Result<(Pending, Option<(Applied, Reply)>), ApiError> {
     let (write, route) = Write::find(&combined.path).unwrap_or_else(|| {
         let paths = routes::COMBINABLE.map(|route| route.path).join(", ");
         Err(ApiError::invalid("path", format!("must be one of {paths}")))
@@ -107,8 +106,8 @@ async fn prepare(
     let key = key.map_err(|invalid| ApiError::invalid_name("idempotency_key", &invalid))?;
     let traceparent = combined.traceparent.as_deref().and_then(checked_traceparent);
     let (command, pending) = write.build(services, body(combined), traceparent)?;
-    let proposal = proposals.prepare(command, route.access, &key, &combined.path, body(combined));
-    Ok((proposal.await?, pending))
+    let stored = proposals.prepare(command, route.access, &key, &combined.path, body(combined));
+    Ok((pending, stored.await?))
 }
 
 /// Returns false if the write has to be repeated, because there is no leader or its outcome is
@@ -124,23 +123,14 @@ struct Results {
     /// The highest index that a result reflects.
     index: Option<LogIndex>,
     is_minimal: bool,
-    /// Size above which an existing task is returned without its lists. With them, the response to
-    /// a small request with many writes could have a gigabyte.
-    lists_bytes_max: u64,
 }
 
 impl Results {
     fn new(writes: usize, is_minimal: bool) -> Self {
         let mut text = Vec::with_capacity(writes * RESULT_BYTES_USUAL);
         text.extend_from_slice(br#"{"results":["#);
-        let lists_bytes_max = (BODY_BYTES_MAX / writes) as u64;
-        Self {
-            text,
-            statuses: Vec::with_capacity(writes),
-            index: None,
-            is_minimal,
-            lists_bytes_max,
-        }
+
+        Self { text, statuses: Vec::with_capacity(writes), index: None, is_minimal }
     }
 
     fn add(&mut self, services: &Services, result: Result<(Pending, (Applied, Reply)), ApiError>) {
@@ -175,12 +165,10 @@ impl Results {
         mut reply: Reply,
         index: LogIndex,
     ) -> Result<StatusCode, ApiError> {
-        let Some((mut view, payload)) = pending.take_existing(&mut reply) else {
+        let Some((view, payload)) = pending.take_existing(&mut reply) else {
             return pending.write(services, reply, index, self.is_minimal, &mut self.text);
         };
-        if view.lists_bytes() > self.lists_bytes_max {
-            view.clear_lists();
-        }
+
         let task = translate::task_document(view, payload, None, services.replica.time_offset());
         Ok(write_existing(task, self.is_minimal, &mut self.text))
     }

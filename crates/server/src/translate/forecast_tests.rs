@@ -29,7 +29,8 @@ struct Load {
 }
 
 impl Load {
-    fn new(seed: u64) -> Self {
+    fn new() -> Self {
+        let seed = std::env::var("FERRY_SEED").map_or(0, |it| it.parse().expect("it is a number"));
         println!("seed {seed}");
         Self {
             machine: Machine::default(),
@@ -114,7 +115,7 @@ impl Load {
 
 /// Compares the means over several windows. Single windows vary by more than 15 percent.
 fn assert_accurate(utilisation: f64, windows: u32) {
-    let mut load = Load::new(11);
+    let mut load = Load::new();
     let window = TrafficView::BUCKET.as_millis() as u64 * TrafficView::WINDOW;
     load.run(utilisation, 2 * window);
     let (mut forecasts, mut observed) = (0.0, 0.0);
@@ -151,7 +152,7 @@ fn forecasts_near_saturation_are_accurate() {
 
 #[test]
 fn an_overloaded_queue_has_no_expected_wait() {
-    let mut load = Load::new(12);
+    let mut load = Load::new();
     load.run(1.5, 300_000);
     let (forecast, _) = load.forecast();
     assert_eq!((forecast.expected_wait_ms, forecast.time_to_empty_ms), (None, None));

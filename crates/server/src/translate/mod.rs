@@ -41,6 +41,7 @@ pub(crate) use settlement::{
 };
 pub(crate) use task::{
     fitting_tasks, leased_task_document, new_task, report_document, task_change, task_document,
+    undo_changes_since,
 };
 pub(crate) use task_filter::{TaskSearch, task_action, task_filter};
 pub(crate) use worker::{

@@ -47,6 +47,8 @@ pub(crate) fn new_task(
         run_on_dependency_failure: request.on_dependency_failure == OnDependencyFailure::Run,
         firing: None,
         imported_from: None,
+        follows_moves: false,
+        has_moved: false,
     };
     command::NewTask {
         payload,
@@ -89,7 +91,7 @@ fn stored_payload(payload: Payload) -> (Bytes, bool) {
 /// Returns either a time or a delay, in milliseconds.
 fn run_at_or_delay(due: Due, offset: TimeOffset) -> (Option<u64>, Option<u64>) {
     match due {
-        Due::At(at) => (Some(offset.replicated(at).as_millis()), None),
+        Due::At(at) => (Some(offset.recorded(at).as_millis()), None),
         Due::After(delay) => (None, Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX))),
     }
 }
@@ -226,6 +228,21 @@ pub(crate) fn report_document(row: ReportRow, offset: TimeOffset) -> ReportDocum
         progress: progress.and_then(|json| raw_json(&json)),
         log: report.log,
     }
+}
+
+/// Prepares a task for the repeated response to a dequeue from `queues`. Returns `None` if the task
+/// has got another payload since the lease, or if the queue of the lease is no longer known.
+pub(crate) fn undo_changes_since(
+    task: &mut TaskView,
+    lease: &Lease,
+    queues: &[QueueName],
+) -> Option<()> {
+    if let Some(moved) = task.moved.take_if(|moved| lease.token < moved.first_token) {
+        let last = moved.from.as_deref().unwrap_or(task.queue.as_str());
+        task.queue = queues.iter().find(|it| queues.len() == 1 || it.as_str() == last)?.clone();
+        task.last_error = None;
+    }
+    (lease.token >= task.payload_token).then_some(())
 }
 
 /// Returns a task as it was when `worker` leased it. It may have changed since then.

@@ -53,9 +53,10 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
         let queue = machine.queue_of_task(*task);
         queue.is_some_and(|queue| grants.allows(Permission::Read, queue.as_str()))
     };
+    let real = |at| machine.time_offset().real(at);
     match hold {
         Hold::NotDue(until) => WaitsFor {
-            until: Some(until),
+            until: Some(real(until)),
             ..because(WaitReason::Time, format!("It is due {}.", at(until, now)))
         },
         Hold::Dependencies(tasks) => WaitsFor {
@@ -77,7 +78,7 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
             format!("The queue allows {max} leased tasks at a time, and has as many."),
         ),
         Hold::Rate(until) => WaitsFor {
-            until: Some(until),
+            until: Some(real(until)),
             ..because(
                 WaitReason::Rate,
                 format!("The rate limit of the queue allows the next task {}.", at(until, now)),
@@ -91,7 +92,11 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
                 Some(until) => format!("The limit {name} allows the next task {}.", at(until, now)),
                 None => format!("The limit {name} is reached."),
             };
-            WaitsFor { name: Some(name), until, ..because(WaitReason::Limit, message) }
+            WaitsFor {
+                name: Some(name),
+                until: until.map(real),
+                ..because(WaitReason::Limit, message)
+            }
         }
         Hold::Key(key, task) => {
             let message = match task {
@@ -111,6 +116,10 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
             };
             let message = format!("The lock {lock} is held by {holder}.");
             WaitsFor { task, name: Some(lock), ..because(WaitReason::Lock, message) }
+        }
+        Hold::CrowdedLock(lock) => {
+            let message = format!("Too many other kinds of tasks wait for the lock {lock}.");
+            WaitsFor { name: Some(lock), ..because(WaitReason::Lock, message) }
         }
         Hold::Requirements => because(
             WaitReason::Worker,

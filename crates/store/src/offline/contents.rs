@@ -53,10 +53,7 @@ impl Contents {
     }
 
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), InvalidRow> {
-        let invalid = |what: &str| {
-            let start = &key[..key.len().min(32)];
-            InvalidRow::Other(format!("the row at key {start:02x?} {what}"))
-        };
+        let invalid = |what| InvalidRow::at(key, what);
         if key <= self.last_key.as_slice() {
             return Err(invalid("is out of order"));
         }
@@ -120,6 +117,11 @@ impl Contents {
 }
 
 impl InvalidRow {
+    pub(super) fn at(key: &[u8], what: &str) -> Self {
+        let start = &key[..key.len().min(32)];
+        Self::Other(format!("the row at key {start:02x?} {what}"))
+    }
+
     pub(super) fn error(self, name: &str) -> OfflineError {
         match self {
             Self::Level(level) => {

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::Path;
 
+use ferry_core::RestoreBuilder;
 use ferry_core::row::TaskRow;
 use ferry_types::{NodeId, Timestamp};
 use prost::Message;
@@ -28,6 +29,7 @@ use self::stopped_node::StoppedNode;
 use crate::backup::{BackupReader, MAGIC};
 use crate::state::build::StateBuilder;
 use crate::state::keyspace::Keyspace;
+use crate::state::load::loader;
 use crate::{OpenedState, State, StateOptions};
 
 /// The state in a backup or in the directory of a stopped node.
@@ -94,16 +96,23 @@ impl<'a> Source<'a> {
         &self.about
     }
 
-    /// Reads all rows, which verifies their checksums, and counts them.
+    /// Reads all rows, which verifies their checksums, and counts them. Also loads them into memory,
+    /// as a restore and a node do.
     ///
     /// # Errors
     /// The source is cut, damaged or newer.
     pub fn verify(self) -> Result<Contents, OfflineError> {
-        self.read(|_, _, _| Ok(()))
+        let (name, mut restoring) = (self.about.name.clone(), RestoreBuilder::default());
+        let contents = self.read(|_, key, value| {
+            let Some(load) = Keyspace::of(key).and_then(loader) else { return Ok(()) };
+            load(&mut restoring, value).map_err(|_| InvalidRow::at(key, "is invalid").error(&name))
+        })?;
+        restoring.finish().map_err(|what| InvalidRow::Other(what).error(&name))?;
+        Ok(contents)
     }
 
-    /// Like [`verify`](Self::verify), but accepts a higher format level. The counts then lack the
-    /// rows that this version cannot read.
+    /// Like [`verify`](Self::verify), but loads nothing, and accepts a higher format level. The
+    /// counts then lack the rows that this version cannot read.
     ///
     /// # Errors
     /// The source is cut or damaged.

@@ -1,11 +1,8 @@
 //! Rebuilds the state machine from its rows.
 
-use ferry_core::row::{
-    ApiKeyRow, AuditRow, CountersRow, EndedRow, FailureRow, IdempotencyRow, KeyTurnRow, LeadersRow,
-    LimitRow, QueueRow, ReleasedLockRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
-};
+use ferry_core::row::CountersRow;
 use ferry_core::{Machine, RestoreBuilder};
-use prost::Message;
+use prost::{DecodeError, Message};
 use rocksdb::{Direction, IteratorMode};
 
 use super::db::Db;
@@ -20,49 +17,41 @@ pub(super) fn machine(db: &Db, highest: u32) -> Result<Machine, StoreError> {
     check_no_unknown_keys(db)?;
     let mut restoring = RestoreBuilder::default();
     for keyspace in Keyspace::ALL {
-        match keyspace {
-            Keyspace::Meta
-            | Keyspace::Payload
-            | Keyspace::Result
-            | Keyspace::Report
-            | Keyspace::Events => {}
-            Keyspace::Audit => each::<AuditRow>(db, keyspace, |row| restoring.audit(row))?,
-            Keyspace::Failure => each::<FailureRow>(db, keyspace, |row| restoring.failure(row))?,
-            Keyspace::ApiKey => each::<ApiKeyRow>(db, keyspace, |row| restoring.api_key(row))?,
-            Keyspace::Counters => {
-                each::<CountersRow>(db, keyspace, |row| restoring.counters(row))?;
-            }
-            Keyspace::Queue => each::<QueueRow>(db, keyspace, |row| restoring.queue(row))?,
-            Keyspace::Task => each::<TaskRow>(db, keyspace, |row| restoring.task(row))?,
-            Keyspace::Idempotency => {
-                each::<IdempotencyRow>(db, keyspace, |row| restoring.idempotency(row))?;
-            }
-            Keyspace::Limit => each::<LimitRow>(db, keyspace, |row| restoring.limit(row))?,
-            Keyspace::Lane => each::<KeyTurnRow>(db, keyspace, |row| restoring.key_turn(row))?,
-            Keyspace::Schedule => {
-                each::<ScheduleRow>(db, keyspace, |row| restoring.schedule(row))?;
-            }
-            Keyspace::ReleasedLock => {
-                each::<ReleasedLockRow>(db, keyspace, |row| restoring.released_lock(row))?;
-            }
-            Keyspace::Ended => each::<EndedRow>(db, keyspace, |row| restoring.ended(row))?,
-            Keyspace::Worker => each::<WorkerRow>(db, keyspace, |row| restoring.worker(row))?,
-            Keyspace::Workflow => {
-                each::<WorkflowRow>(db, keyspace, |row| restoring.workflow(row))?;
-            }
-            Keyspace::Wait => each::<WaitRow>(db, keyspace, |row| restoring.wait(row))?,
-            Keyspace::Leaders => each::<LeadersRow>(db, keyspace, |row| restoring.leaders(row))?,
-        }
+        let Some(load) = loader(keyspace) else { continue };
+        scan(db, keyspace, |key, value| {
+            load(&mut restoring, value).map_err(|error| db.invalid_row(key, &error))
+        })?;
     }
     restoring.finish().map_err(|what| StoreError::corrupt(db.path(), what))
 }
 
-fn each<M: Message + Default>(
-    db: &Db,
-    keyspace: Keyspace,
-    mut take: impl FnMut(M),
-) -> Result<(), StoreError> {
-    scan(db, keyspace, |key, value| db.decode(key, value).map(&mut take))
+type Loader = fn(&mut RestoreBuilder, &[u8]) -> Result<(), DecodeError>;
+
+/// Returns the function that loads a row of this type, or `None` if such rows stay on disk.
+pub(crate) fn loader(keyspace: Keyspace) -> Option<Loader> {
+    Some(match keyspace {
+        Keyspace::Meta
+        | Keyspace::Payload
+        | Keyspace::Result
+        | Keyspace::Report
+        | Keyspace::Events => return None,
+        Keyspace::Audit => |to, row| Message::decode(row).map(|row| to.audit(row)),
+        Keyspace::Failure => |to, row| Message::decode(row).map(|row| to.failure(row)),
+        Keyspace::ApiKey => |to, row| Message::decode(row).map(|row| to.api_key(row)),
+        Keyspace::Counters => |to, row| Message::decode(row).map(|row| to.counters(row)),
+        Keyspace::Queue => |to, row| Message::decode(row).map(|row| to.queue(row)),
+        Keyspace::Task => |to, row| Message::decode(row).map(|row| to.task(row)),
+        Keyspace::Idempotency => |to, row| Message::decode(row).map(|row| to.idempotency(row)),
+        Keyspace::Limit => |to, row| Message::decode(row).map(|row| to.limit(row)),
+        Keyspace::Lane => |to, row| Message::decode(row).map(|row| to.key_turn(row)),
+        Keyspace::Schedule => |to, row| Message::decode(row).map(|row| to.schedule(row)),
+        Keyspace::ReleasedLock => |to, row| Message::decode(row).map(|row| to.released_lock(row)),
+        Keyspace::Ended => |to, row| Message::decode(row).map(|row| to.ended(row)),
+        Keyspace::Worker => |to, row| Message::decode(row).map(|row| to.worker(row)),
+        Keyspace::Workflow => |to, row| Message::decode(row).map(|row| to.workflow(row)),
+        Keyspace::Wait => |to, row| Message::decode(row).map(|row| to.wait(row)),
+        Keyspace::Leaders => |to, row| Message::decode(row).map(|row| to.leaders(row)),
+    })
 }
 
 /// Passes the key and value of each row of a keyspace to `take`. Sees only the rows on disk.

@@ -15,7 +15,7 @@ mod incoming;
 mod install;
 pub(crate) mod keyspace;
 mod layout;
-mod load;
+pub(crate) mod load;
 pub(crate) mod rewrite;
 mod snapshot;
 

@@ -214,3 +214,15 @@ fn a_restored_cluster_reuses_no_id_and_no_fencing_token() {
         assert!(cluster.machine.task(TaskId::new(1)).is_some(), "the stored task has lost its id");
     }
 }
+
+#[test]
+fn rows_that_contradict_each_other_pass_neither_verify_nor_restore() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut opened = open(dir.path());
+    work(&mut opened, Bytes::new());
+    let counters = CountersRow { level: *FORMAT_LEVELS.end(), ..CountersRow::default() };
+    opened.state.commit(id(1, 2), None, &[Change::PutCounters(counters)]).expect("commit");
+    let bytes = backup(&opened.state);
+    assert!(verify(&bytes).is_err());
+    assert!(restore(&bytes, &dir.path().join("new"), TAKEN_AT_MS).is_err());
+}

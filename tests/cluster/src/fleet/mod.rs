@@ -29,12 +29,13 @@ pub struct Job {
 /// Returns tasks of four sizes. About one in 20 can run only on workers with a fast disk. A task
 /// takes 20 to 816 times `time_unit` milliseconds.
 pub fn jobs(count: usize, time_unit: u64, policy: &Policy) -> Vec<Job> {
-    let mut random = Random(0x5eed);
+    let seed = std::env::var("FERRY_SEED").map_or(0, |it| it.parse().expect("it is a number"));
+    let mut random = fastrand::Rng::with_seed(seed);
     let sizes = [(500, 256), (500, 2_048), (2_000, 512), (4_000, 8_192)];
     let job = |_| {
-        let size = [0, 0, 0, 0, 1, 1, 2, 2, 2, 3][random.below(10) as usize];
+        let size = [0, 0, 0, 0, 1, 1, 2, 2, 2, 3][random.usize(..10)];
         let (cpu, memory) = sizes[size];
-        let has_selector = random.below(20) == 0;
+        let has_selector = random.u8(..20) == 0;
         let selector = has_selector.then(|| ("disk".to_owned(), "fast".to_owned()));
         let task = Task {
             queue: QUEUE.into(),
@@ -43,7 +44,7 @@ pub fn jobs(count: usize, time_unit: u64, policy: &Policy) -> Vec<Job> {
             selector: selector.into_iter().collect(),
             kind: Some(format!("size {size}")),
         };
-        Job { task, millis: time_unit * (20 + random.below(200) * (1 + size as u64)) }
+        Job { task, millis: time_unit * (20 + random.u64(..200) * (1 + size as u64)) }
     };
     (0..count).map(job).collect()
 }
@@ -74,17 +75,5 @@ fn free(worker: &mut Worker, task: &Task) {
     worker.free_slots += 1;
     for (name, amount) in &task.resources.0 {
         *worker.free.0.get_mut(name).expect("all workers have this resource") += amount;
-    }
-}
-
-/// A xorshift64 generator, which returns the same numbers in every run.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % bound
     }
 }

@@ -33,7 +33,8 @@ impl Example<'_> {
             // Every cluster uses these, or they leave nothing that a client can read.
             "LostLeases" | "ErrorHistory" | "TextBytes" | "Search" | "BoundedWork"
             | "TableShares" | "NumberedKeys" | "FirstStart" | "UnquotedKeys" | "WorkerOwners"
-            | "TimeOffset" | "BackupTime" | "UnregisteredDrain" => {}
+            | "TimeOffset" | "BackupTime" | "UnregisteredDrain" | "DeadLetters"
+            | "WorkerReplies" | "PastLeases" | "RealAges" | "CrowdedLocks" => {}
             "ApiKeys" => self.put("api-keys/*", json!({"secret_sha256": ["a".repeat(64)]})).await,
             "SigningKeys" => {
                 let key = json!({"id": "FERRYABCDEFGHIJKLMNO", "secret": "s".repeat(40)});
@@ -79,6 +80,13 @@ impl Example<'_> {
                 self.post("queues/*/purge?force=true", json!({"state": "all"})).await;
             }
             "Import" => self.import().await,
+            "WholeImports" => self.import_dead_letter().await,
+            "HeldUniqueKeys" => {
+                client
+                    .enqueue(name, json!({"payload": 1, "unique": {"key": "k", "until": HOUR_MS}}))
+                    .await;
+                self.post("queues/*/purge", json!({"state": "all"})).await;
+            }
             "ScheduleRuns" => self.run_schedule().await,
             "WorkflowOptions" => self.stall_workflow().await,
             _ => panic!("add an example of the feature {name} to {}", file!()),
@@ -97,6 +105,16 @@ impl Example<'_> {
         let task = json!({
             "queue": self.name, "task": {"payload": 1}, "dead": {"attempt": 2, "last_error": "no"},
             "original": {"id": "t900000", "enqueued_at": "2026-01-31T12:00:00Z"},
+        });
+        self.post("tasks/import", json!({"tasks": [task]})).await;
+    }
+
+    async fn import_dead_letter(&self) {
+        let time = "2026-01-31T12:00:00Z";
+        let task = json!({
+            "queue": self.name, "task": {"payload": 1}, "firing": {"schedule": "old", "at": time},
+            "original": {"id": "t900001", "enqueued_at": time}, "follow_moves": true,
+            "dead_letter": {"moved_from": "Import", "earlier_attempts": 2, "last_error": "no"},
         });
         self.post("tasks/import", json!({"tasks": [task]})).await;
     }

@@ -32,6 +32,7 @@ const MACHINE: Layers = Layers {
         &["stats"],
         &["tables"],
         &["machine"],
+        &["dead_letter"],
         &["select"],
         &["search"],
         &["apply"],

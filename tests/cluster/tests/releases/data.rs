@@ -1,8 +1,11 @@
 //! The data of each release opens whole in this version.
 
+use std::process::Command;
 use std::time::Duration;
 
-use ferry_tests::{FORMAT_LEVEL, Release, assert_digests_equal, wait};
+use ferry_tests::{
+    CommandOutput, FORMAT_LEVEL, Release, assert_digests_equal, ferry_command, wait,
+};
 use serde_json::{Value, json};
 
 use ferry_tests::stored::{self, BACKUP, EXPORT, Stored};
@@ -68,6 +71,20 @@ async fn the_backup_and_the_export_of_every_release_can_be_read() {
         stored.start_all().await;
         stored.ferry(&["import", EXPORT]);
         assert_eq!(exported_tasks(&client).await, exported);
+    }
+}
+
+/// 0.1.0 wrote both after the retry of an imported dead step with 101 dependencies, and opens neither.
+#[test]
+fn a_directory_and_a_backup_with_abandoned_waits_open() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let archive = Release::named("0.1.0").file("abandoned-waits.tar.gz");
+    CommandOutput::of(Command::new("tar").arg("-xf").arg(archive).current_dir(&folder)).ok();
+    for source in ["backup.ferry", "data"] {
+        for command in [&["inspect", source][..], &["export", "--from", source]] {
+            let output = CommandOutput::of(ferry_command(command).current_dir(&folder)).ok();
+            assert!((output.stdout + &output.stderr).contains("102 tasks"), "{command:?}");
+        }
     }
 }
 

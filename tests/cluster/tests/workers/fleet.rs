@@ -190,7 +190,8 @@ fn check_makespan(took_ms: u64, jobs: &[Job], losses: &[WorkerLoss]) {
     assert!(robin as f64 >= 1.3 * took_ms as f64, "{result}");
 }
 
-const SIMULATED_TASKS: usize = 4_000;
+/// So many that it hardly matters whether a long task happens to come last.
+const SIMULATED_TASKS: usize = 12_000;
 
 /// Compares each policy with a scheduler that knows all durations, and with round robin.
 fn compare_policies(losses: &[WorkerLoss]) {

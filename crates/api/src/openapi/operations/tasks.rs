@@ -96,7 +96,8 @@ pub(super) fn tasks() -> Vec<Operation> {
             GET_TASK_RESULT,
             "getTaskResult",
             "Wait for the result of a task. Returns 200 if the task has ended and 202 if it has not. \
-             With `Prefer: wait=SECONDS`, the response waits until the task ends.",
+             With `Prefer: wait=SECONDS`, the response waits until the task ends. A dead letter is \
+             returned as the dead task of its old queue.",
         )
         .headers::<ResultHeaders>()
         .returns::<TaskDocument>(200)
@@ -122,7 +123,8 @@ pub(super) fn tasks() -> Vec<Operation> {
             CHANGE_TASK,
             "changeTask",
             "Change the payload, priority or time of a waiting task. It may also wait for a retry. \
-             Fields that you omit do not change.",
+             Fields that you omit do not change. A new payload for a dead letter also needs the \
+             permission `produce` or `manage` for the queue in which it died.",
         )
         .body::<ChangeTaskRequest, ChangeTaskRequest>(r#"{"priority": 9, "delay_ms": 0}"#)
         .returns::<TaskDocument>(200)

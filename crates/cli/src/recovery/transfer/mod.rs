@@ -1,22 +1,25 @@
 //! `ferry import`, and the format that it shares with `ferry export`.
 
+mod checks;
 mod file;
 pub(super) mod lines;
 mod plan;
+mod queues;
 mod steps;
 
 use std::path::PathBuf;
 
 use clap::Args;
-use ferry_api::{Code, NodeStatus, QueueSettings, TaskState};
+use ferry_api::Code;
 use ferry_client::{Client, Error};
-use ferry_server::offline::IMPORT_LEVEL;
 use ferry_types::{IdempotencyKey, QueueName};
 use serde::Serialize;
 use sha2::Digest;
 
+use self::checks::{check_dependencies, check_level, warn_of_workflows};
 use self::file::ExportFile;
 use self::plan::Plan;
+use self::queues::{Settings, plan_queues};
 use self::steps::Steps;
 use super::{counted, progress_bar, until_interrupted};
 use crate::arguments::Global;
@@ -38,6 +41,10 @@ pub(crate) struct Import {
     /// Add all tasks to this queue instead of their own
     #[arg(long, value_name = "QUEUE")]
     into: Option<QueueName>,
+    /// For existing queues whose settings differ from the file [default: keep them, but stop at a
+    /// queue with default settings]
+    #[arg(long, value_name = "ACTION")]
+    settings: Option<Settings>,
     /// Check the file and count its tasks without importing them
     #[arg(long)]
     dry_run: bool,
@@ -67,17 +74,21 @@ impl Import {
         let plan = Plan::read(&mut file)?;
         drop(spinner);
         let client = global.bulk_client().await?;
-        check_level(&client).await?;
+        let is_whole = check_level(&client, &plan).await?;
         if !self.drop_missing_dependencies {
             check_dependencies(&client, &plan).await?;
         }
+        let queues = plan_queues(&client, &plan, self.into.as_ref(), self.settings).await?;
+        warn_of_workflows(&client, &plan).await?;
         let mut totals = Totals { finished: plan.finished, ..Totals::default() };
         if self.dry_run {
             totals.imported = plan.imported.len() as u64;
             return global.output().show(&totals, |totals| totals.text("would import up to"));
         }
-        self.create_queues(&client, &plan).await?;
-        let steps = Steps::new(file, &plan, self.into.clone())?;
+        for queue in queues {
+            queue.apply(&client).await?;
+        }
+        let steps = Steps::new(file, &plan, self.into.clone(), is_whole)?;
         let sent = until_interrupted(Box::pin(self.send(&client, &plan, steps, &mut totals))).await;
         if sent.is_err() && totals.imported + totals.imported_earlier > 0 {
             let count = output::tasks(totals.imported + totals.imported_earlier);
@@ -85,32 +96,6 @@ impl Import {
         }
         sent?;
         global.output().show(&totals, |totals| totals.text("imported"))
-    }
-
-    /// Creates the queues that are missing, with their exported settings.
-    async fn create_queues(&self, client: &Client, plan: &Plan) -> Result<(), Failure> {
-        // With --into, the first queue that has tasks provides the settings.
-        let has_tasks = |queue: &&lines::Queue| plan.used_queues.contains(&queue.queue);
-        let queues = plan.queues.iter().filter(|queue| self.into.is_none() || has_tasks(queue));
-        for queue in queues {
-            let name = self.into.as_ref().unwrap_or(&queue.queue);
-            match client.queue(name).await {
-                Err(Error::Refused(problem)) if problem.code == Code::QueueNotFound => {}
-                found => {
-                    found?;
-                    continue;
-                }
-            }
-            client
-                .put_queue(name, &QueueSettings::default())
-                .json_body(queue.settings.clone())
-                .await?;
-            if queue.paused {
-                client.pause_queue(name).await?;
-            }
-            eprintln!("created queue {name}{}", if queue.paused { ", paused" } else { "" });
-        }
-        Ok(())
     }
 
     async fn send(
@@ -127,9 +112,16 @@ impl Import {
         let template = "{spinner} {bar:30} {human_pos} of {human_len} tasks";
         let bar = progress_bar(Some(plan.imported.len() as u64), template);
         for number in 0.. {
-            let Some(request) = steps.next()? else { break };
+            let Some(tasks) = steps.next()? else { break };
+            let request = steps.request(&tasks);
             let key: IdempotencyKey = format!("{name}-{number}").parse().expect("the key is valid");
-            let response = client.import_tasks(&request).key(key).await?;
+            let response = match client.import_tasks(&request).key(key.clone()).await {
+                // The import has begun before an upgrade.
+                Err(Error::Refused(problem)) if problem.code == Code::IdempotencyMismatch => {
+                    client.import_tasks(&steps.first_request(&tasks)).key(key).await?
+                }
+                response => response?,
+            };
             steps.record(&request, &response);
             let existing = response.tasks.iter().filter(|task| task.existed).count() as u64;
             let added = response.tasks.len() as u64 - existing;
@@ -140,41 +132,6 @@ impl Import {
         }
         Ok(())
     }
-}
-
-/// Fails if a task would run although it still waited for another one.
-async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(), Failure> {
-    for (id, dependent, found) in plan.outside_dependencies() {
-        let enqueued_at = match client.task(id).await {
-            Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => None,
-            task => {
-                Some(task?).filter(|it| it.state != TaskState::Cancelled).map(|it| it.enqueued_at)
-            }
-        };
-        if found.is_none_or(|found| enqueued_at != Some(found.enqueued_at)) {
-            let queue = found.map(|found| format!(" of queue {}", found.queue)).unwrap_or_default();
-            return Err(Failure::new(format!(
-                "{} waits for {id}{queue}, which is not in the file, and is missing or cancelled in \
-                 the cluster; export both, or use --drop-missing-dependencies",
-                dependent.id
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Fails before any queue is created if the cluster would refuse the tasks.
-async fn check_level(client: &Client) -> Result<(), Failure> {
-    let status = client.cluster().await?;
-    // A cluster that has only just started may not have raised its level yet.
-    let is_old = |node: &&NodeStatus| node.reachable && node.format_level_max < Some(IMPORT_LEVEL);
-    let Some(node) = status.nodes.iter().find(is_old) else { return Ok(()) };
-    Err(Failure::new(format!(
-        "importing tasks needs format level {IMPORT_LEVEL} on every node, but node {} has only level \
-         {}; upgrade it, and remove format_level_max from its configuration",
-        node.id,
-        node.format_level_max.unwrap_or_default()
-    )))
 }
 
 impl Totals {

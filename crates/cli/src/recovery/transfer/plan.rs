@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferry_api::{QueueSettings, TaskDocument, TaskState, WorkflowOptions};
+use ferry_api::{QueueSettings, TaskDocument, TaskState, UniqueUntil, WorkflowOptions};
 use ferry_server::offline::check_payload;
 use ferry_types::limits::{DEPENDENCIES_MAX, WORKFLOW_TASKS_MAX};
 use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
@@ -33,6 +33,15 @@ pub(super) struct Plan {
     pub(super) dependencies: BTreeMap<TaskId, Dependent>,
     /// Tasks that the file mentions, and that are not imported. `None` if one no longer existed.
     pub(super) others: BTreeMap<TaskId, Option<Found>>,
+    /// Workflows with an imported step that needs one that is not imported.
+    pub(super) cut_workflows: BTreeSet<WorkflowId>,
+    /// Tasks whose unique key a later task has taken.
+    pub(super) former_owners: BTreeSet<TaskId>,
+    /// True if the file has dead-letter queues, dead letters or tasks of schedules.
+    pub(super) needs_whole_import: bool,
+    queue_names: BTreeSet<QueueName>,
+    /// The last task with each unique key, if it has the key only for a time.
+    timed_keys: BTreeMap<(QueueName, String), TaskId>,
 }
 
 #[derive(Clone, Copy)]
@@ -79,6 +88,7 @@ impl Plan {
             }
         }
         plan.others.retain(|id, _| plan.dependencies.contains_key(id));
+        plan.cut_workflows = plan.find_cut_workflows();
         plan.check_order().map_err(|what| Failure::new(format!("{}: {what}", file.name())))?;
         Ok(plan)
     }
@@ -97,10 +107,29 @@ impl Plan {
         })
     }
 
+    pub(super) fn has_queue(&self, name: &QueueName) -> bool {
+        self.queue_names.contains(name)
+    }
+
+    fn find_cut_workflows(&self) -> BTreeSet<WorkflowId> {
+        let outside = self.dependencies.iter().filter(|(id, _)| self.workflow_of(**id).is_none());
+        let cut = outside.filter_map(|(id, dependent)| {
+            let workflow = dependent.workflow.filter(|workflow| *id >= workflow.first_task())?;
+            let has_ended = self
+                .others
+                .get(id)
+                .is_some_and(|it| it.as_ref().is_none_or(|it| !lines::is_imported(it.state)));
+            (self.workflows.get(&workflow)?.keep_results || !has_ended).then_some(workflow)
+        });
+        cut.collect()
+    }
+
     fn add_queue(&mut self, queue: Queue) -> Result<(), String> {
         let settings = ferry_api::read_response::<QueueSettings>(queue.settings.get().as_bytes());
         let settings = settings.map_err(|error| lines::reason(&error))?;
         settings.check().map_err(|invalid| invalid.to_string())?;
+        self.needs_whole_import |= settings.dead_letter_queue.is_some();
+        self.queue_names.insert(queue.queue.clone());
         self.queues.push(queue);
         Ok(())
     }
@@ -126,6 +155,14 @@ impl Plan {
             known.is_blocked |= dependent.is_blocked;
         }
         self.imported.push((id, workflow));
+        self.needs_whole_import |= task.moved_from.is_some() || task.firing.is_some();
+        if let Some(unique) = &task.unique {
+            let key = (task.queue.clone(), unique.key.clone());
+            self.former_owners.extend(match unique.until {
+                UniqueUntil::Done => self.timed_keys.remove(&key),
+                UniqueUntil::Millis(_) => self.timed_keys.insert(key, id),
+            });
+        }
         self.used_queues.insert(task.queue.clone());
         new_task(task, self.time).check(output::now()).map(drop).map_err(|it| it.to_string())
     }

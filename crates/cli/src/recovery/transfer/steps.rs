@@ -2,14 +2,14 @@
 //!
 //! The requests depend only on the file and on the responses to earlier ones. A repeated import
 //! therefore sends the same requests, and the cluster answers those that it has seen from its stored
-//! responses. Changing how they are built breaks imports that are continued after an upgrade.
+//! responses. An import may be continued after an upgrade, so [`Steps::first_request`] must not change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferry_api::{
-    DeadTask, ImportRequest, ImportResponse, ImportedTask, NewTask, TaskDocument, TaskIdentity,
-    TaskState, Unique, UniqueUntil,
+    DeadLetter, DeadTask, ImportRequest, ImportResponse, ImportedTask, NewTask, TaskDocument,
+    TaskIdentity, TaskState, Unique, UniqueUntil,
 };
 use ferry_types::limits::TASKS_PER_REQUEST_MAX;
 use ferry_types::{QueueName, TaskId, Timestamp};
@@ -26,6 +26,8 @@ pub(super) struct Steps<'a> {
     file: ExportFile,
     plan: &'a Plan,
     into: Option<QueueName>,
+    /// True if the cluster knows dead letters, firings and moves in imports.
+    is_whole: bool,
     /// The first task of the next request, with the length of its line.
     ahead: Option<(TaskDocument, usize)>,
     /// The ids in the cluster of the imported tasks that others depend on.
@@ -37,13 +39,14 @@ impl<'a> Steps<'a> {
         mut file: ExportFile,
         plan: &'a Plan,
         into: Option<QueueName>,
+        is_whole: bool,
     ) -> Result<Self, Failure> {
         file.rewind()?;
-        Ok(Self { file, plan, into, ahead: None, new_ids: BTreeMap::new() })
+        Ok(Self { file, plan, into, is_whole, ahead: None, new_ids: BTreeMap::new() })
     }
 
-    /// Returns the next request: a workflow, or consecutive tasks outside of workflows.
-    pub(super) fn next(&mut self) -> Result<Option<ImportRequest>, Failure> {
+    /// Returns the tasks of the next request: a workflow, or consecutive tasks outside of workflows.
+    pub(super) fn next(&mut self) -> Result<Option<Vec<TaskDocument>>, Failure> {
         let Some((first, mut bytes)) = self.next_task()? else { return Ok(None) };
         let (workflow, mut tasks) = (first.workflow, vec![first]);
         while workflow.is_some() || (tasks.len() < TASKS_PER_REQUEST_MAX && bytes < STEP_BYTES) {
@@ -53,12 +56,36 @@ impl<'a> Steps<'a> {
             bytes += line_bytes;
             tasks.push(task);
         }
+        Ok(Some(tasks))
+    }
+
+    pub(super) fn request(&self, tasks: &[TaskDocument]) -> ImportRequest {
+        let mut request = self.first_request(tasks);
+        for (imported, task) in request.tasks.iter_mut().zip(tasks).filter(|_| self.is_whole) {
+            imported.firing = task.firing.clone().map(Into::into);
+            imported.task.unique.take_if(|_| self.plan.former_owners.contains(&task.id));
+            // A task that --into or an edit has sent to another queue is a new task there.
+            if self.into.is_none()
+                && self.plan.has_queue(&task.queue)
+                && task.moved_from.as_ref() != Some(&task.queue)
+            {
+                imported.follow_moves = true;
+                imported.dead_letter = DeadLetter::of(task)
+                    .filter(|_| task.unique.is_none() && task.workflow.is_none());
+            }
+        }
+        request
+    }
+
+    /// Returns the request in the form of release 0.1.0.
+    pub(super) fn first_request(&self, tasks: &[TaskDocument]) -> ImportRequest {
+        let workflow = tasks.first().and_then(|task| task.workflow);
         let ids: Vec<TaskId> = tasks.iter().map(|task| task.id).collect();
         let mut request = ImportRequest::default();
         request.workflow = workflow.is_some();
         request.workflow_options = workflow.and_then(|id| self.plan.workflows.get(&id).cloned());
-        request.tasks = tasks.into_iter().map(|task| self.imported(task, &ids)).collect();
-        Ok(Some(request))
+        request.tasks = tasks.iter().map(|task| self.imported(task.clone(), &ids)).collect();
+        request
     }
 
     /// Records the ids that the tasks of a request have in the cluster.

@@ -116,7 +116,7 @@ class CompletionFeed:
     async def _fetch(self, task_id: str, state: str | None) -> None:
         async with self._fetch_slots:
             try:
-                document = (await self._client.read("tasks", task_id)).document
+                document = (await self._client.read("tasks", task_id, "result")).document
             except RequestRejected as error:
                 if error.code != "task_not_found":
                     return

@@ -12,6 +12,8 @@ WAITING = ("ready", "scheduled", "retrying", "blocked")
 FINISHED = ("succeeded", "dead", "cancelled", "expired")
 # Maximum time that one request can wait for a task's result, in seconds.
 RESULT_WAIT_MAX = 60
+# Seconds between looks at a dead letter. A request for its result would not wait for its worker.
+DEAD_LETTER_POLL = 0.5
 
 
 class QueueState:
@@ -59,7 +61,9 @@ class QueueState:
                 tasks = await self._unfinished_in_unknown_states(counts)
                 if not tasks:
                     return
-            if tasks:
+            if tasks and "moved_from" in tasks[-1]:
+                await asyncio.sleep(DEAD_LETTER_POLL)
+            elif tasks:
                 await self._wait_for(tasks[-1]["id"])
 
     async def _tasks_in(self, state: str) -> list[dict[str, Any]]:

@@ -54,7 +54,7 @@ class Task:
 
     async def state(self) -> str:
         """Returns the current state of the task, such as `ready` or `leased`."""
-        document = (await self._client.read("tasks", self.task_id)).document
+        document = (await self._client.read("tasks", self.task_id, "result")).document
         state: str = document["state"]
         return state
 

@@ -15,13 +15,70 @@ use super::context::ApplyContext;
 use super::work::TASK_STEPS;
 use crate::command::Idempotency;
 use crate::footprint::counted;
-use crate::machine::tables::CachedReply;
+use crate::machine::Machine;
+use crate::machine::tables::{CachedReply, Namespace};
 use crate::rejection::IdempotencyMismatch;
 use crate::reply::{NumberedKey, NumberedReplies};
+use crate::row::ReplyKind;
 use crate::{Feature, Rejection, Reply};
 
-/// The replies to numbered keys in the current entry and their retention, by prefix.
-pub(super) type NewNumberedReplies = BTreeMap<String, (NumberedReplies, u64)>;
+/// The replies to numbered keys in the current entry with their retention and kind, by prefix.
+pub(super) type NewNumberedReplies = BTreeMap<String, (NumberedReplies, u64, ReplyKind)>;
+
+impl Machine {
+    /// Returns the reply that a repetition of this request would get.
+    pub fn stored_reply(&self, request: &Idempotency) -> Option<Reply> {
+        self.find_reply(request, &NewNumberedReplies::new())?
+    }
+
+    /// Returns the reply for a key. The inner option is `None` if it belongs to another request.
+    fn find_reply(&self, request: &Idempotency, new: &NewNumberedReplies) -> Option<Option<Reply>> {
+        let cached =
+            self.idempotency.namespace(Namespace::of_request(request.forwarded)).find(&request.key);
+        if let Some(cached) = cached.filter(|cached| cached.expires_at > self.now()) {
+            let is_same_request = *cached.fingerprint == *request.fingerprint;
+            return Some(is_same_request.then(|| self.with_lists(cached.reply.clone())));
+        }
+        let key = self.numbered_key(request)?;
+        let new = new.get(key.prefix).map(|(replies, ..)| replies);
+        new.or_else(|| self.earlier_numbered(key.prefix))?
+            .get(key.number, &request.fingerprint)
+            .map(|reply| reply.map(|it| self.with_lists(it)))
+    }
+
+    fn numbered_key<'a>(&self, request: &'a Idempotency) -> Option<NumberedKey<'a>> {
+        let may_share = !request.forwarded && self.has(Feature::NumberedKeys);
+        may_share.then(|| NumberedKey::parse(&request.key)).flatten()
+    }
+
+    /// Returns the replies of an earlier entry to the keys with a prefix.
+    fn earlier_numbered(&self, prefix: &str) -> Option<&NumberedReplies> {
+        let (replies, expires_at) =
+            self.idempotency.namespace(Namespace::Callers).find_numbered(prefix)?;
+        (expires_at > self.now()).then_some(replies)
+    }
+
+    fn with_lists(&self, mut reply: Reply) -> Reply {
+        if let Some(row) = reply.task_mut()
+            && let Some(task) = self.tasks.get(TaskId::new(row.id))
+            && counted(task.lists_bytes()) > 0
+        {
+            let (options, own) = (task.options().cloned().unwrap_or_default(), &mut row.options);
+            (own.labels, own.locks, own.depends_on) =
+                (options.labels, options.locks, options.depends_on);
+            row.requirements = task.requirements().map(|requirements| (**requirements).clone());
+        }
+        reply
+    }
+
+    fn kind_of(&self, reply: &Reply) -> ReplyKind {
+        match matches!(reply, Reply::Dequeued(_) | Reply::Settled(_)) {
+            _ if !self.has(Feature::WorkerReplies) => ReplyKind::Unmarked,
+            true => ReplyKind::Worker,
+            false => ReplyKind::Other,
+        }
+    }
+}
 
 impl ApplyContext<'_> {
     /// Returns the cached reply, or a rejection if the key belongs to a different request.
@@ -29,18 +86,11 @@ impl ApplyContext<'_> {
         &mut self,
         request: &Idempotency,
     ) -> Option<Result<Reply, Rejection>> {
-        let Some(mut reply) = self.find_reply(request)? else {
+        let Some(reply) = self.machine.find_reply(request, &self.numbered)? else {
             let key = request.key.clone();
             return Some(Err(Rejection::IdempotencyMismatch(IdempotencyMismatch { key })));
         };
         let tasks = &self.machine.tasks;
-        if let Some(row) = reply.task_mut()
-            && let Some(task) = tasks.get(TaskId::new(row.id))
-            && counted(task.lists_bytes()) > 0
-        {
-            row.options = task.options().cloned().unwrap_or_default();
-            row.requirements = task.requirements().map(|requirements| (**requirements).clone());
-        }
         self.work.add_bytes(reply.footprint());
         // The leader reads the leased tasks again.
         if let Reply::Dequeued(dequeued) = &reply {
@@ -53,49 +103,32 @@ impl ApplyContext<'_> {
         Some(Ok(reply))
     }
 
-    /// Returns the reply for a key. The inner option is `None` if it belongs to another request.
-    fn find_reply(&self, request: &Idempotency) -> Option<Option<Reply>> {
-        let cached = self.machine.idempotency.namespace(request.forwarded).find(&request.key);
-        if let Some(cached) = cached.filter(|cached| cached.expires_at > self.machine.now()) {
-            let is_same_request = *cached.fingerprint == *request.fingerprint;
-            return Some(is_same_request.then(|| cached.reply.clone()));
-        }
-        let key = self.numbered_key(request)?;
-        let new = self.numbered.get(key.prefix).map(|(replies, _)| replies);
-        new.or_else(|| self.earlier_numbered(key.prefix))?.get(key.number, &request.fingerprint)
-    }
-
-    fn numbered_key<'a>(&self, request: &'a Idempotency) -> Option<NumberedKey<'a>> {
-        let may_share = !request.forwarded && self.machine.has(Feature::NumberedKeys);
-        may_share.then(|| NumberedKey::parse(&request.key)).flatten()
-    }
-
-    /// Returns the replies of an earlier entry to the keys with a prefix.
-    fn earlier_numbered(&self, prefix: &str) -> Option<&NumberedReplies> {
-        let (replies, expires_at) =
-            self.machine.idempotency.namespace(false).find_numbered(prefix)?;
-        (expires_at > self.machine.now()).then_some(replies)
-    }
-
     /// Adds a reply to those with the same prefix. Returns false if it needs its own row.
     fn share_row(&mut self, request: &Idempotency, reply: &Reply) -> bool {
-        let key = self.numbered_key(request).filter(|_| NumberedReplies::accepts(reply));
+        let key = self.machine.numbered_key(request).filter(|_| NumberedReplies::accepts(reply));
         let Some(NumberedKey { prefix, number }) = key else { return false };
-        if !self.numbered.contains_key(prefix) && self.earlier_numbered(prefix).is_none() {
-            self.numbered.insert(prefix.into(), (NumberedReplies::default(), request.retention_ms));
+        let kind = self.machine.kind_of(reply);
+        if !self.numbered.contains_key(prefix) && self.machine.earlier_numbered(prefix).is_none() {
+            let row = (NumberedReplies::default(), request.retention_ms, kind);
+            self.numbered.insert(prefix.into(), row);
             self.work.add(TASK_STEPS);
         }
-        let row = self.numbered.get_mut(prefix).filter(|(_, ms)| *ms == request.retention_ms);
-        row.map(|(replies, _)| replies.push(number, &request.fingerprint, reply)).is_some()
+        let row = self.numbered.get_mut(prefix).filter(|(_, ms, _)| *ms == request.retention_ms);
+        let Some((replies, _, kind_of_row)) = row else { return false };
+        replies.push(number, &request.fingerprint, reply);
+        // A row belongs to workers only if all its replies do.
+        *kind_of_row = kind.max(*kind_of_row);
+        true
     }
 
     /// Creates the rows for the replies to numbered keys, after the last command of an entry.
     pub(super) fn cache_numbered_replies(&mut self) {
-        for (prefix, (replies, retention_ms)) in std::mem::take(&mut self.numbered) {
+        for (prefix, (replies, retention_ms, kind)) in std::mem::take(&mut self.numbered) {
             let key = NumberedKey::row_key(&prefix);
             // The copy has no spare capacity.
             let reply = Reply::Numbered(replies.clone());
-            self.insert_reply(Idempotency { key, retention_ms, ..Idempotency::default() }, reply);
+            let request = Idempotency { key, retention_ms, ..Idempotency::default() };
+            self.insert_reply(request, kind, reply);
         }
     }
 
@@ -111,21 +144,22 @@ impl ApplyContext<'_> {
         {
             row.clear_lists();
         }
-        self.insert_reply(request, reply);
+        self.insert_reply(request, self.machine.kind_of(&reply), reply);
     }
 
-    fn insert_reply(&mut self, request: Idempotency, reply: Reply) {
+    pub(super) fn insert_reply(&mut self, request: Idempotency, kind: ReplyKind, reply: Reply) {
         let number = self.machine.counters.next_idempotency;
         self.machine.counters.next_idempotency += 1;
         let expires_at = self.machine.now() + Duration::from_millis(request.retention_ms);
         let fingerprint = request.fingerprint.as_ref().into();
-        let cached = CachedReply { key: request.key.into(), fingerprint, expires_at, reply };
+        let cached = CachedReply { key: request.key.into(), fingerprint, expires_at, reply, kind };
+        let name = Namespace::of(request.forwarded, kind);
 
-        let namespace = self.machine.idempotency.namespace_mut(request.forwarded);
+        let namespace = self.machine.idempotency.namespace_mut(name);
         self.changes.idempotency.extend(namespace.insert(number, cached));
         self.changes.idempotency.push(number);
         self.work.add(TASK_STEPS);
-        self.evict_oldest_replies(request.forwarded);
+        self.evict_oldest_replies(name);
     }
 }
 

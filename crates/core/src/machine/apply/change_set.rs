@@ -64,7 +64,7 @@ pub(crate) struct Savepoint {
     queues: BTreeSet<u32>,
     ended: BTreeSet<TaskId>,
     workflows: BTreeSet<TaskId>,
-    waits: usize,
+    pub(super) waits: usize,
     tasks: usize,
     payloads: usize,
     results: usize,

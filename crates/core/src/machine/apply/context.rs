@@ -31,6 +31,8 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) deleted_queues: Vec<QueueName>,
     pub(crate) work: Work,
     pub(super) numbered: NewNumberedReplies,
+    /// True while an import with [`Feature::WholeImports`] adds its tasks.
+    pub(crate) is_importing: bool,
     has_new_leader: bool,
 }
 
@@ -51,6 +53,7 @@ impl<'a> ApplyContext<'a> {
             deleted_queues: Vec::new(),
             work: Work::default(),
             numbered: NewNumberedReplies::new(),
+            is_importing: false,
             has_new_leader,
         }
     }
@@ -92,6 +95,7 @@ impl<'a> ApplyContext<'a> {
             // too long, it is woken anyway.
             let is_available = tasks > 0
                 && (effort.examined * ITEM_STEPS >= WORK_STEPS_MAX
+                    || effort.crowded_left == 0
                     || self.machine.next_ready_task_within(
                         queue,
                         Requester::AnyWorker,
@@ -195,6 +199,7 @@ impl<'a> ApplyContext<'a> {
         }
         self.remove_from_workflow(&task);
         self.note_removed_run(id, &task);
+        self.hold_unique_key(id, &task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(queue, key);

@@ -108,9 +108,12 @@ impl ApplyContext<'_> {
             (self.settings(task.queue), self.machine.has(Feature::LostLeases));
         let is_dead =
             if is_lost { task.is_last_loss(settings) } else { task.is_out_of_attempts(settings) };
-        let note = |task: &mut Task| match is_lost {
-            true => task.lose_lease(error),
-            false => task.set_error(Some(error)),
+        let keeps_token = self.machine.has(Feature::PastLeases);
+        let note = |task: &mut Task| {
+            if keeps_token {
+                task.keep_token();
+            }
+            if is_lost { task.lose_lease(error) } else { task.set_error(Some(error)) }
         };
         if is_dead {
             self.mark_dead(id, EventName::LeaseExpired, note);

@@ -15,11 +15,11 @@ use ferry_types::limits::DEPENDENCIES_MAX;
 
 use super::context::ApplyContext;
 use super::work::TASK_STEPS;
-use crate::Feature;
 use crate::command::NewTask;
 use crate::event::EventName;
 use crate::machine::task::{Task, TaskState};
 use crate::rejection::TaskNotFound;
+use crate::{Feature, StateName};
 
 /// Result of looking up the dependencies of a new task.
 pub(crate) struct Dependencies {
@@ -35,9 +35,10 @@ impl ApplyContext<'_> {
         for id in new.options.depends_on.iter().copied().map(TaskId::new) {
             let not_found = || TaskNotFound { task: id.get(), item: None };
             let task = self.machine.known_task(id).ok_or_else(not_found)?;
-            if task.is_unfinished() {
+            let outcome = self.machine.outcome(task);
+            if !outcome.is_finished() {
                 dependencies.waits_for.insert(id);
-            } else if has_failed(task) && !new.options.run_on_dependency_failure {
+            } else if outcome != StateName::Succeeded && !new.options.run_on_dependency_failure {
                 dependencies.failed = true;
             }
         }
@@ -48,7 +49,9 @@ impl ApplyContext<'_> {
     pub(crate) fn note_finished_dependency(&mut self, id: TaskId, failed: bool) {
         if self.machine.tasks.first_dependent(id).is_some() && !self.machine.ended.contains_key(&id)
         {
-            self.machine.ended.insert(id, failed);
+            // Below format level 3, tasks could begin to wait for a dead letter.
+            let outcome = self.machine.tasks.get(id).map(|task| self.machine.outcome(task));
+            self.machine.ended.insert(id, failed || outcome == Some(StateName::Dead));
             self.changes.ended.insert(id);
         }
     }

@@ -5,6 +5,7 @@ use ferry_types::limits::{EVICTIONS_PER_INSERT_MAX, WORK_STEPS_MAX};
 use super::context::ApplyContext;
 use super::work::TASK_STEPS;
 use crate::footprint::counted;
+use crate::machine::tables::Namespace;
 use crate::rejection::TableFull;
 use crate::{Feature, Rejection};
 
@@ -19,25 +20,24 @@ impl ApplyContext<'_> {
             return;
         }
         self.begin_part();
-        self.evict_replies(false);
-        self.evict_replies(true);
+        Namespace::ALL.into_iter().for_each(|name| self.evict_replies(name));
         let (max, bytes_max) = (self.limits.finished_tasks_max, self.limits.table_bytes());
         loop {
             let finished = self.machine.tasks.finished();
-            let (excess, owners) = (finished.excess(max, bytes_max, ROWS_MAX), finished.owners());
+            let (excess, owners) =
+                (finished.excess(max, bytes_max, ROWS_MAX, |_| 1), finished.owners());
             if !self.remove_all(excess, owners, |context, (_, id)| context.remove_task(id)) {
                 break;
             }
         }
     }
 
-    fn evict_replies(&mut self, forwarded: bool) {
+    fn evict_replies(&mut self, name: Namespace) {
         let (max, bytes_max) = (self.limits.idempotency_keys_max, self.limits.table_bytes());
         loop {
-            let shares = &self.machine.idempotency.namespace(forwarded).shares;
-            let (excess, owners) = (shares.excess(max, bytes_max, ROWS_MAX), shares.owners());
-            if !self.remove_all(excess, owners, |context, row| context.evict_reply(forwarded, row))
-            {
+            let all = self.machine.idempotency.namespace(name);
+            let (excess, owners) = (all.excess(max, bytes_max, ROWS_MAX), all.shares.owners());
+            if !self.remove_all(excess, owners, |context, row| context.evict_reply(name, row)) {
                 break;
             }
         }
@@ -64,10 +64,13 @@ impl ApplyContext<'_> {
         true
     }
 
-    fn evict_reply(&mut self, forwarded: bool, number: u64) {
-        self.machine.idempotency.namespace_mut(forwarded).remove(number);
+    fn evict_reply(&mut self, name: Namespace, number: u64) {
+        self.machine.idempotency.namespace_mut(name).remove(number);
         self.changes.idempotency.push(number);
-        self.machine.evicted_replies += 1;
+        match name {
+            Namespace::Callers | Namespace::Forwarders => self.machine.evicted_replies += 1,
+            Namespace::UniqueKeys => self.machine.evicted_unique_keys += 1,
+        }
         self.work.add(TASK_STEPS);
     }
 
@@ -101,16 +104,16 @@ impl ApplyContext<'_> {
     }
 
     /// Without [`Feature::TableShares`], removes the oldest replies after one was cached.
-    pub(crate) fn evict_oldest_replies(&mut self, forwarded: bool) {
+    pub(crate) fn evict_oldest_replies(&mut self, name: Namespace) {
         if self.machine.has(Feature::TableShares) {
             return;
         }
         for _ in 0..EVICTIONS_PER_INSERT_MAX {
-            let namespace = self.machine.idempotency.namespace(forwarded);
+            let namespace = self.machine.idempotency.namespace(name);
             let Some(oldest) = namespace.oldest_above(self.limits.idempotency_keys_max) else {
                 break;
             };
-            self.evict_reply(forwarded, oldest);
+            self.evict_reply(name, oldest);
         }
     }
 }

@@ -15,6 +15,7 @@ mod finish;
 mod key_rules;
 mod moves;
 mod undo_log;
+mod unique_keys;
 mod wakeups;
 mod work;
 

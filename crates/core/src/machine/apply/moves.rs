@@ -4,12 +4,12 @@ use ferry_types::TaskId;
 
 use super::context::ApplyContext;
 use super::events::task_event;
-use crate::Rejection;
 use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::stats::Count;
 use crate::machine::task::{Size, Task, TaskState};
 use crate::row::Moved;
+use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
     /// Moves a task that has just died to the dead-letter queue of its queue. Returns false if it
@@ -41,6 +41,7 @@ impl ApplyContext<'_> {
         self.save_task(id);
         let (mut task, transition, _) = self.machine.tasks.remove(id, &mut self.machine.queues);
         self.record_event(task_event(id, EventName::Removed, &task));
+        self.hold_unique_key(id, &task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(task.queue, key);
@@ -50,6 +51,9 @@ impl ApplyContext<'_> {
         let (start, attempts) = if from.is_some() { (task.enqueued_at, earlier) } else { (now, 0) };
         let moved = Moved { from, attempts, first_token: self.machine.counters.next_token };
         task.change_queue(target, self.settings(target).ttl_ms, start);
+        if self.machine.has(Feature::WholeImports) {
+            task.mark_moved();
+        }
         self.insert_task(id, task);
         self.change_task(id, EventName::Redriven, |task| {
             task.reset_attempts();
@@ -67,7 +71,7 @@ impl Machine {
     /// Returns `None` if the task cannot move there. Tasks that others wait for never move, because
     /// those must learn how they have ended.
     pub(crate) fn destination(&self, id: TaskId, task: &Task, to: Option<&str>) -> Option<u32> {
-        let name = to.or_else(|| task.moved()?.from.as_deref())?;
+        let name = to.or_else(|| task.died_in())?;
         let is_alone =
             task.workflow().is_none() && self.tasks.waits.first_dependent(id, false).is_none();
         self.queues.number(name).filter(|number| *number != task.queue && is_alone)

@@ -8,6 +8,7 @@ use super::change_set::Savepoint;
 use super::context::ApplyContext;
 use crate::machine::queue::Queue;
 use crate::machine::stats::Count;
+use crate::machine::tables::Namespace;
 use crate::machine::task::Task;
 use crate::row::{CountersRow, WorkflowRow};
 
@@ -62,6 +63,12 @@ impl ApplyContext<'_> {
         }
         undo_log.tasks.iter().for_each(|(id, saved)| self.restore_waits(*id, saved.as_ref()));
         let (tasks, queues) = (&mut self.machine.tasks, &mut self.machine.queues);
+        // A new task that has abandoned its pairs no longer knows them.
+        for (id, dependency) in &self.changes.waits[undo_log.changes.waits..] {
+            if id.get() >= undo_log.counters.next_task {
+                tasks.waits.remove(*id, *dependency);
+            }
+        }
         for (number, queue) in undo_log.drained_queues {
             queues.insert_deleted(number, queue);
         }
@@ -87,6 +94,9 @@ impl ApplyContext<'_> {
         undo_log.new_queues.into_iter().for_each(|number| queues.delete(number));
         // A transaction only adds to this table.
         self.changes.ended.iter().for_each(|id| _ = self.machine.ended.remove(id));
+        let held_keys = self.machine.idempotency.namespace_mut(Namespace::UniqueKeys);
+        let added = undo_log.counters.next_idempotency..self.machine.counters.next_idempotency;
+        added.for_each(|number| held_keys.remove(number));
         self.machine.counters = undo_log.counters;
         self.changes.roll_back_to(undo_log.changes);
     }

@@ -56,6 +56,9 @@ impl ApplyContext<'_> {
     /// Wakes dequeues that a lock or a concurrency limit blocked until this entry.
     pub(crate) fn wake_unblocked(&mut self) {
         let queues = &mut self.machine.queues;
+        for number in queues.locks.take_crowded_queues() {
+            *self.changes.wakeups_by_queue.entry(number).or_default() += 1;
+        }
         while let Some((number, tasks)) = queues.unlocked.pop_first() {
             *self.changes.wakeups_by_queue.entry(number).or_default() += tasks;
         }

@@ -19,14 +19,19 @@ impl ApplyContext<'_> {
     /// number per command and returns where to continue (I11).
     ///
     /// Retried tasks keep their old positions (I6). If a queue has no space for them, the operation
-    /// ends (I7); if not even the first one fits, the command is rejected.
+    /// ends (I7), but a move back skips them. If no task fits, the command is rejected.
     pub(crate) fn change_tasks(&mut self, command: &ChangeTasks) -> Result<Swept, Rejection> {
         let mut sweep = command.from.unwrap_or_else(|| self.machine.begin_sweep());
         let Found { ids, mut next, examined } = self.machine.find_changeable(command, sweep)?;
         self.work.add(examined);
         self.begin_part();
-        let (mut full, mut budget) = (false, DUE_PER_ENTRY_MAX);
+        let skips_full = self.machine.skips_full_queues(command);
+        let is_enough = |sweep: &Sweep| command.max.is_some_and(|max| sweep.done >= max);
+        let (mut full, mut budget) = (None, DUE_PER_ENTRY_MAX);
         for id in ids {
+            if is_enough(&sweep) || (full.is_some() && !skips_full) {
+                break;
+            }
             // Earlier changes of this command may have cancelled the task.
             let task = self.machine.tasks.get(id);
             if !task.is_some_and(|task| command.states().contains(&task.state().name())) {
@@ -38,16 +43,15 @@ impl ApplyContext<'_> {
                     next = Some(TaskId::new(id.get() - 1));
                     break;
                 }
-                Err(rejection) if sweep.done == 0 => return Err(rejection),
-                Err(_) => {
-                    full = true;
-                    break;
-                }
+                Err(rejection) => full = full.or(Some(rejection)),
             }
         }
-        let is_over = full || command.max.is_some_and(|max| sweep.done >= max);
+        let is_over = is_enough(&sweep) || (full.is_some() && !skips_full);
         let next = next.filter(|_| !is_over).map(|after| Sweep { after: after.get(), ..sweep });
-        Ok(Swept { tasks: sweep.done, next, full })
+        match full {
+            Some(rejection) if sweep.done == 0 && next.is_none() => Err(rejection),
+            full => Ok(Swept { tasks: sweep.done, next, full: full.is_some() }),
+        }
     }
 
     /// Changes a task, and subtracts the number of updated dependencies from `budget`. Returns false
@@ -113,12 +117,20 @@ impl Machine {
         Ok((ids, Swept { tasks: done, next, full: false }))
     }
 
+    /// Returns true for a move back, whose tasks can have many targets.
+    fn skips_full_queues(&self, command: &ChangeTasks) -> bool {
+        command.action() == TaskAction::Move
+            && command.to.is_none()
+            && self.has(Feature::DeadLetters)
+    }
+
     const fn begin_sweep(&self) -> Sweep {
         Sweep { after: 0, before: self.counters.next_task, done: 0 }
     }
 
     fn find_changeable(&self, command: &ChangeTasks, from: Sweep) -> Result<Found, Rejection> {
-        let left = command.max.map_or(u64::MAX, |max| max.saturating_sub(from.done));
+        let max = command.max.filter(|_| !self.skips_full_queues(command));
+        let left = max.map_or(u64::MAX, |max| max.saturating_sub(from.done));
         let search = Search {
             filter: &command.filter,
             states: command.states(),

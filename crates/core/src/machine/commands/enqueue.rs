@@ -38,6 +38,8 @@ impl ApplyContext<'_> {
             Some(queue) => queue,
             None => self.create_queue(&name, QueueSettings::standard())?,
         };
+        let only = tasks.first().filter(|_| with_row && owners.len() == 1 && tasks.len() == 1);
+        let only_key = only.and_then(|task| Some(task.options.unique.as_ref()?.key.clone()));
         let (mut tasks, replacements) = self.separate_existing(tasks, &owners);
         let count = tasks.len() as u64;
         let bytes = self.machine.bytes(tasks.iter().map(Size::of_new).sum());
@@ -84,7 +86,7 @@ impl ApplyContext<'_> {
             index: self.index.get(),
             state: state.into(),
             ttl_ms,
-            existing: self.existing_tasks(owners, with_row && count == 0),
+            existing: self.existing_tasks(queue, owners, only_key.as_deref()),
         })
     }
 
@@ -95,11 +97,25 @@ impl ApplyContext<'_> {
         task.map_or(StateName::Cancelled, |task| task.state().name())
     }
 
-    /// Rejects tasks or larger payloads that would exceed the queue's `max_tasks` or `max_bytes`.
+    /// Rejects tasks or larger payloads that would exceed the queue's `max_tasks` or `max_bytes`. An
+    /// import checks this at its end, when it knows which tasks are dead.
     pub(crate) fn require_capacity(
         &self,
         queue: u32,
         tasks: u64,
+        bytes: u64,
+    ) -> Result<(), Rejection> {
+        if tasks + bytes == 0 || self.is_importing {
+            return Ok(());
+        }
+        self.require_bounds(queue, Some(tasks).filter(|tasks| *tasks > 0), bytes)
+    }
+
+    /// Rejects a queue that exceeds its bounds with these additions. Without `tasks`, only bytes count.
+    pub(super) fn require_bounds(
+        &self,
+        queue: u32,
+        tasks: Option<u64>,
         bytes: u64,
     ) -> Result<(), Rejection> {
         let queue =
@@ -109,16 +125,11 @@ impl ApplyContext<'_> {
             Err(Rejection::QueueFull(QueueFull { queue, limit, bytes }))
         };
         let passes = |bound: Option<u64>, sum: u64| bound.filter(|bound| sum > *bound);
-        let unfinished = queue.counts().unfinished();
-        if tasks > 0
-            && let Some(limit) = passes(queue.settings.max_tasks, unfinished + tasks)
-        {
+        let (settings, unfinished) = (&queue.settings, queue.counts().unfinished());
+        if let Some(limit) = tasks.and_then(|new| passes(settings.max_tasks, unfinished + new)) {
             return full(limit, false);
         }
-        if tasks + bytes > 0
-            && let Some(limit) =
-                passes(queue.settings.max_bytes, self.machine.bytes(queue.size()) + bytes)
-        {
+        if let Some(limit) = passes(settings.max_bytes, self.machine.bytes(queue.size()) + bytes) {
             return full(limit, true);
         }
         Ok(())
@@ -141,7 +152,7 @@ impl ApplyContext<'_> {
                 (tasks.len() > 1).then(|| positions.insert(&unique.key, position)).flatten();
             let owner = queue.and_then(|queue| self.unique_key_owner(queue, &unique.key));
             let owner = owner.filter(|_| sibling.is_none());
-            let is_usable = owner.is_some_and(|owner| self.is_usable(owner, unique));
+            let is_usable = owner.is_some_and(|owner| self.is_usable(owner, queue, unique));
             if (owner.is_some() && !is_usable) || sibling.is_some() {
                 return Err(Rejection::AlreadyExists(AlreadyExists {
                     task: owner.map_or(0, TaskId::get),
@@ -157,11 +168,12 @@ impl ApplyContext<'_> {
     }
 
     /// Returns true if an enqueue may return or change the existing owner of its unique key.
-    fn is_usable(&self, owner: TaskId, unique: &Unique) -> bool {
+    fn is_usable(&self, owner: TaskId, queue: Option<u32>, unique: &Unique) -> bool {
+        let waits_here = |task: &Task| task.is_waiting() && Some(task.queue) == queue;
         match unique.on_conflict() {
             OnConflict::Reject => false,
             OnConflict::Return => true,
-            OnConflict::Replace => self.machine.tasks.get(owner).is_some_and(Task::is_waiting),
+            OnConflict::Replace => self.machine.tasks.get(owner).is_some_and(waits_here),
         }
     }
 
@@ -219,22 +231,19 @@ impl ApplyContext<'_> {
         (new + added).saturating_sub(replacements.iter().map(old).sum())
     }
 
-    fn existing_tasks(&self, owners: Vec<(u32, TaskId)>, with_row: bool) -> Vec<ExistingTask> {
-        let has_row = with_row && owners.len() == 1;
+    /// `only_key` is the unique key of a single task whose owner the reply must contain.
+    fn existing_tasks(
+        &self,
+        queue: u32,
+        owners: Vec<(u32, TaskId)>,
+        only_key: Option<&str>,
+    ) -> Vec<ExistingTask> {
         let existing = |(position, owner): (u32, TaskId)| ExistingTask {
             position,
             task: owner.get(),
-            row: has_row.then(|| Box::new(self.task_row(owner))),
+            row: only_key.and_then(|key| self.owner_row(queue, key, owner)).map(Box::new),
         };
         owners.into_iter().map(existing).collect()
-    }
-
-    /// Returns the task that currently owns a unique key.
-    pub(crate) fn unique_key_owner(&self, queue: u32, key: &str) -> Option<TaskId> {
-        let id = self.machine.queues.get(queue)?.last_with_unique_key(key)?;
-        let task = self.machine.tasks.get(id)?;
-        let until = task.unique_until();
-        until.is_none_or(|until| until > self.machine.now()).then_some(id)
     }
 }
 

@@ -5,16 +5,17 @@ use ferry_types::TaskId;
 use ferry_types::limits::ERROR_BYTES_MAX;
 
 use super::workflow::require_acyclic;
-use crate::Rejection;
 use crate::command::{
-    DeadTask, Enqueue, Import, ImportedTask, SubmitWorkflow, TaskIdentity, WorkflowOptions,
-    WorkflowTask,
+    DeadLetter, DeadTask, Enqueue, Import, ImportedTask, SubmitWorkflow, TaskIdentity,
+    WorkflowOptions, WorkflowTask,
 };
 use crate::event::EventName;
 use crate::machine::apply::ApplyContext;
 use crate::machine::task::{LastLease, PastAttempts, Task, truncated};
 use crate::reply::{Enqueued, ExistingTask};
+use crate::row::Moved;
 use crate::state::StateName;
+use crate::{Feature, Rejection};
 
 /// The existing task for each task of an import, or `None` if it was added.
 type Substitutes = Vec<Option<TaskId>>;
@@ -25,9 +26,14 @@ impl ApplyContext<'_> {
         let Import { tasks, is_workflow, create_queues, workflow_options } = command;
         let first_task = self.machine.counters.next_task;
         self.begin();
+        self.is_importing = self.machine.has(Feature::WholeImports);
         let imported = match is_workflow {
             true => self.import_workflow(tasks, create_queues, workflow_options),
             false => self.import_tasks(tasks, create_queues),
+        };
+        let imported = match std::mem::take(&mut self.is_importing) {
+            true => imported.and_then(|all| self.require_room_since(first_task).map(|()| all)),
+            false => imported,
         };
         let substitutes = imported.inspect_err(|_| self.roll_back())?;
         self.commit();
@@ -45,6 +51,13 @@ impl ApplyContext<'_> {
         })
     }
 
+    /// Rejects an import that has added unfinished tasks beyond the bounds of their queues.
+    fn require_room_since(&self, first_task: u64) -> Result<(), Rejection> {
+        let added = self.machine.tasks.after(Some(TaskId::new(first_task - 1)));
+        let mut unfinished = added.filter(|(_, task)| task.is_unfinished());
+        unfinished.try_for_each(|(_, task)| self.require_bounds(task.queue, Some(0), 0))
+    }
+
     fn import_tasks(
         &mut self,
         tasks: Vec<ImportedTask>,
@@ -52,14 +65,16 @@ impl ApplyContext<'_> {
     ) -> Result<Substitutes, Rejection> {
         let mut substitutes = Vec::with_capacity(tasks.len());
         let mut ids: Vec<TaskId> = Vec::with_capacity(tasks.len());
-        for imported in tasks {
+        for mut imported in tasks {
             let substitute = self.substitute(&imported);
             let id = substitute.unwrap_or_else(|| self.machine.next_task());
             if substitute.is_none() {
                 let earlier = imported.task.after.iter().filter_map(|at| ids.get(*at as usize));
                 let earlier = earlier.copied().collect();
+                let letter = imported.dead_letter.take();
                 let (WorkflowTask { queue, task, .. }, dead) = self.resolved(imported, earlier);
                 self.enqueue(Enqueue { queue, tasks: vec![task], create_queue }, false)?;
+                letter.into_iter().for_each(|letter| self.import_dead_letter(id, letter));
                 dead.into_iter().for_each(|dead| self.import_death(id, &dead));
             }
             substitutes.push(substitute);
@@ -96,8 +111,21 @@ impl ApplyContext<'_> {
         Ok(substitutes)
     }
 
-    /// Returns the task that the queue has in place of an imported one.
+    /// Returns the task that the cluster has in place of an imported one.
     fn substitute(&self, imported: &ImportedTask) -> Option<TaskId> {
+        let follows_moves = imported.task.task.options.follows_moves;
+        let moved = follows_moves.then(|| self.moved_away(imported.original)).flatten();
+        moved.or_else(|| self.substitute_in_queue(imported))
+    }
+
+    /// Returns the original, or the copy that stands for it, if it has changed its queue.
+    fn moved_away(&self, original: TaskIdentity) -> Option<TaskId> {
+        let copy = self.machine.tasks.copies.last_anywhere(original);
+        let found = [self.identified(original), copy.and_then(|id| self.uncancelled(id))];
+        found.into_iter().flatten().find(|(_, task)| task.has_moved()).map(|(id, _)| id)
+    }
+
+    fn substitute_in_queue(&self, imported: &ImportedTask) -> Option<TaskId> {
         let queue = self.machine.queues.number(&imported.task.queue)?;
         let original = self.identified(imported.original).filter(|(_, task)| task.queue == queue);
         let copy = || self.uncancelled(self.machine.tasks.copies.last(queue, imported.original)?);
@@ -127,7 +155,7 @@ impl ApplyContext<'_> {
         imported: ImportedTask,
         others: Vec<TaskId>,
     ) -> (WorkflowTask, Option<DeadTask>) {
-        let ImportedTask { mut task, original, original_dependencies, dead } = imported;
+        let ImportedTask { mut task, original, original_dependencies, dead, .. } = imported;
         task.task.options.imported_from = Some(Box::new(original));
         let originals = original_dependencies.into_iter().filter_map(|it| self.identified(it));
         let depends_on = &mut task.task.options.depends_on;
@@ -136,20 +164,36 @@ impl ApplyContext<'_> {
         (task, dead)
     }
 
-    /// Makes a new task dead, unless a failed dependency has cancelled it.
-    fn import_death(&mut self, id: TaskId, dead: &DeadTask) {
+    /// Records where a new task has died, unless a failed dependency has cancelled it.
+    fn import_dead_letter(&mut self, id: TaskId, letter: DeadLetter) {
         if !self.machine.tasks.get(id).is_some_and(Task::is_unfinished) {
             return;
         }
-        let error = dead.last_error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
-        let last_lease = LastLease::new(
-            self.machine.now(),
-            PastAttempts { error: error.map(Into::into), ..PastAttempts::default() },
-        );
+        let DeadLetter { from, attempts, last_error } = letter;
+        let moved =
+            Moved { from: Some(from), attempts, first_token: self.machine.counters.next_token };
+        let mut last_lease = self.imported_lease(last_error.as_deref());
+        last_lease.change(|past| past.moved = Some(Box::new(moved)));
+        let set = |task: &mut Task| task.details_mut().last_lease = Some(last_lease);
+        self.machine.tasks.change(id, &mut self.machine.queues, set);
+    }
+
+    /// Makes a new task dead, unless a failed dependency has cancelled it.
+    fn import_death(&mut self, id: TaskId, dead: &DeadTask) {
+        let Some(task) = self.machine.tasks.get(id).filter(|task| task.is_unfinished()) else {
+            return;
+        };
+        let mut last_lease = self.imported_lease(dead.last_error.as_deref());
+        last_lease.change(|past| past.moved = task.moved().cloned().map(Box::new));
         self.mark_dead_in_place(id, EventName::Nacked, |task| {
             // Only an attempt can make a task dead, but an edited export may have none.
             task.attempt = dead.attempt.max(1);
             task.details_mut().last_lease = Some(last_lease);
         });
+    }
+
+    fn imported_lease(&self, error: Option<&str>) -> LastLease {
+        let error = error.map(|error| truncated(error, ERROR_BYTES_MAX).into());
+        LastLease::new(self.machine.now(), PastAttempts { error, ..PastAttempts::default() })
     }
 }

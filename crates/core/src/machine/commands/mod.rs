@@ -37,11 +37,14 @@ impl Machine {
         let firing = self.next_firing();
         // I1: a new leader's clock may be behind.
         self.counters.now_ms = Timestamp::from_millis(counters.now_ms.max(entry.at_ms)).as_millis();
-        if let Some(offset) = self.time_offset().raised(entry.time_offset_ms, self.now()) {
+        self.raise_level(entry.level);
+        let (offset_ms, keeps_older) = (entry.time_offset_ms, self.has(Feature::RealAges));
+        if offset_ms > 0
+            && let Some(offset) = self.time_offset().raised(offset_ms, self.now(), keeps_older)
+        {
             self.counters.time_offset = Some(offset);
         }
         self.counters.deadlines_held &= !entry.resumes_deadlines;
-        self.raise_level(entry.level);
 
         let mut context = ApplyContext::new(self, index, &entry);
         context.process_deadlines();
@@ -73,7 +76,10 @@ impl Machine {
 
     fn raise_level(&mut self, level: u32) {
         let was_bounded = self.has(Feature::BoundedWork);
-        self.counters.level = self.counters.level.max(level);
+        if level > self.counters.level {
+            self.counters.level = level;
+            self.queues.locks.wake_crowded();
+        }
         if !was_bounded && self.has(Feature::BoundedWork) {
             self.queues.bound_lock_classes();
         }

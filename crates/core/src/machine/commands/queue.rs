@@ -98,7 +98,9 @@ impl ApplyContext<'_> {
     pub(crate) fn queue_status(&self, number: u32) -> Option<Box<QueueStatus>> {
         let queue = self.machine.queues.get(number)?;
         let oldest_ready = queue.oldest_ready().and_then(|id| self.machine.tasks.get(id));
-        let age = |task: &Task| self.machine.now().saturating_since(task.enqueued_at).as_millis();
+        let age = |task: &Task| {
+            self.machine.now().saturating_since(self.machine.aged(task.enqueued_at)).as_millis()
+        };
         Some(Box::new(QueueStatus {
             settings: queue.settings.clone(),
             paused: queue.paused,

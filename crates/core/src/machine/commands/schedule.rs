@@ -116,7 +116,7 @@ impl ApplyContext<'_> {
             return;
         };
         let Some(schedule) = self.machine.schedules.get(&firing.schedule) else { return };
-        let state = task.state().name();
+        let state = self.machine.outcome(task);
         if state.is_finished() && schedule.runs.iter().any(|run| run.task == id.get()) {
             self.work.add_bytes(schedule.settings.footprint());
             self.changes.removed_runs.push((firing.schedule.as_str().into(), id, state));
@@ -138,8 +138,8 @@ impl ApplyContext<'_> {
             return Some(SkipReason::Missed);
         }
         let last = schedule.last_task.and_then(|id| self.machine.known_task(id));
-        let overlaps = schedule.settings.skips_overlap && last.is_some_and(Task::is_unfinished);
-        overlaps.then_some(SkipReason::Overlap)
+        let is_running = last.is_some_and(|task| !self.machine.outcome(task).is_finished());
+        (schedule.settings.skips_overlap && is_running).then_some(SkipReason::Overlap)
     }
 
     fn enqueue_firing(

@@ -42,7 +42,7 @@ impl ApplyContext<'_> {
         }
         let Some(action) = action else { return Err(self.machine.lease_lost(lease)) };
         if let Some(report) = report {
-            self.store_report(lease, *report);
+            self.store_report(lease, &action, *report);
         }
         match action {
             Action::Ack(ack) => self.ack(lease, ack),
@@ -54,8 +54,11 @@ impl ApplyContext<'_> {
 
     /// Replaces the report of a task, unless the lease is invalid. The settlement that follows
     /// stores the task itself.
-    fn store_report(&mut self, lease: LeaseId, report: Report) {
-        let Ok(task) = self.machine.leased_task(lease) else { return };
+    fn store_report(&mut self, lease: LeaseId, action: &Action, report: Report) {
+        let is_late = matches!(action, Action::Ack(Ack { late: true, .. }))
+            && self.machine.has(Feature::PastLeases);
+        let late = || self.machine.late_task(lease).filter(|_| is_late);
+        let Some(task) = self.machine.leased_task(lease).ok().or_else(late) else { return };
         let (task, attempt) = (lease.task.get(), task.attempt);
         let at_ms = self.machine.now().as_millis();
         self.changes.reports.push((lease.task, Some(ReportRow { task, attempt, at_ms, report })));
@@ -99,19 +102,17 @@ impl ApplyContext<'_> {
     pub(crate) fn ack(&mut self, lease: LeaseId, ack: Ack) -> Result<Accepted, Rejection> {
         let id = lease.task;
         if let Some(task) = self.machine.known_task(id)
-            && matches!(task.state(), TaskState::Succeeded { token, .. } if *token == lease.token)
+            && let TaskState::Succeeded { token, .. } = task.state()
+            && (*token == lease.token || ack.late && was_late_ack(task, lease))
         {
             return Ok(accepted(id, StateName::Succeeded, task.attempt));
         }
         let (attempt, token) = match self.machine.leased_task(lease) {
             Ok(task) => (task.attempt, lease.token),
             Err(lost) => {
-                let task = self.machine.known_task(id).filter(|_| ack.late);
                 let attempt =
-                    task.filter(|task| self.machine.may_end_late(task, lease)).ok_or(lost)?.attempt;
-                // No two tasks may store the same token, and the caller may have made this one up.
-                self.machine.counters.next_token += 1;
-                (attempt, LeaseToken::new(self.machine.counters.next_token - 1))
+                    self.machine.late_task(lease).filter(|_| ack.late).ok_or(lost)?.attempt;
+                (attempt, self.late_token(lease))
             }
         };
         self.succeed(id, token);
@@ -119,6 +120,18 @@ impl ApplyContext<'_> {
             self.changes.results.push((id, ack.result));
         }
         Ok(accepted(id, StateName::Succeeded, attempt))
+    }
+
+    /// Prepares a late ack. Returns the token that the succeeded task gets.
+    fn late_token(&mut self, lease: LeaseId) -> LeaseToken {
+        if self.machine.has(Feature::PastLeases) {
+            let token = Some(lease.token.get());
+            let note = |task: &mut Task| task.change_past_leases(|past| past.late_token = token);
+            self.machine.tasks.change(lease.task, &mut self.machine.queues, note);
+        }
+        // No two tasks may store the same token, and the caller may have made this one up.
+        self.machine.counters.next_token += 1;
+        LeaseToken::new(self.machine.counters.next_token - 1)
     }
 
     pub(crate) fn nack(&mut self, lease: LeaseId, nack: Nack) -> Result<Accepted, Rejection> {
@@ -142,7 +155,11 @@ impl ApplyContext<'_> {
         self.count(queue, Count::Nacked { started_at });
         self.note_failure(id, error);
         let sets_error = error.is_some() || self.machine.has(Feature::ErrorHistory);
+        let keeps_token = self.machine.has(Feature::PastLeases);
         let note = |task: &mut Task| {
+            if keeps_token {
+                task.keep_token();
+            }
             if sets_error {
                 task.set_error(error);
             }
@@ -203,7 +220,11 @@ impl ApplyContext<'_> {
         let attempt = attempt.saturating_sub(1);
         let now = self.machine.now();
         let delay = Duration::from_millis(release.delay_ms);
+        let keeps_token = self.machine.has(Feature::PastLeases);
         self.change_task(lease.task, EventName::Released, |task| {
+            if keeps_token {
+                task.keep_token();
+            }
             task.attempt = attempt;
             match delay.is_zero() {
                 true => task.set_state(TaskState::Ready),
@@ -227,10 +248,16 @@ impl Machine {
         task.filter(is_live).ok_or_else(|| self.lease_lost(lease))
     }
 
-    /// Returns true if a task is unfinished, and the lease can be one that it had in its queue.
-    fn may_end_late(&self, task: &Task, lease: LeaseId) -> bool {
-        let tokens = task.moved().map_or(0, |moved| moved.first_token)..self.counters.next_token;
-        task.is_unfinished() && task.attempt > 0 && tokens.contains(&lease.token.get())
+    /// Returns an unfinished task if the lease can be one that it had, with its queue and payload.
+    fn late_task(&self, lease: LeaseId) -> Option<&Task> {
+        let token = lease.token.get();
+        self.known_task(lease.task).filter(|task| {
+            task.is_unfinished()
+                && task.attempt > 0
+                && token < self.counters.next_token
+                && !self.is_lease_of_other_queue(lease.task, token)
+                && (task.may_have_had(token) || !self.has(Feature::PastLeases))
+        })
     }
 
     /// Returns the rejection for an invalid lease, with the task's current state if it still
@@ -247,6 +274,10 @@ impl Machine {
             None => Rejection::LeaseNotFound(LeaseNotFound { task: id.get(), token: token.get() }),
         }
     }
+}
+
+fn was_late_ack(task: &Task, lease: LeaseId) -> bool {
+    task.past_leases().is_some_and(|past| past.late_token == Some(lease.token.get()))
 }
 
 pub(crate) fn accepted(id: TaskId, state: StateName, attempt: u32) -> Accepted {

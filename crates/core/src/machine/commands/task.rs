@@ -4,7 +4,6 @@ use ferry_types::limits::DUE_PER_ENTRY_MAX;
 use ferry_types::{TaskId, Timestamp};
 
 use super::settle::accepted;
-use crate::Rejection;
 use crate::command::{Cancel, ChangeTask, Retry, RunNow};
 use crate::event::EventName;
 use crate::machine::Machine;
@@ -15,6 +14,7 @@ use crate::rejection::{Deferred, TaskNotFound, WrongState};
 use crate::reply::{Accepted, TaskChanged};
 use crate::row::TaskRow;
 use crate::state::StateName;
+use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
     /// Cancels a task, and returns it.
@@ -138,11 +138,16 @@ impl ApplyContext<'_> {
             let Machine { tasks, queues, .. } = &mut *self.machine;
             tasks.set_priority(id, clamped(priority), queues);
         }
+        let next_token = self.machine.counters.next_token;
+        let keeps_token = self.machine.has(Feature::PastLeases);
         let (mut queue, mut became_ready) = (0, false);
         self.change_task(id, EventName::Changed, |task| {
             if let Some(payload) = &payload {
                 task.payload_bytes = payload_bytes(payload);
                 task.payload_is_bytes = payload_is_bytes;
+                if keeps_token {
+                    task.change_past_leases(|past| past.payload_token = next_token);
+                }
             }
             if let Some(due) = due {
                 let old = task.state();

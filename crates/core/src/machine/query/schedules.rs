@@ -37,7 +37,7 @@ impl Machine {
         let last = last.map(|(at, task)| Run::new(at.as_millis(), task));
         let current = |run: Run| {
             let task = self.known_task(TaskId::new(run.task));
-            Run { state: task.map(|task| task.state().name().into()).or(run.state), ..run }
+            Run { state: task.map(|task| self.outcome(task).into()).or(run.state), ..run }
         };
         schedule.runs.iter().copied().chain(last).map(current).collect()
     }

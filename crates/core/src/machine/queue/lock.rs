@@ -30,18 +30,36 @@ pub(super) enum LockState {
     Released,
 }
 
-/// Receives each task to which a lock is now offered (true), or no longer (false).
-pub(super) type Offer<'a> = &'a mut dyn FnMut(TaskId, bool);
+/// A change of the place of a task at one lock.
+#[derive(Clone, Copy)]
+pub(super) enum Place {
+    /// The lock is now offered to it (true), or no longer.
+    Offered(bool),
+    /// It is now among the heads that do not compete (true), or no longer.
+    Surplus(bool),
+}
+
+pub(super) type Offer<'a> = &'a mut dyn FnMut(TaskId, Place);
 
 impl Lock {
     pub(super) fn has_waiters(&self) -> bool {
         self.waiters.len() > 0
     }
 
+    pub(super) fn is_surplus(&self, rank: Rank) -> bool {
+        self.surplus.first_from(rank) == Some(rank)
+    }
+
+    /// Returns true if the lock is free, and no task of the same class comes first.
+    pub(super) fn is_free_for(&self, rank: Rank) -> bool {
+        self.state == LockState::Free
+            && (self.is_surplus(rank) || self.competing.first_from(rank) == Some(rank))
+    }
+
     pub(super) fn set_state(&mut self, state: LockState, offer: Offer<'_>) {
         let is_free = state == LockState::Free;
         if is_free != (self.state == LockState::Free) {
-            self.competing.iter().for_each(|rank| offer(rank.id, is_free));
+            self.competing.iter().for_each(|rank| offer(rank.id, Place::Offered(is_free)));
         }
         self.state = state;
     }
@@ -70,12 +88,12 @@ impl Lock {
     }
 
     fn replace_head(&mut self, old: Option<Rank>, new: Option<Rank>, max: usize, offer: Offer<'_>) {
-        if let Some(old) = old.filter(|old| !self.surplus.remove(*old)) {
+        if let Some(old) = old.filter(|old| !self.take_surplus(*old, offer)) {
             self.withdraw(old, offer);
         }
         let next = self.surplus.iter().next();
         match (new, next) {
-            (Some(new), Some(next)) if next < new => self.surplus.insert(new),
+            (Some(new), Some(next)) if next < new => self.add_surplus(new, offer),
             (Some(new), _) => self.admit(new, offer),
             (None, _) => {}
         }
@@ -87,26 +105,39 @@ impl Lock {
         while self.competing.len() > max {
             let Some(last) = self.competing.iter().next_back() else { break };
             self.withdraw(last, offer);
-            self.surplus.insert(last);
+            self.add_surplus(last, offer);
         }
         while self.competing.len() < max {
             let Some(next) = self.surplus.iter().next() else { break };
-            self.surplus.remove(next);
+            self.take_surplus(next, offer);
             self.admit(next, offer);
         }
+    }
+
+    fn add_surplus(&mut self, head: Rank, offer: Offer<'_>) {
+        self.surplus.insert(head);
+        offer(head.id, Place::Surplus(true));
+    }
+
+    fn take_surplus(&mut self, head: Rank, offer: Offer<'_>) -> bool {
+        let was_surplus = self.surplus.remove(head);
+        if was_surplus {
+            offer(head.id, Place::Surplus(false));
+        }
+        was_surplus
     }
 
     fn admit(&mut self, head: Rank, offer: Offer<'_>) {
         self.competing.insert(head);
         if self.state == LockState::Free {
-            offer(head.id, true);
+            offer(head.id, Place::Offered(true));
         }
     }
 
     fn withdraw(&mut self, head: Rank, offer: Offer<'_>) {
         self.competing.remove(head);
         if self.state == LockState::Free {
-            offer(head.id, false);
+            offer(head.id, Place::Offered(false));
         }
     }
 }

@@ -3,14 +3,17 @@
 //! A lock is released in two steps. The end of a lease only marks it, which is cheap and easy to
 //! undo in a transaction. Offering it to its waiting tasks follows in the same entry, or in a later
 //! one if there is too much to do (I11).
+//!
+//! A lock is offered to a limited number of classes. The first tasks of the others are *crowded out*.
+//! Their queues look at their locks themselves, because none of the competing tasks may be able to run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::TaskId;
 use ferry_types::limits::LOCK_CLASSES_MAX;
 
-use super::lock::{Lock, LockState};
-use super::ready_index::{ClassKey, Rank};
+use super::lock::{Lock, LockState, Place};
+use super::ready_index::{ClassKey, Rank, RankBy};
 use crate::Change;
 use crate::machine::collections::FixedHash;
 use crate::row::ReleasedLockRow;
@@ -38,6 +41,10 @@ pub(crate) struct Locks {
 #[derive(Debug, Default, PartialEq)]
 struct Waiters {
     by_task: BTreeMap<TaskId, Waiter>,
+    /// Tasks that are crowded out, by queue.
+    crowded: BTreeSet<(u32, RankBy, Rank)>,
+    /// True if the current entry has offered a released lock.
+    has_freed: bool,
     /// Tasks that may have become candidates or stopped being ones. The caller takes them at once.
     changed: Vec<TaskId>,
     /// Work that the caller has not taken yet.
@@ -50,6 +57,8 @@ pub(super) struct Waiter {
     pub(super) rank: Rank,
     /// Number of its locks that are not offered to it.
     missing: usize,
+    /// Number of its locks at which it is crowded out.
+    surplus: usize,
 }
 
 /// A class of tasks. Tasks of different queues belong to different classes.
@@ -67,6 +76,44 @@ impl Locks {
     /// Returns the leased task that holds the lock.
     pub(crate) fn holder(&self, name: &str) -> Option<TaskId> {
         if let LockState::Held(id) = self.by_name.get(name)?.state { Some(id) } else { None }
+    }
+
+    /// Returns the tasks of a queue that are crowded out, in order.
+    pub(crate) fn crowded(&self, queue: u32, rank_by: RankBy) -> impl Iterator<Item = Rank> {
+        let rest = self.waiters.crowded.range((queue, rank_by, Rank::LOWEST)..);
+        rest.map_while(move |(of, by, rank)| ((*of, *by) == (queue, rank_by)).then_some(*rank))
+    }
+
+    pub(crate) fn has_crowded(&self) -> bool {
+        !self.waiters.crowded.is_empty()
+    }
+
+    /// Returns true if a task is crowded out at this lock.
+    pub(crate) fn is_crowded_at(&self, name: &str, id: TaskId) -> bool {
+        let found = self.by_name.get(name).zip(self.waiters.by_task.get(&id));
+        found.is_some_and(|(lock, waiter)| lock.is_surplus(waiter.rank))
+    }
+
+    /// Returns how many of its locks, from the first one on, a waiting task could take.
+    pub(crate) fn count_free(&self, names: &[String], id: TaskId) -> usize {
+        let Some(Waiter { rank, .. }) = self.waiters.by_task.get(&id) else { return 0 };
+        let locks = names.iter().map_while(|name| self.by_name.get(name.as_str()));
+        locks.take_while(|lock| lock.is_free_for(*rank)).count()
+    }
+
+    /// Notes that tasks which are crowded out may have become available.
+    pub(crate) fn wake_crowded(&mut self) {
+        self.waiters.has_freed = self.has_crowded();
+    }
+
+    /// Returns the queues whose crowded tasks may have found free locks since the last call.
+    pub(crate) fn take_crowded_queues(&mut self) -> impl Iterator<Item = u32> {
+        let Waiters { crowded, has_freed, .. } = &mut self.waiters;
+        let first = std::mem::take(has_freed).then(|| crowded.first()).flatten();
+        let next = |last: &&(u32, _, _)| {
+            crowded.range((last.0 + 1, RankBy::Priority, Rank::LOWEST)..).next()
+        };
+        std::iter::successors(first, next).map(|(queue, ..)| *queue)
     }
 
     /// Assigns locks that no task holds to a task.
@@ -102,12 +149,15 @@ impl Locks {
         let stored = self.stored.pop_first();
         self.offered.extend(stored.clone());
         let Some(name) = stored.or_else(|| self.released.pop_first()) else { return };
+        self.wake_crowded();
         self.update(&name, |lock, waiters| lock.set_state(LockState::Free, &mut waiters.offer()));
     }
 
     pub(super) fn add_waiter(&mut self, names: &[String], class: QueueClass, rank: Rank) {
         let (hash, max) = (class.hash(), self.classes_max());
-        self.waiters.by_task.insert(rank.id, Waiter { class, rank, missing: names.len() });
+        self.waiters
+            .by_task
+            .insert(rank.id, Waiter { class, rank, missing: names.len(), surplus: 0 });
         for name in names {
             self.update(name, |lock, waiters| lock.add(hash, rank, max, &mut waiters.offer()));
         }
@@ -115,10 +165,12 @@ impl Locks {
 
     pub(super) fn remove_waiter(&mut self, names: &[String], id: TaskId) {
         let Some(Waiter { class, rank, .. }) = self.waiters.by_task.remove(&id) else { return };
+        self.waiters.crowded.remove(&(class.queue, class.key.rank_by, rank));
         let (hash, max) = (class.hash(), self.classes_max());
         for name in names {
             self.update(name, |lock, waiters| lock.remove(hash, rank, max, &mut waiters.offer()));
         }
+        self.wake_crowded();
     }
 
     /// Limits the number of classes that compete for each lock, from now on.
@@ -145,6 +197,8 @@ impl Locks {
 
     /// Adds the rows of released locks that the current entry changes.
     pub(crate) fn store(&mut self, rows: &mut Vec<Change>) {
+        // Rows are large, and one command can release 100,000 locks.
+        rows.reserve_exact(self.released.len() + self.offered.len());
         while let Some(name) = self.released.pop_first() {
             self.offered.remove(&name);
             rows.push(Change::PutReleasedLock(ReleasedLockRow { lock: name.to_string() }));
@@ -192,16 +246,32 @@ impl Locks {
 }
 
 impl Waiters {
-    fn offer(&mut self) -> impl FnMut(TaskId, bool) {
-        |id, is_offered| {
-            self.steps += OFFER_STEPS;
-            let Some(waiter) = self.by_task.get_mut(&id) else { return };
-            let before = waiter.missing;
-            waiter.missing = if is_offered { before - 1 } else { before + 1 };
-            if before == 0 || waiter.missing == 0 {
-                self.steps += CANDIDATE_STEPS;
-                self.changed.push(id);
-            }
+    fn offer(&mut self) -> impl FnMut(TaskId, Place) {
+        |id, place| match place {
+            Place::Offered(is_offered) => self.set_offered(id, is_offered),
+            Place::Surplus(is_surplus) => self.set_surplus(id, is_surplus),
+        }
+    }
+
+    fn set_surplus(&mut self, id: TaskId, is_surplus: bool) {
+        let Some(Waiter { class, rank, surplus, .. }) = self.by_task.get_mut(&id) else { return };
+        *surplus = if is_surplus { *surplus + 1 } else { *surplus - 1 };
+        let key = (class.queue, class.key.rank_by, *rank);
+        match (*surplus, is_surplus) {
+            (1, true) => _ = self.crowded.insert(key),
+            (0, false) => _ = self.crowded.remove(&key),
+            _ => {}
+        }
+    }
+
+    fn set_offered(&mut self, id: TaskId, is_offered: bool) {
+        self.steps += OFFER_STEPS;
+        let Some(waiter) = self.by_task.get_mut(&id) else { return };
+        let before = waiter.missing;
+        waiter.missing = if is_offered { before - 1 } else { before + 1 };
+        if before == 0 || waiter.missing == 0 {
+            self.steps += CANDIDATE_STEPS;
+            self.changed.push(id);
         }
     }
 }

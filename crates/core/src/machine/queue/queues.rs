@@ -97,6 +97,7 @@ impl Queues {
     /// Forgets the work and the wake-ups of changes that no entry has made.
     pub(crate) fn forget_changes(&mut self) {
         self.unlocked.clear();
+        drop(self.locks.take_crowded_queues());
         self.locks.take_steps();
     }
 

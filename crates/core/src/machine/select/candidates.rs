@@ -217,6 +217,11 @@ impl Machine {
                 }
             }
         }
+        let crowded = self.crowded(queue, rank_by).take(LINES_PER_PICK_MAX);
+        for (rank, task) in crowded.filter(|(rank, task)| self.has_free_locks(rank.id, task)) {
+            let class = self.queues.queue_class(task, rank_by).key;
+            allowed.add_head(class, rank, || self.class_capacity(queue, task, now));
+        }
         (allowed, blocked)
     }
 }

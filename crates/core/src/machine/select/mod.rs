@@ -2,6 +2,7 @@
 //! that assigns tasks to workers (`candidates`).
 
 mod candidates;
+mod crowded;
 mod merged;
 mod next_task;
 

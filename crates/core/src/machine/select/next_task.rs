@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ferry_types::limits::LINES_PER_PICK_MAX;
+use ferry_types::limits::{LINES_PER_DEQUEUE_MAX, LINES_PER_PICK_MAX};
 use ferry_types::{Permission, TaskId, Timestamp};
 
 use crate::Feature;
@@ -16,13 +16,15 @@ use crate::view::{ApiKeyView, Availability};
 pub(crate) struct Effort {
     /// Number of classes with requirements that may still be examined.
     pub(crate) restricted_left: usize,
+    /// Number of crowded tasks, and of their locks and requirements, that may still be examined.
+    pub(crate) crowded_left: usize,
     /// Number of classes, requirements and limits that were examined.
     pub(crate) examined: u64,
 }
 
 impl Effort {
     pub(crate) const fn new(restricted_left: usize) -> Self {
-        Self { restricted_left, examined: 0 }
+        Self { restricted_left, crowded_left: LINES_PER_DEQUEUE_MAX, examined: 0 }
     }
 }
 
@@ -100,21 +102,26 @@ impl Machine {
         now: Timestamp,
         effort: &mut Effort,
     ) -> Result<TaskId, Admission> {
-        if queue.is_plain() && self.queues.limits.is_empty() {
+        if queue.is_plain() && self.queues.limits.is_empty() && !self.has_crowded_tasks() {
             return queue.first_plain().map(|rank| rank.id).ok_or(Admission::Blocked);
         }
         let admission = self.queue_admission(queue, now);
         if admission == Admission::Blocked {
             return Err(admission);
         }
-        let by_priority = self.first_ranked_by(
+        let mut by_priority = self.first_ranked_by(
             (RankBy::Priority, now),
             queue,
             queue.first_plain(),
             requester,
             effort,
         );
-        let by_turn = self.first_ranked_by((RankBy::Turn, now), queue, None, requester, effort);
+        let mut by_turn = self.first_ranked_by((RankBy::Turn, now), queue, None, requester, effort);
+        if self.has_crowded_tasks() {
+            by_priority =
+                self.or_crowded(by_priority, (RankBy::Priority, now), queue, requester, effort);
+            by_turn = self.or_crowded(by_turn, (RankBy::Turn, now), queue, requester, effort);
+        }
         let selected = match (by_priority, by_turn) {
             // Tasks without a key share one turn.
             (Ok(one), Ok(other)) => {
@@ -210,7 +217,7 @@ impl Machine {
     }
 
     /// Checks the limits of the class whose first task is `task`.
-    fn examine_class(
+    pub(super) fn examine_class(
         &self,
         queue: &Queue,
         task: &Task,
@@ -257,7 +264,7 @@ impl Machine {
     /// Checks whether a ready task may be leased, even if it is not the next one of its queue.
     pub(crate) fn task_admission(&self, id: TaskId, task: &Task) -> Admission {
         let queue = self.queues.any(task.queue);
-        if !self.queues.is_available(id, task) {
+        if !self.queues.is_available(id, task) && !self.has_free_locks(id, task) {
             return Admission::Blocked;
         }
         let limits = &self.queues.limits;

@@ -5,6 +5,9 @@ use ferry_types::TaskId;
 use crate::command::TaskIdentity;
 use crate::machine::task::Task;
 
+/// No queue has this number.
+const ANY_QUEUE: u32 = 0;
+
 /// Finds imported tasks by their queue and their original.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Copies(BTreeSet<(u32, TaskIdentity, TaskId)>);
@@ -16,19 +19,25 @@ impl Copies {
         self.0.range(key(0)..=key(u64::MAX)).next_back().map(|(_, _, id)| *id)
     }
 
+    /// Returns the last copy that follows moves, whatever its queue.
+    pub(crate) fn last_anywhere(&self, original: TaskIdentity) -> Option<TaskId> {
+        self.last(ANY_QUEUE, original)
+    }
+
     pub(super) fn insert(&mut self, id: TaskId, task: &Task) {
-        if let Some(original) = original(task) {
-            self.0.insert((task.queue, original, id));
-        }
+        for_each_place(task, |queue, original| _ = self.0.insert((queue, original, id)));
     }
 
     pub(super) fn remove(&mut self, id: TaskId, task: &Task) {
-        if let Some(original) = original(task) {
-            self.0.remove(&(task.queue, original, id));
-        }
+        for_each_place(task, |queue, original| _ = self.0.remove(&(queue, original, id)));
     }
 }
 
-fn original(task: &Task) -> Option<TaskIdentity> {
-    task.options()?.imported_from.as_deref().copied()
+fn for_each_place(task: &Task, mut visit: impl FnMut(u32, TaskIdentity)) {
+    let Some(options) = task.options() else { return };
+    let Some(original) = options.imported_from.as_deref() else { return };
+    visit(task.queue, *original);
+    if options.follows_moves {
+        visit(ANY_QUEUE, *original);
+    }
 }

@@ -9,13 +9,33 @@ use ferry_types::Timestamp;
 use super::shares::Shares;
 use crate::command::Idempotency;
 use crate::reply::{NumberedKey, NumberedReplies, Reply};
-use crate::row::{IdempotencyRow, StoredReply};
+use crate::row::{IdempotencyRow, ReplyKind, StoredReply};
 
-/// Separate namespaces for the keys of clients and the keys that forwarding nodes generate.
+/// In a full table, workers get a share that is this many times smaller than the others. Repeating
+/// their requests at worst leaves a lease unused, whereas a repeated enqueue adds its tasks again.
+const WORKER_WEIGHT: u64 = 4;
+
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct IdempotencyCache {
-    callers: KeyNamespace,
-    forwarders: KeyNamespace,
+pub(crate) struct IdempotencyCache([KeyNamespace; 3]);
+
+/// Keys that have their own limits, and cannot collide with others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Namespace {
+    Callers,
+    Forwarders,
+    UniqueKeys,
+}
+
+impl Namespace {
+    pub(crate) const ALL: [Self; 3] = [Self::Callers, Self::Forwarders, Self::UniqueKeys];
+
+    pub(crate) const fn of_request(forwarded: bool) -> Self {
+        if forwarded { Self::Forwarders } else { Self::Callers }
+    }
+
+    pub(crate) fn of(forwarded: bool, kind: ReplyKind) -> Self {
+        if kind == ReplyKind::UniqueKey { Self::UniqueKeys } else { Self::of_request(forwarded) }
+    }
 }
 
 /// Cached replies of one namespace, with indexes by key and expiry.
@@ -24,7 +44,7 @@ pub(crate) struct KeyNamespace {
     numbers: BTreeMap<Arc<str>, u64>,
     replies: BTreeMap<u64, CachedReply>,
     expiries: BTreeSet<(Timestamp, u64)>,
-    /// By name of the API key.
+    /// By [`CachedReply::owner`].
     pub(crate) shares: Shares<String, u64>,
 }
 
@@ -35,40 +55,53 @@ pub(crate) struct CachedReply {
     pub(crate) fingerprint: Box<[u8]>,
     pub(crate) expires_at: Timestamp,
     pub(crate) reply: Reply,
+    pub(crate) kind: ReplyKind,
+}
+
+impl CachedReply {
+    /// Returns the name of the share. That of workers begins with a space.
+    fn owner(&self) -> &str {
+        match (Idempotency::owner(&self.key), self.kind == ReplyKind::Worker) {
+            (name, false) => name,
+            ("", true) => " ",
+            (name, true) => &self.key[..=name.len()],
+        }
+    }
 }
 
 impl IdempotencyCache {
-    pub(crate) fn namespace(&self, forwarded: bool) -> &KeyNamespace {
-        if forwarded { &self.forwarders } else { &self.callers }
+    pub(crate) const fn namespace(&self, name: Namespace) -> &KeyNamespace {
+        &self.0[name as usize]
     }
 
-    pub(crate) fn namespace_mut(&mut self, forwarded: bool) -> &mut KeyNamespace {
-        if forwarded { &mut self.forwarders } else { &mut self.callers }
+    pub(crate) const fn namespace_mut(&mut self, name: Namespace) -> &mut KeyNamespace {
+        &mut self.0[name as usize]
+    }
+
+    pub(crate) const fn namespaces(&self) -> &[KeyNamespace] {
+        &self.0
     }
 
     pub(crate) fn next_expiry(&self) -> Option<Timestamp> {
-        let next = |namespace: &KeyNamespace| namespace.expiries.first().map(|(at, _)| *at);
-        next(&self.callers).into_iter().chain(next(&self.forwarders)).min()
+        self.0.iter().filter_map(|it| it.expiries.first()).map(|(at, _)| *at).min()
     }
 
     /// Removes the reply that expires next and returns its number.
     pub(crate) fn remove_next_expired(&mut self) -> Option<u64> {
-        let callers = self.callers.expiries.first();
-        let forwarders = self.forwarders.expiries.first();
-        let (_, number) = callers.into_iter().chain(forwarders).min().copied()?;
-        self.callers.remove(number);
-        self.forwarders.remove(number);
+        let firsts = self.0.iter_mut().filter_map(|it| Some((*it.expiries.first()?, it)));
+        let ((_, number), namespace) = firsts.min_by_key(|(first, _)| *first)?;
+        namespace.remove(number);
         Some(number)
     }
 
     pub(crate) fn row(&self, number: u64) -> Option<IdempotencyRow> {
-        let callers = self.callers.replies.get(&number).map(|cached| (cached, false));
-        let forwarders = || self.forwarders.replies.get(&number).map(|cached| (cached, true));
-        let (cached, forwarded) = callers.or_else(forwarders)?;
+        let find = |name| Some((self.namespace(name).replies.get(&number)?, name));
+        let (cached, name) = Namespace::ALL.into_iter().find_map(find)?;
         Some(IdempotencyRow {
             id: number,
             key: cached.key.as_ref().into(),
-            forwarded,
+            forwarded: name == Namespace::Forwarders,
+            kind: cached.kind.into(),
             fingerprint: Bytes::copy_from_slice(&cached.fingerprint),
             expires_at_ms: cached.expires_at.as_millis(),
             reply: StoredReply { reply: Some(cached.reply.clone()) },
@@ -109,11 +142,11 @@ impl KeyNamespace {
     pub(crate) fn insert(&mut self, number: u64, cached: CachedReply) -> Option<u64> {
         let replaced = self.numbers.insert(cached.key.clone(), number);
         self.expiries.insert((cached.expires_at, number));
-        self.shares.insert(Idempotency::owner(&cached.key), number, cached.reply.footprint());
+        self.shares.insert(cached.owner(), number, cached.reply.cached_bytes(cached.kind));
         self.replies.insert(number, cached);
         let (replaced, old) = self.replies.remove_entry(&replaced?)?;
         self.expiries.remove(&(old.expires_at, replaced));
-        self.shares.remove(Idempotency::owner(&old.key), replaced);
+        self.shares.remove(old.owner(), replaced);
         Some(replaced)
     }
 
@@ -121,8 +154,14 @@ impl KeyNamespace {
         if let Some(cached) = self.replies.remove(&number) {
             self.numbers.remove(&cached.key);
             self.expiries.remove(&(cached.expires_at, number));
-            self.shares.remove(Idempotency::owner(&cached.key), number);
+            self.shares.remove(cached.owner(), number);
         }
+    }
+
+    /// Returns up to `count` replies to evict, in order.
+    pub(crate) fn excess(&self, rows_max: u64, bytes_max: u64, count: usize) -> Vec<u64> {
+        let weight = |owner: &String| if owner.starts_with(' ') { WORKER_WEIGHT } else { 1 };
+        self.shares.excess(rows_max, bytes_max, count, weight)
     }
 
     /// Returns the number of the oldest reply if there are more than `max`.
@@ -139,7 +178,7 @@ impl KeyNamespace {
             self.replies.iter().map(|(number, cached)| (cached.expires_at, *number)).collect();
         let mut shares = Shares::default();
         for (number, cached) in &self.replies {
-            shares.insert(Idempotency::owner(&cached.key), *number, cached.reply.footprint());
+            shares.insert(cached.owner(), *number, cached.reply.cached_bytes(cached.kind));
         }
         if !self.numbers.iter().eq(numbers) || self.expiries != expiries || self.shares != shares {
             return Err("the indexes do not match the cached replies".into());

@@ -17,7 +17,7 @@ pub(crate) use api_keys::ApiKeys;
 pub(crate) use attributes::Attribute;
 pub(crate) use audit_log::AuditLog;
 pub(crate) use failures::{Failure, Failures, failure_id, without_numbers};
-pub(crate) use idempotency::{CachedReply, IdempotencyCache};
+pub(crate) use idempotency::{CachedReply, IdempotencyCache, Namespace};
 pub(crate) use leaders::Leaders;
 pub(crate) use schedules::{Schedule, Schedules};
 pub(crate) use tasks::Tasks;

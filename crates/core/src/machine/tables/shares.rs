@@ -83,14 +83,22 @@ impl<Owner: Ord, Row: Copy + Ord> Shares<Owner, Row> {
     }
 
     /// Returns up to `count` rows to evict, in order. If the large rows exceed `bytes_max`, these
-    /// are large rows, and otherwise those beyond `rows_max`.
-    pub(crate) fn excess(&self, rows_max: u64, bytes_max: u64, count: usize) -> Vec<Row> {
-        let shares = self.by_owner.values();
+    /// are large rows, and otherwise those beyond `rows_max`. Each share counts `factor` times.
+    pub(crate) fn excess(
+        &self,
+        rows_max: u64,
+        bytes_max: u64,
+        count: usize,
+        factor: impl Fn(&Owner) -> u64,
+    ) -> Vec<Row> {
+        let shares = self.by_owner.iter();
         if self.bytes > bytes_max {
-            return oldest_of_largest(shares.map(Share::large), self.bytes - bytes_max, count);
+            let large = shares.map(|(owner, share)| (factor(owner), share.large()));
+            return oldest_of_largest(large, self.bytes - bytes_max, count);
         }
         if self.rows > rows_max {
-            return oldest_of_largest(shares.map(Share::all), self.rows - rows_max, count);
+            let all = shares.map(|(owner, share)| (factor(owner), share.all()));
+            return oldest_of_largest(all, self.rows - rows_max, count);
         }
         Vec::new()
     }
@@ -111,14 +119,14 @@ impl<Row: Copy> Share<Row> {
 /// Takes the oldest row of the heaviest share, until the rows weigh `excess`. Of equal shares, the
 /// one with the oldest row loses it.
 fn oldest_of_largest<Row: Copy + Ord>(
-    shares: impl Iterator<Item = (u64, impl Iterator<Item = (Row, u64)>)>,
+    shares: impl Iterator<Item = (u64, (u64, impl Iterator<Item = (Row, u64)>))>,
     mut excess: u64,
     count: usize,
 ) -> Vec<Row> {
     let (mut rests, mut firsts) = (Vec::new(), Vec::new());
-    for (total, mut rows) in shares {
-        firsts.extend(rows.next().map(|first| (total, Reverse(first), rests.len())));
-        rests.push(rows);
+    for (factor, (total, mut rows)) in shares {
+        firsts.extend(rows.next().map(|first| (factor * total, Reverse(first), rests.len())));
+        rests.push((factor, rows));
     }
     let (mut heaviest, mut taken) = (BinaryHeap::from(firsts), Vec::new());
     while excess > 0
@@ -127,7 +135,8 @@ fn oldest_of_largest<Row: Copy + Ord>(
     {
         taken.push(row);
         excess = excess.saturating_sub(weight);
-        heaviest.extend(rests[share].next().map(|next| (total - weight, Reverse(next), share)));
+        let (factor, rest) = &mut rests[share];
+        heaviest.extend(rest.next().map(|next| (total - *factor * weight, Reverse(next), share)));
     }
     taken
 }

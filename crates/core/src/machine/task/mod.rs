@@ -3,6 +3,7 @@
 mod backoff;
 mod history;
 mod options;
+mod past_leases;
 mod relations;
 mod requirements;
 mod row;

@@ -67,6 +67,13 @@ impl Task {
         details.options = active.boxed();
     }
 
+    /// Records a move, which otherwise only the last lease does.
+    pub(crate) fn mark_moved(&mut self) {
+        if self.last_lease().is_none() {
+            self.details_mut().options.get_or_insert_default().options.has_moved = true;
+        }
+    }
+
     pub(crate) fn key(&self) -> Option<&str> {
         self.options().and_then(|options| options.key.as_deref())
     }

@@ -92,6 +92,13 @@ impl Task {
         Some(&relations.waits_for).filter(|_| matches!(self.state(), TaskState::Blocked))
     }
 
+    /// Returns true if rows may say that the task waits although it does not. An import can make a
+    /// blocked task dead, and a retry makes that task unfinished again.
+    pub(crate) fn may_have_abandoned_waits(&self) -> bool {
+        let is_imported = self.options().is_some_and(|options| options.imported_from.is_some());
+        !self.is_unfinished() || (is_imported && self.waits().is_none())
+    }
+
     /// Removes a finished dependency.
     pub(crate) fn remove_wait(&mut self, dependency: TaskId) {
         let Some(active) = self.details_mut().options.as_mut() else { return };

@@ -46,6 +46,7 @@ impl Task {
             if let Some(past) = last.past() {
                 row.first_started_at_ms = past.first_started_at.map(Timestamp::as_millis);
                 row.moved.clone_from(&past.moved);
+                row.past_leases.clone_from(&past.leases);
             }
         }
         if let Some(active) = self.active_options() {
@@ -85,6 +86,7 @@ impl Task {
                 lost: row.lost_leases,
                 first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),
                 moved: row.moved,
+                leases: row.past_leases,
             };
             LastLease::new(Timestamp::from_millis(started_at), past)
         };

@@ -3,7 +3,7 @@
 use ferry_types::{LeaseToken, Timestamp};
 
 use super::{Retention, Task};
-use crate::row::Moved;
+use crate::row::{Moved, PastLeases};
 use crate::state::StateName;
 
 /// State of a task, with the data that only exists in this state.
@@ -64,6 +64,7 @@ pub(crate) struct PastAttempts {
     /// Start of the first lease, if there was a later one.
     pub(crate) first_started_at: Option<Timestamp>,
     pub(crate) moved: Option<Box<Moved>>,
+    pub(crate) leases: Option<Box<PastLeases>>,
 }
 
 impl LastLease {

@@ -25,11 +25,8 @@ pub(in crate::routes) async fn post(
         })
     };
     let build = || {
-        // Without a queue, the command needs the permission for all of them.
-        let queue = find()?.map(|task| task.queue.as_str().into());
-        if queue.is_none() && request.caller.restricted().is_some() {
-            return Err(ApiError::task_not_found(id));
-        }
+        // Without a queue, the check of the command finds the reason, or the stored reply.
+        let queue = find().ok().flatten().map(|task| task.queue.as_str().into());
         let (after, before) = (id.get().saturating_sub(1), id.get().saturating_add(1));
         Ok(ChangeTasks {
             filter: TaskFilter { queue, ..TaskFilter::default() },

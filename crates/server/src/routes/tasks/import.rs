@@ -1,6 +1,8 @@
 use axum::response::Response;
 use ferry_api::{EnqueuedTask, ImportRequest, ImportResponse};
-use ferry_core::command::{DeadTask, Import, ImportedTask, TaskIdentity, WorkflowTask};
+use ferry_core::command::{
+    DeadLetter, DeadTask, Firing, Import, ImportedTask, TaskIdentity, WorkflowTask,
+};
 use hyper::StatusCode;
 
 use crate::operations::propose;
@@ -43,12 +45,18 @@ fn imported(
     }
     let checked = imported.task.check(services.replica.real_now());
     let checked = checked.map_err(|invalid| invalid.within(field))?;
-    let task = WorkflowTask {
+    let offset = services.replica.time_offset();
+    let mut task = WorkflowTask {
         task_ref: imported.task_ref.map(Into::into).unwrap_or_default(),
         queue: imported.queue.into(),
-        task: translate::new_task(checked, imported.traceparent, services.replica.time_offset()),
+        task: translate::new_task(checked, imported.traceparent, offset),
         after: imported.after,
     };
+    task.task.options.follows_moves = imported.follow_moves;
+    task.task.options.firing = imported.firing.map(|firing| {
+        let at_ms = offset.recorded(firing.at).as_millis();
+        Box::new(Firing { schedule: firing.schedule.into(), at_ms })
+    });
     let identity = |task: ferry_api::TaskIdentity| TaskIdentity {
         task: task.id.get(),
         enqueued_at_ms: task.enqueued_at.as_millis(),
@@ -57,6 +65,11 @@ fn imported(
         task,
         original: identity(imported.original),
         original_dependencies: imported.original_dependencies.into_iter().map(identity).collect(),
+        dead_letter: imported.dead_letter.map(|letter| DeadLetter {
+            from: letter.moved_from.into(),
+            attempts: letter.earlier_attempts,
+            last_error: letter.last_error,
+        }),
         dead: imported
             .dead
             .map(|dead| DeadTask { attempt: dead.attempt, last_error: dead.last_error }),

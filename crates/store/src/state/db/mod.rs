@@ -301,9 +301,11 @@ impl Db {
         key: &[u8],
         value: &[u8],
     ) -> Result<M, StoreError> {
-        M::decode(value).map_err(|error| {
-            StoreError::corrupt(self.path(), format!("the row at key {key:02x?}: {error}"))
-        })
+        M::decode(value).map_err(|error| self.invalid_row(key, &error))
+    }
+
+    pub(super) fn invalid_row(&self, key: &[u8], error: &prost::DecodeError) -> StoreError {
+        StoreError::corrupt(self.path(), format!("the row at key {key:02x?}: {error}"))
     }
 
     /// Returns options for a full scan, which should not evict other blocks from the cache.

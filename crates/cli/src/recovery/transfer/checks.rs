@@ -1,0 +1,100 @@
+//! Finds out what an import would lose, before it changes anything.
+
+use ferry_api::{Code, NodeStatus, PageQuery, TaskState};
+use ferry_client::{Client, Error};
+use ferry_server::offline::{IMPORT_LEVEL, WHOLE_IMPORT_LEVEL};
+use ferry_types::WorkflowId;
+
+use super::plan::Plan;
+use crate::failure::Failure;
+
+/// Number of workflows that a warning names.
+const EXAMPLES_MAX: usize = 5;
+
+/// Fails if a task would run although it still waited for another one.
+pub(super) async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(), Failure> {
+    for (id, dependent, found) in plan.outside_dependencies() {
+        let enqueued_at = match client.task(id).await {
+            Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => None,
+            task => {
+                Some(task?).filter(|it| it.state != TaskState::Cancelled).map(|it| it.enqueued_at)
+            }
+        };
+        if found.is_none_or(|found| enqueued_at != Some(found.enqueued_at)) {
+            let queue = found.map(|found| format!(" of queue {}", found.queue)).unwrap_or_default();
+            return Err(Failure::new(format!(
+                "{} waits for {id}{queue}, which is not in the file, and is missing or cancelled in \
+                 the cluster; export both, or use --drop-missing-dependencies",
+                dependent.id
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the cluster would refuse the tasks. Returns true if it has [`WHOLE_IMPORT_LEVEL`].
+pub(super) async fn check_level(client: &Client, plan: &Plan) -> Result<bool, Failure> {
+    let status = client.cluster().await?;
+    // A cluster that has only just started may not have raised its level yet.
+    let is_old = |node: &&NodeStatus| node.reachable && node.format_level_max < Some(IMPORT_LEVEL);
+    if let Some(node) = status.nodes.iter().find(is_old) {
+        return Err(Failure::new(format!(
+            "importing tasks needs format level {IMPORT_LEVEL} on every node, but node {} has only \
+             level {}; upgrade it, and remove format_level_max from its configuration",
+            node.id,
+            node.format_level_max.unwrap_or_default()
+        )));
+    }
+    let level = Some(WHOLE_IMPORT_LEVEL);
+    let is_whole = status.format_level >= level
+        || status.nodes.iter().all(|node| node.format_level_max >= level);
+    if !is_whole && plan.needs_whole_import {
+        eprintln!(
+            "warning: below format level {WHOLE_IMPORT_LEVEL}, tasks lose `moved_from` and `firing`, and a task \
+             that has moved since the export is added again; upgrade all nodes first to prevent this"
+        );
+    }
+    Ok(is_whole)
+}
+
+/// Warns of workflows whose imported steps are cut off from others.
+pub(super) async fn warn_of_workflows(client: &Client, plan: &Plan) -> Result<(), Failure> {
+    let mut split = Vec::new();
+    let page = PageQuery { limit: Some(1), page_token: None };
+    let linked = plan.workflows.iter().filter(|(_, it)| it.keep_results || it.wait_for_retry);
+    for (id, _) in linked {
+        if plan.cut_workflows.contains(id) {
+            split.push(*id);
+            continue;
+        }
+        match client.workflow(*id, &page).await {
+            Err(Error::Refused(_)) => {}
+            found => split.extend(is_partly_removed(&found?.status).then_some(*id)),
+        }
+    }
+    if !split.is_empty() {
+        eprintln!(
+            "warning: only some steps of {} are imported. They cannot read the results of the other \
+             steps or wait for their retry, and fail if they need to; submit such workflows again, \
+             or restore the backup as another cluster and finish them there",
+            list(&split)
+        );
+    }
+    Ok(())
+}
+
+/// Returns true if a workflow has lost unfinished steps, but still has others that the import skips.
+fn is_partly_removed(status: &ferry_api::WorkflowStatus) -> bool {
+    let progress = &status.progress;
+    let lost = progress.removed + progress.counts.cancelled;
+    lost > 0 && lost < progress.total
+}
+
+fn list(workflows: &[WorkflowId]) -> String {
+    let names: Vec<_> = workflows.iter().take(EXAMPLES_MAX).map(WorkflowId::to_string).collect();
+    match workflows.len() - names.len() {
+        0 if names.len() == 1 => format!("workflow {}", names[0]),
+        0 => format!("the workflows {}", names.join(", ")),
+        more => format!("the workflows {} and {more} more", names.join(", ")),
+    }
+}

@@ -1,0 +1,104 @@
+//! Gives the queues of an import their exported settings.
+
+use std::collections::BTreeSet;
+
+use ferry_api::{Code, QueueDocument, QueueSettings};
+use ferry_client::{Client, Error};
+use ferry_types::QueueName;
+use serde_json::{Value, json};
+
+use super::lines;
+use super::plan::Plan;
+use crate::failure::Failure;
+use crate::output;
+
+/// The treatment of an existing queue whose settings differ from those in the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Settings {
+    Keep,
+    Apply,
+}
+
+/// A queue that gets the settings of the file.
+pub(super) struct QueueChange<'a> {
+    name: &'a QueueName,
+    exported: &'a lines::Queue,
+    is_new: bool,
+}
+
+/// Returns the queues to create or change, and names the differences of existing ones.
+///
+/// # Errors
+/// A queue seems to have been deleted and created again, and the user has not chosen its settings.
+pub(super) async fn plan_queues<'a>(
+    client: &Client,
+    plan: &'a Plan,
+    into: Option<&'a QueueName>,
+    choice: Option<Settings>,
+) -> Result<Vec<QueueChange<'a>>, Failure> {
+    let has_tasks = |queue: &lines::Queue| plan.used_queues.contains(&queue.queue);
+    // With --into, the first queue that has tasks provides the settings.
+    let queues = plan.queues.iter().filter(|queue| into.is_none() || has_tasks(queue));
+    let (mut changes, mut is_unclear) = (Vec::new(), false);
+    for exported in queues.take(into.map_or(usize::MAX, |_| 1)) {
+        let name = into.unwrap_or(&exported.queue);
+        let existing = match client.queue(name).await {
+            Err(Error::Refused(problem)) if problem.code == Code::QueueNotFound => {
+                changes.push(QueueChange { name, exported, is_new: true });
+                continue;
+            }
+            found => found?,
+        };
+        let differences = differences(&existing, exported);
+        match choice {
+            _ if differences.is_empty() => {}
+            Some(Settings::Apply) => changes.push(QueueChange { name, exported, is_new: false }),
+            None if into.is_none() => {
+                eprintln!("queue {name} differs from the file:\n  {}", differences.join("\n  "));
+                is_unclear |= has_tasks(exported) && existing.settings == QueueSettings::default();
+            }
+            Some(Settings::Keep) | None => {}
+        }
+    }
+    if is_unclear {
+        return Err(Failure::new(
+            "nothing was imported, because tasks would run with default settings; use those of the \
+             file with --settings apply, or go on with --settings keep",
+        ));
+    }
+    Ok(changes)
+}
+
+/// Describes each setting that differs. A pause counts only if the file has it.
+fn differences(existing: &QueueDocument, exported: &lines::Queue) -> Vec<String> {
+    let settings = ferry_api::read_response::<QueueSettings>(exported.settings.get().as_bytes());
+    let (mut here, mut there) = (json!(existing.settings), json!(settings.unwrap_or_default()));
+    if exported.paused {
+        (here["paused"], there["paused"]) = (existing.paused.into(), true.into());
+    }
+    let objects = [&here, &there].into_iter().filter_map(Value::as_object);
+    let names: BTreeSet<&String> = objects.flat_map(|fields| fields.keys()).collect();
+    let show = |value: &Value| match value.is_null() {
+        true => "not set".into(),
+        false => output::shorten(&value.to_string(), 100),
+    };
+    let describe =
+        |name| format!("{name} is {}, but {} in the file", show(&here[name]), show(&there[name]));
+    names.into_iter().filter(|name| here[name] != there[name]).map(describe).collect()
+}
+
+impl QueueChange<'_> {
+    pub(super) async fn apply(self, client: &Client) -> Result<(), Failure> {
+        let Self { name, exported, is_new } = self;
+        client
+            .put_queue(name, &QueueSettings::default())
+            .json_body(exported.settings.clone())
+            .await?;
+        if exported.paused {
+            client.pause_queue(name).await?;
+        }
+        let verb = if is_new { "created" } else { "changed" };
+        eprintln!("{verb} queue {name}{}", if exported.paused { ", paused" } else { "" });
+        Ok(())
+    }
+}

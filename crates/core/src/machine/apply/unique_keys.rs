@@ -1,0 +1,93 @@
+//! Finds the owners of unique keys.
+//!
+//! A key with a time must outlast its task. If that task is removed or moved earlier, the key is
+//! *held*: it is cached with a reply that names the task, and expires like an idempotency key.
+
+use ferry_types::{Priority, TaskId};
+
+use super::context::ApplyContext;
+use crate::command::Idempotency;
+use crate::machine::tables::{CachedReply, Namespace};
+use crate::machine::task::Task;
+use crate::reply::Enqueued;
+use crate::row::{ReplyKind, TaskRow};
+use crate::{Feature, Reply, StateName};
+
+impl ApplyContext<'_> {
+    /// Returns the task that owns a unique key. It may have left the queue.
+    pub(crate) fn unique_key_owner(&self, queue: u32, key: &str) -> Option<TaskId> {
+        let last = self.machine.queues.get(queue)?.last_with_unique_key(key);
+        let owns = |task: &Task| {
+            // An import undoes a purge, and the cancellations that the purge has caused.
+            let is_undone = self.is_importing && task.state().name() == StateName::Cancelled;
+            !is_undone && task.unique_until().is_none_or(|until| until > self.machine.now())
+        };
+        let present = last.filter(|id| self.machine.tasks.get(*id).is_some_and(owns));
+        let held = || self.holder(queue, key).filter(|_| !self.is_importing);
+        present.or_else(|| Some(TaskId::new(held()?.first_task)))
+    }
+
+    /// Returns what the queue knows about the owner of a unique key.
+    pub(crate) fn owner_row(&self, queue: u32, key: &str, owner: TaskId) -> Option<TaskRow> {
+        let task = self.machine.known_task(owner);
+        if let Some(task) = task.filter(|task| task.queue == queue) {
+            return Some(task.to_row_without_history(owner));
+        }
+        let held = self.holder(queue, key)?;
+        Some(TaskRow {
+            id: owner.get(),
+            queue,
+            state: task.map_or(held.state, |task| self.machine.outcome(task).into()),
+            priority: task.map_or_else(Priority::default, |task| task.priority).get().into(),
+            payload_is_bytes: task.is_some_and(|task| task.payload_is_bytes),
+            enqueued_at_ms: held.at_ms,
+            index: held.index,
+            ..TaskRow::default()
+        })
+    }
+
+    /// Holds the key of a task that has just left its queue, if its time has not ended.
+    pub(super) fn hold_unique_key(&mut self, id: TaskId, task: &Task) {
+        let (Some(until), now) = (task.unique_until(), self.machine.now()) else { return };
+        let Some(unique) = task.active_unique_key().filter(|_| until > now) else { return };
+        if !self.machine.has(Feature::HeldUniqueKeys)
+            || self.machine.queues.get(task.queue).is_none()
+            || self.held(task.queue, &unique.key).is_some_and(|held| held.expires_at > until)
+        {
+            return;
+        }
+        let state = if task.is_unfinished() { StateName::Cancelled } else { task.state().name() };
+        let holder = Enqueued {
+            first_task: id.get(),
+            at_ms: task.enqueued_at.as_millis(),
+            index: self.index.get(),
+            state: state.into(),
+            ..Enqueued::default()
+        };
+        let request = Idempotency {
+            key: row_key(task.queue, &unique.key),
+            retention_ms: until.as_millis() - now.as_millis(),
+            ..Idempotency::default()
+        };
+        self.insert_reply(request, ReplyKind::UniqueKey, Reply::Enqueued(holder));
+    }
+
+    fn held(&self, queue: u32, key: &str) -> Option<&CachedReply> {
+        let keys = self.machine.idempotency.namespace(Namespace::UniqueKeys);
+        let held = (keys.len() > 0).then(|| keys.find(&row_key(queue, key)))?;
+        held.filter(|held| held.expires_at > self.machine.now())
+    }
+
+    fn holder(&self, queue: u32, key: &str) -> Option<&Enqueued> {
+        if let Reply::Enqueued(holder) = &self.held(queue, key)?.reply {
+            Some(holder)
+        } else {
+            None
+        }
+    }
+}
+
+/// Gives each queue its own share of the table.
+fn row_key(queue: u32, key: &str) -> String {
+    Idempotency::key_of(&queue.to_string(), key)
+}

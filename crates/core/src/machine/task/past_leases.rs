@@ -1,0 +1,39 @@
+//! The leases with which a late ack can still complete a task.
+
+use super::Task;
+use crate::row::PastLeases;
+
+/// Number of tokens that a task keeps. Part of the format: a change needs a feature.
+const TOKENS_MAX: usize = 25;
+
+impl Task {
+    pub(crate) fn past_leases(&self) -> Option<&PastLeases> {
+        self.last_lease()?.past()?.leases.as_deref()
+    }
+
+    /// Does nothing if the task was never leased.
+    pub(crate) fn change_past_leases(&mut self, change: impl FnOnce(&mut PastLeases)) {
+        self.change_past(|past| change(past.leases.get_or_insert_default()));
+    }
+
+    /// Keeps the token of the current lease, which is about to end without an ack.
+    pub(crate) fn keep_token(&mut self) {
+        let token = self.lease().map(|lease| lease.token.get());
+        self.change_past_leases(|past| {
+            past.tokens.drain(..past.tokens.len().saturating_sub(TOKENS_MAX - 1));
+            past.tokens.extend(token);
+        });
+    }
+
+    /// Returns true if a lease with this token may have delivered the present payload. If the task
+    /// had more leases than it knows, any older token may be one of them.
+    pub(crate) fn may_have_had(&self, token: u64) -> bool {
+        let past = self.past_leases();
+        let ended = past.map_or(&[][..], |past| &past.tokens);
+        let mut known = ended.iter().copied().chain(self.lease().map(|lease| lease.token.get()));
+        let has_others = ended.len() == TOKENS_MAX || self.attempt as usize > known.clone().count();
+        let is_other = has_others && known.clone().all(|known| token < known);
+        past.is_none_or(|past| token >= past.payload_token)
+            && (is_other || known.any(|known| known == token))
+    }
+}

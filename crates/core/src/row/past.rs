@@ -1,0 +1,29 @@
+//! The parts of a task row that describe its earlier queues and leases.
+
+/// The past of a task in other queues.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Moved {
+    /// The queue in which it died, if this is its dead-letter queue.
+    #[prost(string, optional, tag = "1")]
+    pub from: Option<String>,
+    /// Number of its attempts before it came to this dead-letter queue.
+    #[prost(uint32, tag = "2")]
+    pub attempts: u32,
+    /// Leases with lower tokens were taken in other queues.
+    #[prost(uint64, tag = "3")]
+    pub first_token: u64,
+}
+
+/// The leases with which a late ack can complete a task.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PastLeases {
+    /// Tokens of the latest leases that ended without an ack, oldest first.
+    #[prost(uint64, repeated, tag = "1")]
+    pub tokens: Vec<u64>,
+    /// Leases with lower tokens had another payload.
+    #[prost(uint64, tag = "2")]
+    pub payload_token: u64,
+    /// Token of the late ack that completed the task.
+    #[prost(uint64, optional, tag = "3")]
+    pub late_token: Option<u64>,
+}

@@ -1,0 +1,123 @@
+//! Laws that need no reference, on histories that also have imports, large sizes and an upgrade.
+//! The laws about answers, API keys and exports are in `tests/laws` of the repository.
+
+use std::collections::BTreeSet;
+
+use ferry_core::command::{
+    Ack, Action, ChangeTasks, DeleteLimit, PauseQueue, TaskAction, TaskFilter,
+};
+use ferry_core::{Command, Entry, FORMAT_LEVELS, Machine, StateName};
+use ferry_types::LogIndex;
+use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
+
+use crate::checked_machine::CheckedMachine;
+use crate::commands::{HOUR_MS, dequeue, leases, proposal, put_worker, set_fair, settle};
+use crate::steps::progress::Progress;
+use crate::steps::{Step, large};
+
+const QUEUES: [&str; 3] = ["a", "b", "c"];
+
+proptest! {
+    #![proptest_config(ProptestConfig { max_shrink_iters: 500, ..crate::config() })]
+
+    #[test]
+    fn every_state_loads_and_every_task_ends(
+        history in prop::collection::vec(large::step(), 0..=120),
+        upgrade_at in 0..20_usize,
+    ) {
+        let machine = run(&history, upgrade_at);
+        prop_assert_eq!(work_off(machine), 0, "tasks are stuck");
+    }
+}
+
+/// The checked machine loads its rows after each entry.
+fn run(history: &[Step], upgrade_at: usize) -> Machine {
+    let (mut checked, mut progress) = (CheckedMachine::default(), Progress::default());
+    let mut clock = 0_u64;
+    for (number, step) in history.iter().enumerate() {
+        clock = clock.saturating_add_signed(step.clock);
+        progress.tasks = checked.machine.next_task().get() - 1;
+        progress.schedules = checked.machine.schedules(None, usize::MAX);
+        let mut entry = step.entry(clock, &progress);
+        entry.level -= u32::from(number < upgrade_at);
+        // A leader refuses the commands of a higher level.
+        let level = |command: &Command| command.feature().map(|feature| feature.level());
+        let commands = entry.proposals.iter().filter_map(|it| it.command.as_ref());
+        if commands.filter_map(level).all(|level| level <= entry.level) {
+            progress.record(&checked.apply(entry), &step.registered_workers());
+        }
+    }
+    checked.restart();
+    checked.machine
+}
+
+/// Lifts all limits, and lets workers run. Returns the number of tasks that do not end.
+fn work_off(mut machine: Machine) -> u64 {
+    let mut indexes = (1 << 20..).map(LogIndex::new);
+    let mut apply = |commands: Vec<Command>, wait_ms| {
+        let proposals = commands.into_iter().map(|it| proposal(it, None)).collect();
+        let (at_ms, level) = (machine.now().as_millis() + wait_ms, *FORMAT_LEVELS.end());
+        let entry = Entry { at_ms, level, proposals, node: 1, ..Entry::default() };
+        let applied = machine.apply(indexes.next().expect("the range has no end"), entry);
+        applied.outcomes.iter().flat_map(|it| leases(&it.result)).collect::<Vec<_>>()
+    };
+    apply(QUEUES.map(|queue| set_fair(queue, false)).into(), 0);
+    apply(
+        QUEUES.map(|it| Command::PauseQueue(PauseQueue { queue: it.into(), paused: false })).into(),
+        0,
+    );
+    apply(
+        ["one", "two", "three"]
+            .map(|it| Command::DeleteLimit(DeleteLimit { limit: it.into() }))
+            .into(),
+        0,
+    );
+    let register = |zone: &str| {
+        put_worker(zone, "", |worker| {
+            worker.labels.insert("zone".into(), zone.into());
+            worker.resources.extend(["cpu", "gpu"].map(|name| (name.into(), 10_000)));
+        })
+    };
+    apply(["a", "b"].map(register).into(), 0);
+    // A workflow may wait for a decision about its dead tasks.
+    let filter = TaskFilter { state: Some(StateName::Dead.into()), ..TaskFilter::default() };
+    let delete =
+        ChangeTasks { filter, action: TaskAction::Delete.into(), ..ChangeTasks::default() };
+    for _ in 0..20 {
+        apply(vec![Command::ChangeTasks(Box::new(delete.clone()))], HOUR_MS);
+        let dequeues = || ["a", "b"].map(|it| Command::Dequeue(dequeue(&QUEUES, Some(it)))).into();
+        while let held @ [_, ..] = &apply(dequeues(), 0)[..] {
+            apply(vec![settle(held, &Action::Ack(Ack::default()))], 0);
+        }
+    }
+    let counts = machine.queues(None, usize::MAX).into_iter().map(|queue| queue.counts);
+    counts.map(|it| it.scheduled + it.blocked + it.ready + it.leased + it.retrying).sum()
+}
+
+#[test]
+fn each_command_is_generated() {
+    let name = |text: &str| text.trim().split('(').next().map(str::to_owned);
+    let lines = include_str!("../../src/command.rs").lines();
+    let variants = lines.skip_while(|line| *line != "pub enum Command {");
+    let mut missing: BTreeSet<_> =
+        variants.filter(|it| it.ends_with("),")).filter_map(name).collect();
+    assert!(missing.contains("Import"), "only {missing:?} were found");
+    let (mut runner, steps) = (TestRunner::new(crate::config()), large::step());
+    for _ in 0..100_000 {
+        let step = steps.new_tree(&mut runner).expect("no step is filtered").current();
+        for command in
+            step.entry(0, &Progress::default()).proposals.into_iter().flat_map(|it| it.command)
+        {
+            // The buffer ends before any large payload.
+            let mut start = [b' '; 32];
+            let _ = std::io::Write::write_fmt(&mut &mut start[..], format_args!("{command:?}"));
+            missing.remove(&name(&String::from_utf8_lossy(&start)).unwrap_or_default());
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("add {missing:?} to the steps");
+}
