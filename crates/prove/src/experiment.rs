@@ -6,7 +6,7 @@ use crate::check::{self, millis};
 use crate::{Error, Property, RunningWorkload, Server, Workload, wait_for};
 
 /// Longer than any run, because the finished tasks are compared with the history at the end.
-const RETENTION_MS: u64 = 3_600_000;
+pub(crate) const RETENTION_MS: u64 = 3_600_000;
 const FIRING_INTERVAL_MS: usize = 5_000;
 /// Time in which a cluster without faults must become ready.
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -123,7 +123,7 @@ async fn check_schedule(server: &Server, first_ms: u64) -> Result<Vec<String>, E
     Ok(check::schedule_fires_once(&tasks, FIRING_INTERVAL_MS, first_ms..end_ms))
 }
 
-async fn all_tasks(server: &Server, queue: &str) -> Result<Vec<Value>, Error> {
+pub(crate) async fn all_tasks(server: &Server, queue: &str) -> Result<Vec<Value>, Error> {
     let (mut tasks, mut next) = (Vec::new(), Some(String::new()));
     while let Some(token) = next {
         let page = server.get(&format!("/v1/tasks?queue={queue}&limit=1000{token}")).await?;

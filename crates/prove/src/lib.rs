@@ -10,6 +10,7 @@ pub mod check;
 mod experiment;
 mod history;
 mod local;
+mod orders;
 mod report;
 mod run;
 mod server;
@@ -23,6 +24,7 @@ pub use history::{
     Attempt, AttemptResult, Call, Failure, Fault, FaultKind, Grant, History, Operation, Outcome,
 };
 pub use local::LocalCluster;
+pub use orders::Orders;
 pub use report::report;
 pub use run::{Subject, run};
 pub use server::Server;

@@ -62,8 +62,19 @@ impl Server {
         key: Option<&str>,
         body: Option<&Value>,
     ) -> Result<Answer, Failure> {
+        self.send_with(Method::POST, path, key, body).await
+    }
+
+    /// Like [`send`](Self::send), with the method of a write.
+    pub(crate) async fn send_with(
+        &self,
+        method: Method,
+        path: &str,
+        key: Option<&str>,
+        body: Option<&Value>,
+    ) -> Result<Answer, Failure> {
         let mut request = match body {
-            Some(body) => self.request(Method::POST, path).json(body),
+            Some(body) => self.request(method, path).json(body),
             None => self.request(Method::GET, path),
         };
         if let Some(key) = key {

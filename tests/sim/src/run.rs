@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use ferry_prove::check::STEADY_TIME;
-use ferry_prove::{Error, Experiment, Limits, Workload, send_expensive_requests};
+use ferry_prove::{Error, Experiment, Limits, Orders, Workload, send_expensive_requests};
 use nix::sys::resource::{Resource, setrlimit};
 use tokio::time::{sleep, timeout};
 
@@ -81,16 +81,22 @@ async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Erro
     };
     let limits = Limits { tasks: random::pick(&[8, 100]), leases: random::pick(&[3, 20]) };
     let mut experiment = Experiment::start(workload, limits, true).await?;
+    let orders = Orders::new(cluster.servers.clone());
     let under_faults = async {
         tokio::select! {
             () = faults::run(&cluster, &faults, Duration::from_secs(seconds)) => {}
             Err(error) = expensive_requests(&cluster) => return Err(error),
         }
+        orders.end();
+        Ok(())
+    };
+    let checked = async {
+        let ((), of_orders) = tokio::try_join!(under_faults, Box::pin(orders.run()))?;
         experiment.load.wait_for_enqueues(5).await?;
-        experiment.finish().await
+        Ok::<Vec<_>, Error>(experiment.finish().await?.into_iter().chain(of_orders).collect())
     };
     let mut properties = tokio::select! {
-        properties = under_faults => properties?,
+        properties = Box::pin(checked) => properties?,
         never = cluster.supervise() => match never {},
     };
     timeline::record(|outcome| outcome.calls = experiment.load.history().calls().len());
