@@ -1,0 +1,157 @@
+"""The laws about the answers to writes."""
+
+from collections import deque
+
+from generator import Request
+from history import Law
+from subject import HOUR, Answer
+
+# A stored response lacks these fields of a task. A repetition takes them from the present task.
+READ_AGAIN = {"payload", "payload_base64", "result", "report"}
+READ_AGAIN |= {"labels", "locks", "depends_on", "resources", "selector", "traceparent"}
+
+
+def writes_of(request, answer):
+    """Returns each write of a request with its answer, as if it had been sent alone."""
+    if not request.route.endswith("/writes") or answer.status != 200:
+        return [(request, answer)]
+    return [
+        (
+            Request(
+                f"POST {it['path']}", it["path"], it["body"], request.caller, it["idempotency_key"]
+            ),
+            Answer(result["status"], result["body"], is_replayed=result.get("replayed", False)),
+        )
+        for it, result in zip(request.body["writes"], answer.body["results"], strict=True)
+    ]
+
+
+def payload_of(task):
+    return task.get("payload", task.get("payload_base64"))
+
+
+def probe_lease(subject):
+    """Returns a valid lease that no random request knows."""
+    subject.must("POST", "queues/probe/tasks", {"payload": 0, "max_lost_leases": 1})
+    tasks = subject.must("POST", "queues/probe/dequeue", {"lease_ms": HOUR})["tasks"]
+    return tasks[0]["lease"]["id"] if tasks else None
+
+
+class Repetitions(Law):
+    """A repeated write gets its first answer, whatever happened in between."""
+
+    def __init__(self, history):
+        super().__init__(history)
+        self.recent, self.is_repeating, self.corrections = deque(maxlen=40), False, 0
+
+    def answered(self, request, answer):
+        for write, first in [] if self.is_repeating else writes_of(request, answer):
+            if first.status < 300 and is_stored(write, first.body):
+                self.recent.append((write, first))
+
+    def intervene(self):
+        # The times in all documents change when the clock is set back.
+        if self.corrections != self.history.corrections:
+            self.corrections = self.history.corrections
+            self.recent.clear()
+        if self.random.random() < 0.004:
+            self.flood()
+        if self.recent and self.random.random() < 0.4:
+            self.is_repeating = True
+            self.repeat(*self.random.choice([self.recent[-1], self.random.choice(self.recent)]))
+            self.is_repeating = False
+
+    def repeat(self, request, first):
+        tasks = self.history.tasks
+        if not request.key and first.body["task"] not in tasks:
+            return
+        again = self.history.send(request)
+        what = f"{request} got {first.status} {first.body}, and then {again.status} {again.body}"
+        if not self.require(again.status == first.status, what):
+            return
+        self.require(again.is_replayed or not request.key, f"not replayed: {what}")
+        if not request.route.endswith("dequeue"):
+            self.require(stored_part(again.body) == stored_part(first.body), what)
+            return
+        # A dequeue leaves out the tasks that have gone, or got another payload.
+        old, new = ([delivery(it) for it in answer.body["tasks"]] for answer in (first, again))
+        kept = [it for it in old if delivery(tasks.get(it[0], {}))[:3] == it[:3]]
+        self.require(all(it[:2] + it[3:] in [o[:2] + o[3:] for o in old] for it in new), what)
+        self.require(all(it in new for it in kept), what)
+        self.require(again.body.get("settled") == first.body.get("settled"), what)
+
+    def flood(self):
+        """Lets a worker store more responses than the table takes. Only workers may lose theirs."""
+        extend = {"lease": probe_lease(self.subject) or "l1.1", "action": "extend"}
+        count, items = self.random.choice([(1000, 1), (120, 100)])
+        write = {"path": "/v1/leases/settle", "body": {"settle": [extend] * items}}
+        serial = self.history.generator.values.serial
+        writes = [{**write, "idempotency_key": serial("k")} for _ in range(count)]
+        caller = self.random.choice([None, "app"])
+        print(caller, "floods the stored responses")
+        self.subject.must("POST", "writes", {"writes": writes}, caller=caller)
+        kept = [
+            it for it in self.recent if "/leases/" not in it[0].path and "dequeue" not in it[0].path
+        ]
+        self.recent = deque(kept, maxlen=self.recent.maxlen)
+
+
+def is_stored(request, body):
+    """Returns False for writes that have changed nothing. An ack needs no key."""
+    if request.route.endswith("heartbeat") or (request.body or {}).get("dry_run"):
+        return False
+    if request.route.endswith("dequeue") and not (body["tasks"] or body.get("settled")):
+        return False
+    if request.route.endswith("settle") and all(it["status"] != 200 for it in body["settled"]):
+        return False
+    return bool(request.key) or request.route.endswith("/ack")
+
+
+def stored_part(body):
+    return {name: value for name, value in body.items() if name not in {*READ_AGAIN, "replayed"}}
+
+
+def delivery(task):
+    return task.get("id"), payload_of(task), task.get("queue"), task.get("lease")
+
+
+class Independence(Law):
+    """One item of a combined request never changes the outcome of an unrelated one."""
+
+    probed = None
+
+    def prepare(self, request):
+        name = next((it for it in ("settle", "writes") if it in (request.body or {})), None)
+        if not name or self.random.random() < 0.3 or not (lease := probe_lease(self.subject)):
+            return
+        probe = {"lease": lease, "action": "ack"}
+        if name == "writes":
+            probe = {"path": f"/v1/leases/{lease}/ack", "idempotency_key": lease, "body": {}}
+        self.probed, self.position = request, self.random.randint(0, len(request.body[name]))
+        request.body[name].insert(self.position, probe)
+
+    def answered(self, request, answer):
+        if request is not self.probed:
+            return
+        self.probed = None
+        # A malformed request, or a dequeue from the wrong queues, fails as a whole.
+        if answer.status == 400 or answer.body.get("code") == "queue_not_found":
+            return
+        if request.route.endswith("dequeue"):
+            queues = request.body.get("queues") or [request.path.split("/")[3]]
+            if not all(self.history.allows(request.caller, ["consume"], it) for it in queues):
+                return
+        items = answer.body.get("settled") or answer.body.get("results")
+        is_acked = items and items[self.position]["status"] == 200
+        self.require(is_acked, f"a valid ack in {request} got {answer.text}")
+
+
+class Acks(Law):
+    """A task succeeds only with a lease that has delivered its present payload."""
+
+    def answered(self, request, answer):
+        if request.route.endswith("/ack") and answer.status == 200 and not answer.is_replayed:
+            task = self.history.tasks.get(answer.body["task"])
+            delivered = self.history.leases.get(request.path.split("/")[3], {})
+            if task:
+                self.require(payload_of(task) == payload_of(delivered), f"{request} ended {task}")

@@ -1,0 +1,61 @@
+"""The law about API keys."""
+
+import base64
+import json
+import re
+from collections import defaultdict
+
+from history import Law
+
+
+def payloads_in(text):
+    encoded = re.findall(r'"payload_base64": ?"([^"]*)"', text)
+    return re.findall(r"~p\d+~", text) + [base64.b64decode(it).decode() for it in encoded]
+
+
+class Permissions(Law):
+    """No key brings a payload into a queue, or learns of one, beyond its permissions."""
+
+    def __init__(self, history):
+        super().__init__(history)
+        self.authors = {}
+        # The queues in which each payload has been.
+        self.places = defaultdict(set)
+
+    def answered(self, request, answer):
+        caller, allows = request.caller, self.history.allows
+        for payload in payloads_in(json.dumps(request.body)):
+            self.authors[payload] = caller
+            if request.route.startswith("PUT /v1/schedules") and answer.status < 300:
+                self.arrive(payload, request.body["queue"], request)
+        # A dequeue can kill a task, and lease it from the dead-letter queue at once.
+        if request.route.endswith("dequeue") and not answer.is_replayed:
+            self.follow(answer.body.get("tasks", []), request)
+        for payload in payloads_in(answer.text) if caller else []:
+            sees = any(
+                allows(caller, ["read", "consume", "manage"], it) for it in self.places[payload]
+            )
+            self.require(sees or self.authors[payload] == caller, f"{request} shows {payload}")
+
+    def changed(self, before, request):
+        self.follow(
+            [it for it in self.history.tasks.values() if before.get(it["id"]) != it], request
+        )
+
+    def follow(self, tasks, request):
+        for task in tasks:
+            payload = task.get("payload") or base64.b64decode(task["payload_base64"]).decode()
+            # Whoever has named the dead-letter queue had the permission for it.
+            if task.get("moved_from") in self.places[payload]:
+                self.places[payload].add(task["queue"])
+            self.arrive(payload, task["queue"], request)
+
+    def arrive(self, payload, queue, request):
+        if queue in self.places[payload]:
+            return
+        self.places[payload].add(queue)
+        is_moved = request and (request.body or {}).get("to") == queue
+        who = request.caller if is_moved else self.authors[payload]
+        needed = ["produce"] if is_moved else ["produce", "manage"]
+        may = self.history.allows(who, needed, queue)
+        self.require(may, f"{request} has brought {payload} of {who} into {queue}")

@@ -1,0 +1,255 @@
+"""Sequences in which features once failed together, on three nodes."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+
+from cluster import TLS
+from subject import HOUR, Subject
+
+SETTINGS = {"finished_tasks_max": "200", "table_bytes_max": str(1 << 20)}
+
+
+class Ferry(Subject):
+    def enqueue(self, queue, **fields):
+        return self.must("POST", f"queues/{queue}/tasks", {"payload": 1, **fields})["id"]
+
+    def lease(self, queue, count=1):
+        tasks = self.must("POST", f"queues/{queue}/dequeue", {"max": count, "lease_ms": HOUR})
+        return [task["lease"]["id"] for task in tasks["tasks"]]
+
+    def end(self, queue, action="nack", **fields):
+        """Settles all ready tasks."""
+        fields |= {"dead": True, "error": "boom"} if action == "nack" else {}
+        items = [{"lease": it, "action": action, **fields} for it in self.lease(queue, 1000)]
+        self.must("POST", "leases/settle", {"settle": items})
+
+    def task(self, task):
+        return self.must("GET", f"tasks/{task}")
+
+    def run(self, *arguments):
+        done = self.ferry(*arguments)
+        assert done.returncode == 0, done.stderr
+        return done
+
+    def export_and_purge(self, *queues):
+        self.run("export", *queues, "-o", self.scratch / "export")
+        for queue in queues:
+            self.must("POST", f"queues/{queue}/purge", {"state": "all"})
+        return self.scratch / "export"
+
+
+@pytest.fixture
+def ferry(clock, tmp_path):
+    with Ferry(clock, tmp_path, 3, **SETTINGS) as ferry:
+        ferry.must("PUT", "queues/failed", {})
+        ferry.must("PUT", "queues/sms", {"dead_letter_queue": "failed", "max_lost_leases": 1})
+        yield ferry
+
+
+def test_nodes_start_after_the_retry_of_an_imported_step(ferry):
+    parts = [{"ref": f"p{n}", "queue": "parts", "payload": n} for n in range(101)]
+    last = {"ref": "all", "queue": "reports", "payload": 0, "on_dependency_failure": "run"}
+    last["depends_on"] = [part["ref"] for part in parts]
+    ferry.must("POST", "workflows", {"tasks": [*parts, last]})
+    ferry.end("parts")
+    ferry.end("reports")
+    ferry.must("POST", "queues/parts/redrive")
+    ferry.run("import", ferry.export_and_purge("parts", "reports"))
+    ferry.must("POST", "queues/reports/redrive")
+    ferry.run("backup", ferry.scratch / "backup")
+    assert "102 tasks" in ferry.run("export", "--from", ferry.scratch / "backup").stderr
+    for server in ferry.servers:
+        httpx.post(f"{server}/v1/cluster/snapshot", timeout=30, verify=TLS).raise_for_status()
+    ferry.restart()
+    assert len(ferry.lease("reports") + ferry.lease("parts", 200)) == 102
+
+
+def test_a_dead_letter_is_dead_for_all_that_knew_it(ferry):
+    ferry.add_key("app", produce=["sms"], read=["sms"])
+    schedule = {"queue": "sms", "every_ms": HOUR, "overlap": "skip", "catch_up": "latest"}
+    ferry.must("PUT", "schedules/s", {**schedule, "task": {"payload": 1}})
+    ferry.pass_time(1)
+    headers = {"Prefer": "wait=60", "Authorization": "Bearer app"}
+    with ThreadPoolExecutor() as pool:
+        url = f"{ferry.url(2)}/v1/tasks/t1/result"
+        waiter = pool.submit(httpx.get, url, headers=headers, timeout=30, verify=TLS)
+        ferry.run("queues")
+        ferry.end("sms")
+        death = waiter.result().json()
+    assert [death[it] for it in ("state", "queue", "last_error", "attempt")] == [
+        "dead",
+        "sms",
+        "boom",
+        1,
+    ]
+    ferry.pass_time(1)
+    runs = ferry.must("GET", "schedules/s?details=true")["runs"]
+    assert [run["state"] for run in runs] == ["ready", "dead"]
+    failure = ferry.all("failures")[0]["failure"]
+    assert [it["id"] for it in ferry.all("tasks", f"&failure={failure}")] == ["t1"]
+    assert ferry.task("t1")["failure"] == failure
+
+    ferry.must("PATCH", "tasks/t1", {"payload": "secret"})
+    ferry.end("failed", "ack", result="secret")
+    later = ferry.must("GET", "tasks/t1/result", caller="app")
+    assert (later["state"], "secret" in json.dumps(later)) == ("dead", False)
+    dependant = {"payload": 2, "depends_on": ["t1"]}
+    assert ferry.must("POST", "queues/sms/tasks", dependant, caller="app")["state"] == "cancelled"
+
+
+@pytest.mark.parametrize("read", [[], ["*"]])
+def test_a_move_changes_no_other_item_and_no_repetition(ferry, read):
+    ferry.add_key("app", produce=["sms"], consume=["sms"], manage=["sms"], read=read)
+    *_, waiting = (ferry.enqueue("sms") for _ in range(5))
+    lost, valid, nacked, moved = ferry.lease("sms", 4)
+    ferry.must("POST", f"leases/{lost}/release", {"lost": True})
+    acks = {"settle": [{"lease": it, "action": "ack"} for it in (lost, valid)]}
+    settled = ferry.must("POST", "leases/settle", acks, caller="app")["settled"]
+    assert [it["status"] for it in settled] == [409, 200]
+    operations = [
+        {"nack": {"lease": moved, "dead": True}},
+        {"enqueue": {"queue": "sms", "payload": 2}},
+    ]
+    for path, body in [
+        (f"tasks/{waiting}/delete", None),
+        (f"leases/{nacked}/nack", {"dead": True}),
+        ("transactions", {"operations": operations}),
+    ]:
+        first, second = (ferry.must("POST", path, body, caller="app", key=path) for _ in range(2))
+        assert first == second
+
+
+def test_a_late_ack_needs_a_lease_with_the_present_payload(ferry):
+    unique = {"key": "k", "on_conflict": "replace"}
+    ferry.enqueue("mail")
+    kept, replaced = ferry.enqueue("mail"), ferry.enqueue("mail", unique=unique)
+    foreign, own, outdated = ferry.lease("mail", 3)
+    ferry.pass_time(2)
+    ferry.enqueue("mail", unique=unique, payload="v2")
+    made_up = f"{own.split('.')[0]}.{foreign.split('.')[1]}"
+    ack = {"late": True, "report": {"progress": 1}}
+    answers = [
+        ferry.send("POST", f"/v1/leases/{it}/ack", ack) for it in (outdated, made_up, own, own)
+    ]
+    assert [it.status for it in answers] == [409, 409, 200, 200]
+    assert (ferry.task(kept)["report"]["progress"], ferry.task(replaced)["state"]) == (1, "ready")
+
+
+def test_dead_letters_return_once_after_an_import(ferry):
+    ferry.enqueue("sms")
+    ferry.run("export", "sms", "-o", ferry.scratch / "early")
+    ferry.end("sms")
+    assert "imported 0 tasks" in ferry.run("import", ferry.scratch / "early").stdout
+    assert "imported 1 task" in ferry.run("import", ferry.scratch / "early", "--into", "x").stdout
+    ferry.run("import", ferry.export_and_purge("failed"))
+    [task] = ferry.all("tasks", "&queue=failed")
+    assert (task["moved_from"], task["earlier_attempts"], task["last_error"]) == ("sms", 1, "boom")
+    assert "moved 1 task" in ferry.run("queues", "move", "failed").stdout
+
+
+def test_an_import_stops_at_a_queue_that_was_created_again(ferry):
+    ferry.must("PUT", "queues/mail", {"max_attempts": 1})
+    ferry.enqueue("mail", delay_ms=HOUR)
+    ferry.enqueue("mail")
+    ferry.end("mail")
+    ferry.must("PATCH", "queues/mail", {"max_tasks": 1})
+    ferry.must("POST", "queues/mail/pause")
+    export = ferry.export_and_purge("mail")
+    ferry.must("DELETE", "queues/mail")
+    ferry.must("PUT", "queues/mail", {})
+    stopped = ferry.ferry("import", export)
+    assert "max_attempts is 25, but 1 in the file" in stopped.stderr
+    assert (stopped.returncode, ferry.all("tasks")) == (1, [])
+    assert ferry.run("import", export, "--settings", "keep", "--dry-run").stderr == ""
+    assert "imported 2 tasks" in ferry.run("import", export, "--settings", "apply").stdout
+    assert ferry.must("GET", "queues/mail")["paused"]
+
+
+def test_an_import_warns_of_a_workflow_that_is_half_done(ferry):
+    steps = [{"ref": "a"}, {"ref": "b", "depends_on": ["a"]}]
+    tasks = [{**step, "queue": "mail", "payload": 1} for step in steps]
+    ferry.must("POST", "workflows", {"tasks": tasks, "keep_results": True})
+    assert ferry.run("import", ferry.export_and_purge("mail")).stderr == ""
+    ferry.end("mail", "ack")
+    checked = ferry.run("import", ferry.export_and_purge("mail"), "--dry-run")
+    assert "only some steps of workflow w3" in checked.stderr
+
+
+def test_a_unique_key_lasts_for_its_time(ferry):
+    def enqueue(key, **more):
+        task = {"payload": 1, "unique": {"key": key, "until": HOUR, **more}}
+        return ferry.send("POST", "/v1/queues/sms/tasks", task)
+
+    enqueue("moved")
+    ferry.end("sms")
+    ferry.must("POST", f"tasks/{enqueue('deleted').body['id']}/delete")
+    evicted = enqueue("evicted").body["id"]
+    ferry.must("POST", "queues/sms/tasks", {"tasks": [{"payload": 0}] * 300})
+    ferry.end("sms", "ack")
+    assert ferry.send("GET", f"/v1/tasks/{evicted}").status == 404
+    keys = ["moved", "deleted", "evicted"]
+    assert [enqueue(key).status for key in keys] == [409] * 3
+    owners = [enqueue(key, on_conflict="return").body["state"] for key in keys]
+    assert owners == ["dead", "cancelled", "succeeded"]
+    ferry.pass_time(1)
+    assert [enqueue(key).status for key in keys] == [201] * 3
+
+
+def test_a_move_back_brings_no_foreign_payload_and_passes_a_full_queue(ferry):
+    ferry.add_key("repairer", manage=["failed"])
+    ferry.must("PUT", "queues/pay", {"dead_letter_queue": "failed", "max_tasks": 1})
+    for queue in ("pay", "sms"):
+        ferry.enqueue(queue)
+        ferry.end(queue)
+    ferry.enqueue("pay")
+    assert ferry.send("PATCH", "/v1/tasks/t2", {"payload": 9}, "repairer").status == 403
+    moved = ferry.must("POST", "queues/failed/move", {}, caller="repairer")
+    assert moved == {"moved": 1, "stopped": "queue_full"}
+    assert [ferry.task(it)["queue"] for it in ("t1", "t2")] == ["failed", "sms"]
+
+
+def test_workers_evict_no_response_to_a_producer(ferry):
+    write = {"path": "/v1/queues/sms/tasks", "body": {"payload": 1}}
+    writes = {"writes": [{**write, "idempotency_key": f"k#{n}"} for n in range(11)]}
+    transaction = {"operations": [{"enqueue": {"queue": "sms", "payload": 1}}] * 11}
+    for batch in range(62):
+        if batch in (0, 61):
+            ferry.must("POST", "writes", writes)
+            ferry.must("POST", "transactions", transaction, key="t")
+        ferry.must("POST", "queues/other/tasks", {"tasks": [{"payload": 0}] * 100})
+        tasks = ferry.must("POST", "queues/other/dequeue", {"max": 100}, key=f"d{batch}")["tasks"]
+        acks = [{"lease": it["lease"]["id"], "action": "ack"} for it in tasks]
+        ferry.must("POST", "leases/settle", {"settle": acks}, key=f"s{batch}")
+    assert ferry.must("GET", "queues/sms")["counts"]["ready"] == 22
+
+
+def test_a_task_keeps_its_age_when_the_time_is_set_back(ferry):
+    task = ferry.task(ferry.enqueue("mail"))
+    ferry.run("export", "mail", "-o", ferry.scratch / "export")
+    for _ in range(3):
+        ferry.pass_time(9)
+        ferry.pass_time(-8)
+    assert ferry.task(task["id"])["enqueued_at"] == task["enqueued_at"]
+    assert [len(ferry.all("tasks", f"&min_age_ms={it * HOUR}")) for it in (2, 4)] == [1, 0]
+    assert "imported 0 tasks" in ferry.run("import", ferry.scratch / "export").stdout
+
+
+def test_a_paused_queue_blocks_no_free_lock(ferry):
+    crowd = [{"payload": 0, "locks": ["l"], "selector": {"host": str(n)}} for n in range(1000)]
+    ferry.must("POST", "queues/sms/pause")
+    ferry.must("POST", "queues/sms/tasks", {"tasks": crowd})
+    ferry.enqueue("mail", locks=["l"])
+    assert len(ferry.lease("mail")) == 1
+
+
+def test_only_the_write_that_needs_a_higher_level_fails(clock, tmp_path):
+    writes = [
+        {"path": "/v1/leases/l1.1/ack", "idempotency_key": "a", "body": {"late": True}},
+        {"path": "/v1/queues/mail/tasks", "idempotency_key": "b", "body": {"payload": 1}},
+    ]
+    with Ferry(clock, tmp_path, 3, format_level_max="1") as ferry:
+        results = ferry.must("POST", "writes", {"writes": writes})["results"]
+    assert [result["status"] for result in results] == [412, 201]
