@@ -253,3 +253,23 @@ def test_only_the_write_that_needs_a_higher_level_fails(clock, tmp_path):
     with Ferry(clock, tmp_path, 3, format_level_max="1") as ferry:
         results = ferry.must("POST", "writes", {"writes": writes})["results"]
     assert [result["status"] for result in results] == [412, 201]
+
+
+def test_unmet_requirements_block_no_free_lock(ferry):
+    for part in range(7):
+        hosts = [{"host": f"{part}-{n}"} for n in range(1000)]
+        crowd = [{"payload": 0, "locks": ["l"], "selector": it} for it in hosts]
+        ferry.must("POST", "queues/sms/tasks", {"tasks": crowd})
+    ferry.enqueue("sms", locks=["l"])
+    assert len(ferry.lease("sms")) == 1
+
+
+def test_a_dry_run_names_failed_dependencies_and_new_settings(ferry):
+    ferry.enqueue("mail", depends_on=[ferry.enqueue("sms")])
+    file = ferry.export_and_purge("mail", "failed")
+    ferry.end("sms")
+    for queue in ("mail", "failed"):
+        ferry.must("PATCH", f"queues/{queue}", {"max_attempts": 77})
+    notes = ferry.run("import", file, "--dry-run", "--settings", "apply").stderr
+    assert "t2 waits for t1, which has failed" in notes
+    assert ("queue mail gets" in notes, "queue failed" in notes) == (True, False)

@@ -97,7 +97,7 @@ export class Job<out Result = unknown> {
     return wasDead;
   }
 
-  /** Deletes the job with its result, which frees its `unique` key. Returns false if it is running. */
+  /** Deletes the job with its result, which frees a `unique` key without a time. Returns false if it is running. */
   async delete(): Promise<boolean> {
     const { id } = await documentOf(this.#ferry.sender, this.id);
     return this.#write("POST", pathOf("tasks", id, "delete"));

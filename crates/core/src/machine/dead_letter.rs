@@ -88,7 +88,9 @@ impl Machine {
         view.finished_at = Some(before.last().map_or(task.enqueued_at, time));
         view.started_at = before.iter().rfind(|it| it.event() == EventName::Leased).map(time);
         view.has_report &= position.is_some() && !has_later(&[EventName::Leased]);
-        if has_later(&[EventName::Nacked, EventName::LeaseExpired]) {
+        if position.is_none() && has_later(&[EventName::Leased])
+            || has_later(&[EventName::Nacked, EventName::LeaseExpired])
+        {
             view.last_error = before.last().map(|it| it.error.clone()).filter(|it| !it.is_empty());
         }
         let has_payload = position.is_some() && !has_later(&[EventName::Changed]);

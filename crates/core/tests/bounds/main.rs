@@ -5,6 +5,7 @@
 mod checked_machine;
 #[path = "../commands/mod.rs"]
 mod commands;
+mod dead_letters;
 mod locks;
 mod tables;
 mod work;

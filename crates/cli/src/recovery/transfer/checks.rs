@@ -14,12 +14,11 @@ const EXAMPLES_MAX: usize = 5;
 /// Fails if a task would run although it still waited for another one.
 pub(super) async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(), Failure> {
     for (id, dependent, found) in plan.outside_dependencies() {
-        let enqueued_at = match client.task(id).await {
+        let present = match client.task(id).await {
             Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => None,
-            task => {
-                Some(task?).filter(|it| it.state != TaskState::Cancelled).map(|it| it.enqueued_at)
-            }
+            task => Some(task?).filter(|it| it.state != TaskState::Cancelled),
         };
+        let enqueued_at = present.as_ref().map(|it| it.enqueued_at);
         if found.is_none_or(|found| enqueued_at != Some(found.enqueued_at)) {
             let queue = found.map(|found| format!(" of queue {}", found.queue)).unwrap_or_default();
             return Err(Failure::new(format!(
@@ -27,6 +26,15 @@ pub(super) async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(
                  the cluster; export both, or use --drop-missing-dependencies",
                 dependent.id
             )));
+        }
+        if present.is_some_and(|it| {
+            it.moved_from.is_some() || matches!(it.state, TaskState::Dead | TaskState::Expired)
+        }) {
+            eprintln!(
+                "warning: {} waits for {id}, which has failed; unless it runs after failures, it is \
+                 imported as cancelled. To prevent this, retry {id} before an import",
+                dependent.id
+            );
         }
     }
     Ok(())

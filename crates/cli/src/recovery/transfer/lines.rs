@@ -69,6 +69,8 @@ pub(super) struct Found {
     pub(super) state: TaskState,
     #[serde(with = "time")]
     pub(super) enqueued_at: Timestamp,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) moved_from: Option<QueueName>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,6 +102,7 @@ impl Dependency {
             queue: task.queue.clone(),
             state: task.state,
             enqueued_at: task.enqueued_at,
+            moved_from: task.moved_from.clone(),
         };
         Self { id, found: task.map(found) }
     }

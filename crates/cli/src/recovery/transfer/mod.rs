@@ -139,7 +139,7 @@ impl Totals {
         let skipped = [
             (
                 self.imported_earlier,
-                "that this file has imported before; --again imports them once more",
+                "that this file has imported before; --again with a new number imports them once more",
             ),
             (self.existing, "that the cluster already has, or whose unique key is taken"),
             (self.finished, "that had succeeded, expired or been cancelled"),

@@ -138,7 +138,10 @@ impl Plan {
         let TaskDocument { id, state, workflow, enqueued_at, .. } = task;
         if !lines::is_imported(state) {
             self.finished += 1;
-            self.others.insert(id, Some(Found { queue: task.queue, state, enqueued_at }));
+            self.others.insert(
+                id,
+                Some(Found { queue: task.queue, state, enqueued_at, moved_from: task.moved_from }),
+            );
             return Ok(());
         }
         if workflow.is_some() && task.task_ref.is_none() {

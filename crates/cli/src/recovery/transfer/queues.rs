@@ -52,12 +52,18 @@ pub(super) async fn plan_queues<'a>(
         let differences = differences(&existing, exported);
         match choice {
             _ if differences.is_empty() => {}
-            Some(Settings::Apply) => changes.push(QueueChange { name, exported, is_new: false }),
+            Some(Settings::Apply) if has_tasks(exported) => {
+                eprintln!(
+                    "queue {name} gets the settings of the file:\n  {}",
+                    differences.join("\n  ")
+                );
+                changes.push(QueueChange { name, exported, is_new: false });
+            }
             None if into.is_none() => {
                 eprintln!("queue {name} differs from the file:\n  {}", differences.join("\n  "));
                 is_unclear |= has_tasks(exported) && existing.settings == QueueSettings::default();
             }
-            Some(Settings::Keep) | None => {}
+            Some(Settings::Keep | Settings::Apply) | None => {}
         }
     }
     if is_unclear {

@@ -121,13 +121,20 @@ impl<'a> Steps<'a> {
             (dead.attempt, dead.last_error) = (task.attempt, task.last_error.take());
         }
         let dependencies = std::mem::take(&mut task.depends_on);
+        // Below format level 3, a success in a dead-letter queue unblocked a task.
+        let is_blocked = task.state == TaskState::Blocked;
+        let counts = |it: &super::lines::Found| {
+            is_blocked || it.moved_from.is_none() || it.state != TaskState::Succeeded
+        };
         imported.task = new_task(task, self.plan.time);
         for id in dependencies {
             if let Ok(position) = ids.binary_search(&id) {
                 imported.after.extend(u32::try_from(position));
             } else if let Some(new_id) = self.new_ids.get(&id) {
                 imported.task.depends_on.push(*new_id);
-            } else if let Some(Some(found)) = self.plan.others.get(&id) {
+            } else if let Some(Some(found)) = self.plan.others.get(&id)
+                && counts(found)
+            {
                 imported.original_dependencies.push(TaskIdentity::new(id, found.enqueued_at));
             }
         }

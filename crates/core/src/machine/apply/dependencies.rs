@@ -49,9 +49,7 @@ impl ApplyContext<'_> {
     pub(crate) fn note_finished_dependency(&mut self, id: TaskId, failed: bool) {
         if self.machine.tasks.first_dependent(id).is_some() && !self.machine.ended.contains_key(&id)
         {
-            // Below format level 3, tasks could begin to wait for a dead letter.
-            let outcome = self.machine.tasks.get(id).map(|task| self.machine.outcome(task));
-            self.machine.ended.insert(id, failed || outcome == Some(StateName::Dead));
+            self.machine.ended.insert(id, failed);
             self.changes.ended.insert(id);
         }
     }

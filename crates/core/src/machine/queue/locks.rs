@@ -41,8 +41,8 @@ pub(crate) struct Locks {
 #[derive(Debug, Default, PartialEq)]
 struct Waiters {
     by_task: BTreeMap<TaskId, Waiter>,
-    /// Tasks that are crowded out, by queue.
-    crowded: BTreeSet<(u32, RankBy, Rank)>,
+    /// Tasks that are crowded out, by queue, and by whether they have requirements.
+    crowded: BTreeSet<(u32, (RankBy, bool), Rank)>,
     /// True if the current entry has offered a released lock.
     has_freed: bool,
     /// Tasks that may have become candidates or stopped being ones. The caller takes them at once.
@@ -79,9 +79,9 @@ impl Locks {
     }
 
     /// Returns the tasks of a queue that are crowded out, in order.
-    pub(crate) fn crowded(&self, queue: u32, rank_by: RankBy) -> impl Iterator<Item = Rank> {
-        let rest = self.waiters.crowded.range((queue, rank_by, Rank::LOWEST)..);
-        rest.map_while(move |(of, by, rank)| ((*of, *by) == (queue, rank_by)).then_some(*rank))
+    pub(crate) fn crowded(&self, queue: u32, group: (RankBy, bool)) -> impl Iterator<Item = Rank> {
+        let rest = self.waiters.crowded.range((queue, group, Rank::LOWEST)..);
+        rest.map_while(move |(of, by, rank)| ((*of, *by) == (queue, group)).then_some(*rank))
     }
 
     pub(crate) fn has_crowded(&self) -> bool {
@@ -111,7 +111,7 @@ impl Locks {
         let Waiters { crowded, has_freed, .. } = &mut self.waiters;
         let first = std::mem::take(has_freed).then(|| crowded.first()).flatten();
         let next = |last: &&(u32, _, _)| {
-            crowded.range((last.0 + 1, RankBy::Priority, Rank::LOWEST)..).next()
+            crowded.range((last.0 + 1, (RankBy::Priority, false), Rank::LOWEST)..).next()
         };
         std::iter::successors(first, next).map(|(queue, ..)| *queue)
     }
@@ -165,7 +165,7 @@ impl Locks {
 
     pub(super) fn remove_waiter(&mut self, names: &[String], id: TaskId) {
         let Some(Waiter { class, rank, .. }) = self.waiters.by_task.remove(&id) else { return };
-        self.waiters.crowded.remove(&(class.queue, class.key.rank_by, rank));
+        self.waiters.crowded.remove(&(class.queue, class.key.group(), rank));
         let (hash, max) = (class.hash(), self.classes_max());
         for name in names {
             self.update(name, |lock, waiters| lock.remove(hash, rank, max, &mut waiters.offer()));
@@ -256,7 +256,7 @@ impl Waiters {
     fn set_surplus(&mut self, id: TaskId, is_surplus: bool) {
         let Some(Waiter { class, rank, surplus, .. }) = self.by_task.get_mut(&id) else { return };
         *surplus = if is_surplus { *surplus + 1 } else { *surplus - 1 };
-        let key = (class.queue, class.key.rank_by, *rank);
+        let key = (class.queue, class.key.group(), *rank);
         match (*surplus, is_surplus) {
             (1, true) => _ = self.crowded.insert(key),
             (0, false) => _ = self.crowded.remove(&key),

@@ -119,7 +119,7 @@ impl ReadyIndex {
         if before == after {
             return;
         }
-        let heads = match (key.rank_by, key.class.requirements.is_some()) {
+        let heads = match key.group() {
             (RankBy::Priority, false) => &mut self.heads_by_priority,
             (RankBy::Turn, false) => &mut self.heads_by_turn,
             (RankBy::Priority, true) => &mut self.restricted_by_priority,
@@ -181,6 +181,11 @@ pub(crate) struct ClassKey {
 }
 
 impl ClassKey {
+    /// Returns how the class is ranked, and whether it has requirements.
+    pub(super) const fn group(&self) -> (RankBy, bool) {
+        (self.rank_by, self.class.requirements.is_some())
+    }
+
     /// Adds the class to a hash.
     pub(super) fn hash(&self, hash: FixedHash) -> FixedHash {
         let TaskClass { task_type, limited_key, requirements } = &self.class;

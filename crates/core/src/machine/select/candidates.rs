@@ -217,7 +217,9 @@ impl Machine {
                 }
             }
         }
-        let crowded = self.crowded(queue, rank_by).take(LINES_PER_PICK_MAX);
+        let group =
+            |restricted| self.crowded(queue, (rank_by, restricted)).take(LINES_PER_PICK_MAX);
+        let crowded = group(false).chain(group(true));
         for (rank, task) in crowded.filter(|(rank, task)| self.has_free_locks(rank.id, task)) {
             let class = self.queues.queue_class(task, rank_by).key;
             allowed.add_head(class, rank, || self.class_capacity(queue, task, now));

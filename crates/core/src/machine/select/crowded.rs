@@ -18,11 +18,11 @@ impl Machine {
     pub(super) fn crowded(
         &self,
         queue: &Queue,
-        rank_by: RankBy,
+        group: (RankBy, bool),
     ) -> impl Iterator<Item = (Rank, &Task)> {
         let number = self.has_crowded_tasks().then(|| self.queues.number(queue.name.as_str()));
         let ranks =
-            number.flatten().into_iter().flat_map(move |it| self.queues.locks.crowded(it, rank_by));
+            number.flatten().into_iter().flat_map(move |it| self.queues.locks.crowded(it, group));
         ranks.map(|rank| (rank, self.tasks.get(rank.id).expect("waiting tasks are in the table")))
     }
 
@@ -38,12 +38,12 @@ impl Machine {
     pub(super) fn or_crowded(
         &self,
         mut first: Result<Rank, Admission>,
-        (rank_by, now): (RankBy, Timestamp),
+        (group, now): ((RankBy, bool), Timestamp),
         queue: &Queue,
         requester: Requester<'_>,
         effort: &mut Effort,
     ) -> Result<Rank, Admission> {
-        for (rank, task) in self.crowded(queue, rank_by) {
+        for (rank, task) in self.crowded(queue, group) {
             if effort.crowded_left == 0 || first.is_ok_and(|first| first < rank) {
                 break;
             }

@@ -118,9 +118,20 @@ impl Machine {
         );
         let mut by_turn = self.first_ranked_by((RankBy::Turn, now), queue, None, requester, effort);
         if self.has_crowded_tasks() {
-            by_priority =
-                self.or_crowded(by_priority, (RankBy::Priority, now), queue, requester, effort);
-            by_turn = self.or_crowded(by_turn, (RankBy::Turn, now), queue, requester, effort);
+            // Tasks with requirements that nobody meets must not use up the effort first.
+            for restricted in [false, true] {
+                for (rank_by, first) in
+                    [(RankBy::Priority, &mut by_priority), (RankBy::Turn, &mut by_turn)]
+                {
+                    *first = self.or_crowded(
+                        *first,
+                        ((rank_by, restricted), now),
+                        queue,
+                        requester,
+                        effort,
+                    );
+                }
+            }
         }
         let selected = match (by_priority, by_turn) {
             // Tasks without a key share one turn.

@@ -1,17 +1,22 @@
 //! Waits for the end of a task.
 
+use std::time::Duration;
+
 use axum::response::Response;
 use ferry_api::{Code, TaskDocument};
 use ferry_types::{LogIndex, TaskId};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::access;
 use crate::operations::{prepare_local_read, task_document};
 use crate::request::{ApiRequest, PathParam, negotiation};
 use crate::response::{self, ApiError};
 use crate::state::{NodeServices, Services};
+
+/// Clients of 0.1.0 that wait for a dead-letter queue to drain ask again as soon as they have an answer.
+const DEAD_LETTER_DELAY: Duration = Duration::from_millis(100);
 
 /// `GET /v1/tasks/{task}/result`: returns 200 if the task has finished, otherwise 202. With
 /// `Prefer: wait=SECONDS`, waits up to that long for the task to finish.
@@ -36,6 +41,9 @@ pub(in crate::routes) async fn get(
     let (mut index, mut task) = find_outcome(&services, &request, id).await?;
     if let (Some(mut subscription), Some(wait)) = (subscription, wait) {
         let until = request.received_at + wait;
+        if task.moved_from.is_some() {
+            sleep(wait.min(DEAD_LETTER_DELAY)).await;
+        }
         while !task.state.is_finished() && Instant::now() < until {
             tokio::select! {
                 ended = timeout_at(until, subscription.ended()) => if ended.is_err() {
