@@ -1,3 +1,5 @@
+"""Builds the library that shifts the clock of a node."""
+
 import subprocess
 from pathlib import Path
 

@@ -19,6 +19,10 @@ class Promises(Law):
         if route == "DELETE /v1/queues/{queue}":
             queue = request.path.partition("?")[0].split("/")[3]
             self.keys = {key: until for key, until in self.keys.items() if key[0] != queue}
+        # A task that moves gives up its key.
+        for task in before.values():
+            if "unique" in task and "unique" not in history.tasks.get(task["id"], task):
+                self.keys.pop((task["queue"], task["unique"]["key"]), None)
         for task in history.tasks.values():
             if task["id"] in before or "unique" not in task:
                 continue
@@ -74,17 +78,24 @@ class Progress(Law):
         for task in history.tasks.values():
             answer = subject.send("GET", f"/v1/tasks/{task['id']}/result")
             self.require(answer.status != 202, f"a waiter learns nothing of {task}")
+        # The clock jumps, so all firings are late.
+        for schedule in subject.all("schedules"):
+            settings = {it: schedule[it] for it in ("queue", "task", "overlap")}
+            settings |= {"every_ms": HOUR, "catch_up": "latest"}
+            subject.must("PUT", f"schedules/{schedule['schedule']}", settings)
         for _ in range(6):
-            self.require_firings()
-            self.work()
+            # A task may have a delay, and holds back its schedule meanwhile.
+            busy = {it.get("firing", {}).get("schedule") for it in self.work()}
+            self.require_firings(busy)
 
-    def require_firings(self):
+    def require_firings(self, busy):
         before = self.subject.all("schedules")
         self.history.pass_time(2)
         for old, new in zip(before, self.subject.all("schedules"), strict=True):
             skip = new.get("last_skip")
             has_reason = skip != old.get("last_skip") and skip["reason"] != "overlap"
             has_fired = new.get("last_at") != old.get("last_at")
+            has_reason |= new["schedule"] in busy
             self.require(new["paused"] or has_fired or has_reason, f"{new} does not fire")
 
     def work(self):

@@ -190,12 +190,13 @@ def test_a_unique_key_lasts_for_its_time(ferry):
     ferry.must("POST", "queues/sms/tasks", {"tasks": [{"payload": 0}] * 300})
     ferry.end("sms", "ack")
     assert ferry.send("GET", f"/v1/tasks/{evicted}").status == 404
-    keys = ["moved", "deleted", "evicted"]
-    assert [enqueue(key).status for key in keys] == [409] * 3
+    assert enqueue("moved").status == 201
+    keys = ["deleted", "evicted"]
+    assert [enqueue(key).status for key in keys] == [409] * 2
     owners = [enqueue(key, on_conflict="return").body["state"] for key in keys]
-    assert owners == ["dead", "cancelled", "succeeded"]
+    assert owners == ["cancelled", "succeeded"]
     ferry.pass_time(1)
-    assert [enqueue(key).status for key in keys] == [201] * 3
+    assert [enqueue(key).status for key in keys] == [201] * 2
 
 
 def test_a_move_back_brings_no_foreign_payload_and_passes_a_full_queue(ferry):

@@ -31,6 +31,14 @@ def test_a_message_moves_after_its_last_receive(create):
     assert (queue.counts(), letters.counts()) == ((0, 0, 0), (0, 1, 0))
 
 
+def test_a_dead_letter_can_be_sent_to_its_fifo_queue_again(create):
+    policy = redrive(create(FifoQueue="true"), 1)
+    fifo = create(FifoQueue="true", ContentBasedDeduplication="true", RedrivePolicy=policy)
+    kill(fifo, "poison", MessageGroupId="a")
+    fifo.send("poison", MessageGroupId="a")
+    assert fifo.bodies() == ["poison"]
+
+
 def test_a_dead_letter_of_a_fifo_queue_frees_its_group(create):
     letters = create(FifoQueue="true")
     fifo = create(

@@ -4,7 +4,7 @@
 //!
 //! | who | asks |
 //! |---|---|
-//! | its schedule, its dependants, and enqueues with its unique key | [`Machine::outcome`] |
+//! | its schedule and its dependants | [`Machine::outcome`] |
 //! | requests for its result | [`Machine::death`] |
 //! | its group of failures, and the permissions of API keys | [`Machine::died_in`] |
 //! | its old leases | [`Machine::is_lease_of_other_queue`] |

@@ -46,11 +46,7 @@ impl Reference {
         let held = || held.expect("the owner has left").row.clone();
         match self.find_task(id) {
             Ok(task) if task.queue == queue => task.row.clone(),
-            Ok(task) => {
-                let TaskRow { priority, payload_is_bytes, .. } = task.row;
-                TaskRow { state: task.outcome().into(), priority, payload_is_bytes, ..held() }
-            }
-            Err(_) => held(),
+            _ => held(),
         }
     }
 }

@@ -40,7 +40,6 @@ impl Reference {
         from: Option<String>,
     ) -> Result<(), Rejection> {
         self.require_capacity(&target, 1, counted_bytes(&self.task(id).row))?;
-        self.hold_unique_key(id);
         let history = self.task(id).history.clone();
         self.record_event(id, EventName::Removed, None);
         let (now, first_token) = (self.now, self.last_token + 1);

@@ -109,7 +109,7 @@ pub(crate) fn text(process: &ProcessState) -> String {
     let help = "Stored responses that were deleted early, because there were too many.";
     out.counter("ferry_idempotency_answers_evicted_total", help).value(evicted);
     let (held, evicted) = services.replica.view(|_, machine| machine.held_unique_keys());
-    let help = "Unique keys that are taken until a time, although their tasks have left the queue.";
+    let help = "Unique keys that are taken until a time, although their tasks were removed.";
     out.gauge("ferry_held_unique_keys", help).value(held);
     let help = "Such keys that became free early, because there were too many.";
     out.counter("ferry_held_unique_keys_evicted_total", help).value(evicted);

@@ -54,6 +54,7 @@ fn cases() -> Vec<Case> {
         case("ImportRequest", "{FIELDS}", IMPORT, "", import),
         case("ImportedTask", r#"{"tasks": [{FIELDS}]}"#, IMPORTED, "tasks[0].", import),
         case("DeadTask", DEAD, r#""attempt": 1"#, "tasks[0].dead.", import),
+        case("DeadLetter", LETTER, ORIGIN, "tasks[0].dead_letter.", import),
         case("WorkerSettings", "{FIELDS}", "", "", worker),
         case("ScheduleSettings", "{FIELDS}", SCHEDULE, "", schedule),
         case("NackOperation", operation, r#""lease": "l1.1""#, "operations[0].nack.", transaction),
@@ -97,6 +98,9 @@ const IMPORTED: &str =
     r#""queue":"q","task":{},"original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}"#;
 const DEAD: &str = r#"{"tasks": [{"dead": {FIELDS}, "queue": "q", "task": {},
     "original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]}"#;
+const LETTER: &str = r#"{"tasks": [{"dead_letter": {FIELDS}, "queue": "q", "task": {},
+    "original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]}"#;
+const ORIGIN: &str = r#""moved_from": "a", "earlier_attempts": 1"#;
 const SCHEDULE: &str = r#"WHEN, "queue": "q", "task": {"payload": 1}"#;
 const SETTLEMENT: &str = r#""lease": "l1.1", "action": "ACTION""#;
 const CHANGE: &str = r#""action": "cancel", "filter": {"queue": "q"}"#;

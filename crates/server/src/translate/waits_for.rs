@@ -53,10 +53,9 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
         let queue = machine.queue_of_task(*task);
         queue.is_some_and(|queue| grants.allows(Permission::Read, queue.as_str()))
     };
-    let real = |at| machine.time_offset().real(at);
     match hold {
         Hold::NotDue(until) => WaitsFor {
-            until: Some(real(until)),
+            until: Some(until),
             ..because(WaitReason::Time, format!("It is due {}.", at(until, now)))
         },
         Hold::Dependencies(tasks) => WaitsFor {
@@ -78,7 +77,7 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
             format!("The queue allows {max} leased tasks at a time, and has as many."),
         ),
         Hold::Rate(until) => WaitsFor {
-            until: Some(real(until)),
+            until: Some(until),
             ..because(
                 WaitReason::Rate,
                 format!("The rate limit of the queue allows the next task {}.", at(until, now)),
@@ -92,11 +91,7 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
                 Some(until) => format!("The limit {name} allows the next task {}.", at(until, now)),
                 None => format!("The limit {name} is reached."),
             };
-            WaitsFor {
-                name: Some(name),
-                until: until.map(real),
-                ..because(WaitReason::Limit, message)
-            }
+            WaitsFor { name: Some(name), until, ..because(WaitReason::Limit, message) }
         }
         Hold::Key(key, task) => {
             let message = match task {

@@ -32,7 +32,7 @@ pub(super) async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(
         }) {
             eprintln!(
                 "warning: {} waits for {id}, which has failed; unless it runs after failures, it is \
-                 imported as cancelled. To prevent this, retry {id} before an import",
+                 imported as cancelled. To run it, retry {id} or move it back, and import with --again",
                 dependent.id
             );
         }

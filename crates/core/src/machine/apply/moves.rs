@@ -41,7 +41,6 @@ impl ApplyContext<'_> {
         self.save_task(id);
         let (mut task, transition, _) = self.machine.tasks.remove(id, &mut self.machine.queues);
         self.record_event(task_event(id, EventName::Removed, &task));
-        self.hold_unique_key(id, &task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(task.queue, key);

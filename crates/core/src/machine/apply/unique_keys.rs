@@ -1,6 +1,6 @@
 //! Finds the owners of unique keys.
 //!
-//! A key with a time must outlast its task. If that task is removed or moved earlier, the key is
+//! A key with a time must outlast its task. If that task is removed earlier, the key is
 //! *held*: it is cached with a reply that names the task, and expires like an idempotency key.
 
 use ferry_types::{Priority, TaskId};
@@ -14,7 +14,7 @@ use crate::row::{ReplyKind, TaskRow};
 use crate::{Feature, Reply, StateName};
 
 impl ApplyContext<'_> {
-    /// Returns the task that owns a unique key. It may have left the queue.
+    /// Returns the task that owns a unique key. It may have been removed.
     pub(crate) fn unique_key_owner(&self, queue: u32, key: &str) -> Option<TaskId> {
         let last = self.machine.queues.get(queue)?.last_with_unique_key(key);
         let owns = |task: &Task| {
@@ -29,24 +29,23 @@ impl ApplyContext<'_> {
 
     /// Returns what the queue knows about the owner of a unique key.
     pub(crate) fn owner_row(&self, queue: u32, key: &str, owner: TaskId) -> Option<TaskRow> {
-        let task = self.machine.known_task(owner);
-        if let Some(task) = task.filter(|task| task.queue == queue) {
+        if let Some(task) = self.machine.known_task(owner) {
             return Some(task.to_row_without_history(owner));
         }
         let held = self.holder(queue, key)?;
         Some(TaskRow {
             id: owner.get(),
             queue,
-            state: task.map_or(held.state, |task| self.machine.outcome(task).into()),
-            priority: task.map_or_else(Priority::default, |task| task.priority).get().into(),
-            payload_is_bytes: task.is_some_and(|task| task.payload_is_bytes),
+            state: held.state,
+            priority: Priority::default().get().into(),
+
             enqueued_at_ms: held.at_ms,
             index: held.index,
             ..TaskRow::default()
         })
     }
 
-    /// Holds the key of a task that has just left its queue, if its time has not ended.
+    /// Holds the key of a task that was just removed, if its time has not ended.
     pub(super) fn hold_unique_key(&mut self, id: TaskId, task: &Task) {
         let (Some(until), now) = (task.unique_until(), self.machine.now()) else { return };
         let Some(unique) = task.active_unique_key().filter(|_| until > now) else { return };
