@@ -6,7 +6,7 @@ export interface Api {
     AckSettlement: {
         /** @constant */
         action: "ack";
-        /** @description Completes the task even if the lease has ended, and another worker may have it now. */
+        /** @description Completes the task even if the lease has ended, and another worker may have it now. Fails if the task has moved or got another payload since. */
         late?: boolean | null;
         lease: Api["LeaseId"];
         /** @description The last progress and log of the attempt. */
@@ -188,7 +188,7 @@ export interface Api {
         labels?: Api["Labels"] | null;
         /** @description The duration of a lease, in milliseconds. Defaults to the queue's setting. */
         lease_ms?: number | null;
-        /** @description Names of locks that the task holds while it is leased. Only one task can hold a lock at a time, across all queues. At most 1,000 combinations of queue, type and requirements compete for a lock; the others wait until one of these is done. */
+        /** @description Names of locks that the task holds while it is leased. Only one task can hold a lock at a time, across all queues. Use few combinations of queue, type and requirements for one lock: beyond 1,000 of them, dequeues become slower. */
         locks?: string[] | null;
         /** @description The maximum number of failed attempts. After the last one, the task is dead; 0 means no limit. Defaults to the queue's setting. */
         max_attempts?: number | null;
@@ -955,7 +955,7 @@ export interface Api {
         labels?: Api["Labels"] | null;
         /** @description The duration of a lease, in milliseconds. Defaults to the queue's setting. */
         lease_ms?: number | null;
-        /** @description Names of locks that the task holds while it is leased. Only one task can hold a lock at a time, across all queues. At most 1,000 combinations of queue, type and requirements compete for a lock; the others wait until one of these is done. */
+        /** @description Names of locks that the task holds while it is leased. Only one task can hold a lock at a time, across all queues. Use few combinations of queue, type and requirements for one lock: beyond 1,000 of them, dequeues become slower. */
         locks?: string[] | null;
         /** @description The maximum number of failed attempts. After the last one, the task is dead; 0 means no limit. Defaults to the queue's setting. */
         max_attempts?: number | null;

@@ -26,7 +26,7 @@ const SECTIONS: &[(&str, &[&str], &str)] = &[
     ("Schedules", &["ferry_schedule"], ""),
     (
         "Requests",
-        &["ferry_http", "ferry_idempotency"],
+        &["ferry_http", "ferry_idempotency", "ferry_held"],
         "`route` is the path with its placeholders, such as `/v1/queues/{queue}/tasks`, or `other`.",
     ),
     ("Consensus", &["ferry_raft", "ferry_format", "ferry_log"], "`group` is always 1."),
