@@ -1,5 +1,6 @@
 """The laws about the answers to writes."""
 
+import re
 from collections import deque
 
 from generator import Request
@@ -9,6 +10,8 @@ from subject import HOUR, Answer
 # A stored response lacks these fields of a task. A repetition takes them from the present task.
 READ_AGAIN = {"payload", "payload_base64", "result", "report"}
 READ_AGAIN |= {"labels", "locks", "depends_on", "resources", "selector", "traceparent"}
+# The same holds for this field of an API key.
+READ_AGAIN |= {"secrets"}
 
 
 def writes_of(request, answer):
@@ -123,6 +126,9 @@ class Independence(Law):
     def prepare(self, request):
         name = next((it for it in ("settle", "writes") if it in (request.body or {})), None)
         if not name or self.random.random() < 0.3 or not (lease := probe_lease(self.subject)):
+            return
+        # A made-up id can happen to be that of the probe.
+        if re.search(rf"\b[lt]{lease[1:].partition('.')[0]}\b", str(request.body)):
             return
         probe = {"lease": lease, "action": "ack"}
         if name == "writes":
