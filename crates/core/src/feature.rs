@@ -83,6 +83,8 @@ pub enum Feature {
     HeldUniqueKeys,
     /// Replies to workers have their own shares, and numbered replies count with their real size.
     WorkerReplies,
+    /// Numbered keys also share rows if their request is spread over several entries.
+    SplitRequests,
     /// A task keeps the tokens of its leases, and a late ack must have one of them.
     PastLeases,
     /// An import can add dead letters and find moved tasks. Dead tasks need no room, and cancelled
@@ -129,6 +131,7 @@ impl Feature {
             Self::DeadLetters
             | Self::HeldUniqueKeys
             | Self::WorkerReplies
+            | Self::SplitRequests
             | Self::PastLeases
             | Self::WholeImports
             | Self::RealAges
@@ -172,6 +175,7 @@ impl fmt::Display for Feature {
             Self::DeadLetters => "counting dead letters as dead",
             Self::HeldUniqueKeys => "keeping the unique keys of removed tasks",
             Self::WorkerReplies => "evicting the responses to workers first",
+            Self::SplitRequests => "sharing the responses of large combined requests",
             Self::PastLeases => "checking the token of a late ack",
             Self::WholeImports => "importing dead letters or following moves",
             Self::RealAges => "counting ages in real time",

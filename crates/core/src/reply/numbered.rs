@@ -45,6 +45,11 @@ impl<'a> NumberedKey<'a> {
     pub(crate) fn row_key(prefix: &str) -> String {
         [prefix, " #"].concat()
     }
+
+    /// Returns the key of a further row, for the part of a request that came in a later entry.
+    pub(crate) fn further_row_key(prefix: &str, replies: &NumberedReplies) -> String {
+        format!("{}{}", Self::row_key(prefix), replies.numbers.first().unwrap_or(&0))
+    }
 }
 
 impl NumberedReplies {

@@ -34,7 +34,7 @@ impl Example<'_> {
             "LostLeases" | "ErrorHistory" | "TextBytes" | "Search" | "BoundedWork"
             | "TableShares" | "NumberedKeys" | "FirstStart" | "UnquotedKeys" | "WorkerOwners"
             | "TimeOffset" | "BackupTime" | "UnregisteredDrain" | "DeadLetters"
-            | "WorkerReplies" | "PastLeases" | "RealAges" | "CrowdedLocks" => {}
+            | "WorkerReplies" | "SplitRequests" | "PastLeases" | "RealAges" | "CrowdedLocks" => {}
             "ApiKeys" => self.put("api-keys/*", json!({"secret_sha256": ["a".repeat(64)]})).await,
             "SigningKeys" => {
                 let key = json!({"id": "FERRYABCDEFGHIJKLMNO", "secret": "s".repeat(40)});

@@ -22,6 +22,9 @@ use crate::reply::{NumberedKey, NumberedReplies};
 use crate::row::ReplyKind;
 use crate::{Feature, Rejection, Reply};
 
+/// Maximum number of rows for one prefix. The largest request is spread over five entries.
+const NUMBERED_ROWS_MAX: usize = 8;
+
 /// The replies to numbered keys in the current entry with their retention and kind, by prefix.
 pub(super) type NewNumberedReplies = BTreeMap<String, (NumberedReplies, u64, ReplyKind)>;
 
@@ -41,8 +44,9 @@ impl Machine {
         }
         let key = self.numbered_key(request)?;
         let new = new.get(key.prefix).map(|(replies, ..)| replies);
-        new.or_else(|| self.earlier_numbered(key.prefix))?
-            .get(key.number, &request.fingerprint)
+        new.into_iter()
+            .chain(self.earlier_numbered(key.prefix))
+            .find_map(|replies| replies.get(key.number, &request.fingerprint))
             .map(|reply| reply.map(|it| self.with_lists(it)))
     }
 
@@ -51,11 +55,17 @@ impl Machine {
         may_share.then(|| NumberedKey::parse(&request.key)).flatten()
     }
 
-    /// Returns the replies of an earlier entry to the keys with a prefix.
-    fn earlier_numbered(&self, prefix: &str) -> Option<&NumberedReplies> {
-        let (replies, expires_at) =
-            self.idempotency.namespace(Namespace::Callers).find_numbered(prefix)?;
-        (expires_at > self.now()).then_some(replies)
+    /// Returns the replies of earlier entries to the keys with a prefix.
+    fn earlier_numbered(&self, prefix: &str) -> impl Iterator<Item = &NumberedReplies> {
+        let rows = self.idempotency.namespace(Namespace::Callers).find_numbered(prefix);
+        rows.filter(|(_, expires_at)| *expires_at > self.now()).map(|(replies, _)| replies)
+    }
+
+    /// Returns true if the keys with a prefix may get another shared row.
+    fn has_room_for_numbered(&self, prefix: &str) -> bool {
+        let rows = || self.idempotency.namespace(Namespace::Callers).find_numbered(prefix).count();
+        self.earlier_numbered(prefix).next().is_none()
+            || self.has(Feature::SplitRequests) && rows() < NUMBERED_ROWS_MAX
     }
 
     fn with_lists(&self, mut reply: Reply) -> Reply {
@@ -108,7 +118,7 @@ impl ApplyContext<'_> {
         let key = self.machine.numbered_key(request).filter(|_| NumberedReplies::accepts(reply));
         let Some(NumberedKey { prefix, number }) = key else { return false };
         let kind = self.machine.kind_of(reply);
-        if !self.numbered.contains_key(prefix) && self.machine.earlier_numbered(prefix).is_none() {
+        if !self.numbered.contains_key(prefix) && self.machine.has_room_for_numbered(prefix) {
             let row = (NumberedReplies::default(), request.retention_ms, kind);
             self.numbered.insert(prefix.into(), row);
             self.work.add(TASK_STEPS);
@@ -124,7 +134,10 @@ impl ApplyContext<'_> {
     /// Creates the rows for the replies to numbered keys, after the last command of an entry.
     pub(super) fn cache_numbered_replies(&mut self) {
         for (prefix, (replies, retention_ms, kind)) in std::mem::take(&mut self.numbered) {
-            let key = NumberedKey::row_key(&prefix);
+            let key = match self.machine.earlier_numbered(&prefix).next() {
+                None => NumberedKey::row_key(&prefix),
+                Some(_) => NumberedKey::further_row_key(&prefix, &replies),
+            };
             // The copy has no spare capacity.
             let reply = Reply::Numbered(replies.clone());
             let request = Idempotency { key, retention_ms, ..Idempotency::default() };

@@ -1,6 +1,7 @@
 //! Cached replies by idempotency key (I9). They expire in replicated time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -114,17 +115,24 @@ impl KeyNamespace {
         self.numbers.get(key).and_then(|number| self.replies.get(number))
     }
 
-    /// Returns the replies to the numbered keys with a prefix, and the time at which they expire.
-    pub(crate) fn find_numbered(&self, prefix: &str) -> Option<(&NumberedReplies, Timestamp)> {
-        let cached = self.find(&NumberedKey::row_key(prefix))?;
-        let Reply::Numbered(replies) = &cached.reply else { return None };
-        Some((replies, cached.expires_at))
+    /// Returns the rows of the numbered keys with a prefix, and the times at which they expire.
+    pub(crate) fn find_numbered(
+        &self,
+        prefix: &str,
+    ) -> impl Iterator<Item = (&NumberedReplies, Timestamp)> {
+        let first = NumberedKey::row_key(prefix);
+        let rows = self.numbers.range::<str, _>((Bound::Included(&*first), Bound::Unbounded));
+        rows.take_while(move |(key, _)| key.starts_with(&first)).filter_map(|(_, number)| {
+            let cached = self.replies.get(number)?;
+            let Reply::Numbered(replies) = &cached.reply else { return None };
+            Some((replies, cached.expires_at))
+        })
     }
 
     /// Returns true if a key has its own row or a part of one.
     pub(crate) fn has(&self, key: &str) -> bool {
         let is_part = |key: NumberedKey<'_>| {
-            self.find_numbered(key.prefix).is_some_and(|(replies, _)| replies.contains(key.number))
+            self.find_numbered(key.prefix).any(|(replies, _)| replies.contains(key.number))
         };
         self.find(key).is_some() || NumberedKey::parse(key).is_some_and(is_part)
     }
