@@ -37,14 +37,17 @@ pub(in crate::routes) async fn post(
 fn imported(
     services: &Services,
     index: usize,
-    imported: ferry_api::ImportedTask,
+    mut imported: ferry_api::ImportedTask,
 ) -> Result<ImportedTask, ApiError> {
     let field = format_args!("tasks[{index}].task");
     if let Some(payload) = &imported.task.payload {
         check_payload(payload).map_err(|invalid| invalid.within(field))?;
     }
+    // Their number has been checked, and may be higher in a workflow.
+    let depends_on = std::mem::take(&mut imported.task.depends_on);
     let checked = imported.task.check(services.replica.real_now());
-    let checked = checked.map_err(|invalid| invalid.within(field))?;
+    let mut checked = checked.map_err(|invalid| invalid.within(field))?;
+    checked.request.depends_on = depends_on;
     let offset = services.replica.time_offset();
     let mut task = WorkflowTask {
         task_ref: imported.task_ref.map(Into::into).unwrap_or_default(),
