@@ -125,10 +125,12 @@ async fn a_removed_node_is_not_ready() {
 
 async fn assert_no_majority(cluster: &Cluster, node: u64) {
     let client = cluster.client(node);
-    wait::until("the node to report 503", async || client.get("/readyz").await.status == 503).await;
-    let problem = client.get("/readyz").await.expect_problem(503, "no_leader");
-    let detail = problem["detail"].as_str().expect("a problem has a detail");
-    assert!(detail.contains("majority"), "{detail}");
+    // A node that has lost its leader in the middle of an entry first says that it is catching up.
+    wait::until("the node to name the cause", async || {
+        client.get("/readyz").await.text.contains("majority")
+    })
+    .await;
+    client.get("/readyz").await.expect_problem(503, "no_leader");
     let status = client.get("/v1/cluster").await.expect(200);
     assert!(status["leader"].is_null(), "{status}");
 }
