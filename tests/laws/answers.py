@@ -10,8 +10,8 @@ from subject import HOUR, Answer
 # A stored response lacks these fields of a task. A repetition takes them from the present task.
 READ_AGAIN = {"payload", "payload_base64", "result", "report"}
 READ_AGAIN |= {"labels", "locks", "depends_on", "resources", "selector", "traceparent"}
-# The same holds for this field of an API key.
-READ_AGAIN |= {"secrets"}
+# The same holds for these fields of an API key.
+READ_AGAIN |= {"secrets", "signing_key_ids"}
 
 
 def writes_of(request, answer):

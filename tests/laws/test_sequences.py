@@ -91,6 +91,7 @@ def test_a_dead_letter_is_dead_for_all_that_knew_it(ferry):
     failure = ferry.all("failures")[0]["failure"]
     assert [it["id"] for it in ferry.all("tasks", f"&failure={failure}")] == ["t1"]
     assert ferry.task("t1")["failure"] == failure
+    assert ferry.must("GET", "tasks/t1/result")["queue"] == "failed"
 
     ferry.must("PATCH", "tasks/t1", {"payload": "secret"})
     ferry.end("failed", "ack", result="secret")
@@ -274,3 +275,22 @@ def test_a_dry_run_names_failed_dependencies_and_new_settings(ferry):
     notes = ferry.run("import", file, "--dry-run", "--settings", "apply").stderr
     assert "t2 waits for t1, which has failed" in notes
     assert ("queue mail gets" in notes, "queue failed" in notes) == (True, False)
+
+
+def test_a_step_with_many_dependencies_outside_its_workflow_is_imported(ferry):
+    parts = ferry.must("POST", "queues/parts/tasks", {"tasks": [{"payload": 1}] * 101})["tasks"]
+    last = {"ref": "all", "queue": "parts", "payload": 0, "depends_on": [it["id"] for it in parts]}
+    ferry.must("POST", "workflows", {"tasks": [last]})
+    ferry.run("import", ferry.export_and_purge("parts"))
+    assert len(ferry.all("tasks", "&state=blocked")[0]["depends_on"]) == 101
+
+
+def test_the_largest_combined_requests_evict_no_response(clock, tmp_path):
+    def send(prefix):
+        write = {"path": "/v1/queues/q/tasks", "body": {"payload": 1}}
+        writes = [{**write, "idempotency_key": f"{prefix}#{n}"} for n in range(1000)]
+        results = ferry.must("POST", "writes", {"writes": writes})["results"]
+        return [result["body"]["id"] for result in results]
+
+    with Ferry(clock, tmp_path, idempotency_keys_max="1000") as ferry:
+        assert [send(prefix) for prefix in "abc"] == [send(prefix) for prefix in "abc"]

@@ -59,7 +59,7 @@ def changed_to(state: str) -> dict[str, Any]:
 def test_unknown_events_are_skipped(
     node: NewerNode, scheduler: DistributedTaskScheduler, name: str | None, data: Any
 ) -> None:
-    node.answer("GET /v1/tasks/t1", {**TASK, "state": "cancelled"})
+    node.answer("GET /v1/tasks/t1/result", {**TASK, "state": "cancelled"})
     future = scheduler.schedule_task("math:sqrt", 4)
     node.send_event(data, name, id="n-1" if name else 7)
     node.send_event(changed_to("cancelled"))
@@ -72,7 +72,7 @@ def test_unknown_events_are_skipped(
 def test_unknown_final_state_is_a_failure(
     node: NewerNode, scheduler: DistributedTaskScheduler
 ) -> None:
-    node.answer("GET /v1/tasks/t1", {**SKIPPED, "result": 42})
+    node.answer("GET /v1/tasks/t1/result", {**SKIPPED, "result": 42})
     future = scheduler.schedule_task("math:sqrt", 4)
     node.send_event(changed_to("skipped"))
     with pytest.raises(TaskFailed, match="t1 is skipped"):
@@ -82,10 +82,10 @@ def test_unknown_final_state_is_a_failure(
 def test_future_waits_through_an_unknown_state(
     node: NewerNode, scheduler: DistributedTaskScheduler
 ) -> None:
-    node.answer("GET /v1/tasks/t1", {**TASK, "state": "held"}, SUCCEEDED)
+    node.answer("GET /v1/tasks/t1/result", {**TASK, "state": "held"}, SUCCEEDED)
     future = scheduler.schedule_task("math:sqrt", 4)
     node.send_event(changed_to("held"))
-    wait_until(lambda: "GET /v1/tasks/t1" in node.requests, "the task is fetched")
+    wait_until(lambda: "GET /v1/tasks/t1/result" in node.requests, "the task is fetched")
     node.send_event(changed_to("succeeded"), id=9)
     assert future.result(WAIT) == 42
 
@@ -94,7 +94,7 @@ def test_future_finishes_if_the_stream_is_rejected(
     node: NewerNode, scheduler: DistributedTaskScheduler
 ) -> None:
     node.answer("GET /v1/events", {"status": 409, "code": "new_code"})
-    node.answer("GET /v1/tasks/t1", SUCCEEDED)
+    node.answer("GET /v1/tasks/t1/result", SUCCEEDED)
     assert scheduler.schedule_task("math:sqrt", 4).result(WAIT) == 42
 
 

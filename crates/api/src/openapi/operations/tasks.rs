@@ -97,7 +97,7 @@ pub(super) fn tasks() -> Vec<Operation> {
             "getTaskResult",
             "Wait for the result of a task. Returns 200 if the task has ended and 202 if it has not. \
              With `Prefer: wait=SECONDS`, the response waits until the task ends. A dead letter is \
-             returned as the dead task of its old queue.",
+             returned as a dead task.",
         )
         .headers::<ResultHeaders>()
         .returns::<TaskDocument>(200)

@@ -75,7 +75,7 @@ fn too_many_waiters() -> ApiError {
     ApiError::new(Code::TooManyWaiters, detail).retry_after_ms(1_000)
 }
 
-/// Returns a task, or the dead task that a dead letter was in its old queue.
+/// Returns a task, or a dead letter as it was when it died.
 async fn find_outcome(
     services: &Services,
     request: &ApiRequest,
@@ -85,7 +85,12 @@ async fn find_outcome(
         if let Some(death) = grants.only_death(machine, id) {
             return Ok((index, Some(death.task), death.has_payload));
         }
-        let outcome = |id| machine.death(id).map(|death| death.task).or_else(|| machine.task(id));
+        let outcome = |id| {
+            let Some(mut death) = machine.death(id) else { return machine.task(id) };
+            // Clients of 0.1.0 learn from this field that a job has moved.
+            death.task.queue = machine.queue_of_task(id)?.clone();
+            Some(death.task)
+        };
         Ok((index, grants.visible_task(machine, id)?.and_then(outcome), true))
     })?;
     let view = view.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
