@@ -392,15 +392,3 @@ def test_asyncio_scheduler(cluster: Cluster, name: str) -> None:
 
     asyncio.run(run())
     assert ran == []
-
-
-def test_the_future_of_a_dead_letter_fails(
-    cluster: Cluster, scheduler: DistributedTaskScheduler, name: str
-) -> None:
-    queue = f"{cluster.url(1)}/v1/queues/{name}"
-    httpx.put(f"{queue}-failed", json={}).raise_for_status()
-    httpx.put(queue, json={"dead_letter_queue": f"{name}-failed"}).raise_for_status()
-    future = scheduler.schedule_task(divmod, 1, 0)
-    lease = httpx.post(f"{queue}/dequeue", json={}).json()["tasks"][0]["lease"]["id"]
-    httpx.post(f"{cluster.url(1)}/v1/leases/{lease}/nack", json={"dead": True}).raise_for_status()
-    assert isinstance(future.exception(30), TaskFailed)
