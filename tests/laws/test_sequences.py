@@ -294,3 +294,36 @@ def test_the_largest_combined_requests_evict_no_response(clock, tmp_path):
 
     with Ferry(clock, tmp_path, idempotency_keys_max="1000") as ferry:
         assert [send(prefix) for prefix in "abc"] == [send(prefix) for prefix in "abc"]
+
+
+@pytest.mark.parametrize("queue", ["sms", "mail"])
+def test_an_import_warns_of_a_skipped_dependency_that_has_failed(ferry, queue):
+    ferry.enqueue("later", depends_on=[ferry.enqueue(queue)])
+    ferry.run("export", "-o", ferry.scratch / "export")
+    ferry.must("POST", "queues/later/purge", {"state": "all"})
+    assert "warning" not in ferry.run("import", "--dry-run", ferry.scratch / "export").stderr
+    ferry.end(queue)
+    output = ferry.run("import", "--dry-run", ferry.scratch / "export").stderr
+    assert "t2 waits for t1, which has failed" in output
+
+
+@pytest.mark.parametrize("removal", [("DELETE", "tasks/t1"), ("POST", "tasks/t1/delete")])
+def test_an_imported_task_frees_its_key_when_it_moves(ferry, removal):
+    unique = {"key": "k", "until": HOUR}
+    ferry.enqueue("sms", unique=unique)
+    ferry.run("export", "-o", ferry.scratch / "export")
+    ferry.must(*removal)
+    ferry.run("import", ferry.scratch / "export")
+    ferry.end("sms")
+    assert ferry.enqueue("sms", unique=unique) == "t3"
+
+
+def test_an_import_keeps_the_claim_of_a_later_task(ferry):
+    ferry.enqueue("sms", unique={"key": "k"})
+    export = ferry.export_and_purge("sms")
+    ferry.enqueue("sms", unique={"key": "k", "until": HOUR})
+    ferry.end("sms", "ack")
+    ferry.must("POST", "tasks/t2/delete")
+    ferry.run("import", export)
+    ferry.end("sms", "ack")
+    assert ferry.enqueue("sms", unique={"key": "k", "on_conflict": "return"}) == "t2"

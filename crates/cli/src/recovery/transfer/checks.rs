@@ -1,9 +1,9 @@
 //! Finds out what an import would lose, before it changes anything.
 
-use ferry_api::{Code, NodeStatus, PageQuery, TaskState};
+use ferry_api::{Code, NodeStatus, PageQuery, TaskDocument, TaskState};
 use ferry_client::{Client, Error};
 use ferry_server::offline::{IMPORT_LEVEL, WHOLE_IMPORT_LEVEL};
-use ferry_types::WorkflowId;
+use ferry_types::{QueueName, TaskId, WorkflowId};
 
 use super::plan::Plan;
 use crate::failure::Failure;
@@ -14,10 +14,7 @@ const EXAMPLES_MAX: usize = 5;
 /// Fails if a task would run although it still waited for another one.
 pub(super) async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(), Failure> {
     for (id, dependent, found) in plan.outside_dependencies() {
-        let present = match client.task(id).await {
-            Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => None,
-            task => Some(task?).filter(|it| it.state != TaskState::Cancelled),
-        };
+        let present = find(client, id).await?;
         let enqueued_at = present.as_ref().map(|it| it.enqueued_at);
         if found.is_none_or(|found| enqueued_at != Some(found.enqueued_at)) {
             let queue = found.map(|found| format!(" of queue {}", found.queue)).unwrap_or_default();
@@ -27,9 +24,31 @@ pub(super) async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(
                 dependent.id
             )));
         }
-        if present.is_some_and(|it| {
-            it.moved_from.is_some() || matches!(it.state, TaskState::Dead | TaskState::Expired)
-        }) {
+    }
+    Ok(())
+}
+
+/// Warns of dependencies that have failed since the export. Those of the file count too, because the
+/// import skips them.
+pub(super) async fn warn_of_failures(
+    client: &Client,
+    plan: &Plan,
+    into: Option<&QueueName>,
+) -> Result<(), Failure> {
+    let outside = plan
+        .outside_dependencies()
+        .filter_map(|(id, dependent, found)| Some(((id, found?.enqueued_at, dependent), None)));
+    for ((id, enqueued_at, dependent), queue) in outside.chain(plan.awaited().map(|it| (it, into)))
+    {
+        // It may be gone, or the API key may lack the permission to read it.
+        let task = match client.task(id).await {
+            Err(Error::Refused(_)) => continue,
+            task => task?,
+        };
+        let is_same = task.enqueued_at == enqueued_at && queue.is_none_or(|it| *it == task.queue);
+        let has_failed = task.moved_from.is_some() && task.state != TaskState::Cancelled
+            || matches!(task.state, TaskState::Dead | TaskState::Expired);
+        if is_same && has_failed {
             eprintln!(
                 "warning: {} waits for {id}, which has failed; unless it runs after failures, it is \
                  imported as cancelled. To run it, retry {id} or move it back, and import with --again",
@@ -38,6 +57,14 @@ pub(super) async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(
         }
     }
     Ok(())
+}
+
+/// Returns a task, unless it is missing or cancelled.
+async fn find(client: &Client, id: TaskId) -> Result<Option<TaskDocument>, Failure> {
+    match client.task(id).await {
+        Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => Ok(None),
+        task => Ok(Some(task?).filter(|it| it.state != TaskState::Cancelled)),
+    }
 }
 
 /// Fails if the cluster would refuse the tasks. Returns true if it has [`WHOLE_IMPORT_LEVEL`].

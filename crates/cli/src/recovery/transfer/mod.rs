@@ -16,7 +16,7 @@ use ferry_types::{IdempotencyKey, QueueName};
 use serde::Serialize;
 use sha2::Digest;
 
-use self::checks::{check_dependencies, check_level, warn_of_workflows};
+use self::checks::{check_dependencies, check_level, warn_of_failures, warn_of_workflows};
 use self::file::ExportFile;
 use self::plan::Plan;
 use self::queues::{Settings, plan_queues};
@@ -79,6 +79,7 @@ impl Import {
             check_dependencies(&client, &plan).await?;
         }
         let queues = plan_queues(&client, &plan, self.into.as_ref(), self.settings).await?;
+        warn_of_failures(&client, &plan, self.into.as_ref()).await?;
         warn_of_workflows(&client, &plan).await?;
         let mut totals = Totals { finished: plan.finished, ..Totals::default() };
         if self.dry_run {

@@ -26,7 +26,7 @@ pub(super) struct Plan {
     /// The queues that have tasks to import.
     pub(super) used_queues: BTreeSet<QueueName>,
     /// The tasks to import, by ascending id.
-    pub(super) imported: Vec<(TaskId, Option<WorkflowId>)>,
+    pub(super) imported: Vec<Imported>,
     /// Number of tasks that are not imported, because they have finished.
     pub(super) finished: u64,
     /// Each task that an imported one depends on, with one of these.
@@ -42,6 +42,13 @@ pub(super) struct Plan {
     queue_names: BTreeSet<QueueName>,
     /// The last task with each unique key, if it has the key only for a time.
     timed_keys: BTreeMap<(QueueName, String), TaskId>,
+}
+
+pub(super) struct Imported {
+    id: TaskId,
+    workflow: Option<WorkflowId>,
+    enqueued_at: Timestamp,
+    is_dead: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -107,6 +114,14 @@ impl Plan {
         })
     }
 
+    /// Returns the unfinished tasks of the file for which another one waits, with the times of their enqueues.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = (TaskId, Timestamp, Dependent)> {
+        self.imported.iter().filter(|task| !task.is_dead).filter_map(|task| {
+            let dependent = self.dependencies.get(&task.id).filter(|it| it.is_blocked)?;
+            Some((task.id, task.enqueued_at, *dependent))
+        })
+    }
+
     pub(super) fn has_queue(&self, name: &QueueName) -> bool {
         self.queue_names.contains(name)
     }
@@ -157,7 +172,12 @@ impl Plan {
             let known = self.dependencies.entry(*dependency).or_insert(dependent);
             known.is_blocked |= dependent.is_blocked;
         }
-        self.imported.push((id, workflow));
+        self.imported.push(Imported {
+            id,
+            workflow,
+            enqueued_at,
+            is_dead: state == TaskState::Dead,
+        });
         self.needs_whole_import |= task.moved_from.is_some() || task.firing.is_some();
         if let Some(unique) = &task.unique {
             let key = (task.queue.clone(), unique.key.clone());
@@ -183,7 +203,7 @@ impl Plan {
 
     /// Returns `None` if the task is not imported.
     fn workflow_of(&self, id: TaskId) -> Option<Option<WorkflowId>> {
-        let position = self.imported.binary_search_by_key(&id, |(id, _)| *id).ok()?;
-        Some(self.imported[position].1)
+        let position = self.imported.binary_search_by_key(&id, |task| task.id).ok()?;
+        Some(self.imported[position].workflow)
     }
 }

@@ -11,7 +11,7 @@ use crate::machine::tables::{CachedReply, Namespace};
 use crate::machine::task::Task;
 use crate::reply::Enqueued;
 use crate::row::{ReplyKind, TaskRow};
-use crate::{Feature, Reply, StateName};
+use crate::{Feature, Machine, Reply, StateName};
 
 impl ApplyContext<'_> {
     /// Returns the task that owns a unique key. It may have been removed.
@@ -69,6 +69,35 @@ impl ApplyContext<'_> {
             ..Idempotency::default()
         };
         self.insert_reply(request, ReplyKind::UniqueKey, Reply::Enqueued(holder));
+    }
+
+    /// Ends the claims that an import has ignored when it added a task. They would otherwise apply
+    /// again when that task gives up its key. A longer claim stays, and so does that of a task that has succeeded.
+    pub(crate) fn take_over_unique_key(&mut self, id: TaskId) {
+        let Machine { tasks, queues, idempotency, .. } = &mut *self.machine;
+        let Some(task) = tasks.get(id) else { return };
+        let Some((unique, until)) = task.active_unique_key().zip(task.unique_until()) else {
+            return;
+        };
+        let is_undone = |held: &CachedReply| {
+            held.expires_at <= until
+                && matches!(&held.reply, Reply::Enqueued(it) if it.state() != StateName::Succeeded)
+        };
+        let held = idempotency.namespace_mut(Namespace::UniqueKeys);
+        let key = row_key(task.queue, &unique.key);
+        if held.find(&key).is_some_and(is_undone) {
+            self.changes.idempotency.extend(held.remove_key(&key));
+        }
+        let former =
+            queues.get(task.queue).and_then(|it| it.last_with_unique_key_before(&unique.key, id));
+        if let Some((former, task)) = former.and_then(|id| Some((id, tasks.get(id)?)))
+            && task.state().name() == StateName::Cancelled
+            && task.unique_until() <= Some(until)
+        {
+            self.work.add_task(former, task.footprint());
+            tasks.change(former, queues, Task::give_up_unique_key);
+            self.changes.tasks.push(former);
+        }
     }
 
     fn held(&self, queue: u32, key: &str) -> Option<&CachedReply> {

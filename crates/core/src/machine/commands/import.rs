@@ -37,6 +37,11 @@ impl ApplyContext<'_> {
         };
         let substitutes = imported.inspect_err(|_| self.roll_back())?;
         self.commit();
+        if self.machine.has(Feature::WholeImports) {
+            for id in first_task..self.machine.counters.next_task {
+                self.take_over_unique_key(TaskId::new(id));
+            }
+        }
         let existing = |(position, task): (u32, Option<TaskId>)| {
             Some(ExistingTask { position, task: task?.get(), row: None })
         };

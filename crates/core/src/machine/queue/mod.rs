@@ -163,8 +163,12 @@ impl Queue {
 
     /// Returns the newest task with this unique key. The task may have lost the key since.
     pub(crate) fn last_with_unique_key(&self, unique: &str) -> Option<TaskId> {
-        let key = |id| (unique.to_owned(), TaskId::new(id));
-        self.unique.range(key(0)..=key(u64::MAX)).next_back().map(|(_, id)| *id)
+        self.last_with_unique_key_before(unique, TaskId::new(u64::MAX))
+    }
+
+    pub(crate) fn last_with_unique_key_before(&self, unique: &str, end: TaskId) -> Option<TaskId> {
+        let key = |id| (unique.to_owned(), id);
+        self.unique.range(key(TaskId::new(0))..key(end)).next_back().map(|(_, id)| *id)
     }
 
     /// Returns the task with the lowest id, in any state.

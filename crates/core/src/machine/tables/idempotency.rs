@@ -166,6 +166,11 @@ impl KeyNamespace {
         }
     }
 
+    /// Removes the reply with a key, and returns its number.
+    pub(crate) fn remove_key(&mut self, key: &str) -> Option<u64> {
+        self.numbers.get(key).copied().inspect(|number| self.remove(*number))
+    }
+
     /// Returns up to `count` replies to evict, in order.
     pub(crate) fn excess(&self, rows_max: u64, bytes_max: u64, count: usize) -> Vec<u64> {
         let weight = |owner: &String| if owner.starts_with(' ') { WORKER_WEIGHT } else { 1 };

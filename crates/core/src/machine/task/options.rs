@@ -67,6 +67,13 @@ impl Task {
         details.options = active.boxed();
     }
 
+    pub(crate) fn give_up_unique_key(&mut self) {
+        let details = self.details_mut();
+        let mut active = details.options.take().unwrap_or_default();
+        active.options.unique = None;
+        details.options = active.boxed();
+    }
+
     /// Records a move, which otherwise only the last lease does.
     pub(crate) fn mark_moved(&mut self) {
         if self.last_lease().is_none() {
