@@ -41,11 +41,9 @@ impl Backup {
         }
         let destination = Destination::open(&self.file, "a backup", is_backup)?;
         let (name, client) = (destination.name().to_owned(), global.client()?);
-        let take = async {
-            let backup = begin(global, &client).await?;
-            receive(backup, destination).await
-        };
-        let (report, bytes) = until_interrupted(Box::pin(take)).await?;
+        let taken = take(global, &client, &destination);
+        let (report, bytes) = until_interrupted(Box::pin(taken)).await?;
+        destination.finish()?;
         let (tasks, queues) = (output::tasks(report.tasks), report.queues.len() as u64);
         eprintln!(
             "wrote {} to {name}: {tasks} in {}, at index {} of node {}",
@@ -68,20 +66,59 @@ impl Backup {
     }
 }
 
-/// Begins the backup on the most recent follower that can take it, or else on a node of `--server`.
-async fn begin(global: &Global, client: &Client) -> Result<ferry_client::Backup, Failure> {
+/// The end of an attempt that has begun.
+enum Received {
+    /// What the backup contains, and its size.
+    Complete(Box<Report>, u64),
+    Interrupted(String),
+}
+
+/// Takes the backup on the most recent follower that can, or else on a node of `--server`. After an
+/// interruption, it begins again on the next node, unless the destination is a pipe.
+async fn take(
+    global: &Global,
+    client: &Client,
+    destination: &Destination,
+) -> Result<(Report, u64), Failure> {
     let status = client.cluster().await?;
-    let is_candidate = |node: &&NodeStatus| {
-        node.reachable && node.role == NodeRole::Follower && status.leader.is_some()
-    };
-    let mut followers: Vec<&NodeStatus> = status.nodes.iter().filter(is_candidate).collect();
-    followers.sort_by_key(|node| Reverse(node.applied_index));
     // With --stale, the user has chosen the node.
-    for node in followers.into_iter().filter(|_| !global.stale) {
-        if let Some(backup) = from_follower(&global.client_of(&node.http)?, node, &status).await {
-            return Ok(backup);
+    let is_candidate = |node: &&NodeStatus| {
+        node.reachable && node.role != NodeRole::Learner && status.leader.is_some() && !global.stale
+    };
+    let mut nodes: Vec<&NodeStatus> = status.nodes.iter().filter(is_candidate).collect();
+    nodes.sort_by_key(|node| (node.role == NodeRole::Leader, Reverse(node.applied_index)));
+    let give_up = |cause| Failure::new(format!("{cause}; repeat the command"));
+    let mut was_interrupted = false;
+    for node in nodes {
+        // The node that has failed may be the only one of `--server`.
+        if node.role == NodeRole::Leader && !was_interrupted {
+            break;
         }
+        let Some(backup) = from_node(&global.client_of(&node.http)?, node, &status).await else {
+            continue;
+        };
+        match receive(backup, destination).await? {
+            Received::Complete(report, bytes) => return Ok((*report, bytes)),
+            Received::Interrupted(cause) if destination.clear()? => {
+                eprintln!("ferry: {cause}; trying another node")
+            }
+            Received::Interrupted(cause) => return Err(give_up(cause)),
+        }
+        was_interrupted = true;
     }
+    let begun = from_server(client).await;
+    if was_interrupted && begun.is_err() {
+        eprintln!(
+            "ferry: if a majority has stopped, name a running node with --server, and add --stale"
+        );
+    }
+    match receive(begun?, destination).await? {
+        Received::Complete(report, bytes) => Ok((*report, bytes)),
+        Received::Interrupted(cause) => Err(give_up(cause)),
+    }
+}
+
+async fn from_server(client: &Client) -> Result<ferry_client::Backup, Failure> {
     client.backup().await.map_err(|error| match error {
         Error::Refused(problem) if problem.code == Code::NotFound => Failure::new(
             "the node is too old to take a backup; upgrade it, or stop it and copy its data directory",
@@ -94,7 +131,7 @@ async fn begin(global: &Global, client: &Client) -> Result<ferry_client::Backup,
     })
 }
 
-async fn from_follower(
+async fn from_node(
     client: &Client,
     node: &NodeStatus,
     status: &ClusterStatus,
@@ -108,11 +145,11 @@ async fn from_follower(
     client.backup().await.ok()
 }
 
-/// Writes a backup and verifies it meanwhile. Returns what it contains, and its size.
+/// Writes a backup and verifies it meanwhile.
 async fn receive(
     mut backup: ferry_client::Backup,
-    destination: Destination,
-) -> Result<(Report, u64), Failure> {
+    destination: &Destination,
+) -> Result<Received, Failure> {
     let (sender, chunks) = mpsc::channel(CHUNKS_QUEUED_MAX);
     let mut copy =
         Copy { chunks, chunk: io::Cursor::default(), to: destination.file()?, error: None };
@@ -141,13 +178,11 @@ async fn receive(
     if let Some(error) = write_error {
         return Err(destination.failure(&error));
     }
-    downloaded.map_err(|error| {
+    if let Err(error) = downloaded {
         let cause = error.last_failure().map_or_else(|| error.to_string(), ToString::to_string);
-        Failure::new(format!("{cause}; repeat the command"))
-    })?;
-    let report = report?;
-    destination.finish()?;
-    Ok((report, bar.position()))
+        return Ok(Received::Interrupted(cause));
+    }
+    Ok(Received::Complete(Box::new(report?), bar.position()))
 }
 
 /// Writes each chunk to a file before it is read.

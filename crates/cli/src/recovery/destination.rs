@@ -1,7 +1,7 @@
 //! The file or pipe to which a backup or an export is written.
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -68,6 +68,15 @@ impl Destination {
     /// Returns a handle to write to.
     pub(super) fn file(&self) -> Result<File, Failure> {
         self.file.try_clone().map_err(|error| self.failure(&error))
+    }
+
+    /// Discards what was written. Returns false if a reader may already have it.
+    pub(super) fn clear(&self) -> Result<bool, Failure> {
+        if self.paths.is_none() {
+            return Ok(false);
+        }
+        let cleared = self.file.set_len(0).and_then(|()| (&self.file).rewind());
+        cleared.map(|()| true).map_err(|error| self.failure(&error))
     }
 
     /// Describes a failed write. Unlike for other output, a closed pipe is a failure.
