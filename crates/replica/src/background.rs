@@ -2,6 +2,8 @@
 
 use std::io;
 use std::panic::AssertUnwindSafe;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ferry_store::StoreError;
 use futures::FutureExt;
@@ -11,15 +13,50 @@ use tokio_util::task::TaskTracker;
 /// Stops the node when it can no longer run correctly (G10). Only the first reason is kept; the
 /// process reports it when it exits.
 #[derive(Clone)]
-pub(crate) struct FailStop(watch::Sender<Option<String>>);
+pub(crate) struct FailStop {
+    reason: watch::Sender<Option<String>>,
+    /// The directory in which damage is recorded.
+    group_dir: Option<Arc<Path>>,
+}
 
 impl FailStop {
     pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(None))
+        Self { reason: watch::Sender::new(None), group_dir: None }
+    }
+
+    pub(crate) fn of_group(dir: PathBuf) -> Self {
+        Self { group_dir: Some(dir.into()), ..Self::new() }
+    }
+
+    /// Stops the node. After damage, it verifies its files before it starts again.
+    pub(crate) fn stop_at(&self, error: &StoreError) {
+        if let Some(dir) = self.group_dir.as_ref().filter(|_| error.is_damage())
+            && let Err(error) = ferry_store::mark_damaged(dir)
+        {
+            tracing::warn!(%error, "the damage was not recorded");
+        }
+        self.stop(error);
+    }
+
+    /// Like [`stop_at`](Self::stop_at), for an error that may contain one of the store.
+    pub(crate) fn stop_at_io(&self, error: &io::Error) {
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(error) => self.stop_at(error),
+            None => self.stop(error),
+        }
+    }
+
+    /// Stops the node if a read has found damage. Other errors, such as too many open files, may pass.
+    pub(crate) fn check_read<T>(&self, read: Result<T, StoreError>) -> Result<T, StoreError> {
+        read.inspect_err(|error| {
+            if error.is_damage() {
+                self.stop_at(error);
+            }
+        })
     }
 
     pub(crate) fn stop(&self, reason: impl ToString) {
-        self.0.send_if_modified(|current| {
+        self.reason.send_if_modified(|current| {
             let is_first = current.is_none();
             current.get_or_insert_with(|| reason.to_string());
             is_first
@@ -27,7 +64,7 @@ impl FailStop {
     }
 
     pub(crate) fn reason(&self) -> watch::Receiver<Option<String>> {
-        self.0.subscribe()
+        self.reason.subscribe()
     }
 }
 

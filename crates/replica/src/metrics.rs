@@ -14,6 +14,11 @@ impl Replica {
         self.inner.log.fsync_times()
     }
 
+    /// Returns the size of the state on disk. May block.
+    pub fn state_bytes(&self) -> u64 {
+        self.inner.state.disk_bytes()
+    }
+
     /// Returns the name, the help text and the value of each metric. All of them are gauges.
     pub fn metrics(&self) -> Vec<(&'static str, &'static str, f64)> {
         let raft = self.inner.raft.metrics().borrow_watched().clone();

@@ -21,6 +21,7 @@ use crate::background::{FailStop, Loops};
 use crate::leadership::disk_watch;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::membership::format_level::ClusterLevel;
+use crate::peer::SnapshotRoom;
 use crate::propose::clock::SharedClock;
 use crate::propose::proposer::Proposer;
 use crate::propose::survey::ClockSurvey;
@@ -61,6 +62,7 @@ pub(crate) struct Inner {
     pub(crate) contact: LeaderContact,
     /// The shortage that this node reports to the other nodes.
     pub(crate) shortage: watch::Sender<Option<Shortage>>,
+    pub(crate) snapshot_room: SnapshotRoom,
     /// The thread that applies entries, and the thread that watches the disk.
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
     pub(crate) _consensus_thread: ConsensusThread,
@@ -221,7 +223,7 @@ impl Replica {
     /// # Errors
     /// The disk cannot be read.
     pub fn payloads(&self, tasks: &[TaskId]) -> Result<Vec<Option<Bytes>>, StoreError> {
-        self.inner.state.payloads(tasks)
+        self.inner.fail_stop.check_read(self.inner.state.payloads(tasks))
     }
 
     /// Returns the result of a task, if it has one. Reads from disk and may block.
@@ -229,7 +231,7 @@ impl Replica {
     /// # Errors
     /// The disk cannot be read.
     pub fn result(&self, task: TaskId) -> Result<Option<Bytes>, StoreError> {
-        self.inner.state.result(task)
+        self.inner.fail_stop.check_read(self.inner.state.result(task))
     }
 
     /// Returns the last report of a task's worker, if there is one. Reads from disk and may block.
@@ -237,7 +239,7 @@ impl Replica {
     /// # Errors
     /// The disk cannot be read.
     pub fn report(&self, task: TaskId) -> Result<Option<ReportRow>, StoreError> {
-        self.inner.state.report(task)
+        self.inner.fail_stop.check_read(self.inner.state.report(task))
     }
 
     /// Returns the events of the entries after `after`, in order and with real times. Stops when
@@ -247,7 +249,10 @@ impl Replica {
     /// # Errors
     /// The disk cannot be read.
     pub fn events(&self, after: LogIndex, bytes_max: usize) -> Result<Vec<EventRow>, StoreError> {
-        let (mut rows, offset) = (self.inner.state.events(after, bytes_max)?, self.time_offset());
+        let (mut rows, offset) = (
+            self.inner.fail_stop.check_read(self.inner.state.events(after, bytes_max))?,
+            self.time_offset(),
+        );
         for row in &mut rows {
             row.at_ms = offset.real_of_millis(row.at_ms).as_millis();
         }
@@ -260,7 +265,7 @@ impl Replica {
     /// # Errors
     /// The disk cannot be read.
     pub fn audit(&self, before: u64, limit: usize) -> Result<Vec<AuditRow>, StoreError> {
-        self.inner.state.audit(before, limit)
+        self.inner.fail_stop.check_read(self.inner.state.audit(before, limit))
     }
 
     /// Returns the maximum age of this node's state: zero on the leader, otherwise the time since

@@ -27,6 +27,7 @@ use crate::membership::format_level::{ClusterLevel, FormatLevels};
 use crate::options::Bootstrap;
 use crate::peer::{
     Admissions, Handshake, Listener, NewMembers, PeerClient, PeerService, RequestConnection,
+    SnapshotRoom,
 };
 use crate::propose::clock::SharedClock;
 use crate::propose::deadline_timer;
@@ -53,7 +54,7 @@ pub(crate) type Started<T> =
 pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, StartError> {
     let (identity, log, opened) = open_data_dir(&options).await?;
     let state = opened.state.clone();
-    let fail_stop = FailStop::new();
+    let fail_stop = FailStop::of_group(ferry_store::group_dir(&options.data_dir));
     let reported = ferry_store::read_committed(&options.data_dir)?;
     let commit = KnownCommit::new(opened.applied.max(log.state().committed), reported);
     let handshake = Handshake {
@@ -160,6 +161,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         stop,
         contact,
         shortage: watch::Sender::new(None),
+        snapshot_room: SnapshotRoom::default(),
         threads: Mutex::new(vec![apply_thread]),
         _consensus_thread: consensus_thread,
     };
@@ -203,6 +205,7 @@ fn spawn_leadership_loops(
         digest,
         disconnects,
         shortage: inner.shortage.subscribe(),
+        snapshot_room: inner.snapshot_room.clone(),
         leader: reads.leader.clone(),
         election_timeout: inner.options.election.1,
         stop: stop.clone(),

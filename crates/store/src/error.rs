@@ -45,6 +45,17 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Returns true if stored data is wrong, or if the disk cannot return it.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } => true,
+            Self::Io { source, .. } => source.raw_os_error() == Some(nix::libc::EIO),
+            // RocksDB passes on only the text of the system's error.
+            Self::Database { source, .. } => source.as_ref().contains("Input/output error"),
+            Self::Migration { .. } | Self::Newer { .. } => false,
+        }
+    }
+
     /// Returns a converter for the errors of a file operation, for `map_err`.
     pub(crate) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();

@@ -39,7 +39,7 @@ pub use identity::{Identity, IdentityError};
 pub use log::{Flushed, FsyncTimes, Log, LogOptions, LogState};
 pub use state::{
     IncomingSnapshot, InstalledSnapshot, OpenedState, Snapshot, SnapshotFile, SnapshotMeta,
-    SnapshotReader, State, StateOptions,
+    SnapshotReader, State, StateOptions, mark_damaged,
 };
 
 #[cfg(test)]

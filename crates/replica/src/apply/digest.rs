@@ -133,7 +133,7 @@ impl Replica {
             Ok(Ok(digest)) => Ok(digest),
             Ok(Err(DigestFailure::Past { applied })) => Err(DigestError::Past { applied }),
             Ok(Err(DigestFailure::Unreadable(error))) => {
-                self.inner.fail_stop.stop(error);
+                self.inner.fail_stop.stop_at(&error);
                 Err(DigestError::Stopped)
             }
         }

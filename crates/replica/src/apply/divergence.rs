@@ -78,7 +78,7 @@ impl StateChecks {
                     let sha256 = sum.to_vec().into();
                     own.send_replace(Some(DigestAt { index: index.get(), sha256 }));
                 }
-                Err(error) => fail_stop.stop(error),
+                Err(error) => fail_stop.stop_at(&error),
             }
             drop(permit);
         };

@@ -132,7 +132,7 @@ impl StateWriter {
     fn finish<T>(&self, result: io::Result<T>) -> io::Result<T> {
         self.activity.set(None);
         result.inspect_err(|error| {
-            self.fail_stop.stop(error);
+            self.fail_stop.stop_at_io(error);
         })
     }
 

@@ -41,7 +41,7 @@ fn valid_message(random: &mut Rng, leader: &Replica) -> Body {
         }),
         1 => Body::Vote(VoteRequest { vote: next.into(), last: None, is_transfer: true }),
         2 => Body::Transfer(TransferRequest { from: vote.into(), to: 1, last: None }),
-        3 => Body::SnapshotBegin(SnapshotBegin { vote: next.into() }),
+        3 => Body::SnapshotBegin(SnapshotBegin { vote: next.into(), bytes: 0 }),
         _ => Body::SnapshotFile(SnapshotFile { name: "../x".to_owned(), bytes: 1, crc32: 2 }),
     }
 }

@@ -20,8 +20,8 @@ use tokio_util::task::TaskTracker;
 use super::admission::{Admission, Admissions, Strangers};
 use super::connection::invalid;
 use super::{
-    Connection, Handshake, NewMembers, PeerStream, RequestConnection, serve_appends, serve_calls,
-    serve_snapshot, stream,
+    Connection, Handshake, NewMembers, PeerStream, RequestConnection, SnapshotRoom, serve_appends,
+    serve_calls, serve_snapshot, stream,
 };
 use crate::apply::applier::Progress;
 use crate::leadership::leader_contact::LeaderContact;
@@ -62,6 +62,7 @@ pub(crate) struct PeerService {
     /// enough.
     pub(crate) disconnects: mpsc::Sender<NodeId>,
     pub(crate) shortage: watch::Receiver<Option<Shortage>>,
+    pub(crate) snapshot_room: SnapshotRoom,
     pub(crate) leader: LeaderWatch,
     pub(crate) election_timeout: Duration,
     pub(crate) stop: CancellationToken,

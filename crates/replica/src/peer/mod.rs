@@ -16,6 +16,7 @@ mod requests;
 mod serve_appends;
 mod serve_calls;
 mod serve_snapshot;
+mod snapshot_room;
 mod stream;
 
 pub use admission::Admission;
@@ -28,3 +29,4 @@ pub(crate) use handshake::Handshake;
 pub(crate) use listener::{Listener, PeerService};
 pub(crate) use new_members::NewMembers;
 pub(crate) use peer_client::PeerClient;
+pub(crate) use snapshot_room::SnapshotRoom;

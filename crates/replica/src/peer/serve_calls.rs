@@ -8,7 +8,8 @@ use super::{Connection, PeerService};
 use crate::propose::clock::wall_clock;
 use crate::raft::convert;
 use crate::wire::{
-    Body, ReadIndexReply, StatusReply, TransferReply, TransferRequest, VoteReply, VoteRequest,
+    Body, ReadIndexReply, Resource, Shortage, StatusReply, TransferReply, TransferRequest,
+    VoteReply, VoteRequest,
 };
 
 /// Answers calls until the caller disconnects.
@@ -89,7 +90,10 @@ fn status(service: &PeerService) -> StatusReply {
     let data = service.raft.data_metrics().borrow_watched().clone();
     let members = server.membership_config;
     let (rejected, has_reached_rejected) = service.progress.borrow().rejected;
+    let (room, raft) = (&service.snapshot_room, &service.raft);
+    let counts = |it: &Shortage| it.resource() != Resource::Disk || !room.excuses_shortage(raft);
     StatusReply {
+        lacks_room_for_snapshot: room.missing_bytes(raft).is_some(),
         rejected,
         has_reached_rejected,
         pid: std::process::id(),
@@ -97,7 +101,7 @@ fn status(service: &PeerService) -> StatusReply {
         leads: server.state == openraft::ServerState::Leader,
         last: data.last_log.map(|id| convert::stored_log_id(&id).into()),
         applied: Some(service.progress.borrow().index.get()),
-        shortage: *service.shortage.borrow(),
+        shortage: service.shortage.borrow().filter(counts),
         has_lost_leader: service.contact.has_lost_leader(),
         digest: service.digest.borrow().clone(),
         members_at: members.log_id().map(|id| convert::stored_log_id(&id).into()),

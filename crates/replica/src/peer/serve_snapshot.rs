@@ -16,6 +16,11 @@ pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io
         return Err(invalid("expected a snapshot"));
     };
     let vote: VoteOf<Config> = convert::vote(begin.vote.into());
+    let state = service.state.clone();
+    // A disk that cannot be measured may have enough room.
+    let missing = run_blocking(move || state.bytes_missing_for(begin.bytes)).await.unwrap_or(0);
+    let transfer = service.snapshot_room.admit(missing, &service.raft);
+    let _transfer = transfer.ok_or(io::ErrorKind::StorageFull)?;
     let snapshot = receive(&service.state, &mut connection).await?;
     let (identity, (_, membership)) =
         (service.handshake.identity.clone(), snapshot.meta().membership.clone());

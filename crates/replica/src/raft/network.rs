@@ -1,6 +1,7 @@
 //! Sends openraft's requests to other nodes.
 
 use std::io;
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,11 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// Time limit for the receiver to install a snapshot.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Each attempt to send a snapshot verifies it, so the pause after a refusal grows with its size.
+const NO_ROOM_BYTES_PER_SECOND: u64 = 32 << 20;
+const NO_ROOM_PAUSE_MIN: Duration = Duration::from_secs(2);
+const NO_ROOM_PAUSE_MAX: Duration = Duration::from_secs(120);
 
 /// Creates a [`Network`] for each node and purpose. For example, openraft uses separate ones for
 /// appends, heartbeats and snapshots.
@@ -121,6 +127,28 @@ impl Network {
         Err(io::Error::other("this node cannot become the leader yet"))
     }
 
+    /// Sends a snapshot. If the node has no room for it, delays the next attempt.
+    async fn send_snapshot_or_pause(
+        &self,
+        vote: VoteOf<Config>,
+        snapshot: Snapshot,
+    ) -> io::Result<SnapshotResponse<Config>> {
+        let pause = Duration::from_secs(snapshot.bytes() / NO_ROOM_BYTES_PER_SECOND);
+        let sent = self.send_snapshot(vote, snapshot).await;
+        // A node that has refused a snapshot has closed an open connection.
+        let is_closed = |error: &io::Error| {
+            matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
+        };
+        if sent.as_ref().is_err_and(is_closed)
+            && let Ok(status) =
+                self.peers.status(self.target, &self.address, self.append_timeout).await
+            && status.lacks_room_for_snapshot
+        {
+            tokio::time::sleep(pause.clamp(NO_ROOM_PAUSE_MIN, NO_ROOM_PAUSE_MAX)).await;
+        }
+        sent
+    }
+
     async fn send_snapshot(
         &self,
         vote: VoteOf<Config>,
@@ -131,7 +159,9 @@ impl Network {
         let verified = snapshot.clone();
         self.read(move || verified.verify()).await?;
         let vote = convert::stored_vote(&vote).into();
-        connection.send(Body::SnapshotBegin(SnapshotBegin { vote })).await?;
+        connection
+            .send(Body::SnapshotBegin(SnapshotBegin { vote, bytes: snapshot.bytes() }))
+            .await?;
         for file in snapshot.files() {
             self.send_file(&mut connection, &snapshot, file).await?;
         }
@@ -174,7 +204,7 @@ impl Network {
         read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
     ) -> io::Result<T> {
         let fail_stop = self.peers.handshake.fail_stop.clone();
-        let stop = move |error: &StoreError| fail_stop.stop(error);
+        let stop = move |error: &StoreError| fail_stop.stop_at(error);
         run_blocking(move || read().inspect_err(stop)).await
     }
 }
@@ -250,7 +280,7 @@ impl RaftNetworkV2<Config> for Network {
     ) -> Result<SnapshotResponse<Config>, StreamingError<Config>> {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.send_snapshot(vote, snapshot.snapshot) => {
+            sent = self.send_snapshot_or_pause(vote, snapshot.snapshot) => {
                 sent.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
             }
         }

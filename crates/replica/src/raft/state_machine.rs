@@ -35,7 +35,7 @@ impl RaftSnapshotBuilder<Config> for StateMachine {
         let state = self.state.clone();
         let taken = run_blocking(move || state.snapshot()).await;
         convert::snapshot(taken.inspect_err(|error| {
-            self.fail_stop.stop(error);
+            self.fail_stop.stop_at_io(error);
         })?)
     }
 }

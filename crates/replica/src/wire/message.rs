@@ -64,7 +64,7 @@ impl Body {
             | Self::PreVote(VoteRequest { vote, .. })
             | Self::Voted(VoteReply { vote, .. })
             | Self::Transfer(TransferRequest { from: vote, .. })
-            | Self::SnapshotBegin(SnapshotBegin { vote })
+            | Self::SnapshotBegin(SnapshotBegin { vote, .. })
             | Self::SnapshotInstalled(SnapshotReply { vote }) => Some(*vote),
             Self::Appended(reply) => reply.higher,
             Self::Transferred(reply) => reply.vote_changed,
@@ -241,6 +241,9 @@ pub(crate) struct StatusReply {
     /// True if the node has failed at that entry, or has passed it.
     #[prost(bool, tag = "21")]
     pub(crate) has_reached_rejected: bool,
+    /// True if the node has refused the snapshot that it needs, for lack of disk space.
+    #[prost(bool, tag = "22")]
+    pub(crate) lacks_room_for_snapshot: bool,
 }
 
 /// A resource of which a node has less than its configuration requires.
@@ -272,6 +275,9 @@ pub enum Resource {
 pub(crate) struct SnapshotBegin {
     #[prost(message, required, tag = "1")]
     pub(crate) vote: VoteMessage,
+    /// Size of all files. Releases up to 0.1.0 do not send it.
+    #[prost(uint64, tag = "2")]
+    pub(crate) bytes: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

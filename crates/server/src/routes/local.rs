@@ -34,7 +34,16 @@ pub(super) async fn ready(
     if !has_leader {
         return Err(ApiError::no_leader());
     }
-    let reason = "this node is catching up with the leader; wait";
+    let missing = services.replica.bytes_missing_for_snapshot();
+    // With less, the node would catch up and then make the cluster reject tasks.
+    let reason = match missing
+        .map(|bytes| bytes.saturating_add(services.config.disk_free_min_bytes))
+    {
+        Some(bytes) => format!(
+            "this node needs a snapshot, for which its disk lacks {bytes} bytes; enlarge the disk"
+        ),
+        None => "this node is catching up with the leader; wait".into(),
+    };
     Err(ApiError::new(Code::NoLeader, reason).retry_after_ms(1_000))
 }
 

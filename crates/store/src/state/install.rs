@@ -79,18 +79,15 @@ impl State {
     }
 }
 
-/// Copies the files of a snapshot. Tables are hard-linked, because RocksDB never changes them.
+/// Copies the files of a snapshot. Tables never change, so they are linked if the file system allows it.
 /// Other files may change, so their content is copied.
-fn copy(from: &Path, to: &Path) -> Result<(), StoreError> {
+pub(super) fn copy(from: &Path, to: &Path) -> Result<(), StoreError> {
     directory::create(to)?;
     for name in directory::names(from)? {
         let (source, target) = (from.join(&name), to.join(&name));
-        let copied = if name.ends_with(".sst") {
-            fs::hard_link(&source, &target)
-        } else {
-            fs::copy(&source, &target).map(|_| ())
-        };
-        copied.map_err(StoreError::io("copy", &source))?;
+        if !name.ends_with(".sst") || fs::hard_link(&source, &target).is_err() {
+            fs::copy(&source, &target).map_err(StoreError::io("copy", &source))?;
+        }
     }
     Ok(())
 }

@@ -9,6 +9,7 @@
 mod backup;
 pub(crate) mod build;
 mod changes;
+mod damage;
 mod db;
 mod digest;
 mod incoming;
@@ -18,6 +19,7 @@ mod layout;
 pub(crate) mod load;
 pub(crate) mod rewrite;
 mod snapshot;
+mod space;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
@@ -30,6 +32,7 @@ use rocksdb::Direction;
 use rocksdb::checkpoint::Checkpoint;
 
 pub use self::backup::lower_priority;
+pub use self::damage::mark_damaged;
 pub use self::incoming::IncomingSnapshot;
 pub use self::install::InstalledSnapshot;
 pub use self::snapshot::{Snapshot, SnapshotFile, SnapshotMeta, SnapshotReader};
@@ -132,6 +135,7 @@ impl State {
             current: Mutex::new(Current { row, snapshot }),
             snapshot_lock: Mutex::new(()),
         }));
+        state.verify_if_marked(group_dir)?;
         Ok(OpenedState { state, machine, applied, membership })
     }
 

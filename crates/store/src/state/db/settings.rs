@@ -33,6 +33,8 @@ const FILES_BY_TYPE: &str =
 /// A compaction passes its output to the disk in parts of this size, so that the fsyncs of the log
 /// never wait for a large write.
 const SYNC_BYTES: u64 = 256 << 10;
+/// Size above which RocksDB begins a new manifest. Each snapshot copies it, and the default is 1 GiB.
+const MANIFEST_BYTES: usize = 16 << 20;
 /// RocksDB logs these warnings for all files that it has not written itself.
 const EXPECTED_WARNINGS: [&str; 2] = ["Tail prefetch size", "without unique ID"];
 
@@ -87,6 +89,10 @@ pub(super) fn database(options: StateOptions, compactions: Pacer) -> Options {
     settings.set_level_zero_slowdown_writes_trigger(i32::MAX);
     settings.set_level_zero_stop_writes_trigger(i32::MAX);
     settings.set_level_compaction_dynamic_level_bytes(true);
+    // By default, RocksDB rewrites every file after 30 days, although no row expires by itself.
+    settings.set_periodic_compaction_seconds(0);
+    settings.set_ttl(0);
+    settings.set_max_manifest_file_size(MANIFEST_BYTES);
     settings.set_max_background_jobs(2);
     settings.set_env(&background());
     settings.set_max_open_files(256);
