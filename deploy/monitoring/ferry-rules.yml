@@ -39,8 +39,13 @@ groups:
 
       - alert: FerryRequestsFail
         expr: |
-          sum by (cluster) (rate(ferry_http_requests_total{route=~"/v1/.*", status=~"5.."}[5m]))
-            / sum by (cluster) (rate(ferry_http_requests_total{route=~"/v1/.*"}[5m])) > 0.05
+          sum by (cluster) (
+            rate(ferry_http_requests_total{route=~"/v1/.*|sqs", status=~"5.."}[5m])
+            or rate(ferry_http_combined_writes_total{status=~"5.."}[5m])
+          ) / sum by (cluster) (
+            rate(ferry_http_requests_total{route=~"/v1/.*|sqs"}[5m])
+            or rate(ferry_http_combined_writes_total[5m])
+          ) > 0.05
           unless on (cluster)
             ALERTS{alertname=~"FerryNoLeader|FerryDiskFull|FerryMemoryFull", alertstate="firing"}
         for: 10m
@@ -118,6 +123,7 @@ groups:
         expr: |
           ferry_disk_free_bytes < 0.1 * ferry_disk_size_bytes
           or ferry_disk_free_bytes < 2 * ferry_disk_free_min_bytes
+          or ferry_disk_free_bytes < 1.25 * ferry_disk_state_bytes + ferry_disk_free_min_bytes
         for: 10m
         labels:
           severity: warning

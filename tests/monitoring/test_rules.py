@@ -30,6 +30,7 @@ def grows(per_minute, first=0):
     return lambda minute: first + per_minute * minute
 
 
+FAILED_WRITES = 'ferry_http_combined_writes_total{status="507"}'
 # A value is a number, None for no sample, or a function of the minute that returns one of these.
 HEALTHY = {
     "up": 1,
@@ -40,6 +41,9 @@ HEALTHY = {
     requests(200): grows(100),
     requests(503): 0,
     requests(503, "/readyz"): 0,
+    requests(503, "sqs"): 0,
+    FAILED_WRITES: 0,
+    "ferry_disk_state_bytes": GIB,
     "ferry_disk_size_bytes": 100 * GIB,
     "ferry_disk_free_bytes": 50 * GIB,
     "ferry_disk_free_min_bytes": GIB,
@@ -136,6 +140,9 @@ CASES = [
     Case("all down", DOWN, alerts={"FerryClusterUnreachable": 2}),
     Case("all gone", GONE, alerts={"FerryClusterUnreachable": 2}),
     Case("failing requests", {requests(503): grows(100)}, alerts={"FerryRequestsFail": 11}),
+    Case("failing SQS", {requests(503, "sqs"): grows(100)}, alerts={"FerryRequestsFail": 11}),
+    Case("failing writes", {FAILED_WRITES: grows(100)}, alerts={"FerryRequestsFail": 11}),
+    Case("large state", {"ferry_disk_state_bytes": 40 * GIB}, "a", {"FerryDiskLow instance=a": 10}),
     Case("elections", {"ferry_raft_term": grows(1, 2)}, alerts={"FerryLeaderChangesOften": 15}),
     Case("node down", DOWN, "a", {"FerryNodeDown instance=a": 5}),
     Case(

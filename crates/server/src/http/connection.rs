@@ -7,15 +7,17 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use ferry_api::Code;
 use ferry_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::listener;
 use crate::response::ApiError;
 
 /// Time limit for the head of a request, from its first byte.
@@ -35,11 +37,18 @@ pub(super) struct ConnectionActivity {
     responses: AtomicU64,
     /// Requests in flight. HTTP/1 has at most one.
     in_flight: AtomicU64,
+    allows_pauses: AtomicBool,
 }
 
 impl ConnectionActivity {
     pub(super) fn request_started(&self) {
+        self.allows_pauses.store(false, Ordering::Release);
         self.in_flight.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Lets the client pause while it reads the response.
+    pub(super) fn allow_pauses(&self) {
+        self.allows_pauses.store(true, Ordering::Release);
     }
 
     pub(super) fn request_finished(&self) {
@@ -67,6 +76,9 @@ impl ConnectionActivity {
 /// stream and closes the connection.
 pub(super) struct Http1Connection<S> {
     stream: S,
+    socket: fn(&S) -> &TcpStream,
+    /// The value that is set in the socket.
+    allows_pauses: bool,
     node: NodeId,
     activity: Arc<ConnectionActivity>,
     /// Number of requests that were finished when the current one began.
@@ -79,10 +91,17 @@ pub(super) struct Http1Connection<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Http1Connection<S> {
-    pub(super) fn new(stream: S, node: NodeId, activity: Arc<ConnectionActivity>) -> Self {
+    pub(super) fn new(
+        stream: S,
+        socket: fn(&S) -> &TcpStream,
+        node: NodeId,
+        activity: Arc<ConnectionActivity>,
+    ) -> Self {
         let timeout = Box::pin(sleep(IDLE_TIMEOUT));
         Self {
             stream,
+            socket,
+            allows_pauses: false,
             node,
             activity,
             responses: 0,
@@ -108,6 +127,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Http1Connection<S> {
             let _ = Pin::new(&mut self.stream).poll_flush(cx);
         }
         Poll::Ready(())
+    }
+}
+
+impl<S> Http1Connection<S> {
+    fn update_socket(&mut self) {
+        let allows_pauses = self.activity.allows_pauses.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.allows_pauses, allows_pauses) != allows_pauses {
+            listener::allow_pauses((self.socket)(&self.stream), allows_pauses);
+        }
     }
 }
 
@@ -138,6 +166,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Http1Connection<S> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.update_socket();
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
@@ -146,6 +175,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Http1Connection<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.update_socket();
         Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
     }
 
@@ -154,6 +184,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Http1Connection<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.update_socket();
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 /// Time without traffic after which the kernel checks that the other end still responds. A shorter
 /// time would cause a lot of traffic, because thousands of dequeues may wait.
@@ -13,6 +13,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which the kernel closes a connection whose other end acknowledges nothing, for
 /// example because the host has failed.
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a large response. The kernel also applies the limit to a client that is alive but
+/// does not read, such as a backup whose pipe is full.
+const USER_TIMEOUT_WITH_PAUSES: Duration = Duration::from_secs(300);
 /// Connections that the kernel keeps until the node accepts them. If there are more, their clients
 /// try again after a second.
 const BACKLOG: i32 = 4_096;
@@ -28,10 +31,15 @@ pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
     Ok(listener)
 }
 
+/// Sets the time for which the client of a connection may stop reading.
+pub(super) fn allow_pauses(stream: &TcpStream, is_allowed: bool) {
+    let limit = if is_allowed { USER_TIMEOUT_WITH_PAUSES } else { USER_TIMEOUT };
+    // Fails only if the connection has ended.
+    let _ = SockRef::from(stream).set_tcp_user_timeout(Some(limit));
+}
+
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpStream;
-
     use super::*;
 
     #[tokio::test]

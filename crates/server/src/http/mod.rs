@@ -200,18 +200,22 @@ async fn serve_without_tls(stream: TcpStream, service: HttpService, closing: Can
         Err(_) => {}
         Ok(Protocol::TimedOut) => reject(&stream, node, &head_timed_out()),
         Ok(Protocol::Http2) => serve_http2(stream, service, closing, IDLE_TIMEOUT).await,
-        Ok(Protocol::Http1) => serve_http1(stream, service, closing).await,
+        Ok(Protocol::Http1) => serve_http1(stream, |stream| stream, service, closing).await,
     }
 }
 
 /// Serves a connection until it ends. Ignores errors: clients cause them, and hyper responds to
 /// invalid requests itself.
-async fn serve_http1<S>(stream: S, service: HttpService, closing: CancellationToken)
-where
+async fn serve_http1<S>(
+    stream: S,
+    socket: fn(&S) -> &TcpStream,
+    service: HttpService,
+    closing: CancellationToken,
+) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let activity = Arc::clone(&service.activity);
-    let stream = Http1Connection::new(stream, service.process.node, activity);
+    let stream = Http1Connection::new(stream, socket, service.process.node, activity);
     let mut builder = http1::Builder::new();
     builder.header_read_timeout(None).max_buf_size(BUFFER_BYTES_MAX);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));

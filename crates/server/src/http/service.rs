@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use ferry_api::{Code, routes};
 use ferry_types::limits::URI_BYTES_MAX;
 use futures::StreamExt;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::header::{ALLOW, CONNECTION, HOST, HeaderValue};
 use hyper::{Method, Request, Version};
 use tokio::time::sleep;
@@ -21,6 +21,7 @@ use tokio::time::sleep;
 use super::connection::{ConnectionActivity, HEAD_TIMEOUT, IDLE_TIMEOUT};
 use super::offload::Offload;
 use super::{Handler, REJECTION_DELAY};
+use crate::observability::metrics::SQS_ROUTE;
 use crate::request::ForwardedByNode;
 use crate::response::{self, ApiError, StreamingBody};
 use crate::shares::Client;
@@ -29,6 +30,9 @@ use crate::state::ProcessState;
 const HEADERS_MAX: usize = 64;
 /// Maximum total length of a header's name and value.
 const HEADER_BYTES_MAX: usize = 16 << 10;
+
+/// The kernel of a client takes a response of this size even if the client does not read.
+const SMALL_RESPONSE_BYTES_MAX: u64 = 32 << 10;
 
 /// Serves the requests of one connection.
 #[derive(Clone)]
@@ -106,7 +110,8 @@ impl HttpService {
 
     async fn serve(&self, mut request: Request<Body>) -> Response {
         let started_at = Instant::now();
-        let path = request.uri().path().to_owned();
+        let is_sqs = ferry_sqs::is_sqs(request.method(), request.uri(), request.headers());
+        let path = if is_sqs { SQS_ROUTE } else { request.uri().path() }.to_owned();
         let is_http1 = request.version() < Version::HTTP_2;
         let checked = check_head(&request).and_then(|()| self.check_sender(&mut request));
         let mut response = match checked {
@@ -126,6 +131,14 @@ impl HttpService {
         self.add_headers(&mut response, is_http1);
         let status = response.status().as_u16();
         self.process.metrics.request_finished(&path, status, started_at.elapsed());
+        if let Some(statuses) = response.extensions().get() {
+            self.process.metrics.writes_finished(statuses);
+        }
+        let is_download =
+            [routes::GET_BACKUP.path, routes::FOLLOW_EVENTS.path].contains(&path.as_str());
+        if is_download || response.body().size_hint().lower() > SMALL_RESPONSE_BYTES_MAX {
+            self.activity.allow_pauses();
+        }
         response
     }
 

@@ -34,7 +34,7 @@ pub(super) async fn serve(
     if stream.get_ref().1.alpn_protocol() == Some(b"h2") {
         serve_http2(stream, service, closing, IDLE_TIMEOUT).await;
     } else {
-        serve_http1(stream, service, closing).await;
+        serve_http1(stream, |stream| stream.get_ref().0, service, closing).await;
     }
 }
 

@@ -10,6 +10,7 @@ use ferry_api::routes;
 use ferry_core::QueueView;
 use ferry_replica::Replica;
 use ferry_types::{GroupId, Timestamp};
+use hyper::StatusCode;
 
 use super::Histogram;
 use super::exposition::Exposition;
@@ -20,10 +21,19 @@ use crate::translate;
 /// Maximum number of queues with metrics. If there are more, only the first by name are included.
 const QUEUES_MAX: usize = 200;
 
+/// Stands for the path of all requests to the SQS endpoint.
+pub(crate) const SQS_ROUTE: &str = "sqs";
+
+/// Extends the response to combined writes with the status of each write.
+#[derive(Clone)]
+pub(crate) struct WriteStatuses(pub(crate) Vec<StatusCode>);
+
 pub(crate) struct HttpMetrics {
     pub(crate) in_flight: AtomicU64,
     pub(crate) connections: AtomicU64,
-    routes: [RouteMetrics; routes::PATHS.len() + 1],
+    routes: [RouteMetrics; routes::PATHS.len() + 2],
+    /// Number of results of combined writes by status.
+    writes: Mutex<BTreeMap<u16, u64>>,
 }
 
 struct RouteMetrics {
@@ -37,6 +47,7 @@ impl Default for HttpMetrics {
         Self {
             in_flight: AtomicU64::default(),
             connections: AtomicU64::default(),
+            writes: Mutex::new([(507, 0)].into()),
             routes: std::array::from_fn(|_| RouteMetrics {
                 // Prometheus sees no increase in the first value of a series.
                 statuses: Mutex::new([(503, 0), (504, 0)].into()),
@@ -49,11 +60,19 @@ impl Default for HttpMetrics {
 impl HttpMetrics {
     pub(crate) fn request_finished(&self, path: &str, status: u16, duration: Duration) {
         let route = routes::PATHS.iter().position(|template| matches_template(template, path));
-        let route = &self.routes[route.unwrap_or(routes::PATHS.len())];
+        let route =
+            &self.routes[route.unwrap_or(routes::PATHS.len() + usize::from(path == SQS_ROUTE))];
         let mut statuses = route.statuses.lock().unwrap_or_else(PoisonError::into_inner);
         *statuses.entry(status).or_default() += 1;
         drop(statuses);
         route.seconds.record(duration);
+    }
+
+    pub(crate) fn writes_finished(&self, statuses: &WriteStatuses) {
+        let mut writes = self.writes.lock().unwrap_or_else(PoisonError::into_inner);
+        for same in statuses.0.chunk_by(StatusCode::eq) {
+            *writes.entry(same[0].as_u16()).or_default() += same.len() as u64;
+        }
     }
 
     fn write(&self, out: &mut Exposition) {
@@ -65,6 +84,9 @@ impl HttpMetrics {
                 requests.labelled(&[("route", name), ("status", &status.to_string())], count);
             }
         }
+        let writes = self.writes.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let help = "Results of the writes in combined requests that this node has executed.";
+        out.counter("ferry_http_combined_writes_total", help).by("status", writes);
         let help = "Response time in seconds, including long polling.";
         let mut seconds = out.histogram("ferry_http_request_seconds", help);
         for (name, route) in self.by_name() {
@@ -77,7 +99,7 @@ impl HttpMetrics {
     }
 
     fn by_name(&self) -> impl Iterator<Item = (&'static str, &RouteMetrics)> {
-        let names = routes::PATHS.iter().copied().chain(["other"]);
+        let names = routes::PATHS.iter().copied().chain(["other", SQS_ROUTE]);
         names.zip(&self.routes)
     }
 }
@@ -144,6 +166,8 @@ fn write_resources(out: &mut Exposition, services: &Services) {
         let help = "Free space on the disk of the data directory.";
         out.gauge("ferry_disk_free_bytes", help).value(free);
     }
+    let help = "Size of the state on disk. A snapshot from another node needs as much again.";
+    out.gauge("ferry_disk_state_bytes", help).value(load(&resources.state_bytes));
     let help = "The setting `disk_free_min_bytes`.";
     out.gauge("ferry_disk_free_min_bytes", help).value(config.disk_free_min_bytes);
     if let Some(free) = resources.memory.free_bytes() {

@@ -29,6 +29,7 @@ pub(crate) struct ResourceMonitor {
     pub(crate) memory: ResourceGauge,
     /// 0 until the disk has been measured.
     disk_size_bytes: AtomicU64,
+    pub(crate) state_bytes: AtomicU64,
     other_shortage: Mutex<Option<(NodeId, Shortage)>>,
 }
 
@@ -69,9 +70,10 @@ impl ResourceMonitor {
             disk: ResourceGauge::new(Resource::Disk, config.disk_free_min_bytes),
             memory: ResourceGauge::new(Resource::Memory, config.memory_free_min_bytes),
             disk_size_bytes: AtomicU64::default(),
+            state_bytes: AtomicU64::default(),
             other_shortage: Mutex::default(),
         });
-        monitor.measure().await;
+        monitor.measure(replica.clone()).await;
         (Arc::clone(&monitor), tokio::spawn(monitor.run(replica)))
     }
 
@@ -104,16 +106,18 @@ impl ResourceMonitor {
                 // A new leader asks the other voters immediately.
                 changed = leader.changed() => if changed.is_err() { return },
             }
-            self.measure().await;
+            self.measure(replica.clone()).await;
         }
     }
 
-    async fn measure(&self) {
+    async fn measure(&self, replica: Replica) {
         let data_dir = self.data_dir.clone();
         // A disk that hangs must not block a thread of the runtime.
-        let measure = move || (measure_disk(&data_dir), memory::free_bytes());
+        let measure =
+            move || (measure_disk(&data_dir), memory::free_bytes(), replica.state_bytes());
         // An error means that the runtime is shutting down.
-        let Ok((disk, memory)) = tokio::task::spawn_blocking(measure).await else { return };
+        let Ok((disk, memory, state)) = tokio::task::spawn_blocking(measure).await else { return };
+        self.state_bytes.store(state, Ordering::Relaxed);
         if let Ok(disk) = &disk {
             self.disk_size_bytes.store(disk.size_bytes, Ordering::Relaxed);
         }

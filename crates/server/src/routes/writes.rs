@@ -13,6 +13,7 @@ use tokio::time::timeout;
 pub(super) use self::write::Write;
 use self::write::{Pending, append, write_existing};
 use super::tasks::checked_traceparent;
+use crate::observability::metrics::WriteStatuses;
 use crate::operations::{Applied, CombinedProposals, LeaderRouter, RequestKind};
 use crate::request::{ApiRequest, negotiation};
 use crate::response::{self, ApiError, Exit};
@@ -176,9 +177,8 @@ impl Results {
     fn into_response(mut self, services: &Services) -> Response {
         self.text.extend_from_slice(b"]}");
         let index = self.index.unwrap_or_else(|| services.replica.applied_index());
-        response::mark_minimal(
-            response::json_text(StatusCode::OK, index, self.text),
-            self.is_minimal,
-        )
+        let mut response = response::json_text(StatusCode::OK, index, self.text);
+        response.extensions_mut().insert(WriteStatuses(self.statuses));
+        response::mark_minimal(response, self.is_minimal)
     }
 }

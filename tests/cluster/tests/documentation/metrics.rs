@@ -27,7 +27,7 @@ const SECTIONS: &[(&str, &[&str], &str)] = &[
     (
         "Requests",
         &["ferry_http", "ferry_idempotency", "ferry_held"],
-        "`route` is the path with its placeholders, such as `/v1/queues/{queue}/tasks`, or `other`.",
+        "`route` is the path with its placeholders, such as `/v1/queues/{queue}/tasks`, or `sqs`, or `other`.",
     ),
     ("Consensus", &["ferry_raft", "ferry_format", "ferry_log"], "`group` is always 1."),
     ("Time", &["ferry_time", "ferry_clock"], ""),
