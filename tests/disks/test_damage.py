@@ -1,0 +1,72 @@
+"""Damage stays noticed, and backups get past it."""
+
+import subprocess
+import time
+from contextlib import suppress
+
+import httpx
+import pytest
+
+from cluster import binary
+from nodes import Nodes, wait_for_exit
+
+
+def flip_bit(nodes, node):
+    table = max(nodes.tables(node), key=lambda path: path.stat().st_size)
+    content = bytearray(table.read_bytes())
+    content[len(content) // 2] ^= 1
+    with table.open("r+b") as file:
+        file.write(content)
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        ("GET", "/v1/cluster/digest"),
+        ("GET", "/v1/cluster/backup"),
+        ("GET", "/v1/tasks?payload=absent"),
+        ("POST", "/v1/queues/q/dequeue", {"max": 100}),
+    ],
+)
+def test_a_damaged_node_stays_down_until_its_files_verify(read):
+    with Nodes(1) as nodes:
+        nodes.fill(1, 2)
+        nodes.snapshot(1)
+        flip_bit(nodes, 1)
+        pid = nodes.pid(1)
+        with suppress(httpx.TransportError):
+            nodes.send(1, *read)
+        wait_for_exit(pid)
+        nodes.launch(1, "is corrupt")
+        assert not nodes.is_ready(1)
+        flip_bit(nodes, 1)
+        nodes.start(1)
+        assert len(nodes.get("/v1/tasks")["tasks"]) == 20
+        assert not (nodes.directory(1) / "group-1/damaged").exists()
+
+
+def test_a_backup_moves_on_to_a_healthy_node(tmp_path):
+    with Nodes() as nodes:
+        leader, damaged, healthy = nodes.roles()
+        nodes.fill(leader, 7)
+        nodes.snapshot(damaged)
+        nodes.snapshot(healthy)
+        flip_bit(nodes, damaged)
+        taken = nodes.ferry("backup", tmp_path / "backup", "--server", nodes.url(leader))
+        print(taken.stderr)
+        assert "trying another node" in taken.stderr
+        assert taken.returncode == 0
+        exported = nodes.ferry("export", "--from", tmp_path / "backup")
+        assert "70 tasks" in exported.stderr
+
+
+def test_a_backup_survives_a_reader_that_pauses():
+    with Nodes(1) as nodes:
+        nodes.fill(1, 60)
+        command = [binary(), "backup", "-", "--server", nodes.url(1)]
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as backup:
+            backup.stdout.read(1)
+            # Longer than a node waits for a host that has failed.
+            time.sleep(16)
+            assert len(backup.stdout.read()) > 40_000_000
+        assert backup.returncode == 0
