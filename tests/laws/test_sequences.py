@@ -327,3 +327,23 @@ def test_an_import_keeps_the_claim_of_a_later_task(ferry):
     ferry.run("import", export)
     ferry.end("sms", "ack")
     assert ferry.enqueue("sms", unique={"key": "k", "on_conflict": "return"}) == "t2"
+
+
+def test_a_task_that_is_removed_during_a_read_is_whole_or_absent(ferry):
+    def read(client):
+        while ferry.is_purging:
+            for task in client.get("/v1/tasks?state=succeeded&limit=200").json()["tasks"]:
+                assert (task.get("payload"), task.get("result")) == (1, 2)
+
+    ferry.is_purging = True
+    with httpx.Client(base_url=ferry.url(1), verify=TLS) as client, ThreadPoolExecutor() as pool:
+        readers = [pool.submit(read, client) for _ in range(4)]
+        try:
+            for _ in range(100):
+                ferry.must("POST", "queues/q/tasks", {"tasks": [{"payload": 1}] * 150})
+                ferry.end("q", "ack", result=2)
+                ferry.must("POST", "queues/q/purge", {"state": "all"})
+        finally:
+            ferry.is_purging = False
+        for reader in readers:
+            reader.result()

@@ -133,6 +133,8 @@ class Inverse(Law):
             is_same = all(now[name][it] == queues[name][it] for it in ("settings", "paused"))
             self.require(is_same, f"{queues[name]} came back as {now[name]}")
         ids = {one["id"]: other["id"] for one, other in zip(old, new, strict=True)}
+        # A made-up dependency can be a probe, which stays.
+        ids |= {it["id"]: it["id"] for it in self.subject.all("tasks") if it["queue"] == "probe"}
         for one, other in zip(old, new, strict=True):
             free = may_differ(one, old, millis(lines[0]["ferry_export"]["time"]))
             expected, found = essence(one, free, ids), essence(other, free, None)

@@ -14,6 +14,7 @@ PAGES = all_pages()
 LINES_MAX = 300
 # Names that belong to RocksDB.
 FOREIGN_NAMES = {"build.rs", "format_version", "max_open_files", "move_files", "sync_file_range"}
+FOREIGN_NAMES |= {"zfs_arc_max"}
 MEASUREMENTS = ["docs/benchmarks.md", "docs/benchmarks/clients.md", "docs/testing.md"]
 
 every_page = pytest.mark.parametrize("page", PAGES, ids=str)

@@ -17,7 +17,7 @@ impl CheckedMachine {
     /// history match the state of each task.
     pub(crate) fn check_events(&self, changes: &[Change]) {
         let stored = changes.iter().filter_map(Change::task);
-        let stored = stored.map(|(id, _)| id).filter(|id| !self.has_only_begun_retention(*id));
+        let stored = stored.map(|(id, _)| id).filter(|id| !self.has_changed_silently(*id));
         let changed: BTreeSet<u64> = stored.map(TaskId::get).collect();
         self.check_rows(&changed);
         for id in changed {
@@ -26,10 +26,12 @@ impl CheckedMachine {
     }
 
     /// The start of a suspended retention changes the row of a task, but is not an event.
-    fn has_only_begun_retention(&self, id: TaskId) -> bool {
+    /// Nor is the loss of a cancelled task's unique key to an import.
+    fn has_changed_silently(&self, id: TaskId) -> bool {
         let now = self.machine.now().as_millis();
         let row = self.stored.tasks.get(&id);
-        row.is_some_and(|row| row.kept_from_ms == Some(now) && row.index < self.index)
+        row.filter(|row| row.index < self.index)
+            .is_some_and(|row| row.kept_from_ms == Some(now) || row.state() == StateName::Cancelled)
     }
 
     fn check_rows(&self, changed: &BTreeSet<u64>) {

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use ferry_api::{Code, routes};
 use ferry_types::limits::URI_BYTES_MAX;
 use futures::StreamExt;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONNECTION, HOST, HeaderValue};
 use hyper::{Method, Request, Version};
 use tokio::time::sleep;
@@ -30,9 +30,6 @@ use crate::state::ProcessState;
 const HEADERS_MAX: usize = 64;
 /// Maximum total length of a header's name and value.
 const HEADER_BYTES_MAX: usize = 16 << 10;
-
-/// The kernel of a client takes a response of this size even if the client does not read.
-const SMALL_RESPONSE_BYTES_MAX: u64 = 32 << 10;
 
 /// Serves the requests of one connection.
 #[derive(Clone)]
@@ -134,9 +131,8 @@ impl HttpService {
         if let Some(statuses) = response.extensions().get() {
             self.process.metrics.writes_finished(statuses);
         }
-        let is_download =
-            [routes::GET_BACKUP.path, routes::FOLLOW_EVENTS.path].contains(&path.as_str());
-        if is_download || response.body().size_hint().lower() > SMALL_RESPONSE_BYTES_MAX {
+        // Other responses are wholly in memory, which a client must not hold for long.
+        if [routes::GET_BACKUP.path, routes::FOLLOW_EVENTS.path].contains(&path.as_str()) {
             self.activity.allow_pauses();
         }
         response

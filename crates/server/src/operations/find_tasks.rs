@@ -46,10 +46,11 @@ pub(crate) async fn find_tasks(
         tokio::task::yield_now().await;
     };
     let count = found.len();
-    let tasks = task_documents(services, request, index, found).await?;
+    let mut tasks = task_documents(services, request, index, found).await?;
     if tasks.len() < count {
         next = tasks.last().map(|task| task.id);
     }
+    tasks.retain(|task| !task_documents::was_removed(services, task));
     let next_page_token = next.map(|last| page.token(&last.to_string()));
     let payloads_searched = search.payload.is_some().then_some(searched);
     let mut list = TaskList { tasks, next_page_token, payloads_searched, ..TaskList::default() };

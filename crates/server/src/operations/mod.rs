@@ -28,7 +28,7 @@ pub(crate) use leader_router::{LeaderRouter, RequestKind};
 pub(crate) use lease_holders::LeaseHolders;
 pub(crate) use read::{prepare_local_read, prepare_read, respond, respond_with_page};
 pub(crate) use sweep::{change_tasks, count_tasks, run_in_steps};
-pub(crate) use task_documents::{task_document, task_documents};
+pub(crate) use task_documents::{existing_task_document, task_document, task_documents};
 pub(crate) use typed_command::TypedCommand;
 #[cfg(test)]
 pub(crate) use write::explain_rejection;

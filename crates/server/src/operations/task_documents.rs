@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use ferry_api::{ReportDocument, TaskDocument};
+use ferry_api::{ReportDocument, TaskDocument, TaskState};
 use ferry_core::{StateName, TaskView};
 use ferry_types::{LogIndex, TaskId, limits};
 
@@ -18,6 +18,19 @@ pub(crate) async fn task_document(
 ) -> Result<TaskDocument, ApiError> {
     let document = task_documents(services, request, index, vec![view]).await?.pop();
     Ok(document.expect("the first task is always returned"))
+}
+
+/// Like [`task_document`], but fails if the task does not exist, or was removed meanwhile.
+pub(crate) async fn existing_task_document(
+    services: &Services,
+    request: &ApiRequest,
+    index: LogIndex,
+    id: TaskId,
+    view: Option<TaskView>,
+) -> Result<TaskDocument, ApiError> {
+    let view = view.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
+    let document = task_document(services, request, index, view).await?;
+    if was_removed(services, &document) { Err(ApiError::task_not_found(id)) } else { Ok(document) }
 }
 
 /// Returns as many tasks as fit into a body, at least one, with their payloads, results and
@@ -56,6 +69,15 @@ pub(crate) async fn task_documents(
     // If the disk fails, the node stops anyway.
     let documents = tokio::task::spawn_blocking(read).await;
     documents.ok().flatten().ok_or_else(ApiError::shutting_down)
+}
+
+/// Returns true if a task was removed before its rows were read. It must not look like a task
+/// without a payload or result.
+pub(crate) fn was_removed(services: &Services, task: &TaskDocument) -> bool {
+    let lacks_payload = task.payload.is_none() && task.payload_base64.is_none();
+    let lacks_result = task.state == TaskState::Succeeded && task.result.is_none();
+    (lacks_payload || lacks_result)
+        && services.replica.view(|_, machine| machine.queue_of_task(task.id).is_none())
 }
 
 fn log_bytes(report: &ReportDocument) -> usize {

@@ -20,8 +20,8 @@ use hyper::StatusCode;
 use super::writes::Write;
 use crate::access::{self, Grants};
 use crate::operations::{
-    TypedCommand, change_tasks, count_tasks, find_tasks, prepare_read, propose_with, respond,
-    task_document,
+    TypedCommand, change_tasks, count_tasks, existing_task_document, find_tasks, prepare_read,
+    propose_with, respond, task_document,
 };
 use crate::request::{ApiRequest, NAME_GRAMMAR, Page, PathParam};
 use crate::response::{ApiError, Exit};
@@ -61,8 +61,7 @@ async fn find_task(
     let (index, view) = access::view(services, request, |index, machine, grants| {
         Ok((index, grants.visible_task(machine, id)?.and_then(|id| machine.task(id))))
     })?;
-    let view = view.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
-    Ok((index, task_document(services, request, index, view).await?))
+    Ok((index, existing_task_document(services, request, index, id, view).await?))
 }
 
 /// `GET /v1/tasks`: lists tasks without leasing them. A page has fewer tasks than `limit` if their

@@ -169,7 +169,8 @@ impl AssignmentStream {
         // If the disk fails, the node stops anyway.
         let payloads = payloads.ok()?.ok()?;
         let mut text = Vec::new();
-        for (view, payload) in views.into_iter().zip(payloads) {
+        // A task without a payload was removed meanwhile.
+        for (view, payload) in views.into_iter().zip(payloads).filter(|(_, it)| it.is_some()) {
             let document =
                 translate::task_document(view, payload, None, self.replica.time_offset());
             if let Some(lease) = &document.lease {

@@ -10,7 +10,7 @@ use hyper::header::HeaderValue;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::access;
-use crate::operations::{prepare_local_read, task_document};
+use crate::operations::{existing_task_document, prepare_local_read};
 use crate::request::{ApiRequest, PathParam, negotiation};
 use crate::response::{self, ApiError};
 use crate::state::{NodeServices, Services};
@@ -93,8 +93,7 @@ async fn find_outcome(
         };
         Ok((index, grants.visible_task(machine, id)?.and_then(outcome), true))
     })?;
-    let view = view.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
-    let mut document = task_document(services, request, index, view).await?;
+    let mut document = existing_task_document(services, request, index, id, view).await?;
     if !has_payload {
         (document.payload, document.payload_base64) = (None, None);
     }
