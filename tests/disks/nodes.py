@@ -3,25 +3,93 @@
 import base64
 import os
 import random
+import re
+import shutil
 import signal
 import subprocess
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import httpx
+import pytest
 
 from cluster import TLS, Cluster, binary, wait_until
+
+MIB = 1 << 20
+REPOSITORY = Path(__file__).parents[2]
+_RANDOM = random.Random(1)
+
+needs_mounts = pytest.mark.skipif(
+    not os.environ.get("FERRY_TEST_TMPFS"), reason="needs root privileges"
+)
+
+
+def noise(size):
+    """Returns a text that the nodes cannot compress."""
+    return base64.b64encode(_RANDOM.randbytes(size * 3 // 4)).decode()
+
+
+def preload(source, scratch):
+    """Builds a library, and returns the environment that makes a node use it."""
+    subprocess.run(
+        ["cc", "-shared", "-fPIC", "-o", scratch / "library.so", REPOSITORY / source], check=True
+    )
+    return {"LD_PRELOAD": str(scratch / "library.so")}
+
+
+@contextmanager
+def small_disk(directory, size):
+    """Moves the content of a directory to a disk in memory. Yields a function that resizes it."""
+    content = directory.rename(directory.with_name("content"))
+    directory.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", f"-osize={size}", "tmpfs", directory], check=True)
+    try:
+        shutil.copytree(content, directory, dirs_exist_ok=True)
+        yield lambda size: subprocess.run(
+            ["mount", f"-oremount,size={size}", directory], check=True
+        )
+    finally:
+        subprocess.run(["umount", "--lazy", directory], check=True)
 
 
 class Nodes(Cluster):
     def send(self, node, method, path, body=None):
-        return httpx.request(method, self.url(node) + path, json=body, timeout=30, verify=TLS)
+        url, patience = self.url(node) + path, {"Ferry-Timeout-Ms": "30000"}
+        return httpx.request(method, url, json=body, headers=patience, timeout=35, verify=TLS)
+
+    def must(self, node, method, path, body=None):
+        answer = self.send(node, method, f"/v1/{path}", body)
+        assert answer.is_success, f"{method} {path}: {answer.text}"
+        return answer.json() if answer.content else None
+
+    def metric(self, node, name):
+        return float(
+            re.search(rf"^{name}\S* (.+)", self.send(node, "GET", "/metrics").text, re.M)[1]
+        )
+
+    @contextmanager
+    def on_small_disks(self, size):
+        with ExitStack() as disks:
+            for node in range(1, len(self.servers) + 1):
+                self.kill(node)
+                disks.enter_context(small_disk(self.directory(node), size))
+                self.start(node)
+            yield
+
+    def state_bytes(self, node):
+        """Returns the space that the state and the snapshot take together."""
+        parts = [self.directory(node) / "group-1" / it for it in ("state", "snapshots")]
+        return int(subprocess.run(["du", "-scB1", *parts], capture_output=True).stdout.split()[-2])
+
+    def memory(self, node):
+        return int(Path(f"/proc/{self.pid(node)}/statm").read_text().split()[1]) * os.sysconf(
+            "SC_PAGESIZE"
+        )
 
     def fill(self, node, megabytes):
         """Enqueues ten tasks per megabyte, which cannot be compressed."""
-        noise = random.Random(1)
         for _ in range(megabytes):
-            payloads = [base64.b64encode(noise.randbytes(75_000)).decode() for _ in range(10)]
-            tasks = {"tasks": [{"payload": payload} for payload in payloads]}
+            tasks = {"tasks": [{"payload": noise(100_000)} for _ in range(10)]}
             self.send(node, "POST", "/v1/queues/q/tasks", tasks).raise_for_status()
 
     def snapshot(self, node):

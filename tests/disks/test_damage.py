@@ -1,5 +1,7 @@
 """Damage stays noticed, and backups get past it."""
 
+import json
+import re
 import subprocess
 import time
 from contextlib import suppress
@@ -8,7 +10,7 @@ import httpx
 import pytest
 
 from cluster import binary
-from nodes import Nodes, wait_for_exit
+from nodes import Nodes, noise, wait_for_exit
 
 
 def flip_bit(nodes, node):
@@ -70,3 +72,40 @@ def test_a_backup_survives_a_reader_that_pauses():
             time.sleep(16)
             assert len(backup.stdout.read()) > 40_000_000
         assert backup.returncode == 0
+
+
+@pytest.mark.parametrize("damaged", ["payloads", "tasks"])
+def test_the_readable_tasks_of_a_damaged_directory_are_saved(damaged):
+    def task():
+        if damaged == "payloads":
+            return {"payload": noise(5_000)}
+        return {"payload": noise(8), "key": noise(8), "labels": {it: noise(200) for it in "abc"}}
+
+    with Nodes(1) as nodes:
+        nodes.must(1, "PUT", "queues/q", {"fair": True})
+        tasks = [task() for _ in range(700)]
+        nodes.must(1, "POST", "queues/q/tasks", {"tasks": tasks[:-1]})
+        nodes.snapshot(1)
+        nodes.must(1, "POST", "queues/q/tasks", tasks[-1])
+        nodes.kill(1)
+        flip_bit(nodes, 1)
+        old = nodes.directory(1).rename(nodes.folder / "old")
+        assert "--skip-damaged" in nodes.ferry("export", "--from", old).stderr
+
+        exported = nodes.ferry("export", "--from", old, "--skip-damaged")
+        lost = re.findall(r"task (t\d+) is damaged", exported.stderr)
+        expected = {
+            f"t{at}": it["payload"] for at, it in enumerate(tasks, 1) if f"t{at}" not in lost
+        }
+        saved = [it["task"] for it in map(json.loads, exported.stdout.splitlines()) if "task" in it]
+        assert 0 < len(lost) < 30, exported.stderr
+        assert {it["id"]: it["payload"] for it in saved} == expected
+
+        config = next(nodes.directory(1).parent.glob("*.toml"))
+        recovered = nodes.ferry("recover", old, "--config", config, "--skip-damaged")
+        assert recovered.returncode == 0, recovered.stderr
+        nodes.start(1)
+        leased = []
+        while more := nodes.must(1, "POST", "queues/q/dequeue", {"max": 1_000})["tasks"]:
+            leased += more
+        assert {it["id"]: it["payload"] for it in leased} == expected

@@ -1,35 +1,12 @@
 """Nodes neither waste disk space nor hide that they lack it."""
 
-import os
 import re
-import shutil
-import subprocess
-from contextlib import contextmanager
-
-import pytest
 
 from cluster import wait_until
-from nodes import Nodes
-
-MIB = 1 << 20
+from nodes import MIB, Nodes, needs_mounts, small_disk
 
 
-@contextmanager
-def small_disk(directory, size):
-    """Moves the content of a directory to a disk in memory. Yields a function that resizes it."""
-    content = directory.rename(directory.with_name("content"))
-    directory.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", f"-osize={size}", "tmpfs", directory], check=True)
-    try:
-        shutil.copytree(content, directory, dirs_exist_ok=True)
-        yield lambda size: subprocess.run(
-            ["mount", f"-oremount,size={size}", directory], check=True
-        )
-    finally:
-        subprocess.run(["umount", "--lazy", directory], check=True)
-
-
-@pytest.mark.skipif(not os.environ.get("FERRY_TEST_TMPFS"), reason="needs root privileges")
+@needs_mounts
 def test_a_node_without_room_for_a_snapshot_says_so_and_blocks_nothing():
     with Nodes(log_entries_kept="0", disk_free_min_bytes=str(8 * MIB)) as nodes:
         leader, other, small = nodes.roles()

@@ -150,6 +150,8 @@ pub enum FaultKind {
     DiskFull,
     /// The node's clock changes by an hour, and the node becomes the leader.
     ClockJumped,
+    AllDisksSlow,
+    AllDisksFull,
 }
 
 impl FaultKind {
@@ -167,6 +169,8 @@ impl FaultKind {
             Self::DiskHung => "disk hung",
             Self::DiskSlow => "disk slow",
             Self::DiskFull => "disk full",
+            Self::AllDisksSlow => "all disks slow",
+            Self::AllDisksFull => "all disks full",
             Self::ClockJumped => "clock jumped",
         }
     }

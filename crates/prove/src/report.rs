@@ -59,7 +59,11 @@ fn bar_colour(kind: FaultKind) -> &'static str {
         FaultKind::Killed | FaultKind::Terminated | FaultKind::PowerLost => "#ffc9c6",
         FaultKind::Frozen => "#c3ecd9",
         FaultKind::CutOff | FaultKind::Firewalled => "#fbe7a2",
-        FaultKind::DiskHung | FaultKind::DiskSlow | FaultKind::DiskFull => "#dcd3f7",
+        FaultKind::DiskHung
+        | FaultKind::DiskSlow
+        | FaultKind::DiskFull
+        | FaultKind::AllDisksSlow
+        | FaultKind::AllDisksFull => "#dcd3f7",
         FaultKind::ClockJumped => "#d9dde3",
     }
 }

@@ -71,6 +71,11 @@ impl FollowerAcks {
         });
     }
 
+    /// Returns true if `node` has confirmed a request that was sent within this time.
+    pub(crate) fn is_recent(&self, node: NodeId, time: Duration) -> bool {
+        self.0.borrow().get(&node).is_some_and(|sent| sent.elapsed() < time)
+    }
+
     /// Waits until a majority has confirmed requests that were sent after `start`. This node counts
     /// as confirmed.
     async fn majority_since(

@@ -29,12 +29,14 @@ use crate::raft::{ConsensusThread, Raft};
 use crate::reads::Reads;
 use crate::start::Started;
 use crate::{
-    AdminError, Answer, ProposeError, ReadError, ReplicaOptions, Shortage, StartError, start,
+    AdminError, Answer, Backlog, ProposeError, ReadError, ReplicaOptions, Space, StartError, start,
 };
 
 /// Number of election timeouts in which nodes that can communicate elect a leader, even if several
 /// attempts fail.
 const ELECTION_TIMEOUTS_MAX: u32 = 4;
+/// Number of fsyncs that they may need in addition.
+const ELECTION_FSYNCS_MAX: u32 = 10;
 
 /// A request for a snapshot is repeated, because openraft ignores it while it takes an older one.
 const SNAPSHOT_REQUEST_INTERVAL: Duration = Duration::from_millis(200);
@@ -60,8 +62,7 @@ pub(crate) struct Inner {
     pub(crate) loops: Loops,
     pub(crate) stop: CancellationToken,
     pub(crate) contact: LeaderContact,
-    /// The shortage that this node reports to the other nodes.
-    pub(crate) shortage: watch::Sender<Option<Shortage>>,
+    pub(crate) space: watch::Sender<Space>,
     pub(crate) snapshot_room: SnapshotRoom,
     /// The thread that applies entries, and the thread that watches the disk.
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
@@ -143,6 +144,11 @@ impl Replica {
         proposals.into_iter().map(propose).collect()
     }
 
+    /// Returns the proposals that wait for their results.
+    pub fn backlog(&self) -> &Backlog {
+        &self.inner.proposer.backlog
+    }
+
     async fn may_propose(&self, feature: Option<Feature>) -> Result<(), ProposeError> {
         if !self.inner.reads.leader.is_this_node() {
             let leader = self.leader().borrow().as_ref().map(|(id, _)| *id);
@@ -178,7 +184,9 @@ impl Replica {
     /// heard from one for several election timeouts, because the other nodes have probably elected
     /// one without it.
     pub fn election_time_left(&self) -> Duration {
-        let limit = ELECTION_TIMEOUTS_MAX * self.inner.options.election.1;
+        let fsync = self.inner.log.last_fsync().max(self.inner.log.disk_wait());
+        let limit =
+            ELECTION_TIMEOUTS_MAX * self.inner.options.election.1 + ELECTION_FSYNCS_MAX * fsync;
         match self.inner.reads.leader.is_this_node() {
             true => limit,
             false => limit.saturating_sub(self.inner.contact.time_without_leader()),

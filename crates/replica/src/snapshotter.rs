@@ -5,22 +5,22 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use ferry_store::State;
+use ferry_store::{Log, State};
 use ferry_types::{LogIndex, NodeId};
+use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::Space;
 use crate::apply::applier::{Applier, Progress};
-use crate::raft::Raft;
-use crate::{Resource, Shortage};
+use crate::background::run_blocking;
+use crate::raft::{Config, Raft};
 
-/// Time between snapshots while the disk is nearly full. Followers can be this far behind without
-/// needing a snapshot.
+/// Time between purges while disk space is low. Followers can be this far behind without needing a
+/// snapshot.
 const SHORTAGE_INTERVAL: Duration = Duration::from_secs(5);
-/// Free space that is enough for the flush of a snapshot.
-const SNAPSHOT_SPACE_BYTES: u64 = 64 << 20;
 
 /// Takes a snapshot when `entries` entries, or entries with a total of `bytes` bytes, were applied
 /// since the previous one. openraft keeps the last `entries_kept` entries. If entries are large,
@@ -73,26 +73,45 @@ impl Snapshotter {
         }
     }
 
-    /// Takes snapshots and purges the whole log while the disk is nearly full. The space of removed
-    /// tasks returns only after a snapshot, and without new tasks none may ever be due.
-    pub(crate) async fn free_space(self, mut shortage: watch::Receiver<Option<Shortage>>) {
-        let is_short = |shortage: &Option<Shortage>| {
-            shortage.is_some_and(|shortage| {
-                shortage.resource() == Resource::Disk && shortage.free_bytes >= SNAPSHOT_SPACE_BYTES
-            })
-        };
-        while shortage.wait_for(is_short).await.is_ok() {
-            let index = self.applier.progress().borrow().index.get();
-            let may_purge = || index > 0 && !self.receivers.need(index, &self.raft);
-            if may_purge() && self.raft.trigger().snapshot().await.is_err() {
-                return;
+    /// Purges the full segments of the log while disk space is low. Without new tasks, no regular
+    /// snapshot may ever be due.
+    pub(crate) async fn shorten_log(
+        self,
+        log: Log,
+        mut space: watch::Receiver<Space>,
+    ) -> Option<()> {
+        loop {
+            let is_low = space.borrow().is_low();
+            log.keep_spares(!is_low);
+            if !is_low {
+                space.wait_for(Space::is_low).await.ok()?;
+                continue;
             }
+            let end = log.end_of_full_segments();
             sleep(SHORTAGE_INTERVAL).await;
-            let is_needed = is_short(&shortage.borrow()) && may_purge();
-            if is_needed && self.raft.trigger().purge_log(index).await.is_err() {
-                return;
+            let (state, is_very_low) = (self.state.clone(), space.borrow().is_very_low());
+            if let Some(end) = end
+                && !self.receivers.need(end, &self.raft)
+                && (is_very_low || !self.has_follower_before(end))
+                && run_blocking(move || Ok(state.can_take_snapshot())).await.ok()?
+            {
+                self.raft.trigger().snapshot().await.ok()?;
+                let is_taken =
+                    |it: &RaftMetrics<Config>| it.snapshot.is_some_and(|id| id.index >= end);
+                // Otherwise the purge ends at the previous snapshot.
+                let _ = timeout(
+                    SHORTAGE_INTERVAL,
+                    self.raft.wait(None).metrics(is_taken, "a snapshot"),
+                )
+                .await;
+                self.raft.trigger().purge_log(end).await.ok()?;
             }
         }
+    }
+
+    fn has_follower_before(&self, index: u64) -> bool {
+        let matching = self.raft.metrics().borrow_watched().replication.clone().unwrap_or_default();
+        matching.values().any(|last| last.is_none_or(|last| last.index < index))
     }
 }
 

@@ -22,12 +22,13 @@ use crate::leadership::fast_failover;
 use crate::leadership::known_commit::KnownCommit;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::leadership::leader_watch::LeaderWatch;
+use crate::leadership::slow_election::SlowElections;
 use crate::membership::bootstrap;
 use crate::membership::format_level::{ClusterLevel, FormatLevels};
 use crate::options::Bootstrap;
 use crate::peer::{
-    Admissions, Handshake, Listener, NewMembers, PeerClient, PeerService, RequestConnection,
-    SnapshotRoom,
+    Admissions, Handshake, Heartbeats, Listener, NewMembers, PeerClient, PeerService,
+    RequestConnection, SnapshotRoom,
 };
 use crate::propose::clock::SharedClock;
 use crate::propose::deadline_timer;
@@ -37,7 +38,7 @@ use crate::raft::{ConsensusThread, LogStorage, NetworkFactory, Raft, StateMachin
 use crate::reads::{FollowerAcks, LeaderReads, Reads};
 use crate::replica::Inner;
 use crate::snapshotter::{SnapshotReceivers, Snapshotter};
-use crate::{ReplicaOptions, StartError};
+use crate::{ReplicaOptions, StartError, slowness, space};
 
 /// Maximum number of queued reports of closed connections. Further reports are dropped.
 const DISCONNECTS_MAX: usize = 64;
@@ -86,6 +87,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     marker.agree(rejected, index(opened.applied).get())?;
     let mut storage = LogStorage::new(log.clone(), identity, commit);
     storage.hides_committed = rejected > Some(index(opened.applied).get());
+    let is_voting = storage.is_voting.subscribe();
     let recovery = Recovery { marker, rejected: rejected.map(|it| (LogIndex::new(it), agreement)) };
     let (applier, apply_thread) =
         Applier::start(opened, clock.clone(), effects, fail_stop.clone(), checks, recovery)
@@ -115,6 +117,9 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let (leader, watch_leader) =
         LeaderWatch::new(raft.clone(), options.election.1, contact.clone(), stop.clone());
     loops.spawn("leader watch", watch_leader);
+    let elections = SlowElections::new(raft.clone(), peers.clone(), options.election.0);
+    loops.spawn("slow elections", stop.clone().run_until_cancelled_owned(elections.run(is_voting)));
+    loops.spawn("slowness", stop.clone().run_until_cancelled_owned(slowness::report(log.clone())));
     let progress = applier.progress();
     if let Some(entry) = options.rejected_entry {
         let (raft, peers, progress) = (raft.clone(), peers.clone(), progress.clone());
@@ -160,7 +165,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         loops,
         stop,
         contact,
-        shortage: watch::Sender::new(None),
+        space: watch::Sender::default(),
         snapshot_room: SnapshotRoom::default(),
         threads: Mutex::new(vec![apply_thread]),
         _consensus_thread: consensus_thread,
@@ -204,7 +209,9 @@ fn spawn_leadership_loops(
         progress: reads.progress.clone(),
         digest,
         disconnects,
-        shortage: inner.shortage.subscribe(),
+        space: inner.space.subscribe(),
+        log: inner.log.clone(),
+        heartbeats: Heartbeats::new(inner.log.clone()),
         snapshot_room: inner.snapshot_room.clone(),
         leader: reads.leader.clone(),
         election_timeout: inner.options.election.1,
@@ -213,6 +220,7 @@ fn spawn_leadership_loops(
     loops.spawn("listener", listener.run(service));
     let failover = fast_failover::run(
         raft.clone(),
+        inner.log.clone(),
         reads.peers.clone(),
         reads.leader.clone(),
         disconnects_receiver,
@@ -258,7 +266,14 @@ fn spawn_maintenance_loops(inner: &Inner, digests: CheckedDigests, receivers: Sn
         bytes: options.snapshot_bytes,
         entries_kept: options.log_entries_kept,
     };
-    let free_space = snapshotter.clone().free_space(inner.shortage.subscribe());
+    let reclaim = space::reclaim(
+        inner.state.clone(),
+        inner.space.subscribe(),
+        inner.fail_stop.clone(),
+        stop.clone(),
+    );
+    loops.spawn("reclaim", reclaim);
+    let free_space = snapshotter.clone().shorten_log(inner.log.clone(), inner.space.subscribe());
     loops.spawn("free space", stop.clone().run_until_cancelled_owned(free_space));
     loops.spawn("snapshot", snapshotter.run(stop.clone()));
     let divergence = DivergenceMonitor {

@@ -17,6 +17,7 @@ mod access;
 mod config;
 mod credentials;
 mod dashboard;
+mod disk_budget;
 mod forwarder;
 mod hosts;
 mod http;

@@ -114,10 +114,15 @@ pub async fn run_with(
         Arc::clone(&workers),
         Arc::clone(&next_firing_changed),
     ));
-    let stop_workers = CancellationToken::new();
-    let worker_loop =
-        tokio::spawn(workers::run(replica.clone(), Arc::clone(&workers), stop_workers.clone()));
     let (resources, resource_loop) = ResourceMonitor::start(&config, replica.clone()).await;
+    let stop_workers = CancellationToken::new();
+    let worker_loop = tokio::spawn(workers::run(
+        replica.clone(),
+        Arc::clone(&workers),
+        Arc::clone(&resources),
+        stop_workers.clone(),
+    ));
+
     let schedule_loop = tokio::spawn(schedules::run(
         replica.clone(),
         Arc::clone(&resources),

@@ -17,6 +17,13 @@ pub(crate) fn sync(dir: &Path) -> Result<(), StoreError> {
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(StoreError::io("sync", dir))
 }
 
+/// Returns the space that a process without privileges can use.
+pub(crate) fn free_bytes(dir: &Path) -> Result<u64, StoreError> {
+    let disk = nix::sys::statvfs::statvfs(dir)
+        .map_err(|errno| StoreError::io("measure", dir)(errno.into()))?;
+    Ok(disk.blocks_available().saturating_mul(disk.fragment_size()))
+}
+
 /// Creates a directory and its missing parents, and makes them durable.
 pub(crate) fn create(dir: &Path) -> Result<(), StoreError> {
     if dir.is_dir() {

@@ -38,8 +38,8 @@ pub use format_0::migrate;
 pub use identity::{Identity, IdentityError};
 pub use log::{Flushed, FsyncTimes, Log, LogOptions, LogState};
 pub use state::{
-    IncomingSnapshot, InstalledSnapshot, OpenedState, Snapshot, SnapshotFile, SnapshotMeta,
-    SnapshotReader, State, StateOptions, mark_damaged,
+    IncomingSnapshot, InstalledSnapshot, OpenedState, Reclaim, Snapshot, SnapshotFile,
+    SnapshotMeta, SnapshotReader, State, StateOptions, mark_damaged,
 };
 
 #[cfg(test)]

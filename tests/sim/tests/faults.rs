@@ -61,7 +61,7 @@ fn a_seed_determines_the_trace_even_with_detailed_logging() {
 #[test]
 fn every_property_holds_under_every_fault() {
     let totals = result("--seeds 0..24");
-    assert_eq!(totals["faults"].as_object().map(serde_json::Map::len), Some(27), "{totals}");
+    assert_eq!(totals["faults"].as_object().map(serde_json::Map::len), Some(29), "{totals}");
     assert!(totals["calls"].as_u64() > Some(10_000), "{totals}");
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ferry_server::offline::{NodeOptions, Source, rejected_entry};
+use ferry_server::offline::{About, NodeOptions, Source, rejected_entry};
 use tempfile::TempDir;
 
 use super::progress_bar;
@@ -16,6 +16,9 @@ pub(super) struct NodeFlags {
     /// For a data directory whose log is damaged: use only the stored state, which is older
     #[arg(long)]
     without_log: bool,
+    /// For a data directory whose state is damaged: keep the readable tasks, and list the others
+    #[arg(long)]
+    skip_damaged: bool,
 }
 
 /// Opens a backup, and shows the progress while it is read.
@@ -41,9 +44,34 @@ impl NodeFlags {
         if !path.is_dir() {
             return backup(path);
         }
-        let _spinner = progress_bar(None, "{spinner} reading the state and the log");
+        let spinner = progress_bar(None, "{spinner} reading the state and the log");
         let (rejected, without_log) = (rejected_entry(path), self.without_log);
-        Ok(Source::node(path, scratch, NodeOptions { rejected, without_log, verifies_snapshot })?)
+        let options = NodeOptions {
+            rejected,
+            without_log,
+            verifies_snapshot,
+            skips_damage: self.skip_damaged,
+        };
+        let source = Source::node(path, scratch, options)?;
+        drop(spinner);
+        report_losses(source.about());
+        Ok(source)
+    }
+}
+
+fn report_losses(About { losses, log_end, .. }: &About) {
+    for task in &losses.tasks {
+        eprintln!("ferry: task {task} is damaged, and is left out");
+    }
+    for kind in &losses.types {
+        eprintln!("ferry: rows of the type {kind} are damaged, so some may be missing");
+    }
+    if let Some(end) = log_end.filter(|end| losses.affects_log && end.replayed > 0) {
+        eprintln!(
+            "ferry: the last {} entries of the log were applied without the damaged rows, so \
+             their tasks may run again or have other ids",
+            end.replayed
+        );
     }
 }
 

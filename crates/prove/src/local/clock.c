@@ -19,3 +19,10 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     }
     return result;
 }
+
+// RocksDB takes the age of its files from this function.
+time_t time(time_t *out) {
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return out ? (*out = now.tv_sec) : now.tv_sec;
+}

@@ -14,6 +14,9 @@ const NOTICE_TIME: Duration = Duration::from_secs(4);
 /// A slow disk stops this many times, for [`STALL`] each.
 const STALLS: usize = 8;
 const STALL: Duration = Duration::from_millis(300);
+/// The same for all disks at once. Each stall is longer than an election timeout.
+const LONG_STALLS: usize = 3;
+const LONG_STALL: Duration = Duration::from_secs(2);
 
 impl LocalCluster {
     /// Causes the next fault, and repairs it after the cluster has accepted tasks again.
@@ -67,6 +70,21 @@ impl LocalCluster {
                 sleep(NOTICE_TIME).await;
                 drop(filler);
             }
+            FaultKind::AllDisksSlow => {
+                for _ in 0..LONG_STALLS {
+                    self.disks.iter().try_for_each(Disk::freeze)?;
+                    sleep(LONG_STALL).await;
+                    self.disks.iter().try_for_each(Disk::thaw)?;
+                }
+            }
+            FaultKind::AllDisksFull => {
+                let fillers = self.disks.iter().map(Disk::fill).collect::<Result<Vec<_>, _>>()?;
+                sleep(NOTICE_TIME).await;
+                // The nodes may have stopped, or be about to.
+                self.nodes.iter().for_each(|node| node.process.signal(SIGKILL));
+                drop(fillers);
+                self.nodes.iter_mut().try_for_each(|node| node.start(&self.network))?;
+            }
             FaultKind::ClockJumped => {
                 fs::write(&self.nodes[at].clock, ["3600", "-3600"][round % 2])?;
                 let (server, body) = (&self.nodes[at].server, json!({"to": id}));
@@ -98,7 +116,10 @@ impl LocalCluster {
                 self.nodes[at].start(&self.network)?;
             }
             FaultKind::ClockJumped => fs::write(&self.nodes[at].clock, "0")?,
-            FaultKind::PowerLost | FaultKind::DiskSlow => {}
+            FaultKind::PowerLost
+            | FaultKind::DiskSlow
+            | FaultKind::AllDisksSlow
+            | FaultKind::AllDisksFull => {}
         }
         Ok(())
     }

@@ -58,7 +58,7 @@ impl LocalCluster {
         nodes: u8,
         faults: Vec<FaultKind>,
     ) -> Result<Self, Error> {
-        use FaultKind::{DiskFull, DiskHung, DiskSlow, PowerLost};
+        use FaultKind::{AllDisksFull, AllDisksSlow, DiskFull, DiskHung, DiskSlow, PowerLost};
         let failed = Error::cannot::<io::Error>("start a cluster");
         let directory =
             tempfile::Builder::new().prefix("ferry-prove-").tempdir().map_err(&failed)?;
@@ -71,8 +71,9 @@ impl LocalCluster {
         } else {
             Network::Proxies(Proxies::default())
         };
-        let has_disks =
-            faults.iter().any(|it| matches!(it, PowerLost | DiskHung | DiskSlow | DiskFull));
+        let has_disks = faults.iter().any(|it| {
+            matches!(it, PowerLost | DiskHung | DiskSlow | DiskFull | AllDisksSlow | AllDisksFull)
+        });
         let mut cluster =
             Self { nodes: Vec::new(), disks: Vec::new(), network, ports, directory, faults };
         let mut configs = Vec::new();

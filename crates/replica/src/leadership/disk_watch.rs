@@ -18,7 +18,13 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const HAND_OVER_AFTER: u32 = 3;
 
 /// Duration of a write after which the node stops.
-const STOP_AFTER: Duration = Duration::from_secs(10);
+pub(crate) const STOP_AFTER: Duration = Duration::from_secs(10);
+
+/// A flush of the state takes up to this many fsyncs, so a slow disk gets that much more time for it.
+const FLUSH_FSYNCS: u32 = 32;
+
+/// The disk of a successor must be this many times faster. A step of the log has up to two fsyncs.
+const SUCCESSOR_SPEED: u32 = 3;
 
 /// If more time than this passes between two checks, the process was suspended, and its disk may be
 /// healthy.
@@ -52,7 +58,7 @@ enum Reaction {
     Stop,
 }
 
-/// Returns the reaction to the age of the oldest unfinished write.
+/// Returns the reaction to a time in which the disk has made no progress.
 fn reaction(age: Duration, election_timeout: Duration) -> Reaction {
     if age >= STOP_AFTER {
         Reaction::Stop
@@ -75,7 +81,11 @@ pub(crate) fn start(replica: &Replica) -> io::Result<()> {
             std::thread::sleep(INTERVAL);
             let Some(inner) = inner.upgrade() else { return };
             inner.applier.activity().report_slow_entry(&mut slow_entry);
-            let age = inner.log.oldest_write_age().max(inner.applier.activity().disk_wait());
+            let flush = FLUSH_FSYNCS * inner.log.last_fsync();
+            let age = inner
+                .log
+                .disk_wait()
+                .max(inner.applier.activity().disk_wait().saturating_sub(flush));
             // Another leader would not wait for this node's readers, but they are no reason to stop.
             let age = age.max(inner.applier.activity().reader_wait().min(STOP_AFTER - INTERVAL));
             let age = age.min(uptime.check(Instant::now()));
@@ -84,8 +94,9 @@ pub(crate) fn start(replica: &Replica) -> io::Result<()> {
                 Reaction::HandOver => {
                     if handing_over.as_ref().is_none_or(JoinHandle::is_finished) {
                         let replica = Replica { inner };
-                        handing_over =
-                            Some(runtime.spawn(async move { replica.hand_over().await }));
+                        handing_over = Some(runtime.spawn(async move {
+                            replica.hand_over_if_faster(age / SUCCESSOR_SPEED).await
+                        }));
                     }
                 }
                 Reaction::Stop => {

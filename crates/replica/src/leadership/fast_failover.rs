@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferry_store::{LogId, Member};
+use ferry_store::{Log, LogId, Member};
 use ferry_types::{NodeAddress, NodeId};
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
@@ -49,6 +49,7 @@ pub(crate) enum Candidacy {
 /// closed.
 pub(crate) async fn run(
     raft: Raft,
+    log: Log,
     peers: Arc<PeerClient>,
     mut leader: LeaderWatch,
     mut disconnects: mpsc::Receiver<NodeId>,
@@ -70,8 +71,10 @@ pub(crate) async fn run(
             continue;
         }
         tracing::info!(leader = %id, "the leader is not reachable from a majority");
+        // The preferred candidate first finishes a write, and then saves its vote.
+        let patience = PREFERRED_CANDIDATE_TIMEOUT + 2 * log.last_fsync().max(log.disk_wait());
         if candidacy == Candidacy::Fallback
-            && time::timeout(PREFERRED_CANDIDATE_TIMEOUT, leader.changed()).await.is_ok()
+            && time::timeout(patience, leader.changed()).await.is_ok()
         {
             continue;
         }

@@ -45,7 +45,9 @@ impl Replica {
             let matching = now.replication.ok_or(AdminError::NotLeader { leader })?;
             if matching.get(&voter.get()).copied().flatten().map(|id| id.index) < goal {
                 metrics.changed().await.map_err(|_| AdminError::Stopped)?;
-            } else if round_start.elapsed() < self.inner.options.election.0 {
+            } else if round_start.elapsed()
+                < self.inner.options.election.0 + 2 * self.inner.log.last_fsync()
+            {
                 return Ok(());
             } else {
                 (round_start, goal) = (Instant::now(), now.last_log_index);
@@ -72,13 +74,18 @@ impl Replica {
     /// If this node is the leader, transfers leadership to the reachable voter with the longest
     /// log. This avoids waiting for an election.
     pub async fn hand_over(&self) {
+        self.hand_over_if_faster(Duration::MAX).await;
+    }
+
+    /// Like [`hand_over`](Self::hand_over), but only to a voter whose fsyncs take less than `limit`.
+    pub(super) async fn hand_over_if_faster(&self, limit: Duration) {
         if !self.inner.reads.leader.is_this_node() {
             return;
         }
         let nodes = self.status().await.nodes;
         let successor = nodes
             .iter()
-            .filter(|node| node.role == Role::Follower && node.reachable)
+            .filter(|node| node.role == Role::Follower && node.reachable && node.fsync < limit)
             .max_by_key(|node| node.last_log_index);
         let Some(successor) = successor else { return };
         match self.transfer_now(successor.id, HAND_OVER_TIMEOUT).await {

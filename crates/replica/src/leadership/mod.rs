@@ -6,6 +6,7 @@
 //!   an election, as Raft prescribes. openraft does this; `start.rs` sets the timeouts.
 //! - **The leader's disk hangs.** The leader transfers its leadership, and stops if the disk does
 //!   not recover ([`disk_watch`]).
+//! - **All disks are slow.** The leader stays, and an election waits for them ([`slow_election`]).
 //! - **The leader is stopped.** It transfers its leadership first ([`hand_over`]).
 //!
 //! [`leader_watch`] publishes the current leader, and [`leader_contact`] records when this node
@@ -17,3 +18,4 @@ mod hand_over;
 pub(crate) mod known_commit;
 pub(crate) mod leader_contact;
 pub(crate) mod leader_watch;
+pub(crate) mod slow_election;

@@ -10,8 +10,8 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::propose::survey::is_difference;
-use crate::wire::Shortage;
-use crate::{Bootstrap, ClockReading, Replica};
+
+use crate::{Bootstrap, ClockReading, Replica, Space};
 
 /// Status of the cluster as seen by this node.
 #[derive(Clone, Debug)]
@@ -46,8 +46,10 @@ pub struct NodeStatus {
     pub format_level_max: Option<u32>,
     /// Time by which its clock is ahead of the cluster, if it reports one and they clearly differ.
     pub clock_ahead_ms: Option<i64>,
-    /// A resource that the node is short of. Always `None` for this node.
-    pub shortage: Option<Shortage>,
+    /// Not set for this node.
+    pub(crate) space: Space,
+    /// Time that its fsyncs take at present. Not set for this node.
+    pub(crate) fsync: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +104,8 @@ impl Replica {
                     pid: None,
                     format_level_max: None,
                     clock_ahead_ms: None,
-                    shortage: None,
+                    space: Space::default(),
+                    fsync: Duration::ZERO,
                 };
                 if id == own_id {
                     return NodeStatus {
@@ -125,7 +128,8 @@ impl Replica {
                         pid: Some(status.pid),
                         format_level_max: levels.of(node.id),
                         clock_ahead_ms: ClockReading::of(&status, asked).and_then(clock_ahead_ms),
-                        shortage: status.shortage,
+                        space: Space { shortage: status.shortage, disk: status.disk },
+                        fsync: Duration::from_millis(status.fsync_ms),
                         ..node
                     },
                     Ok(Err(_)) | Err(_) => node,
@@ -162,18 +166,5 @@ impl Replica {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.nodes().map(|(_, member)| member.address.clone()).collect()
-    }
-
-    /// Reports a shortage of disk space or memory to the other nodes.
-    /// `None` means that it has enough.
-    pub fn set_shortage(&self, shortage: Option<Shortage>) {
-        self.inner.shortage.send_replace(shortage);
-    }
-
-    /// Returns another voter that reports a shortage. Takes at most half a second.
-    pub async fn shortage_elsewhere(&self) -> Option<(NodeId, Shortage)> {
-        let nodes = self.status().await.nodes;
-        let mut voters = nodes.into_iter().filter(|node| node.role != Role::Learner);
-        voters.find_map(|node| Some((node.id, node.shortage?)))
     }
 }

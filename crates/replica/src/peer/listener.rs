@@ -30,7 +30,7 @@ use crate::propose::clock::SharedClock;
 use crate::propose::survey::Surveys;
 use crate::raft::Raft;
 use crate::reads::LeaderReads;
-use crate::wire::{FrameCodec, HandshakeRequest, Purpose, RejectReason, Shortage};
+use crate::wire::{FrameCodec, HandshakeRequest, Purpose, RejectReason};
 
 /// Time limit for a caller's handshake, including that of TLS.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -52,6 +52,8 @@ pub(crate) struct PeerService {
     pub(crate) raft: Raft,
     pub(crate) reads: LeaderReads,
     pub(crate) state: State,
+    pub(crate) log: ferry_store::Log,
+    pub(crate) heartbeats: super::Heartbeats,
     pub(crate) contact: LeaderContact,
     pub(crate) clock: SharedClock,
     pub(crate) surveys: Surveys,
@@ -61,7 +63,7 @@ pub(crate) struct PeerService {
     /// dropped. This is harmless, because a dead node closes several connections, and one report is
     /// enough.
     pub(crate) disconnects: mpsc::Sender<NodeId>,
-    pub(crate) shortage: watch::Receiver<Option<Shortage>>,
+    pub(crate) space: watch::Receiver<crate::Space>,
     pub(crate) snapshot_room: SnapshotRoom,
     pub(crate) leader: LeaderWatch,
     pub(crate) election_timeout: Duration,

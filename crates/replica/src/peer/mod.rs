@@ -8,6 +8,7 @@
 mod admission;
 mod connection;
 mod handshake;
+mod heartbeats;
 mod listener;
 mod new_members;
 mod peer_client;
@@ -26,6 +27,7 @@ pub use stream::PeerStream;
 pub(crate) use admission::Admissions;
 pub(crate) use connection::{Connection, decode_frame, encode_frame};
 pub(crate) use handshake::Handshake;
+pub(crate) use heartbeats::Heartbeats;
 pub(crate) use listener::{Listener, PeerService};
 pub(crate) use new_members::NewMembers;
 pub(crate) use peer_client::PeerClient;

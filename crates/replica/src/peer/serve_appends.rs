@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ferry_store::LogEntry;
 use ferry_types::Timestamp;
 use futures::{SinkExt, StreamExt};
+use openraft::alias::VoteOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 
@@ -20,6 +21,7 @@ const REPLIES_MAX: usize = 64;
 /// Information in an append besides its entries. It is used only after consensus has accepted the
 /// sender as the leader, so that a deposed leader cannot set this node's clock.
 struct LeaderInfo {
+    vote: VoteOf<Config>,
     /// Replicated time of the leader.
     at: Timestamp,
     /// The commit index. `None` until the leader has committed an entry of its own, because it may
@@ -32,12 +34,14 @@ type Append = (LeaderInfo, AppendEntriesRequest<Config>);
 
 /// Passes appends to consensus and replies in order, each time after the entries are on disk. Ends
 /// after the first rejected append.
-pub(crate) async fn run(service: &PeerService, connection: Connection) -> io::Result<()> {
+pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io::Result<()> {
+    let first = answer_heartbeats(service, &mut connection).await?;
     let (mut replies, frames) = connection.frames.split();
     // Contains one item for each append that consensus is processing.
     let (infos, accepted) = std::sync::mpsc::channel();
     let checker = service.clone();
-    let requests = frames
+    let requests = futures::stream::iter(first.map(Ok))
+        .chain(frames)
         .scan(infos, move |infos, frame| {
             let append = frame.and_then(append_request);
             let (info, request) = match append.and_then(|append| check_leader(&checker, append)) {
@@ -57,6 +61,9 @@ pub(crate) async fn run(service: &PeerService, connection: Connection) -> io::Re
             let info = accepted.try_recv().map_err(io::Error::other)??;
             if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
                 follow(service, &info);
+            }
+            if let Ok(matching) = result {
+                service.heartbeats.record(info.vote, matching);
             }
             let reply = match result {
                 Ok(matching) => AppendReply {
@@ -78,6 +85,25 @@ pub(crate) async fn run(service: &PeerService, connection: Connection) -> io::Re
     }
     // The sender closed the connection, or its last message was invalid.
     accepted.try_recv().map_or(Ok(()), |info| info.map(|_| ()))
+}
+
+/// Returns the first request that only consensus can answer. Heartbeats have a connection of their own.
+async fn answer_heartbeats(
+    service: &PeerService,
+    connection: &mut Connection,
+) -> io::Result<Option<Frame>> {
+    while let Some(frame) = connection.frames.next().await.transpose()? {
+        let (info, request) = check_leader(service, append_request(frame.clone())?)?;
+        if !service.heartbeats.accepts(&request) {
+            return Ok(Some(frame));
+        }
+        follow(service, &info);
+        let matching = request.prev_log_id.map(|id| convert::stored_log_id(&id).into());
+        // Consensus still learns of the leader and its commit, although nothing waits for its answer.
+        drop(service.raft.stream_append(futures::stream::iter([request])));
+        connection.send(Body::Appended(AppendReply { matching, ..AppendReply::default() })).await?;
+    }
+    Ok(None)
 }
 
 /// Rejects a deposed leader that consensus would accept, because this node has forgotten its later
@@ -122,7 +148,7 @@ fn append_request(frame: Frame) -> io::Result<Append> {
     };
     let own_commit = request.leader_commit.filter(|id| id.leader_id == request.vote.leader_id);
     let committed = own_commit.map(|id| id.index);
-    Ok((LeaderInfo { at, committed, received: Instant::now() }, request))
+    Ok((LeaderInfo { vote: request.vote, at, committed, received: Instant::now() }, request))
 }
 
 #[cfg(test)]

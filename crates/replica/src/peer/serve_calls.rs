@@ -91,6 +91,8 @@ fn status(service: &PeerService) -> StatusReply {
     let members = server.membership_config;
     let (rejected, has_reached_rejected) = service.progress.borrow().rejected;
     let (room, raft) = (&service.snapshot_room, &service.raft);
+    let (space, fsync) =
+        (*service.space.borrow(), service.log.last_fsync().max(service.log.disk_wait()));
     let counts = |it: &Shortage| it.resource() != Resource::Disk || !room.excuses_shortage(raft);
     StatusReply {
         lacks_room_for_snapshot: room.missing_bytes(raft).is_some(),
@@ -101,7 +103,9 @@ fn status(service: &PeerService) -> StatusReply {
         leads: server.state == openraft::ServerState::Leader,
         last: data.last_log.map(|id| convert::stored_log_id(&id).into()),
         applied: Some(service.progress.borrow().index.get()),
-        shortage: service.shortage.borrow().filter(counts),
+        shortage: space.shortage.filter(counts),
+        disk: space.disk.filter(counts),
+        fsync_ms: fsync.as_millis().try_into().unwrap_or(u64::MAX),
         has_lost_leader: service.contact.has_lost_leader(),
         digest: service.digest.borrow().clone(),
         members_at: members.log_id().map(|id| convert::stored_log_id(&id).into()),

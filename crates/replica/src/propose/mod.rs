@@ -4,6 +4,7 @@
 //! [`clock`]. The [`deadline_timer`] proposes an entry without commands when a deadline passes and
 //! no other entry is due.
 
+pub(crate) mod backlog;
 pub(crate) mod clock;
 pub(crate) mod deadline_timer;
 mod deferred;

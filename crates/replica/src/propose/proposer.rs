@@ -10,6 +10,7 @@ use ferry_core::command::{DigestAt, TableLimits};
 use ferry_core::{Entry, Feature, Proposal, Rejection};
 use ferry_types::NodeId;
 use ferry_types::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
+use futures::FutureExt;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use prost::Message;
@@ -17,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
+use super::backlog::Backlog;
 use super::clock::SharedClock;
 use super::deferred::Deferred;
 use crate::apply::applier::Progress;
@@ -28,7 +30,7 @@ const QUEUE_MAX: usize = 65_536;
 
 /// Maximum number of entries that are proposed and not applied yet. A second and third entry are
 /// only proposed if they are full, because writing an entry has a high fixed cost.
-const IN_FLIGHT_MAX: u32 = 3;
+pub(super) const IN_FLIGHT_MAX: u32 = 3;
 
 type ProposeResult = Result<Answer, ProposeError>;
 type Receiver<T> = oneshot::Receiver<Result<T, ProposeError>>;
@@ -57,6 +59,7 @@ pub(crate) struct EntryLevel {
 #[derive(Clone)]
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Request>,
+    pub(crate) backlog: Arc<Backlog>,
 }
 
 impl Proposer {
@@ -69,7 +72,7 @@ impl Proposer {
         node: NodeId,
     ) -> (Self, impl Future<Output = ()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
-        (Self { queue }, run(raft, level, clock, limits, node, requests))
+        (Self { queue, backlog: Arc::default() }, run(raft, level, clock, limits, node, requests))
     }
 
     /// Proposes a command at once. The future waits until it is applied.
@@ -78,8 +81,7 @@ impl Proposer {
         proposal: Proposal,
         timeout: Duration,
     ) -> impl Future<Output = ProposeResult> {
-        let (result, receiver) = oneshot::channel();
-        self.send(Request::Propose(proposal, result), receiver, timeout)
+        self.propose_checked(Ok(proposal), Instant::now() + timeout)
     }
 
     /// Like [`propose`](Self::propose), but passes on the error of a command that was refused.
@@ -89,8 +91,9 @@ impl Proposer {
         deadline: Instant,
     ) -> impl Future<Output = ProposeResult> {
         let (result, receiver) = oneshot::channel();
+        let waiting = self.backlog.add(checked.as_ref().map_or(0, Proposal::encoded_len));
         let queued = checked.and_then(|proposal| self.queue(Request::Propose(proposal, result)));
-        wait(queued.map(|()| receiver), deadline)
+        wait(queued.map(|()| receiver), deadline).inspect(move |result| waiting.end(result.is_ok()))
     }
 
     /// Moves replicated time forward with the next entry, or with a separate entry if no other is

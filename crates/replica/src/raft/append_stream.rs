@@ -20,6 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::convert;
 use super::types::Config;
+use crate::leadership::disk_watch::STOP_AFTER;
 use crate::peer::{Connection, PeerStream, decode_frame, encode_frame};
 use crate::propose::clock::SharedClock;
 use crate::reads::FollowerAcks;
@@ -161,12 +162,18 @@ impl Session<'_> {
                     self.sink = Some(sink.map_err(io::Error::other)??);
                 }
                 () = time::sleep(self.timeout) => {
-                    if is_reply_due {
+                    if is_reply_due && !self.waits_for_slow_disk() {
                         return Err(io::Error::new(io::ErrorKind::TimedOut, "no reply to an append"));
                     }
                 }
             }
         }
+    }
+
+    /// Returns true if the follower answers heartbeats, so that its disk probably delays the reply.
+    fn waits_for_slow_disk(&self) -> bool {
+        let is_in_time = self.sent.lock().front().is_some_and(|sent| sent.elapsed() < STOP_AFTER);
+        is_in_time && self.acks.1.is_recent(self.acks.0, self.timeout / 2)
     }
 
     /// Stores the connection for the next stream.

@@ -9,7 +9,7 @@ use ferry_store::{Identity, Log, LogEntry, Payload};
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::convert;
 use super::types::Config;
@@ -28,11 +28,13 @@ pub(crate) struct LogStorage {
     /// openraft applies committed entries before other nodes can be asked. It must not do so if
     /// their agreement is needed.
     pub(crate) hides_committed: bool,
+    /// True while a vote waits for the disk.
+    pub(crate) is_voting: watch::Sender<bool>,
 }
 
 impl LogStorage {
     pub(crate) fn new(log: Log, identity: Arc<Identity>, commit: KnownCommit) -> Self {
-        Self { log, identity, commit, hides_committed: false }
+        Self { log, identity, commit, hides_committed: false, is_voting: watch::Sender::default() }
     }
 
     async fn read(
@@ -110,13 +112,21 @@ impl RaftLogStorage<Config> for LogStorage {
         self.clone()
     }
 
-    /// Completes when the vote is on disk.
+    /// Completes when the vote is on disk. Consensus stands still meanwhile, so it does not wait for
+    /// the mere note that the candidate has won. That precedes the winner's entries in the log.
     async fn save_vote(&mut self, vote: &VoteOf<Config>) -> io::Result<()> {
         let identity = self.identity.clone();
         run_blocking(move || identity.record_vote()).await?;
         let (done, flushed) = flushed();
+        let saved = self.log.state().vote.map(convert::vote);
         self.log.save_vote(convert::stored_vote(vote), done).map_err(io::Error::other)?;
-        flushed.await
+        if saved.is_some_and(|saved| saved.leader_id == vote.leader_id) {
+            return Ok(());
+        }
+        self.is_voting.send_replace(true);
+        flushed.await?;
+        self.is_voting.send_replace(false);
+        Ok(())
     }
 
     /// Does not wait for the disk. If the record is lost, entries are applied again after a
@@ -159,10 +169,9 @@ impl RaftLogStorage<Config> for LogStorage {
         flushed.await
     }
 
+    /// Does not wait for the disk. If the record is lost, the entries are purged again.
     async fn purge(&mut self, upto: LogIdOf<Config>) -> io::Result<()> {
-        let (done, flushed) = flushed();
-        self.log.purge(convert::stored_log_id(&upto), done).map_err(io::Error::other)?;
-        flushed.await
+        self.log.purge(convert::stored_log_id(&upto), Box::new(drop)).map_err(io::Error::other)
     }
 }
 

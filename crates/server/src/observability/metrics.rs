@@ -163,7 +163,8 @@ fn write_resources(out: &mut Exposition, services: &Services) {
         out.gauge("ferry_disk_size_bytes", "Size of the disk of the data directory.").value(size);
     }
     if let Some(free) = resources.disk.free_bytes() {
-        let help = "Free space on the disk of the data directory.";
+        let help =
+            "Free space on the disk of the data directory, less what earlier writes still need.";
         out.gauge("ferry_disk_free_bytes", help).value(free);
     }
     let help = "Size of the state on disk. A snapshot from another node needs as much again.";

@@ -8,20 +8,26 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ferry_replica::{Replica, Resource, Shortage};
+use ferry_replica::{Replica, Resource, Shortage, Space};
 use ferry_types::NodeId;
 use nix::sys::statvfs::statvfs;
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 
 use super::memory;
 use crate::config::Config;
+use crate::disk_budget::DiskBudget;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while writes could use up the free space within a longer one.
+const INTERVAL_SHORT: Duration = Duration::from_millis(100);
+/// More than a node writes in the long interval.
+const PLENTY_BYTES: u64 = 1 << 30;
 
-/// Free disk space and memory of this node. On the leader, also a shortage on another voter.
+/// Free disk space and memory of this node. On the leader, also those of the other voters.
 pub(crate) struct ResourceMonitor {
     node: NodeId,
     data_dir: PathBuf,
@@ -30,7 +36,7 @@ pub(crate) struct ResourceMonitor {
     /// 0 until the disk has been measured.
     disk_size_bytes: AtomicU64,
     pub(crate) state_bytes: AtomicU64,
-    other_shortage: Mutex<Option<(NodeId, Shortage)>>,
+    budget: Mutex<DiskBudget>,
 }
 
 /// The free space of one resource, and the minimum below which new tasks are rejected.
@@ -71,17 +77,15 @@ impl ResourceMonitor {
             memory: ResourceGauge::new(Resource::Memory, config.memory_free_min_bytes),
             disk_size_bytes: AtomicU64::default(),
             state_bytes: AtomicU64::default(),
-            other_shortage: Mutex::default(),
+            budget: Mutex::default(),
         });
         monitor.measure(replica.clone()).await;
+        monitor.budget().update(vec![(monitor.node, monitor.own_space())], 1, 0);
         (Arc::clone(&monitor), tokio::spawn(monitor.run(replica)))
     }
 
-    /// Returns a node that is short of disk space or memory: this node or, on the leader, another
-    /// voter.
-    pub(crate) fn shortage(&self) -> Option<(NodeId, Shortage)> {
-        let other = || *self.other_shortage.lock().unwrap_or_else(PoisonError::into_inner);
-        self.own_shortage().map(|shortage| (self.node, shortage)).or_else(other)
+    pub(crate) fn budget(&self) -> MutexGuard<'_, DiskBudget> {
+        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the size of the disk, or `None` if it was never measured.
@@ -89,32 +93,66 @@ impl ResourceMonitor {
         Some(self.disk_size_bytes.load(Ordering::Relaxed)).filter(|&size| size > 0)
     }
 
-    fn own_shortage(&self) -> Option<Shortage> {
-        self.disk.shortage().or_else(|| self.memory.shortage())
+    fn own_space(&self) -> Space {
+        Space {
+            shortage: self.disk.shortage().or_else(|| self.memory.shortage()),
+            disk: self.disk.level(),
+        }
     }
 
     async fn run(self: Arc<Self>, replica: Replica) {
+        tokio::select! {
+                biased;
+                () = self.keep_measuring(&replica) => {}
+                () = self.keep_budget(&replica) => {}
+        }
+    }
+
+    async fn keep_measuring(&self, replica: &Replica) {
+        loop {
+            replica.set_space(self.own_space());
+            let is_tight = self.disk.free_bytes().is_some_and(|free| free < PLENTY_BYTES);
+            sleep(if is_tight { INTERVAL_SHORT } else { INTERVAL }).await;
+            self.measure(replica.clone()).await;
+        }
+    }
+
+    async fn keep_budget(&self, replica: &Replica) {
         let mut leader = replica.leader();
         loop {
-            replica.set_shortage(self.own_shortage());
             let is_leader =
                 leader.borrow_and_update().as_ref().is_some_and(|(id, _)| *id == self.node);
-            let other = if is_leader { replica.shortage_elsewhere().await } else { None };
-            *self.other_shortage.lock().unwrap_or_else(PoisonError::into_inner) = other;
+            let (mut nodes, voters) =
+                if is_leader { replica.space_elsewhere().await } else { (Vec::new(), 1) };
+            let (own, start) = (self.own_space(), Instant::now());
+            nodes.insert(0, (self.node, own));
+            self.budget().update(nodes, voters, replica.backlog().bytes());
+            let outdated = async {
+                sleep(INTERVAL_SHORT).await;
+                while start.elapsed() < INTERVAL
+                    && !self.budget().is_outdated()
+                    && own.shortage.is_some() == self.own_space().shortage.is_some()
+                {
+                    sleep(INTERVAL_SHORT).await;
+                }
+            };
             tokio::select! {
-                () = tokio::time::sleep(INTERVAL) => {}
-                // A new leader asks the other voters immediately.
-                changed = leader.changed() => if changed.is_err() { return },
+                    () = outdated => {}
+                    // A new leader asks the other voters immediately.
+                    changed = leader.changed() => if changed.is_err() { return },
             }
-            self.measure(replica.clone()).await;
         }
     }
 
     async fn measure(&self, replica: Replica) {
         let data_dir = self.data_dir.clone();
         // A disk that hangs must not block a thread of the runtime.
-        let measure =
-            move || (measure_disk(&data_dir), memory::free_bytes(), replica.state_bytes());
+        let measure = move || {
+            let promised = replica.plan_disk_space();
+            let disk = measure_disk(&data_dir)
+                .map(|it| Disk { free_bytes: it.free_bytes.saturating_sub(promised), ..it });
+            (disk, memory::free_bytes(), replica.state_bytes())
+        };
         // An error means that the runtime is shutting down.
         let Ok((disk, memory, state)) = tokio::task::spawn_blocking(measure).await else { return };
         self.state_bytes.store(state, Ordering::Relaxed);
@@ -137,9 +175,12 @@ impl ResourceGauge {
     }
 
     pub(crate) fn shortage(&self) -> Option<Shortage> {
+        self.level().filter(|it| it.free_bytes < it.free_min_bytes)
+    }
+
+    fn level(&self) -> Option<Shortage> {
         let (resource, free_min_bytes) = (self.resource.into(), self.free_min_bytes);
-        let short = self.free_bytes().filter(|&free| free < free_min_bytes);
-        short.map(|free_bytes| Shortage { resource, free_bytes, free_min_bytes })
+        self.free_bytes().map(|free_bytes| Shortage { resource, free_bytes, free_min_bytes })
     }
 
     fn record_and_log(&self, result: &io::Result<u64>) {

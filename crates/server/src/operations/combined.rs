@@ -7,8 +7,8 @@ use ferry_replica::{Answer, ProposeError};
 use ferry_types::IdempotencyKey;
 use ferry_types::limits::BODY_BYTES_MAX;
 
-use super::idempotency;
-use super::write::{Announcements, Applied, needs_space};
+use super::write::{Announcements, Applied};
+use super::{admission, idempotency};
 use crate::access;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
@@ -55,9 +55,7 @@ impl<'a> CombinedProposals<'a> {
             }
         }
 
-        if needs_space(&command)
-            && let Some((node, shortage)) = services.resources.shortage()
-        {
+        if let Err(refusal) = admission::reserve_space(services, &command) {
             // A stored reply is returned even if there is no space for new tasks (G5).
             if !self.is_current {
                 let confirmed = Box::pin(services.replica.linearize(request.remaining())).await;
@@ -65,7 +63,7 @@ impl<'a> CombinedProposals<'a> {
             }
             let key = &idempotency.key;
             if !services.replica.view(|_, machine| machine.has_cached_reply(key, false)) {
-                return Err(ApiError::out_of_space(node, &shortage));
+                return Err(refusal);
             }
         }
         let (command, idempotency) = (Some(command), Some(idempotency));

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use self::Outcome::{FindLeader, Respond};
 use self::wait::WaitEvent;
+use super::admission;
 use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::lease_holders::LeaseHolders;
@@ -307,7 +308,15 @@ impl<'a> DequeueOperation<'a> {
         let with_settlements = self.settled.is_none();
         let settle = dequeue.settle.iter().filter(|_| with_settlements);
         let holders = LeaseHolders::find(self.services, settle.clone().map(|item| item.lease));
-        let mut command = translate::dequeue(dequeue, queues, settle);
+        let pause = self.services.resources.budget().pause_of_leases();
+        // Without queues, the command only settles.
+        let mut command =
+            translate::dequeue(dequeue, if pause.is_some() { &[] } else { queues }, settle.clone());
+        let admitted = match pause.filter(|_| settle.count() == 0) {
+            Some((node, shortage)) => Err(ApiError::work_paused(node, &shortage)),
+            None => admission::reserve_space(self.services, &command),
+        };
+        admitted.or_else(|refusal| self.has_stored_reply().then_some(()).ok_or(refusal))?;
         access::authorize(self.services, self.request, &mut command, self.router.remaining())
             .await?;
         let idempotency = idempotency::for_proposal(self.services, self.request, self.step());

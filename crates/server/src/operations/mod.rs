@@ -4,6 +4,7 @@
 //! [`DequeueOperation`]. All use [`LeaderRouter`], which forwards a request if another node leads.
 //! The leader's response then ends the handler as [`Exit::Forwarded`](crate::response::Exit).
 
+mod admission;
 mod cluster_change;
 mod combined;
 mod dequeue;
@@ -19,6 +20,7 @@ mod task_documents;
 mod typed_command;
 mod write;
 
+pub(crate) use admission::check_load;
 pub(crate) use cluster_change::{ClusterChange, change_cluster};
 pub(crate) use combined::CombinedProposals;
 pub(crate) use dequeue::DequeueOperation;

@@ -2,18 +2,20 @@ use std::pin::pin;
 use std::task::Poll;
 
 use axum::response::Response;
-use ferry_core::command::{NewTask, Operation, Step};
+use ferry_core::command::NewTask;
 use ferry_core::{Command, FORMAT_LEVELS, Proposal, Rejection};
 use ferry_replica::{Answer, Replica};
-use ferry_types::limits::LARGE_ROW_BYTES;
+
 use ferry_types::{LogIndex, QueueName};
 use hyper::StatusCode;
 use serde::Serialize;
 
+use super::admission;
 use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::typed_command::TypedCommand;
 use crate::access;
+use crate::disk_budget::Demand;
 use crate::request::ApiRequest;
 use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
@@ -95,7 +97,16 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
             }
             return Err(exit);
         }
-        let (mut command, context) = build()?;
+        let load = admission::check_load(services, router.remaining());
+        let (mut command, context) = match load {
+            Ok(()) => build()?,
+            Err(overload) => {
+                let built = (!admission::is_enqueue(request)).then(build).transpose()?;
+                let other =
+                    built.filter(|(command, _)| admission::demand(command) != Demand::Tasks);
+                other.ok_or_else(|| router.final_error(overload))?
+            }
+        };
         let authorized = access::authorize(services, request, &mut command, router.remaining());
         if let Err(denial) = authorized.await {
             let key = idempotency::for_proposal(services, request, step);
@@ -103,13 +114,11 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
             let (index, reply) = stored.map_err(|error| router.final_error(error))?;
             return Ok((Applied { index, is_replayed: true }, C::unpack(reply)?, context));
         }
-        if needs_space(&command)
-            && let Some((node, shortage)) = services.resources.shortage()
-        {
+        if let Err(refusal) = admission::reserve_space(services, &command) {
             match Box::pin(find_stored_reply(services, request, router, step)).await? {
                 StoredReply::Found => {}
                 StoredReply::Missing => {
-                    return Err(router.final_error(ApiError::out_of_space(node, &shortage)).into());
+                    return Err(router.final_error(refusal).into());
                 }
                 StoredReply::Unconfirmed => continue,
             }
@@ -232,44 +241,6 @@ fn queue_with_new_task(command: &Command) -> Option<QueueName> {
         is_for_any_worker && is_due && task.options.depends_on.is_empty()
     };
     enqueue.tasks.iter().any(is_ready).then(|| enqueue.queue.parse().ok()).flatten()
-}
-
-/// Returns true if the command must be rejected during a shortage of disk space or memory, because
-/// it adds tasks, payloads, or a large schedule or registration. Ordinary workers are needed to end
-/// the shortage. Firings also add tasks, but `schedules` proposes none during a shortage.
-pub(super) fn needs_space(command: &Command) -> bool {
-    match command {
-        Command::Enqueue(_) | Command::SubmitWorkflow(_) | Command::Import(_) => true,
-        Command::ChangeTask(change) => change.payload.is_some(),
-        Command::PutSchedule(put) => put.settings.footprint() >= 4 * LARGE_ROW_BYTES,
-        Command::PutWorker(put) => put.settings.footprint() >= 4 * LARGE_ROW_BYTES,
-        Command::Dequeue(_)
-        | Command::Settle(_)
-        | Command::PutQueue(_)
-        | Command::DeleteQueue(_)
-        | Command::Cancel(_)
-        | Command::Retry(_)
-        | Command::RunNow(_)
-        | Command::PauseQueue(_)
-        | Command::ChangeTasks(_)
-        | Command::PutLimit(_)
-        | Command::DeleteSchedule(_)
-        | Command::Fire(_)
-        | Command::DeleteLimit(_)
-        | Command::DrainWorker(_)
-        | Command::DeleteWorker(_)
-        | Command::EndSessions(_)
-        | Command::Assign(_)
-        | Command::CancelWorkflow(_)
-        | Command::PutApiKey(_)
-        | Command::DeleteApiKey(_)
-        | Command::RecordBackup(_)
-        | Command::RecordChange(_) => false,
-        Command::Transact(transact) => {
-            let adds = |operation: &Operation| matches!(operation.step, Some(Step::Enqueue(_)));
-            transact.operations.iter().any(adds)
-        }
-    }
 }
 
 #[cfg(test)]

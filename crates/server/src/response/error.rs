@@ -66,6 +66,13 @@ impl ApiError {
         Self::new(Code::TooManyRequests, detail).retry_after_ms(1_000)
     }
 
+    /// Nothing was written. Clients of all releases pause after this code, and then repeat the request.
+    pub(crate) fn try_later(detail: String) -> Self {
+        Self::new(Code::TooManyRequests, detail)
+            .retry_after_ms(1_000)
+            .header(CONNECTION, HeaderValue::from_static("keep-alive"))
+    }
+
     pub(crate) fn shutting_down() -> Self {
         let detail = "the node is shutting down; use another node";
         Self::new(Code::ShuttingDown, detail).retry_after_ms(1_000)
@@ -163,7 +170,7 @@ impl IntoResponse for ApiError {
             self.problem.code,
             Code::RequestTimeout | Code::TooManyConnections | Code::TooManyRequests
         ) {
-            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+            headers.entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
         }
         (status, headers, body).into_response()
     }

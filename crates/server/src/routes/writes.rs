@@ -14,7 +14,7 @@ pub(super) use self::write::Write;
 use self::write::{Pending, append, write_existing};
 use super::tasks::checked_traceparent;
 use crate::observability::metrics::WriteStatuses;
-use crate::operations::{Applied, CombinedProposals, LeaderRouter, RequestKind};
+use crate::operations::{Applied, CombinedProposals, LeaderRouter, RequestKind, check_load};
 use crate::request::{ApiRequest, negotiation};
 use crate::response::{self, ApiError, Exit};
 use crate::shares::Share;
@@ -35,6 +35,9 @@ pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Resp
     loop {
         router.route().await?;
         let writes = request.json_with_bodies::<WritesRequest>()?.check()?;
+        if writes.iter().all(|write| write.path.ends_with("/tasks")) {
+            check_load(&services, router.remaining()).map_err(|error| router.final_error(error))?;
+        }
         let results = execute(&services, &request, writes).await;
         // A write is rejected for lack of space or of a permission even if an earlier attempt is in
         // the log, or on its way there (G12).

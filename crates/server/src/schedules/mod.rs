@@ -91,7 +91,8 @@ pub(crate) async fn run(
         if is_leader && offset != planned_with && move_calendars(&replica, offset).await {
             planned_with = offset;
         }
-        let sleep = match (is_leader, resources.shortage()) {
+        let shortage = resources.budget().shortage();
+        let sleep = match (is_leader, shortage) {
             (true, None) => fire_due(&replica, &metrics).await,
             (true, Some(_)) => SHORTAGE_PAUSE,
             (false, _) => SLEEP_MAX,

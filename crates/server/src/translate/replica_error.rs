@@ -14,6 +14,15 @@ impl ApiError {
         Self::from(problem(rejection)).at(index)
     }
 
+    /// A voter has too little disk space for leases or results. After a 507, workers would give up.
+    pub(crate) fn work_paused(node: NodeId, shortage: &Shortage) -> Self {
+        Self::try_later(format!(
+            "nothing was written: leases and large results wait, because the disk of node {node} \
+             is almost full ({} bytes are free); delete tasks, or free space there",
+            shortage.free_bytes
+        ))
+    }
+
     /// A voter has too little disk space or memory for new tasks.
     pub(crate) fn out_of_space(node: NodeId, shortage: &Shortage) -> Self {
         let (code, space, setting) = match shortage.resource() {

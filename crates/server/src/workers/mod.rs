@@ -29,6 +29,8 @@ use ferry_scheduler::Paces;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::observability::resources::ResourceMonitor;
+
 pub(crate) use assignment_stream::{AssignmentStream, StreamFormat};
 use pending_settlements::PendingSettlements;
 pub(crate) use pending_settlements::SettlementGuard;
@@ -88,8 +90,13 @@ impl Workers {
 }
 
 /// Ends sessions and assigns tasks whenever this node leads, until `stop` is cancelled.
-pub(crate) async fn run(replica: Replica, workers: Arc<Workers>, stop: CancellationToken) {
+pub(crate) async fn run(
+    replica: Replica,
+    workers: Arc<Workers>,
+    resources: Arc<ResourceMonitor>,
+    stop: CancellationToken,
+) {
     let expiry = session_expiry::run(&replica, &workers, &stop);
-    let scheduler = scheduler::run(&replica, &workers, &stop);
+    let scheduler = scheduler::run(&replica, &workers, &resources, &stop);
     futures::join!(expiry, scheduler);
 }

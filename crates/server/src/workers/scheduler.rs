@@ -22,12 +22,15 @@ use super::Workers;
 use super::plan_assignments::{AssignmentPlan, plan_assignments};
 use super::projected_capacity::PendingChanges;
 use super::streams::LeasedTaskJson;
+use crate::observability::resources::ResourceMonitor;
 use crate::translate;
 
 /// Time limit for a proposal.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a proposal that failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Pause while a disk is too full for leases.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
 /// Maximum number of concurrent proposals. The next assignments are planned while the previous ones
 /// are written.
 const PROPOSALS_MAX: usize = 2;
@@ -41,11 +44,19 @@ enum Next {
 }
 
 /// Runs until `stop` is cancelled.
-pub(super) async fn run(replica: &Replica, workers: &Workers, stop: &CancellationToken) {
+pub(super) async fn run(
+    replica: &Replica,
+    workers: &Workers,
+    resources: &ResourceMonitor,
+    stop: &CancellationToken,
+) {
     let mut proposals = FuturesOrdered::new();
     let mut plans: VecDeque<AssignmentPlan> = VecDeque::new();
     let (mut is_awake, mut wake_at) = (true, None);
     loop {
+        if is_awake && resources.budget().pause_of_leases().is_some() {
+            (is_awake, wake_at) = (false, Some(Instant::now() + SHORTAGE_PAUSE));
+        }
         if is_awake && plans.len() < PROPOSALS_MAX {
             let plan = plan(replica, workers, &plans);
             if plan.assignments.is_empty() {

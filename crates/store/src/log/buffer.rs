@@ -29,7 +29,7 @@ pub(super) struct LogBuffer {
     /// complete.
     final_until: (u32, u64),
     pending: PendingWrites,
-    /// Time of the oldest request among the writes that are in progress.
+    /// Time at which the writer has begun its current step.
     writing_since: Option<Instant>,
     pub(super) is_closed: bool,
 }
@@ -141,16 +141,22 @@ impl LogBuffer {
 
     /// Returns the pending writes, which are in progress from now on.
     pub(super) fn take_pending(&mut self) -> PendingWrites {
-        self.writing_since = self.pending.since;
+        self.step_begins();
         std::mem::take(&mut self.pending)
+    }
+
+    /// Records that the disk has done everything that the writer has asked for so far.
+    pub(super) fn step_begins(&mut self) {
+        self.writing_since = Some(Instant::now());
     }
 
     /// Marks the writes in progress as completed.
     pub(super) fn write_finished(&mut self) {
         self.writing_since = None;
+        self.pending.since = self.pending.since.map(|_| Instant::now());
     }
 
-    /// Returns the time of the oldest request that is not completed.
+    /// Returns the time since which requests have waited without any progress.
     pub(super) fn unfinished_since(&self) -> Option<Instant> {
         self.writing_since.or(self.pending.since)
     }
@@ -159,6 +165,13 @@ impl LogBuffer {
     pub(super) fn disk_bytes(&self) -> u64 {
         let length = |file: &Arc<PageFile>| file.bytes().unwrap_or(0);
         self.segments.values().filter_map(|segment| segment.file.as_ref()).map(length).sum()
+    }
+
+    /// Returns the last entry before the current segment, unless it is purged.
+    pub(super) fn end_of_full_segments(&self) -> Option<u64> {
+        let is_before =
+            |index: &u64| self.index.get(*index).is_some_and(|it| it.segment < self.tail.number);
+        (self.index.first()..self.index.end()).rfind(is_before)
     }
 
     /// Sets the file of a segment after the writer has created it.

@@ -88,22 +88,22 @@ fn recording_a_commit_causes_no_fsync() {
 }
 
 #[test]
-fn the_age_of_the_oldest_write_is_reported() {
+fn a_wait_for_the_disk_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = Log::open(dir.path(), LogOptions::default()).expect("a log");
     let (resume, paused) = channel::<()>();
     let pause = move |_: std::io::Result<()>| paused.recv().expect("the test resumes the writer");
     log.append(vec![entry(0)], Box::new(pause)).expect("append");
     let age = Duration::from_millis(20);
-    while log.oldest_write_age() < age {
+    while log.disk_wait() < age {
         std::thread::yield_now();
     }
     let (done, receiver) = callback();
     log.append(vec![entry(1)], done).expect("append");
-    assert!(log.oldest_write_age() >= age, "a later write reduced the age");
+    assert!(log.disk_wait() >= age, "a later write reduced the age");
     resume.send(()).expect("the writer waits");
     wait(&receiver);
-    while log.oldest_write_age() > Duration::ZERO {
+    while log.disk_wait() > Duration::ZERO {
         std::thread::yield_now();
     }
 }

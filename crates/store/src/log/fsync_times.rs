@@ -41,19 +41,27 @@ impl FsyncTimes {
 }
 
 /// Counts the fsyncs of a log while other threads read the numbers.
-pub(super) struct FsyncRecorder([AtomicU64; BUCKETS]);
+pub(super) struct FsyncRecorder {
+    buckets: [AtomicU64; BUCKETS],
+    last_us: AtomicU64,
+}
 
 impl FsyncRecorder {
     pub(super) fn new() -> Self {
-        Self(std::array::from_fn(|_| AtomicU64::new(0)))
+        Self { buckets: std::array::from_fn(|_| AtomicU64::new(0)), last_us: AtomicU64::new(0) }
     }
 
     pub(super) fn record(&self, duration: Duration) {
-        self.0[bucket(duration)].fetch_add(1, Ordering::Relaxed);
+        self.buckets[bucket(duration)].fetch_add(1, Ordering::Relaxed);
+        self.last_us.store(duration.as_micros().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    pub(super) fn last(&self) -> Duration {
+        Duration::from_micros(self.last_us.load(Ordering::Relaxed))
     }
 
     pub(super) fn times(&self) -> FsyncTimes {
-        FsyncTimes(std::array::from_fn(|bucket| self.0[bucket].load(Ordering::Relaxed)))
+        FsyncTimes(std::array::from_fn(|bucket| self.buckets[bucket].load(Ordering::Relaxed)))
     }
 }
 

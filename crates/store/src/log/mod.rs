@@ -25,6 +25,7 @@ mod writer;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 #[cfg(test)]
@@ -205,8 +206,26 @@ impl Log {
         self.shared.buffer().disk_bytes()
     }
 
-    /// Returns the age of the oldest write that is not on disk yet, or zero if there is none.
-    pub fn oldest_write_age(&self) -> Duration {
+    /// Returns the entry up to which a purge frees space, if there is one.
+    pub fn end_of_full_segments(&self) -> Option<u64> {
+        self.shared.buffer().end_of_full_segments()
+    }
+
+    /// Determines if the files of purged segments are kept for reuse. If not, deletes them soon.
+    pub fn keep_spares(&self, keep: bool) {
+        if self.shared.keeps_spares.swap(keep, Ordering::Relaxed) && !keep {
+            self.shared.buffer().when_durable(Box::new(drop));
+            self.shared.wake_writer();
+        }
+    }
+
+    /// Returns the duration of the last fsync that has ended.
+    pub fn last_fsync(&self) -> Duration {
+        self.shared.fsyncs.last()
+    }
+
+    /// Returns the time for which the disk has made no progress, or zero if nothing waits for it.
+    pub fn disk_wait(&self) -> Duration {
         self.shared.buffer().unfinished_since().map_or(Duration::ZERO, |since| since.elapsed())
     }
 

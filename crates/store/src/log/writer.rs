@@ -1,7 +1,9 @@
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -20,6 +22,7 @@ pub(super) struct Shared {
     changed: Condvar,
     pub(super) poison: Poison,
     pub(super) fsyncs: FsyncRecorder,
+    pub(super) keeps_spares: AtomicBool,
 }
 
 impl Shared {
@@ -29,6 +32,7 @@ impl Shared {
             changed: Condvar::new(),
             poison,
             fsyncs: FsyncRecorder::new(),
+            keeps_spares: AtomicBool::new(true),
         }
     }
 
@@ -121,7 +125,9 @@ fn run_or_abort(shared: &Shared, segments: SegmentWriter) {
 }
 
 fn run(shared: &Shared, mut segments: SegmentWriter) {
+    let mut purged = BTreeMap::new();
     while let Some(PendingWrites { runs, callbacks, unneeded, .. }) = shared.next() {
+        purged.extend(unneeded);
         let _activity = ActivityKind::Fsync.start();
         // After a failure nothing is written, but every callback still runs.
         if shared.poison.check().is_ok()
@@ -133,7 +139,7 @@ fn run(shared: &Shared, mut segments: SegmentWriter) {
             done(shared.poison.check());
         }
         if shared.poison.check().is_ok()
-            && let Err(error) = segments.files.recycle(&unneeded)
+            && let Err(error) = segments.recycle(&mut purged, shared)
         {
             shared.poison.set(error);
         }
@@ -155,17 +161,40 @@ impl SegmentWriter {
             if run.segment != self.segment.number() {
                 // Recovery accepts a segment only if all earlier segments are complete.
                 self.fsync(shared)?;
+                shared.buffer().step_begins();
                 self.begin_segment(run, shared)?;
+                shared.buffer().step_begins();
                 has_new_segment = true;
             }
             self.segment.append(&run.records).map_err(self.failed("write to"))?;
         }
         self.fsync(shared)?;
         if has_new_segment {
+            shared.buffer().step_begins();
             self.last_segment.write(self.segment.number())?;
         }
         shared.buffer().mark_durable(self.segment.number(), self.segment.end());
         Ok(())
+    }
+
+    /// Recycles purged segments, oldest first. Each takes an fsync, so new writes interrupt this.
+    fn recycle(
+        &mut self,
+        purged: &mut BTreeMap<u32, u64>,
+        shared: &Shared,
+    ) -> Result<(), StoreError> {
+        while let Some((number, bytes)) = purged.pop_first() {
+            shared.buffer().step_begins();
+            self.files.recycle(number, bytes)?;
+            if shared.buffer().has_callbacks() {
+                break;
+            }
+        }
+        if shared.keeps_spares.load(Ordering::Relaxed) {
+            Ok(())
+        } else {
+            self.files.remove_spares()
+        }
     }
 
     fn begin_segment(&mut self, run: &RecordRun, shared: &Shared) -> Result<(), StoreError> {

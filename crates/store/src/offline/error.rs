@@ -25,6 +25,14 @@ impl OfflineError {
         Self(format!("{name} is damaged: {what}"))
     }
 
+    /// Adds the advice for a damaged state, if it applies.
+    pub(super) fn with_way_out(mut self, is_untried: bool) -> Self {
+        if is_untried && self.0.contains(" is damaged: ") {
+            self.0 += "; --skip-damaged saves the readable tasks";
+        }
+        self
+    }
+
     /// Names the files of the original, where the message names those of a copy.
     pub(super) fn about_original(self, copy: &Path, original: &Path) -> Self {
         Self(self.0.replace(&*copy.to_string_lossy(), &original.to_string_lossy()))

@@ -19,6 +19,7 @@ use ferry_types::{NodeId, Timestamp};
 use prost::Message;
 
 pub use crate::state::lower_priority;
+pub use crate::state::salvage::Losses;
 pub use contents::{Contents, QueueContents};
 pub use error::OfflineError;
 pub use stopped_node::{LogEnd, NodeOptions};
@@ -54,6 +55,7 @@ pub struct About {
     pub time: Timestamp,
     /// `None` for a backup.
     pub log_end: Option<LogEnd>,
+    pub losses: Losses,
 }
 
 /// Returns true if a file with these first bytes is meant to be a backup.
@@ -74,6 +76,7 @@ impl<'a> Source<'a> {
             node: NodeId::new(head.node),
             time: Timestamp::from_millis(head.taken_at_ms),
             log_end: None,
+            losses: Losses::default(),
         };
         Ok(Self { about, rows: Rows::Backup(Box::new(reader)) })
     }

@@ -14,6 +14,7 @@ use crate::directory::DirLock;
 use crate::identity::{IDENTITY, IdentityRow};
 use crate::log::blocking::{self, batches};
 use crate::state::rewrite;
+use crate::state::salvage::{self, Losses};
 use crate::{
     Log, LogEntry, LogId, LogOptions, OpenedState, Payload, State, StateOptions, StoreError,
     atomic_file, format_0, group_dir, read_committed,
@@ -28,6 +29,8 @@ pub struct NodeOptions {
     pub without_log: bool,
     /// Also verifies the snapshot, which the state does not need.
     pub verifies_snapshot: bool,
+    /// Leaves out the rows of the state that are damaged.
+    pub skips_damage: bool,
 }
 
 /// The end of a node's log, which determines what its directory may lack.
@@ -68,13 +71,14 @@ impl StoppedNode {
         let lock = DirLock::acquire_for_reading(&data_dir)?
             .ok_or_else(|| fail("is in use; stop its node, or use `ferry backup`"))?;
         let node = NodeId::new(identity.node);
-        let (opened, log_end) = open_copy(&data_dir, scratch, node, options)
+        let (opened, log_end, losses) = open_copy(&data_dir, scratch, node, options)
             .map_err(|error| error.about_original(&group_dir(scratch), &group_dir(&data_dir)))?;
         if opened.applied.is_none() {
             return Err(fail("contains no data, because its node never got any"));
         }
         let time = opened.machine.time_offset().real(opened.machine.now());
-        let about = About { name, cluster: identity.cluster, node, time, log_end: Some(log_end) };
+        let about =
+            About { name, cluster: identity.cluster, node, time, log_end: Some(log_end), losses };
         let scratch = scratch.to_owned();
         Ok((Self { state: opened.state, data_dir, _lock: lock, scratch }, about))
     }
@@ -85,7 +89,9 @@ impl StoppedNode {
         take: impl FnMut(&[u8], &[u8]) -> Result<(), OfflineError>,
     ) -> Result<[u8; 32], OfflineError> {
         let (copy, original) = (group_dir(&self.scratch), group_dir(&self.data_dir));
-        self.state.read_rows(take).map_err(|error| error.about_original(&copy, &original))
+        self.state
+            .read_rows(take)
+            .map_err(|error| error.about_original(&copy, &original).with_way_out(true))
     }
 }
 
@@ -94,9 +100,9 @@ fn open_copy(
     scratch: &Path,
     node: NodeId,
     options: NodeOptions,
-) -> Result<(OpenedState, LogEnd), OfflineError> {
+) -> Result<(OpenedState, LogEnd, Losses), OfflineError> {
     let (original, group) = (group_dir(data_dir), group_dir(scratch));
-    if options.verifies_snapshot {
+    if options.verifies_snapshot && !options.skips_damage {
         rewrite::verify_snapshot(&original)?;
     }
     let log_dir = group.join("log");
@@ -105,10 +111,15 @@ fn open_copy(
         true => drop(open_log()?),
         false => blocking::copy(&original.join("log"), &log_dir).map_err(log_error)?,
     }
-    rewrite::borrow(&original, &group)?;
+    let unreadable = match options.skips_damage {
+        true => Some(salvage::copy(&original, &group)?),
+        false => rewrite::borrow(&original, &group).map(|()| None)?,
+    };
     format_0::migrate_copy(&original, &group)?;
+    unreadable.iter().try_for_each(|it| it.repair(&group))?;
     let log = open_log()?;
-    let mut opened = State::open(&group, StateOptions::default())?;
+    let mut opened = State::open(&group, StateOptions::default())
+        .map_err(|error| OfflineError::from(error).with_way_out(!options.skips_damage))?;
     let (stored, known) = (opened.applied, log.state());
     if known.purged > stored {
         let what = "the entries that follow the state are missing";
@@ -130,7 +141,8 @@ fn open_copy(
         missing: index(read_committed(data_dir)?).saturating_sub(last),
         was_leader: known.vote.is_some_and(|vote| vote.committed && vote.node == node),
     };
-    Ok((opened, log_end))
+    let losses = unreadable.map(|it| it.remove_from(&opened.state)).transpose()?;
+    Ok((opened, log_end, losses.unwrap_or_default()))
 }
 
 /// Adds the way out to an error about a damaged or incomplete log.

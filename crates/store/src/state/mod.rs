@@ -18,6 +18,7 @@ pub(crate) mod keyspace;
 mod layout;
 pub(crate) mod load;
 pub(crate) mod rewrite;
+pub(crate) mod salvage;
 mod snapshot;
 mod space;
 
@@ -33,6 +34,7 @@ use rocksdb::checkpoint::Checkpoint;
 
 pub use self::backup::lower_priority;
 pub use self::damage::mark_damaged;
+pub use self::db::Reclaim;
 pub use self::incoming::IncomingSnapshot;
 pub use self::install::InstalledSnapshot;
 pub use self::snapshot::{Snapshot, SnapshotFile, SnapshotMeta, SnapshotReader};
@@ -237,7 +239,7 @@ impl State {
     }
 
     /// Takes a snapshot, which replaces the current one. Commits may continue. If nothing was
-    /// applied since the current snapshot, returns the current one.
+    /// applied or compacted since the current snapshot, returns the current one.
     ///
     /// # Errors
     /// The database or the disk has failed; stop the node.
@@ -247,6 +249,7 @@ impl State {
         let before = self.current_snapshot();
         if let Some(before) = &before
             && SnapshotMeta::read(&db)?.last == before.meta().last
+            && self.bytes_only_in(before) == 0
         {
             return Ok(before.clone());
         }

@@ -96,6 +96,23 @@ impl Incident<'_> {
         self.disk(|disk| disk.delay = Duration::ZERO);
     }
 
+    pub(super) async fn slow_down_all_disks(&self) {
+        let delay = random::millis(200..2_000);
+        self.all_disks(|disk| disk.delay = delay);
+        wait_before_repair().await;
+        self.crash(Crash::Kill).await;
+        self.all_disks(|disk| disk.delay = Duration::ZERO);
+    }
+
+    pub(super) async fn fill_all_disks(&self) {
+        self.all_disks(|disk| disk.space = Space::Low);
+        wait_before_repair().await;
+        if random::one_in(2) {
+            self.crash_all(Crash::PowerLoss).await;
+        }
+        self.all_disks(|disk| disk.space = Space::Plenty);
+    }
+
     pub(super) async fn hang_disk(&self) {
         self.disk(|disk| disk.is_hanging = true);
         self.expect_failover().await;
@@ -116,6 +133,12 @@ impl Incident<'_> {
         self.disk(|disk| disk.space = space);
         wait_before_repair().await;
         self.disk(|disk| disk.space = Space::Plenty);
+    }
+
+    fn all_disks(&self, change: impl Fn(&mut Disk)) {
+        for host in self.others.iter().chain([&self.host]) {
+            kernel::with(|kernel| change(&mut kernel.hosts[*host].disk));
+        }
     }
 
     fn disk(&self, change: impl FnOnce(&mut Disk)) {

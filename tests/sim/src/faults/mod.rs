@@ -23,6 +23,9 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// Time in which the other nodes must accept writes after the fault of a single node.
 const FAILOVER_TIME: Duration = Duration::from_secs(8);
 
+/// Syncs that a failover and the next write may take in addition.
+const FAILOVER_SYNCS: u32 = 10;
+
 /// Notified when the cluster is about to change. Bugs are most likely if a second fault hits then.
 static CHANGE: Notify = Notify::const_new();
 
@@ -71,12 +74,16 @@ pub(crate) enum Fault {
     SlowNetwork,
     /// Each sync takes up to two seconds longer
     SlowDisk,
+    /// All disks are that slow, and a node is killed
+    SlowDiskAll,
     /// Syncs do not return
     HungDisk,
     /// A sync fails, and its data stays in the cache
     FailedSync,
     /// A disk is almost full, or writes fail
     FullDisk,
+    /// All disks are almost full, and the hosts may lose power
+    FullDiskAll,
     /// A sync or a write fails in the middle of a snapshot, a flush or a start
     ErrorMidway,
     /// One bit of a file changes
@@ -182,6 +189,8 @@ impl<'a> Incident<'a> {
             Fault::Ring => self.ring().await,
             Fault::SlowNetwork => self.slow_down_network().await,
             Fault::SlowDisk => self.with_stop_allowed(self.slow_down_disk()).await,
+            Fault::SlowDiskAll => self.slow_down_all_disks().await,
+            Fault::FullDiskAll => self.fill_all_disks().await,
             Fault::HungDisk => self.with_stop_allowed(self.hang_disk()).await,
             Fault::FailedSync => self.with_stop_allowed(self.fail_sync()).await,
             Fault::FullDisk if random::one_in(2) => self.fill_disk(Space::Low).await,
@@ -208,7 +217,12 @@ impl<'a> Incident<'a> {
 
     /// Waits during a fault. If there is no second one, the other nodes must accept writes (G9).
     async fn expect_failover(&self) {
-        if self.is_alone && timeout(FAILOVER_TIME, self.write_elsewhere()).await.is_err() {
+        let delay = crate::kernel::with(|kernel| kernel.hosts[self.others[0]].disk.delay);
+        if self.is_alone
+            && timeout(FAILOVER_TIME + FAILOVER_SYNCS * delay, self.write_elsewhere())
+                .await
+                .is_err()
+        {
             timeline::fail(format!("the fault of host {} has stopped all writes", self.host));
         }
         wait_before_repair().await;

@@ -32,7 +32,7 @@ pub(crate) struct Disk {
 pub(crate) enum Space {
     #[default]
     Plenty,
-    /// The disk reports no free space, but still accepts writes.
+    /// The disk has less than the minimum, so the node frees what it can.
     Low,
     Exhausted,
 }

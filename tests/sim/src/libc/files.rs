@@ -44,7 +44,11 @@ replace! { real;
 
     fn statvfs(path: *const c_char, out: *mut libc::statvfs) -> c_int {
         let result = real(path, out);
-        (*out).f_bavail = if space() == Space::Plenty { 1 << 30 } else { 0 };
+        (*out).f_bavail = match space() {
+            Space::Plenty => 1 << 30,
+            Space::Low => (100 << 20) / (*out).f_frsize.max(1),
+            Space::Exhausted => 0,
+        };
         (*out).f_bfree = (*out).f_bavail;
         result
     }

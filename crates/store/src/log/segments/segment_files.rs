@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -58,28 +57,30 @@ impl SegmentFiles {
         open(&self.path(number), false)
     }
 
-    /// Removes the file of an empty segment.
+    /// Removes the file of a segment.
     pub(crate) fn remove(&mut self, number: u32) -> Result<(), StoreError> {
         let path = self.path(number);
         fs::remove_file(&path).map_err(StoreError::io("remove", &path))?;
         directory::sync(&self.dir)
     }
 
-    /// Renames the files of unneeded segments to spares, or deletes them. Starts with the oldest
-    /// segment and syncs each step, so that a crash leaves no gap between segments.
-    pub(crate) fn recycle(&mut self, segments: &BTreeMap<u32, u64>) -> Result<(), StoreError> {
-        for (number, bytes) in segments {
-            let path = self.path(*number);
-            if *bytes <= self.file_bytes && self.spares.len() < SPARES_MAX {
-                let spare = self.dir.join(format!("{SPARE}{number:010}{SUFFIX}"));
-                fs::rename(&path, &spare).map_err(StoreError::io("recycle", &path))?;
-                self.spares.push(spare);
-            } else {
-                fs::remove_file(&path).map_err(StoreError::io("remove", &path))?;
-            }
-            directory::sync(&self.dir)?;
+    /// Renames the file of the oldest segment to a spare, or deletes it. Syncs this step, so that a
+    /// crash leaves no gap between segments.
+    pub(crate) fn recycle(&mut self, number: u32, bytes: u64) -> Result<(), StoreError> {
+        if bytes > self.file_bytes || self.spares.len() >= SPARES_MAX {
+            return self.remove(number);
         }
-        Ok(())
+        let (path, spare) =
+            (self.path(number), self.dir.join(format!("{SPARE}{number:010}{SUFFIX}")));
+        fs::rename(&path, &spare).map_err(StoreError::io("recycle", &path))?;
+        self.spares.push(spare);
+        directory::sync(&self.dir)
+    }
+
+    pub(crate) fn remove_spares(&mut self) -> Result<(), StoreError> {
+        self.spares
+            .drain(..)
+            .try_for_each(|it| fs::remove_file(&it).map_err(StoreError::io("remove", &it)))
     }
 }
 

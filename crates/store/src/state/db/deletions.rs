@@ -15,7 +15,7 @@ use crate::state::keyspace::Keyspace;
 /// Minimum number of rows for a range tombstone. Many small ones would slow down reads.
 const RUN_ROWS_MIN: usize = 32;
 /// Maximum number of older tombstones to read in the search for a row. If there are more, the file
-/// is left to a compaction.
+/// is left to [`reclaim`](super::reclaim).
 const TOMBSTONES_MAX: u64 = 4_096;
 
 pub(super) struct Deletions {
@@ -36,8 +36,10 @@ impl Deletions {
     ) -> Result<Self, rocksdb::Error> {
         let runs = runs(table, appended);
         let mut emptied = Vec::new();
-        let whole = |keys: &RangeInclusive<Key>| keys.start().clone()..keys.end().successor();
-        for keys in files.live_files()?.iter().filter_map(keys_on_last_level) {
+
+        for keys in
+            files.live_files()?.iter().filter(|it| it.level == LAST_LEVEL).filter_map(keys_of)
+        {
             if is_emptied(&whole(&keys), table, &runs, files)? {
                 emptied.push(keys);
             }
@@ -62,9 +64,13 @@ fn runs(table: &Memtable, appended: &KeyRanges) -> KeyRanges {
     long.map(|run| run[0].clone()..run[run.len() - 1].successor()).collect()
 }
 
-fn keys_on_last_level(file: &LiveFile) -> Option<RangeInclusive<Key>> {
+pub(super) fn whole(keys: &RangeInclusive<Key>) -> Range<Key> {
+    keys.start().clone()..keys.end().successor()
+}
+
+pub(super) fn keys_of(file: &LiveFile) -> Option<RangeInclusive<Key>> {
     let (first, last) = file.start_key.as_ref().zip(file.end_key.as_ref())?;
-    (file.level == LAST_LEVEL).then(|| Key::new(first)..=Key::new(last))
+    Some(Key::new(first)..=Key::new(last))
 }
 
 /// Returns true if the memtable deletes the last rows in a range.

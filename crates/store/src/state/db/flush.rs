@@ -14,6 +14,7 @@ use super::deletions::Deletions;
 use super::key::Key;
 use super::memtable::Memtable;
 use super::pacer::Pacer;
+use super::reclaim::LiveParts;
 use super::tables::Tables;
 use super::{new_file, settings};
 
@@ -22,17 +23,25 @@ use super::{new_file, settings};
 const OWN_FILE_PART: usize = 16;
 
 pub(super) struct Flush<'a> {
-    pub(super) tables: &'a Tables,
-    /// Size of a full memtable.
-    pub(super) memtable_bytes: usize,
-    pub(super) pacer: Pacer,
+    tables: &'a Tables,
+    pacer: Pacer,
 }
 
-impl Flush<'_> {
+impl<'t> Flush<'t> {
+    pub(super) fn new(tables: &'t Tables) -> Self {
+        Self { tables, pacer: tables.flushes.clone() }
+    }
+
     /// Adds the changes of a memtable to the database, atomically. They are durable on return.
-    pub(super) fn run(mut self, table: &Memtable) -> Result<(), rocksdb::Error> {
+    /// `memtable_bytes` is the size of a full memtable.
+    pub(super) fn run(
+        mut self,
+        table: &Memtable,
+        memtable_bytes: usize,
+        known: &mut LiveParts,
+    ) -> Result<(), rocksdb::Error> {
         let files = &self.tables.files;
-        let appended = table.appended(self.memtable_bytes / OWN_FILE_PART);
+        let appended = table.appended(memtable_bytes / OWN_FILE_PART);
         let deletions = Deletions::find(table, &appended, files)?;
         let mut paths = Vec::new();
         for keys in appended.iter() {
@@ -48,6 +57,25 @@ impl Flush<'_> {
             self.tables.wait_for_first_level()?;
         }
 
+        self.add(paths, &deletions)?;
+        known.update(files.live_files()?, table, &appended);
+        Ok(())
+    }
+
+    /// Replaces files with their live rows. A range tombstone does not delete the rows of its own file.
+    pub(super) fn replace(
+        mut self,
+        rows: &Memtable,
+        deletions: &Deletions,
+    ) -> Result<(), rocksdb::Error> {
+        let mut paths = Vec::new();
+        self.write(&mut paths, rows.iter(), &deletions.ranges)?;
+        self.add(paths, deletions)
+    }
+
+    fn add(&self, paths: Vec<PathBuf>, deletions: &Deletions) -> Result<(), rocksdb::Error> {
+        let files = &self.tables.files;
+        self.tables.regulate_compactions();
         // A compaction could cut a range tombstone into files that would be dropped as well.
         let _held = self.tables.compactions.hold();
         let mut adding = IngestExternalFileOptions::default();

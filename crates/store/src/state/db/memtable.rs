@@ -5,6 +5,7 @@ use bytes::Bytes;
 use rocksdb::Direction;
 
 use super::key::{Key, KeyRanges};
+use super::reclaim::ROW_BYTES;
 use super::sorted_rows::SortedRows;
 use crate::state::keyspace::Keyspace;
 
@@ -21,6 +22,8 @@ pub(in crate::state) struct Memtable {
     rows: SortedRows,
     /// Memory that the rows use.
     bytes: usize,
+    /// Upper bound for the size of the rows in a file.
+    file_bytes: u64,
     /// The highest keys in the older tables. Rows above them exist only in this table.
     older: HighestKeys,
 }
@@ -56,14 +59,19 @@ impl Memtable {
         let row_bytes = |value: &Option<Bytes>| {
             ROW_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len)
         };
+        let file_bytes = |value: &Option<Bytes>| {
+            ROW_BYTES + value.as_ref().map_or(0, |value| key.len() + value.len()) as u64
+        };
         let key = Key::new(key);
         let old = if value.is_some() || self.may_be_in_older(&key) {
             self.bytes += row_bytes(&value);
+            self.file_bytes += file_bytes(&value);
             self.rows.insert(key, value)
         } else {
             self.rows.remove(&key)
         };
         self.bytes -= old.as_ref().map_or(0, row_bytes);
+        self.file_bytes -= old.as_ref().map_or(0, file_bytes);
     }
 
     fn may_be_in_older(&self, key: &Key) -> bool {
@@ -78,6 +86,10 @@ impl Memtable {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.file_bytes
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &Option<Bytes>)> {

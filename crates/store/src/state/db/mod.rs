@@ -4,6 +4,7 @@
 //! thread writes it to files and adds them to the database ([`tables`], [`flush`]). Reads [`merge`] the
 //! memtables and the files. `docs/internals/decisions/0004-state-on-rocksdb.md` explains the reasons.
 
+mod budget;
 mod deletions;
 mod flush;
 mod key;
@@ -11,6 +12,7 @@ mod memtable;
 mod merge;
 mod new_file;
 mod pacer;
+mod reclaim;
 mod settings;
 mod sorted_rows;
 mod tables;
@@ -29,12 +31,13 @@ pub(super) use self::memtable::Memtable;
 pub(super) use self::merge::Row;
 use self::merge::{Merge, TableRow};
 use self::pacer::Pacer;
+pub use self::reclaim::Reclaim;
 pub(super) use self::settings::new_file as file_settings;
 use self::tables::Tables;
 use super::StateOptions;
 use super::keyspace::Keyspace;
 use crate::StoreError;
-use crate::directory::OwnedDir;
+use crate::directory::{self, OwnedDir};
 
 /// A database in its own directory. The directory is never reused for another database.
 pub(super) struct Db {
@@ -85,6 +88,16 @@ impl Db {
         Self::new(path, small, Check::SomeFiles, open).map_err(StoreError::database("open", path))
     }
 
+    /// Like [`open_read_only`](Self::open_read_only), but a lost table only fails the reads that need it.
+    pub(super) fn open_damaged(path: &Path) -> Result<Self, StoreError> {
+        let open = |mut settings: Options| {
+            settings.set_paranoid_checks(false);
+            DB::open_for_read_only(&settings, path, false)
+        };
+        Self::new(path, StateOptions::default(), Check::SomeFiles, open)
+            .map_err(StoreError::database("open", path))
+    }
+
     fn new(
         path: &Path,
         options: StateOptions,
@@ -93,11 +106,15 @@ impl Db {
     ) -> Result<Self, rocksdb::Error> {
         let compactions = Pacer::default();
         let mut settings = settings::database(options, compactions.clone());
+        // A compaction can start before the sizes of the files are known.
+        let is_paused =
+            directory::free_bytes(path).is_ok_and(|free| free < 16 * settings::COMPACTION_BYTES);
+        settings.set_disable_auto_compactions(is_paused);
         if check == Check::AllFiles {
             settings.set_max_open_files(-1);
         }
         Ok(Self {
-            tables: Arc::new(Tables::new(open(settings)?, path, compactions)),
+            tables: Arc::new(Tables::new(open(settings)?, path, compactions, is_paused)),
             memtable_bytes: options.memtable_bytes,
             flush_thread: None,
             directory: OwnedDir::kept(path.to_owned()),
@@ -142,6 +159,10 @@ impl Db {
     /// Returns the database without the changes that are still in memory.
     pub(super) fn files(&self) -> &DB {
         &self.tables.files
+    }
+
+    pub(super) fn tables(&self) -> &Tables {
+        &self.tables
     }
 
     /// Deletes the directory when the database is dropped, which is after its last read.
@@ -350,7 +371,7 @@ impl Limit {
     }
 }
 
-fn rows_of_type(tag: u8) -> ReadOptions {
+pub(super) fn rows_of_type(tag: u8) -> ReadOptions {
     let mut reading = ReadOptions::default();
     reading.set_iterate_range([tag]..[tag + 1]);
     reading
@@ -362,5 +383,7 @@ fn copied((key, value): (&Key, &Option<Bytes>)) -> TableRow {
 
 #[cfg(test)]
 mod file_tests;
+#[cfg(test)]
+mod reclaim_tests;
 #[cfg(test)]
 mod tests;

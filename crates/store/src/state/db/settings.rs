@@ -30,11 +30,15 @@ const LZ4_ACCELERATION: i32 = 4;
 /// place of the next new rows.
 const FILES_BY_TYPE: &str =
     "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1}";
+/// Size of the files that a compaction should read at most. It needs as much free space.
+pub(super) const COMPACTION_BYTES: u64 = 4 * FIRST_LEVEL_BYTES;
+/// By default, RocksDB takes the space of a whole file before it writes the first row.
+const NO_PREALLOCATION: &str = "allow_fallocate=false";
 /// A compaction passes its output to the disk in parts of this size, so that the fsyncs of the log
 /// never wait for a large write.
 const SYNC_BYTES: u64 = 256 << 10;
 /// Size above which RocksDB begins a new manifest. Each snapshot copies it, and the default is 1 GiB.
-const MANIFEST_BYTES: usize = 16 << 20;
+const MANIFEST_BYTES: usize = 4 << 20;
 /// RocksDB logs these warnings for all files that it has not written itself.
 const EXPECTED_WARNINGS: [&str; 2] = ["Tail prefetch size", "without unique ID"];
 
@@ -74,8 +78,9 @@ pub(super) fn database(options: StateOptions, compactions: Pacer) -> Options {
     // Keeps indexes and filters in memory outside the block cache (about 2 bytes per row). They are
     // larger than a shard of the cache, so otherwise every read would load them from disk.
     blocks.set_cache_index_and_filter_blocks(false);
-    let settings = Options::default().get_options_from_string(FILES_BY_TYPE);
-    let mut settings = settings.expect("RocksDB has this partitioner");
+    let settings =
+        Options::default().get_options_from_string([FILES_BY_TYPE, NO_PREALLOCATION].join(";"));
+    let mut settings = settings.expect("RocksDB has these options");
     settings.set_block_based_table_factory(&blocks);
     settings.set_compression_type(DBCompressionType::Lz4);
     // Payloads are mostly read in the order of their keys, so the kernel should read ahead.
@@ -84,6 +89,7 @@ pub(super) fn database(options: StateOptions, compactions: Pacer) -> Options {
     settings.set_bytes_per_sync(SYNC_BYTES);
     settings.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
     settings.set_target_file_size_base(FIRST_LEVEL_BYTES);
+    settings.set_max_compaction_bytes(COMPACTION_BYTES);
     settings.set_level_zero_file_num_compaction_trigger(FILES_PER_COMPACTION.into());
     // `Tables` slows down flushes instead.
     settings.set_level_zero_slowdown_writes_trigger(i32::MAX);

@@ -14,6 +14,7 @@ use super::flush::Flush;
 use super::key::Key;
 use super::memtable::Memtable;
 use super::pacer::Pacer;
+use super::reclaim::LiveParts;
 use super::settings::FILES_PER_COMPACTION;
 use crate::{ActivityKind, StoreError};
 
@@ -28,14 +29,17 @@ const DELAY: Duration = Duration::from_millis(10);
 /// Maximum delay. It is much shorter than the time after which a node considers its disk hanging.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
-pub(super) struct Tables {
+pub(in crate::state) struct Tables {
     pub(super) files: DB,
     pub(super) path: PathBuf,
     memtables: Mutex<Memtables>,
     /// Notified when a memtable is full or flushed, and when the database closes.
     changed: Condvar,
-    flushes: Pacer,
+    pub(super) flushes: Pacer,
     pub(super) compactions: Pacer,
+    pub(super) are_compactions_paused: Mutex<bool>,
+    /// Locked while files are written and added.
+    live_parts: Mutex<LiveParts>,
 }
 
 #[derive(Default)]
@@ -64,13 +68,41 @@ impl Memtables {
 }
 
 impl Tables {
-    pub(super) fn new(files: DB, path: &Path, compactions: Pacer) -> Self {
-        let (memtables, changed, flushes) = Default::default();
-        Self { files, path: path.to_owned(), memtables, changed, flushes, compactions }
+    pub(super) fn new(files: DB, path: &Path, compactions: Pacer, is_paused: bool) -> Self {
+        let (memtables, changed, flushes, live_parts) = Default::default();
+        let are_compactions_paused = Mutex::new(is_paused);
+        Self {
+            files,
+            path: path.to_owned(),
+            memtables,
+            changed,
+            flushes,
+            compactions,
+            are_compactions_paused,
+            live_parts,
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Memtables> {
         self.memtables.lock().expect("nothing panics while holding the lock")
+    }
+
+    pub(super) fn lock_files(&self) -> MutexGuard<'_, LiveParts> {
+        self.live_parts.lock().expect("nothing panics while holding the lock")
+    }
+
+    /// Runs one change of the files at a time. None follows a failed one, whose temporary files the
+    /// next start may need.
+    pub(super) fn change_files<T>(
+        &self,
+        change: impl FnOnce(&mut LiveParts) -> Result<T, rocksdb::Error>,
+    ) -> Result<T, rocksdb::Error> {
+        let mut known = self.lock_files();
+        self.lock().failure.clone().map_or(Ok(()), Err)?;
+        change(&mut known).inspect_err(|error| {
+            self.lock().failure = Some(error.clone());
+            self.changed.notify_all();
+        })
     }
 
     /// Waits for a condition.
@@ -130,8 +162,8 @@ impl Tables {
             let table = memtables.full[0].clone();
             drop(memtables);
             let _activity = ActivityKind::Flush.start();
-            let flush = Flush { tables: self, memtable_bytes, pacer: self.flushes.clone() };
-            let added = self.wait_for_compactions().and_then(|()| flush.run(&table));
+            let flush = |known: &mut _| Flush::new(self).run(&table, memtable_bytes, known);
+            let added = self.wait_for_compactions().and_then(|()| self.change_files(flush));
             let mut memtables = self.lock();
             match added {
                 Ok(()) => {

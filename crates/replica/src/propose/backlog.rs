@@ -1,0 +1,93 @@
+//! Measures the proposals that wait for their results, and predicts the wait of the next one.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use ferry_types::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
+
+use super::proposer::IN_FLIGHT_MAX;
+
+/// A smaller proposal takes as much of an entry as one of this size.
+const PROPOSAL_BYTES_MIN: usize = ENTRY_BYTES_MAX / ENTRY_COMMANDS_MAX;
+/// A backlog of this size is written at once.
+const IN_FLIGHT_BYTES: u64 = IN_FLIGHT_MAX as u64 * ENTRY_BYTES_MAX as u64;
+/// The speed is measured over about this time.
+const WINDOW: Duration = Duration::from_secs(8);
+
+#[derive(Default)]
+pub struct Backlog(Mutex<Counts>);
+
+#[derive(Default)]
+struct Counts {
+    proposals: u32,
+    bytes: u64,
+    /// The time since which entries are full, and the bytes that were applied since.
+    busy: Option<(Instant, u64)>,
+}
+
+/// A part of the backlog, until it is dropped.
+pub(super) struct Waiting<'a> {
+    backlog: &'a Backlog,
+    bytes: u64,
+    is_applied: bool,
+}
+
+impl Backlog {
+    pub fn bytes(&self) -> u64 {
+        self.counts().bytes
+    }
+
+    /// Returns the time that a new proposal would wait for earlier ones. It is zero if they are all
+    /// being written, however slow the disks are.
+    pub fn wait(&self) -> Duration {
+        let counts = self.counts();
+        let Some((since, applied)) = counts.busy.filter(|_| counts.is_queueing()) else {
+            return Duration::ZERO;
+        };
+        let in_flight = IN_FLIGHT_BYTES
+            .max(counts.bytes / u64::from(counts.proposals) * u64::from(IN_FLIGHT_MAX));
+        since.elapsed().mul_f64(counts.bytes as f64 / (applied + in_flight) as f64)
+    }
+
+    pub(super) fn add(&self, bytes: usize) -> Waiting<'_> {
+        let (mut counts, bytes) = (self.counts(), bytes.max(PROPOSAL_BYTES_MIN) as u64);
+        counts.proposals += 1;
+        counts.bytes += bytes;
+        if counts.is_queueing() {
+            counts.busy.get_or_insert_with(|| (Instant::now(), 0));
+        }
+        Waiting { backlog: self, bytes, is_applied: false }
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.0.lock().expect("nothing panics while holding the lock")
+    }
+}
+
+impl Counts {
+    fn is_queueing(&self) -> bool {
+        self.proposals > IN_FLIGHT_MAX && self.bytes > IN_FLIGHT_BYTES
+    }
+}
+
+impl Waiting<'_> {
+    pub(super) fn end(mut self, is_applied: bool) {
+        self.is_applied = is_applied;
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let mut counts = self.backlog.counts();
+        counts.proposals -= 1;
+        counts.bytes -= self.bytes;
+        if counts.bytes < ENTRY_BYTES_MAX as u64 {
+            counts.busy = None;
+        } else if let Some((since, applied)) = counts.busy.as_mut().filter(|_| self.is_applied) {
+            *applied += self.bytes;
+            if since.elapsed() > WINDOW {
+                (*since, *applied) = (*since + since.elapsed() / 2, *applied / 2);
+            }
+        }
+    }
+}

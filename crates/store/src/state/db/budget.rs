@@ -1,0 +1,107 @@
+//! Keeps flushes and compactions within the free space of the disk.
+
+use rocksdb::properties::{BASE_LEVEL, LIVE_SST_FILES_SIZE};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
+
+use super::key::Key;
+use super::reclaim::ROW_BYTES;
+use super::settings::{FILES_PER_COMPACTION, LAST_LEVEL};
+use super::tables::Tables;
+use crate::directory;
+use crate::state::keyspace::APPLIED_KEY;
+
+/// Space that background work leaves to the log and to small files.
+const MARGIN_BYTES: u64 = 384 << 10;
+
+impl Tables {
+    pub(in crate::state) fn file_bytes(&self) -> u64 {
+        self.files.property_int_value(LIVE_SST_FILES_SIZE).ok().flatten().unwrap_or(0)
+    }
+
+    /// Returns the space that is promised to flushes, and to the compaction of the new files.
+    pub(in crate::state) fn promised_bytes(&self) -> u64 {
+        let files = self.files.live_files().unwrap_or_default();
+        self.unflushed_bytes() + bytes(files.iter().filter(|file| file.level == 0))
+    }
+
+    /// Returns the space that remains after all flushes. A disk that cannot be measured has plenty.
+    pub(in crate::state) fn room(&self) -> u64 {
+        let free = directory::free_bytes(&self.path).unwrap_or(u64::MAX);
+        free.saturating_sub(self.unflushed_bytes() + MARGIN_BYTES)
+    }
+
+    fn unflushed_bytes(&self) -> u64 {
+        let memtables = self.lock();
+        memtables.active.file_bytes() + memtables.full.iter().map(|it| it.file_bytes()).sum::<u64>()
+    }
+
+    /// Lets RocksDB start compactions only while there is room for a running one and the next.
+    /// Returns true if they are paused.
+    pub(in crate::state) fn regulate_compactions(&self) -> bool {
+        let mut is_paused =
+            self.are_compactions_paused.lock().expect("nothing panics while holding the lock");
+        let room = self.room() / 2;
+        let pause = room < self.file_bytes() && room < self.largest_compaction();
+        if std::mem::replace(&mut *is_paused, pause) != pause {
+            // Takes effect even if a full disk refuses the file with the options.
+            let _ = self.files.set_options(&[("disable_auto_compactions", &pause.to_string())]);
+        }
+        pause
+    }
+
+    /// Returns the size of the files that the next compaction can read.
+    fn largest_compaction(&self) -> u64 {
+        let (files, first) = (self.files.live_files().unwrap_or_default(), self.first_level());
+        let with_next_level = |upper: &LiveFile| {
+            let overlaps = |it: &&LiveFile| {
+                it.level == upper.level + 1
+                    && it.start_key <= upper.end_key
+                    && upper.start_key <= it.end_key
+            };
+            bytes(files.iter().filter(overlaps).chain([upper]))
+        };
+        let upper = files.iter().filter(|file| (1..LAST_LEVEL).contains(&file.level));
+        upper
+            .map(with_next_level)
+            .fold(bytes(files.iter().filter(|it| it.level <= first)), u64::max)
+    }
+
+    /// Returns the level into which new files are merged.
+    fn first_level(&self) -> i32 {
+        let level = self.files.property_int_value(BASE_LEVEL).ok().flatten();
+        level.and_then(|level| level.try_into().ok()).unwrap_or(LAST_LEVEL)
+    }
+
+    /// Merges the new files now if that is urgent, or if RocksDB's own compactions are paused.
+    /// Nothing else frees their dead rows. Does nothing if the result might not fit.
+    pub(in crate::state) fn merge_new_files(&self, is_urgent: bool) -> Result<(), rocksdb::Error> {
+        let (files, first) = (self.files.live_files()?, self.first_level());
+        let new_files = files.iter().filter(|file| file.level == 0).count();
+        let is_due = new_files >= FILES_PER_COMPACTION.into() && self.regulate_compactions();
+        if new_files == 0 || !(is_urgent || is_due) {
+            return Ok(());
+        }
+        // Each flush writes this key. On lower levels it has a file of its own, so the compaction
+        // leaves the other files there alone.
+        let key = Some(APPLIED_KEY.as_slice());
+        let inputs = files.iter().filter(|it| it.level <= first || it.start_key.as_deref() <= key);
+        let (room, tombstones) =
+            (self.room(), inputs.clone().map(|it| it.num_deletions).sum::<u64>());
+        let live_rows_fit = || {
+            self.scan(&(Key::ALL.start..Key::new(&[u8::MAX])), |live, _, _| {
+                live.bytes + tombstones * ROW_BYTES < room
+            })
+        };
+        if bytes(inputs) <= room || (room > 0 && live_rows_fit()?) {
+            let mut options = CompactOptions::default();
+            options.set_bottommost_level_compaction(BottommostLevelCompaction::Skip);
+            self.compactions.set_urgent(true);
+            self.files.compact_range_opt(key, key, &options);
+        }
+        Ok(())
+    }
+}
+
+fn bytes<'a>(files: impl Iterator<Item = &'a LiveFile>) -> u64 {
+    files.map(|file| file.size as u64).sum()
+}

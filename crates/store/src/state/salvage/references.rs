@@ -1,0 +1,76 @@
+//! Corrects the rows that refer to lost tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ferry_core::StateName;
+use ferry_core::row::{EndedRow, KeyTurnRow, QueueRow, TaskRow, WaitRow, WorkflowRow};
+use ferry_types::TaskId;
+use prost::Message;
+
+use crate::StoreError;
+use crate::state::db::Db;
+use crate::state::keyspace::{Keyspace, ended_key};
+use crate::state::load;
+
+/// Returns the missing tasks that others wait for.
+pub(super) fn repair(db: &Db) -> Result<BTreeSet<u64>, StoreError> {
+    let (mut tasks, mut queues, mut keys) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut dependencies, mut steps) = (BTreeSet::new(), BTreeMap::<_, u64>::new());
+    retain(db, Keyspace::Task, |task: &mut TaskRow| {
+        tasks.insert(task.id);
+        queues.insert(task.queue);
+        dependencies.extend(&task.waits_for);
+        *steps.entry(task.workflow).or_default() += 1;
+        if matches!(task.state(), StateName::Ready | StateName::Retrying)
+            || task.expires_at_ms.is_some()
+        {
+            keys.insert((task.queue, task.options.key.clone()));
+        }
+        true
+    })?;
+    retain(db, Keyspace::Queue, |it: &mut QueueRow| !it.deleted || queues.contains(&it.id))?;
+    retain(db, Keyspace::Lane, |it: &mut KeyTurnRow| {
+        keys.contains(&(it.queue, Some(it.key.clone())))
+    })?;
+    retain(db, Keyspace::Workflow, |it: &mut WorkflowRow| {
+        let steps = steps.get(&Some(it.first_task)).copied().unwrap_or(0);
+        it.removed = u64::from(it.tasks).saturating_sub(it.gone.finished() + steps);
+        steps > 0
+    })?;
+    retain(db, Keyspace::Wait, |it: &mut WaitRow| {
+        dependencies.insert(it.dependency);
+        tasks.contains(&it.task)
+    })?;
+    db.flush()?;
+    Ok(&dependencies - &tasks)
+}
+
+/// Makes tasks count as failed for those that wait for them, as if they had been purged.
+pub(super) fn fail_dependencies(db: &Db, missing: BTreeSet<u64>) -> Result<(), StoreError> {
+    for task in missing {
+        let key = ended_key(TaskId::new(task));
+        if db.get(&key)?.is_none() {
+            db.write(|table| {
+                table.put(&key, EndedRow { task, failed: true }.encode_to_vec().into())
+            })?;
+        }
+    }
+    db.flush()
+}
+
+/// Deletes the rows for which `keep` returns false, and stores those that it changes.
+fn retain<Row: Message + Default + Clone + PartialEq>(
+    db: &Db,
+    keyspace: Keyspace,
+    mut keep: impl FnMut(&mut Row) -> bool,
+) -> Result<(), StoreError> {
+    load::scan(db, keyspace, |key, value| {
+        let before: Row = db.decode(key, value)?;
+        let mut row = before.clone();
+        match keep(&mut row) {
+            true if row == before => Ok(()),
+            true => db.write(|table| table.put(key, row.encode_to_vec().into())),
+            false => db.write(|table| table.delete(key)),
+        }
+    })
+}

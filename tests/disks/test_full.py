@@ -1,0 +1,127 @@
+"""However a disk fills up, deleting tasks makes room."""
+
+import os
+import shutil
+import time
+
+import pytest
+
+from cluster import wait_until
+from nodes import MIB, Nodes, needs_mounts, noise
+
+DISK = int(os.environ.get("FERRY_DISK_MIB", "192")) * MIB
+MINIMUM = {"disk_free_min_bytes": str(DISK // 4)}
+SURVIVOR = {"payload": "rare", "delay_ms": 30 * 86_400_000}
+
+
+class Refused(Exception):
+    pass
+
+
+def post(nodes, path, body):
+    answer = nodes.send(1, "POST", f"/v1/{path}", body)
+    if answer.status_code in (429, 507):
+        raise Refused(answer.text)
+    return answer.raise_for_status().json()
+
+
+def settle(nodes, **fields):
+    tasks = post(
+        nodes,
+        "queues/big/dequeue",
+        {"max": 50 if "result" not in fields else 5, "lease_ms": 3_600_000},
+    )["tasks"]
+    assert tasks
+    post(
+        nodes,
+        "leases/settle",
+        {
+            "settle": [
+                {"lease": it["lease"]["id"], **{name: make() for name, make in fields.items()}}
+                for it in tasks
+            ]
+        },
+    )
+
+
+def payloads(nodes):
+    post(nodes, "queues/big/tasks", {"tasks": [{"payload": noise(20_000)} for _ in range(50)]})
+    post(nodes, "queues/later/tasks", SURVIVOR)
+
+
+def results(nodes):
+    settle(nodes, action=lambda: "ack", result=lambda: noise(200_000))
+
+
+def reports(nodes):
+    settle(nodes, action=lambda: "extend", report=lambda: {"log": [noise(500) for _ in range(16)]})
+
+
+def dead_tasks(nodes):
+    payloads(nodes)
+    settle(nodes, action=lambda: "nack", dead=lambda: True, error=lambda: noise(1_000))
+
+
+def fill_for_good(nodes, step):
+    """Writes until the nodes have freed what they can, and still refuse."""
+    accepted = time.monotonic()
+    while time.monotonic() < accepted + 7:
+        try:
+            step(nodes)
+            accepted = time.monotonic()
+        except Refused:
+            time.sleep(0.2)
+
+
+def delete_and_recover(nodes):
+    start = time.monotonic()
+    nodes.must(1, "DELETE", "queues/big?force=true")
+    wait_until(
+        lambda: nodes.send(1, "POST", "/v1/queues/new/tasks", SURVIVOR).is_success, "enqueues work"
+    )
+    print(f"enqueues work after {time.monotonic() - start:.1f} s")
+
+
+@needs_mounts
+@pytest.mark.parametrize("step", [payloads, results, reports, dead_tasks])
+def test_requests_fill_no_disk_and_a_deletion_ends_the_shortage(step):
+    with Nodes(**MINIMUM) as nodes, nodes.on_small_disks(DISK):
+        pids = [nodes.pid(node) for node in (1, 2, 3)]
+        post(nodes, "queues/later/tasks", SURVIVOR)
+        for _ in range(DISK // (7 * MIB) if step in (results, reports) else 0):
+            post(nodes, "queues/big/tasks", {"tasks": [{"payload": 1}] * 1_000})
+        fill_for_good(nodes, step)
+        free = shutil.disk_usage(nodes.directory(1)).free
+        print(f"{nodes.state_bytes(1) // MIB} MiB of state, {free // MIB} MiB free")
+        assert nodes.state_bytes(1) > DISK // 3
+        survivors = nodes.must(1, "GET", "tasks?queue=later&limit=1000")["tasks"]
+        delete_and_recover(nodes)
+        assert [nodes.pid(node) for node in (1, 2, 3)] == pids
+        for node in (1, 2, 3):
+            wait_until(lambda node=node: nodes.state_bytes(node) < 64 * MIB, "a small state")
+        assert nodes.must(1, "GET", "tasks?queue=later&limit=1000")["tasks"] == survivors
+
+
+@needs_mounts
+@pytest.mark.parametrize("left", [1, 9])
+def test_a_deletion_makes_room_beside_a_foreign_file(left):
+    with Nodes(1, **MINIMUM) as nodes, nodes.on_small_disks(DISK):
+        fill_for_good(nodes, payloads)
+        with (nodes.directory(1) / "foreign").open("w") as file:
+            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(file.name).free - left * MIB)
+        wait_until(lambda: nodes.metric(1, "ferry_disk_free_bytes") <= left * MIB, "it is noticed")
+        delete_and_recover(nodes)
+
+
+def test_an_idle_node_frees_the_space_between_a_few_remaining_tasks():
+    with Nodes(1) as nodes:
+        for _ in range(120):
+            payloads(nodes)
+        nodes.snapshot(1)
+        nodes.must(1, "DELETE", "queues/big?force=true")
+        wait_until(lambda: nodes.state_bytes(1) < 20 * MIB, "a small state")
+        nodes.kill(1)
+        nodes.start(1)
+        assert [it["payload"] for it in nodes.get("/v1/tasks?limit=1000")["tasks"]] == [
+            "rare"
+        ] * 120

@@ -1,0 +1,92 @@
+"""Slow disks and processors make writes slow, but depose no leader."""
+
+import os
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from itertools import pairwise
+
+import httpx
+import pytest
+
+from cluster import TLS, wait_until
+from nodes import Nodes, noise, preload
+
+SECONDS = int(os.environ.get("FERRY_SLOW_SECONDS", "15"))
+
+
+@contextmanager
+def slow_nodes(scratch, fsync_ms):
+    environment = preload("tests/disks/slow_disk.c", scratch)
+    with Nodes(
+        3,
+        environment | {"FSYNC_DELAY_FILE": str(scratch / "delay")},
+        snapshot_entries="20",
+        log_entries_kept="10",
+    ) as nodes:
+        # The log soon needs a new segment, and the state a flush.
+        nodes.fill(1, 16)
+        (scratch / "delay").write_text(str(fsync_ms))
+        try:
+            yield nodes
+        finally:
+            (scratch / "delay").unlink()
+
+
+def write_and_fail_over(nodes):
+    def produce(node):
+        times = [time.monotonic()]
+        while times[-1] < times[0] + SECONDS:
+            nodes.must(node, "POST", "queues/q/tasks", {"payload": noise(30_000)})
+            times.append(time.monotonic())
+        return [after - before for before, after in pairwise(times)]
+
+    (leader, follower, _), term = nodes.roles(), nodes.get("/v1/cluster")["term"]
+    with ThreadPoolExecutor(4) as pool:
+        times = [it for times in pool.map(produce, [1, 2, 3, leader]) for it in times]
+    assert nodes.get("/v1/cluster")["term"] == term
+    nodes.kill(leader)
+    start = time.monotonic()
+    nodes.must(follower, "POST", "queues/q/tasks", {"payload": 1})
+    pause = time.monotonic() - start
+    print(f"{len(times)} writes, the slowest {max(times):.1f} s; failover {pause:.1f} s")
+    return follower
+
+
+@pytest.mark.parametrize("fsync_ms", [200, 600, 2_000])
+def test_slow_disks_keep_their_leader_and_elect_another(fsync_ms, tmp_path):
+    with slow_nodes(tmp_path, fsync_ms) as nodes:
+        node = write_and_fail_over(nodes)
+        wait_until(lambda: "the disk is slow" in nodes.log(node), "the log names the cause")
+
+
+@pytest.mark.skipif("FERRY_SLOW_SECONDS" not in os.environ, reason="needs the machine for itself")
+def test_busy_processors_keep_their_leader_and_elect_another():
+    with Nodes() as nodes, ExitStack() as loops:
+        for _ in range(40):
+            loop = subprocess.Popen(
+                ["timeout", str(SECONDS + 90), "sh", "-c", "while :; do :; done"]
+            )
+            loops.enter_context(loop)
+            loops.callback(loop.terminate)
+        write_and_fail_over(nodes)
+        assert any("short of CPU time" in nodes.log(node) for node in (1, 2, 3))
+
+
+def test_an_overloaded_cluster_refuses_tasks_before_it_writes_them(tmp_path):
+    def produce(_):
+        with httpx.Client(timeout=30, verify=TLS) as client:
+            while time.monotonic() < end:
+                answer = client.post(f"{nodes.url(leader)}/v1/queues/more/tasks", json=task)
+                statuses.append(answer.status_code)
+                time.sleep(int(answer.headers.get("Retry-After", 0)))
+
+    statuses, task = [], {"payload": noise(250_000)}
+    with slow_nodes(tmp_path, 400) as nodes:
+        leader, end = nodes.roles()[0], time.monotonic() + 12
+        with ThreadPoolExecutor(60) as pool:
+            list(pool.map(produce, range(60)))
+        stored = nodes.must(leader, "GET", "queues/more")["counts"]["ready"]
+    assert statuses.count(429) > statuses.count(504)
+    assert 0 < statuses.count(201) <= stored <= statuses.count(201) + statuses.count(504)
