@@ -37,6 +37,13 @@ def preload(source, scratch):
     return {"LD_PRELOAD": str(scratch / "library.so")}
 
 
+def slow_disks(scratch):
+    """Returns the environment in which the file `delay` or `delay-PID` slows down a node."""
+    return preload("tests/disks/slow_disk.c", scratch) | {
+        "FSYNC_DELAY_FILE": str(scratch / "delay")
+    }
+
+
 @contextmanager
 def small_disk(directory, size):
     """Moves the content of a directory to a disk in memory. Yields a function that resizes it."""
@@ -105,7 +112,7 @@ class Nodes(Cluster):
     def roles(self):
         """Returns the leader, followed by the other nodes."""
         leader = self.get("/v1/cluster")["leader"]
-        return [leader, *sorted({1, 2, 3} - {leader})]
+        return [leader, *sorted(set(range(1, len(self.servers) + 1)) - {leader})]
 
     def directory(self, node):
         return self.data / f"node-{node}/data"

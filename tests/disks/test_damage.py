@@ -109,3 +109,38 @@ def test_the_readable_tasks_of_a_damaged_directory_are_saved(damaged):
         while more := nodes.must(1, "POST", "queues/q/dequeue", {"max": 1_000})["tasks"]:
             leased += more
         assert {it["id"]: it["payload"] for it in leased} == expected
+
+
+def test_a_lost_queue_is_replaced_and_finished_tasks_stay_finished():
+    with Nodes(1) as nodes:
+        nodes.must(
+            1,
+            "POST",
+            "queues/q/tasks",
+            {"tasks": [{"payload": 1, "labels": {"a": noise(200)}} for _ in range(900)]},
+        )
+        nodes.snapshot(1)
+        [table] = nodes.tables(1)
+        nodes.must(1, "POST", "queues/other/tasks", {"payload": 1})
+        nodes.snapshot(1)
+        leased = nodes.must(1, "POST", "queues/q/dequeue", {"max": 900})["tasks"]
+        nodes.must(
+            1,
+            "POST",
+            "leases/settle",
+            {"settle": [{"lease": it["lease"]["id"], "action": "ack"} for it in leased]},
+        )
+        nodes.kill(1)
+        intact = table.read_bytes()
+        for position, queue, state in (
+            (len(intact) // 2, "q", "succeeded"),
+            (10, "damaged-1", "ready"),
+        ):
+            table.write_bytes(intact[:position] + b"damage" + intact[position + 6 :])
+            exported = nodes.ferry("export", queue, "--from", nodes.directory(1), "--skip-damaged")
+            states = [
+                it["task"]["state"]
+                for it in map(json.loads, exported.stdout.splitlines())
+                if "task" in it
+            ]
+            assert 700 < len(states) == states.count(state), exported.stderr[-500:]

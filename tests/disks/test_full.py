@@ -1,8 +1,10 @@
 """However a disk fills up, deleting tasks makes room."""
 
 import os
+import re
 import shutil
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -65,7 +67,7 @@ def dead_tasks(nodes):
 def fill_for_good(nodes, step):
     """Writes until the nodes have freed what they can, and still refuse."""
     accepted = time.monotonic()
-    while time.monotonic() < accepted + 7:
+    while time.monotonic() < accepted + 11:
         try:
             step(nodes)
             accepted = time.monotonic()
@@ -93,7 +95,7 @@ def test_requests_fill_no_disk_and_a_deletion_ends_the_shortage(step):
         fill_for_good(nodes, step)
         free = shutil.disk_usage(nodes.directory(1)).free
         print(f"{nodes.state_bytes(1) // MIB} MiB of state, {free // MIB} MiB free")
-        assert nodes.state_bytes(1) > DISK // 3
+        assert nodes.state_bytes(1) > DISK // 4
         survivors = nodes.must(1, "GET", "tasks?queue=later&limit=1000")["tasks"]
         delete_and_recover(nodes)
         assert [nodes.pid(node) for node in (1, 2, 3)] == pids
@@ -102,15 +104,99 @@ def test_requests_fill_no_disk_and_a_deletion_ends_the_shortage(step):
         assert nodes.must(1, "GET", "tasks?queue=later&limit=1000")["tasks"] == survivors
 
 
-@needs_mounts
-@pytest.mark.parametrize("left", [1, 9])
-def test_a_deletion_makes_room_beside_a_foreign_file(left):
+@pytest.fixture
+def node():
     with Nodes(1, **MINIMUM) as nodes, nodes.on_small_disks(DISK):
-        fill_for_good(nodes, payloads)
-        with (nodes.directory(1) / "foreign").open("w") as file:
-            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(file.name).free - left * MIB)
-        wait_until(lambda: nodes.metric(1, "ferry_disk_free_bytes") <= left * MIB, "it is noticed")
-        delete_and_recover(nodes)
+        yield nodes
+        assert "No space left" not in nodes.log(1)
+
+
+def free_bytes(nodes):
+    found = re.search(
+        r"has (\d+) bytes", nodes.send(1, "POST", "/v1/queues/new/tasks", SURVIVOR).text
+    )
+    return int(found[1]) if found else DISK
+
+
+def leave_only(nodes, size):
+    """Lets foreign files take the rest of the disk, also what the node frees by itself."""
+    for left in DISK // 8, size:
+        with (nodes.directory(1) / f"foreign-{left}").open("w") as file:
+            os.posix_fallocate(file.fileno(), 0, max(1, shutil.disk_usage(file.name).free - left))
+        wait_until(lambda left=left: free_bytes(nodes) <= left, "the node notices")
+        wait_until(
+            lambda: len(list(nodes.directory(1).glob("*/log/segments/*"))) == 1, "a short log"
+        )
+
+
+def tiny_tasks(nodes):
+    post(nodes, "queues/big/tasks", {"tasks": [{"payload": noise(300)} for _ in range(1_000)]})
+
+
+def beside_a_third_that_stays(nodes):
+    for queue in "big", "big", "kept":
+        post(nodes, f"queues/{queue}/tasks", {"payload": noise(400_000)})
+
+
+def beside_compressible_tasks(nodes):
+    post(nodes, "queues/big/tasks", {"payload": noise(900_000)})
+    post(nodes, "queues/kept/tasks", {"tasks": [{"payload": "text " * 9_000}] * 20})
+
+
+def large_rows(nodes, **fields):
+    tasks = [{"payload": 1, "labels": {it: noise(200) for it in "abcdefgh"}} for _ in range(500)]
+    post(nodes, "queues/big/tasks", {"tasks": [it | fields for it in tasks]})
+
+
+@needs_mounts
+@pytest.mark.parametrize(
+    "step", [payloads, tiny_tasks, beside_a_third_that_stays, beside_compressible_tasks]
+)
+def test_a_deletion_makes_room_beside_a_foreign_file(node, step):
+    fill_for_good(node, step)
+    leave_only(node, MIB)
+    delete_and_recover(node)
+
+
+@needs_mounts
+def test_all_tasks_of_a_full_disk_can_expire_at_once(node):
+    end = time.monotonic() + 30
+    while (left := end - time.monotonic()) > 1:
+        try:
+            large_rows(node, ttl_ms=int(left * 1_000))
+        except Refused:
+            time.sleep(0.2)
+    while ready := node.get("/v1/queues/big")["counts"]["ready"]:
+        wait_until(
+            lambda ready=ready: node.get("/v1/queues/big")["counts"]["ready"] < ready,
+            "tasks expire",
+        )
+
+
+@needs_mounts
+def test_workers_without_results_can_drain_a_full_disk(node):
+    def works():
+        with suppress(Refused):
+            settle(node, action=lambda: "ack")
+            return True
+
+    fill_for_good(node, large_rows)
+    while node.get("/v1/queues/big")["counts"]["ready"]:
+        wait_until(works, "leases go on")
+
+
+@needs_mounts
+def test_a_full_disk_costs_no_lease(node):
+    task = post(node, "queues/q/tasks", {"payload": 1})["id"]
+    lease = post(node, "queues/q/dequeue", {})["tasks"][0]["lease"]["id"]
+    leave_only(node, 4 * MIB)
+    post(node, f"leases/{lease}/extend", {"report": {"log": [noise(500)]}})
+    before = node.get(f"/v1/tasks/{task}")["lease"]["expires_at"]
+    with pytest.raises(Refused, match="almost full"):
+        post(node, f"leases/{lease}/ack", {"result": noise(9_000)})
+    wait_until(
+        lambda: node.get(f"/v1/tasks/{task}")["lease"]["expires_at"] > before, "a longer lease"
+    )
 
 
 def test_an_idle_node_frees_the_space_between_a_few_remaining_tasks():

@@ -11,17 +11,16 @@ import httpx
 import pytest
 
 from cluster import TLS, wait_until
-from nodes import Nodes, noise, preload
+from nodes import Nodes, noise, slow_disks
 
 SECONDS = int(os.environ.get("FERRY_SLOW_SECONDS", "15"))
 
 
 @contextmanager
 def slow_nodes(scratch, fsync_ms):
-    environment = preload("tests/disks/slow_disk.c", scratch)
     with Nodes(
         3,
-        environment | {"FSYNC_DELAY_FILE": str(scratch / "delay")},
+        slow_disks(scratch),
         snapshot_entries="20",
         log_entries_kept="10",
     ) as nodes:
@@ -59,6 +58,23 @@ def test_slow_disks_keep_their_leader_and_elect_another(fsync_ms, tmp_path):
     with slow_nodes(tmp_path, fsync_ms) as nodes:
         node = write_and_fail_over(nodes)
         wait_until(lambda: "the disk is slow" in nodes.log(node), "the log names the cause")
+
+
+def test_fast_voters_wait_for_the_slow_one_that_a_majority_needs(tmp_path):
+    with Nodes(5, slow_disks(tmp_path)) as nodes:
+        leader, fast, _, *slow = nodes.roles()
+        for node in slow:
+            (tmp_path / f"delay-{nodes.pid(node)}").write_text("1000")
+        nodes.kill(leader)
+        nodes.must(fast, "POST", "queues/q/tasks", {"payload": 1})
+
+
+def test_slow_disks_can_transfer_the_leadership(tmp_path):
+    with slow_nodes(tmp_path, 1_000) as nodes:
+        leader, successor, _ = nodes.roles()
+        nodes.must(leader, "POST", "queues/q/tasks", {"payload": 1})
+        nodes.must(leader, "POST", "cluster/transfer-leader", {"to": successor})
+        assert nodes.roles()[0] == successor
 
 
 @pytest.mark.skipif("FERRY_SLOW_SECONDS" not in os.environ, reason="needs the machine for itself")

@@ -115,7 +115,10 @@ def test_nothing_grows_but_the_tasks_that_are_kept(tmp_path):
                     "a small state",
                 )
         assert year.call("GET", "queues/main")["counts"]["dead"] == year.dead
-        wait_until(lambda: not year.call("GET", "workers")["workers"], "the sessions end")
+        wait_until(
+            lambda: not any(it["registered"] for it in year.call("GET", "workers")["workers"]),
+            "the sessions end",
+        )
     draw(samples, picture)
     print(f"{year.calls} calls; see {picture}")
     for name, slack in ("memory, MiB", 64), ("files", 50), ("descriptors", 30):

@@ -20,6 +20,7 @@ use crate::apply::applier::Applier;
 use crate::background::{FailStop, Loops};
 use crate::leadership::disk_watch;
 use crate::leadership::leader_contact::LeaderContact;
+use crate::leadership::slow_election::SlowElections;
 use crate::membership::format_level::ClusterLevel;
 use crate::peer::SnapshotRoom;
 use crate::propose::clock::SharedClock;
@@ -27,6 +28,7 @@ use crate::propose::proposer::Proposer;
 use crate::propose::survey::ClockSurvey;
 use crate::raft::{ConsensusThread, Raft};
 use crate::reads::Reads;
+use crate::space::Brake;
 use crate::start::Started;
 use crate::{
     AdminError, Answer, Backlog, ProposeError, ReadError, ReplicaOptions, Space, StartError, start,
@@ -63,6 +65,8 @@ pub(crate) struct Inner {
     pub(crate) stop: CancellationToken,
     pub(crate) contact: LeaderContact,
     pub(crate) space: watch::Sender<Space>,
+    pub(crate) brake: Brake,
+    pub(crate) elections: Arc<SlowElections>,
     pub(crate) snapshot_room: SnapshotRoom,
     /// The thread that applies entries, and the thread that watches the disk.
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,

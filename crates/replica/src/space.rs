@@ -1,12 +1,14 @@
 //! The free space of the nodes, and the loop that frees that of removed tasks.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ferry_store::State;
 use ferry_types::NodeId;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::background::{FailStop, run_blocking};
@@ -17,6 +19,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_SHORT: Duration = Duration::from_secs(1);
 /// Outside a shortage, a step that has freed nothing is followed by a pause this many times as long.
 const PAUSE_FACTOR: u32 = 30;
+/// Deadlines take at least this long to write as much as is free, or as much as this minimum.
+const BRAKE_TIME: Duration = Duration::from_secs(8);
+const BRAKE_BYTES_MIN: u64 = 8 << 20;
 
 /// The last measurement of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,6 +48,33 @@ impl Space {
     }
 }
 
+/// Slows down the work of deadlines, such as expiring tasks, so that compactions can free the old
+/// rows before the new ones fill a disk.
+#[derive(Clone)]
+pub(crate) struct Brake {
+    state: State,
+    /// The least free space among the voters whose space is low.
+    free_bytes: Arc<AtomicU64>,
+}
+
+impl Brake {
+    pub(crate) fn new(state: State) -> Self {
+        Self { state, free_bytes: Arc::new(u64::MAX.into()) }
+    }
+
+    pub(crate) async fn pace<T>(&self, write: impl Future<Output = T>) -> T {
+        let before = self.state.written_bytes();
+        let result = write.await;
+        let free = self.free_bytes.load(Ordering::Relaxed).max(BRAKE_BYTES_MIN);
+        let part = self.state.written_bytes().saturating_sub(before) as f64 / free as f64;
+        let pause = BRAKE_TIME.mul_f64(part.min(0.5));
+        if pause.as_millis() > 0 {
+            sleep(pause).await;
+        }
+        result
+    }
+}
+
 impl Replica {
     /// Makes this node and the leader act on a measurement.
     pub fn set_space(&self, space: Space) {
@@ -50,10 +82,17 @@ impl Replica {
     }
 
     /// Returns the measurements of the other voters that answer within half a second, and the
-    /// number of all voters.
+    /// number of all voters. Deadlines adapt their speed to them.
     pub async fn space_elsewhere(&self) -> (Vec<(NodeId, Space)>, usize) {
         let mut voters = self.status().await.nodes;
         voters.retain(|node| node.role != Role::Learner);
+        let low = voters
+            .iter()
+            .map(|node| node.space)
+            .chain([*self.inner.space.borrow()])
+            .filter(Space::is_low);
+        let least = low.filter_map(|space| Some(space.disk?.free_bytes)).min();
+        self.inner.brake.free_bytes.store(least.unwrap_or(u64::MAX), Ordering::Relaxed);
         let others = voters.iter().filter(|node| node.reachable && node.id != self.node());
         (others.map(|node| (node.id, node.space)).collect(), voters.len())
     }

@@ -117,9 +117,11 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let (leader, watch_leader) =
         LeaderWatch::new(raft.clone(), options.election.1, contact.clone(), stop.clone());
     loops.spawn("leader watch", watch_leader);
-    let elections = SlowElections::new(raft.clone(), peers.clone(), options.election.0);
-    loops.spawn("slow elections", stop.clone().run_until_cancelled_owned(elections.run(is_voting)));
-    loops.spawn("slowness", stop.clone().run_until_cancelled_owned(slowness::report(log.clone())));
+    let elections = Arc::new(SlowElections::new(raft.clone(), peers.clone(), options.election.0));
+    loops.spawn(
+        "slow elections",
+        stop.clone().run_until_cancelled_owned(elections.clone().run(is_voting)),
+    );
     let progress = applier.progress();
     if let Some(entry) = options.rejected_entry {
         let (raft, peers, progress) = (raft.clone(), peers.clone(), progress.clone());
@@ -138,6 +140,8 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         options.node,
     );
     loops.spawn("proposer", stop.clone().run_until_cancelled_owned(propose));
+    let report = slowness::report(log.clone(), proposer.backlog.clone());
+    loops.spawn("slowness", stop.clone().run_until_cancelled_owned(report));
     let survey = ClockSurvey {
         raft: raft.clone(),
         peers: peers.clone(),
@@ -159,7 +163,9 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         applier,
         clock,
         survey,
+        elections,
         log,
+        brake: space::Brake::new(state.clone()),
         state,
         fail_stop,
         loops,
@@ -211,6 +217,7 @@ fn spawn_leadership_loops(
         disconnects,
         space: inner.space.subscribe(),
         log: inner.log.clone(),
+        elections: inner.elections.clone(),
         heartbeats: Heartbeats::new(inner.log.clone()),
         snapshot_room: inner.snapshot_room.clone(),
         leader: reads.leader.clone(),
@@ -235,6 +242,7 @@ fn spawn_leadership_loops(
         inner.applier.clone(),
         inner.clock.clone(),
         inner.proposer.clone(),
+        inner.brake.clone(),
         reads.leader.clone(),
         stop.clone(),
     );

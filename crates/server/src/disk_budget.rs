@@ -7,7 +7,7 @@ use ferry_replica::{Shortage, Space};
 use ferry_types::NodeId;
 
 /// A higher minimum leaves the excess to results.
-const RESERVE_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const RESERVE_BYTES_MAX: u64 = 256 << 20;
 /// A written byte is in the log, in a table, and for a while in the output of a compaction.
 const COPIES: u64 = 3;
 
@@ -50,7 +50,7 @@ impl DiskBudget {
     ) {
         (self.nodes, self.voters) = (nodes, voters);
         self.earlier_bytes = std::mem::take(&mut self.recent_bytes).max(waiting_bytes);
-        self.results_use_reserve &= self.below_part_of_reserve(2, 0).is_some();
+        self.results_use_reserve &= self.below_quarters(3, 0).is_some();
     }
 
     /// Returns true if requests may have taken a good part of the space that was measured.
@@ -67,7 +67,7 @@ impl DiskBudget {
 
     pub(crate) fn admit(&mut self, demand: Demand, bytes: u64) -> Result<(), Refusal> {
         if demand == Demand::Results {
-            self.results_use_reserve |= self.below_part_of_reserve(2, bytes).is_some();
+            self.results_use_reserve |= self.below_quarters(2, bytes).is_some();
         }
         // The estimate is too high on purpose, so new tasks get some leeway.
         let is_short =
@@ -76,7 +76,7 @@ impl DiskBudget {
             Demand::Tasks => self
                 .shortage()
                 .or_else(|| self.disks().map(|it| self.after(it, bytes)).find(is_short)),
-            Demand::Results | Demand::Change => self.below_part_of_reserve(4, bytes),
+            Demand::Results | Demand::Change => self.below_quarters(1, bytes),
             Demand::Nothing => None,
         };
         refusal.map_or(Ok(()), Err).map(|()| self.recent_bytes += bytes)
@@ -84,11 +84,11 @@ impl DiskBudget {
 
     /// Leases stop before results do, so that running tasks can finish.
     pub(crate) fn pause_of_leases(&self) -> Option<Refusal> {
-        self.below_part_of_reserve(if self.results_use_reserve { 2 } else { 4 }, 0)
+        self.below_quarters(if self.results_use_reserve { 3 } else { 1 }, 0)
     }
 
-    /// Returns a node that would keep less than `1 / part` of its reserve.
-    fn below_part_of_reserve(&self, part: u64, bytes: u64) -> Option<Refusal> {
+    /// Returns a node that would keep less than these quarters of its reserve.
+    fn below_quarters(&self, quarters: u64, bytes: u64) -> Option<Refusal> {
         // Only foreign files take that much. Like any failed minority, such nodes stop no work (G9).
         let has_failed = |(_, disk): &Refusal| disk.free_bytes < reserve(disk) / 8;
         let has_majority =
@@ -96,7 +96,7 @@ impl DiskBudget {
         let counted = self.disks().filter(|it| !(has_majority && has_failed(it)));
         counted
             .map(|it| self.after(it, bytes))
-            .find(|(_, disk)| disk.free_bytes < reserve(disk) / part)
+            .find(|(_, disk)| disk.free_bytes < reserve(disk) / 4 * quarters)
     }
 
     fn disks(&self) -> impl Iterator<Item = Refusal> {

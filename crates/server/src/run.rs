@@ -18,6 +18,7 @@ use crate::forwarder::Forwarder;
 use crate::hosts::Hosts;
 use crate::http::{HttpServer, listener, nodes};
 use crate::key_catch_up::CatchUp;
+use crate::observability::ballast::Ballast;
 use crate::observability::resources::ResourceMonitor;
 use crate::observability::{History, history, logging};
 use crate::routes::{handler, router};
@@ -93,6 +94,8 @@ pub async fn run_with(
     let process = ProcessState::new(config.node, Hosts::from_config(&config), credentials);
     let closing = CancellationToken::new();
     let http = listen(&config, &process, &closing).await?;
+    // The start writes a few files, also on a full disk.
+    Ballast::new(&config).release();
     let (replica, effects, requests) = Replica::start(replica_options).await?;
     let http_for_nodes = tokio::spawn(nodes::serve(
         Arc::clone(&process),
@@ -115,11 +118,13 @@ pub async fn run_with(
         Arc::clone(&next_firing_changed),
     ));
     let (resources, resource_loop) = ResourceMonitor::start(&config, replica.clone()).await;
+    let monitor = Arc::clone(&resources);
+    let may_lease = move || monitor.budget().pause_of_leases().is_none();
     let stop_workers = CancellationToken::new();
     let worker_loop = tokio::spawn(workers::run(
         replica.clone(),
         Arc::clone(&workers),
-        Arc::clone(&resources),
+        may_lease,
         stop_workers.clone(),
     ));
 

@@ -93,8 +93,8 @@ pub enum Code {
     QuotaExceeded,
     /// Too many requests are waiting for tasks, results or digests. Use fewer at the same time.
     TooManyWaiters,
-    /// The client uses its share of the node's connections, streams or memory for bodies. Use less
-    /// at the same time, or try again later.
+    /// The client uses its share of the node's connections, streams or memory for bodies, or the
+    /// cluster is overloaded or almost out of disk space. Use less at the same time, or try again later.
     TooManyRequests,
     /// The cluster has no leader at the moment. Nothing was written; try again.
     NoLeader,

@@ -320,7 +320,7 @@ export interface Api {
      *     - `queue_full`: The queue has reached its limit on tasks or bytes. Try again later, or raise the limit.
      *     - `quota_exceeded`: The cluster already has the maximum number of queues, limits, schedules, workers or API keys. Delete some first.
      *     - `too_many_waiters`: Too many requests are waiting for tasks, results or digests. Use fewer at the same time.
-     *     - `too_many_requests`: The client uses its share of the node's connections, streams or memory for bodies. Use less at the same time, or try again later.
+     *     - `too_many_requests`: The client uses its share of the node's connections, streams or memory for bodies, or the cluster is overloaded or almost out of disk space. Use less at the same time, or try again later.
      *     - `no_leader`: The cluster has no leader at the moment. Nothing was written; try again.
      *     - `shutting_down`: The node is shutting down. Nothing was written; try another node.
      *     - `index_not_reached`: The node did not reach the log index in time. Try again later, or ask for a lower index.

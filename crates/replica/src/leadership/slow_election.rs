@@ -5,7 +5,7 @@
 //! Only openraft counts votes, so nothing here affects safety.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ferry_store::Vote;
@@ -31,24 +31,47 @@ pub(crate) struct SlowElections {
     peers: Arc<PeerClient>,
     /// Time for which openraft waits for a vote.
     vote_timeout: Duration,
-    holds: Mutex<isize>,
+    holds: Mutex<Vec<Reason>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Reason {
+    OwnVote,
+    OtherCandidate,
 }
 
 /// Keeps the election timeout from starting another election.
-struct Hold<'a>(&'a SlowElections);
+struct Hold<'a>(&'a SlowElections, Reason);
 
 impl Drop for Hold<'_> {
     fn drop(&mut self) {
-        self.0.count_holds(-1);
+        let mut holds = self.0.holds();
+        if let Some(at) = holds.iter().position(|it| *it == self.1) {
+            holds.remove(at);
+        }
+        self.0.raft.runtime_config().elect(holds.is_empty());
     }
 }
 
 impl SlowElections {
     pub(crate) fn new(raft: Raft, peers: Arc<PeerClient>, vote_timeout: Duration) -> Self {
-        Self { raft, peers, vote_timeout, holds: Mutex::new(0) }
+        Self { raft, peers, vote_timeout, holds: Mutex::default() }
     }
 
-    pub(crate) async fn run(self, is_voting: watch::Receiver<bool>) {
+    pub(crate) fn is_campaigning(&self) -> bool {
+        self.holds().contains(&Reason::OwnVote)
+    }
+
+    /// Gives the leader's successor the time to finish its writes and to save its vote.
+    pub(crate) fn expect_transfer(self: &Arc<Self>, fsync: Duration) {
+        let elections = self.clone();
+        tokio::spawn(async move {
+            let _hold = elections.hold(Reason::OtherCandidate);
+            sleep(PATIENCE_MAX.min(PATIENCE_VOTES * fsync)).await;
+        });
+    }
+
+    pub(crate) async fn run(self: Arc<Self>, is_voting: watch::Receiver<bool>) {
         tokio::join!(self.wait_after_slow_votes(is_voting), self.watch_candidacies());
     }
 
@@ -56,7 +79,7 @@ impl SlowElections {
         let mut becomes = async |value| is_voting.wait_for(|it| *it == value).await.ok().map(drop);
         loop {
             becomes(true).await?;
-            let _hold = self.hold();
+            let _hold = self.hold(Reason::OwnVote);
             loop {
                 let start = Instant::now();
                 becomes(false).await?;
@@ -71,29 +94,55 @@ impl SlowElections {
         let mut metrics = self.raft.server_metrics();
         loop {
             let server = metrics.borrow_watched().clone();
-            if server.state == ServerState::Candidate {
+            let vote = convert::stored_vote(&server.vote);
+            let support = async {
+                if server.state == ServerState::Candidate {
+                    self.repeat_if_late(vote).await;
+                } else if let Some(candidate) = server
+                    .membership_config
+                    .get_node(&vote.node.get())
+                    .filter(|_| vote.node.get() != server.id)
+                {
+                    self.wait_for_candidate(vote.node, &candidate.address.peer).await;
+                }
+            };
+            if !vote.committed {
                 tokio::select! {
                     biased;
                     changed = metrics.changed() => {
                         changed.ok()?;
                         continue;
                     }
-                    () = self.repeat_if_late(convert::stored_vote(&server.vote)) => {}
+                    () = support => {}
                 }
             }
             metrics.changed().await.ok()?;
         }
     }
 
+    /// A voter with a fast disk would otherwise campaign while its candidate waits for slow ones.
+    async fn wait_for_candidate(&self, candidate: NodeId, address: &str) {
+        let (_hold, pause) = (self.hold(Reason::OtherCandidate), self.vote_timeout / 2);
+        sleep(pause).await;
+        while let Ok(Ok(status)) =
+            timeout(pause, self.peers.status(candidate, address, pause)).await
+            && status.is_campaigning
+        {
+            sleep(pause).await;
+        }
+    }
+
     async fn repeat_if_late(&self, vote: Vote) {
         let start = Instant::now();
+        let _hold = self.hold(Reason::OwnVote);
         sleep(self.vote_timeout / 2).await;
-        let _hold = self.hold();
         if self.has_majority(vote).await && start.elapsed() > self.vote_timeout {
             tracing::warn!(waited = ?start.elapsed(), "the votes came too late, probably from slow disks; asking again");
             if self.has_majority(Vote { term: vote.term + 1, ..vote }).await {
                 // An error means that consensus has stopped.
                 let _ = self.raft.trigger().elect(false).await;
+                // Until the new vote is being saved.
+                sleep(self.vote_timeout / 2).await;
             }
         }
     }
@@ -144,14 +193,14 @@ impl SlowElections {
         }
     }
 
-    fn hold(&self) -> Hold<'_> {
-        self.count_holds(1);
-        Hold(self)
+    fn hold(&self, reason: Reason) -> Hold<'_> {
+        let mut holds = self.holds();
+        holds.push(reason);
+        self.raft.runtime_config().elect(false);
+        Hold(self, reason)
     }
 
-    fn count_holds(&self, change: isize) {
-        let mut holds = self.holds.lock().expect("nothing panics while holding the lock");
-        *holds += change;
-        self.raft.runtime_config().elect(*holds == 0);
+    fn holds(&self) -> MutexGuard<'_, Vec<Reason>> {
+        self.holds.lock().expect("nothing panics while holding the lock")
     }
 }

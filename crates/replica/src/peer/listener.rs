@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_core::command::DigestAt;
-use ferry_store::State;
+use ferry_store::{Log, State};
 use ferry_types::NodeId;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -26,6 +26,7 @@ use super::{
 use crate::apply::applier::Progress;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::leadership::leader_watch::LeaderWatch;
+use crate::leadership::slow_election::SlowElections;
 use crate::propose::clock::SharedClock;
 use crate::propose::survey::Surveys;
 use crate::raft::Raft;
@@ -52,7 +53,8 @@ pub(crate) struct PeerService {
     pub(crate) raft: Raft,
     pub(crate) reads: LeaderReads,
     pub(crate) state: State,
-    pub(crate) log: ferry_store::Log,
+    pub(crate) elections: Arc<SlowElections>,
+    pub(crate) log: Log,
     pub(crate) heartbeats: super::Heartbeats,
     pub(crate) contact: LeaderContact,
     pub(crate) clock: SharedClock,

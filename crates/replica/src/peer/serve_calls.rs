@@ -72,7 +72,16 @@ fn vote_reply(reply: openraft::raft::VoteResponse<crate::raft::Config>) -> VoteR
 async fn transfer(service: &PeerService, request: TransferRequest) -> io::Result<TransferReply> {
     let last = request.last.map(|id| convert::log_id(id.into()));
     let request = TransferLeaderRequest::new(convert::vote(request.from.into()), request.to, last);
-    let outcome = service.raft.handle_transfer_leader(request).await.map_err(io::Error::other)?;
+    service.elections.expect_transfer(service.log.last_fsync());
+    let outcome = loop {
+        let outcome =
+            service.raft.handle_transfer_leader(request.clone()).await.map_err(io::Error::other)?;
+        // openraft waits only for an election timeout.
+        let is_late = matches!(outcome, Err(TransferLeaderError::LogNotFlushed { .. }));
+        if !is_late || service.log.disk_wait().is_zero() {
+            break outcome;
+        }
+    };
     Ok(match outcome {
         Ok(()) => TransferReply::default(),
         Err(TransferLeaderError::VoteChanged { actual, .. }) => TransferReply {
@@ -96,6 +105,7 @@ fn status(service: &PeerService) -> StatusReply {
     let counts = |it: &Shortage| it.resource() != Resource::Disk || !room.excuses_shortage(raft);
     StatusReply {
         lacks_room_for_snapshot: room.missing_bytes(raft).is_some(),
+        is_campaigning: service.elections.is_campaigning(),
         rejected,
         has_reached_rejected,
         pid: std::process::id(),

@@ -32,7 +32,7 @@ impl SnapshotRoom {
         if missing_bytes > 0 && self.missing_bytes(raft).is_none() {
             tracing::warn!(
                 missing_bytes,
-                "no room for the snapshot that this node needs; enlarge its disk by these bytes plus disk_free_min_bytes"
+                "no room for the snapshot that this node needs; enlarge its disk by these bytes plus twice disk_free_min_bytes"
             );
         }
         let mut room = self.lock();

@@ -35,6 +35,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// Time limit for the receiver to install a snapshot.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// It syncs each file, possibly on a slow disk.
+const INSTALL_TIME_PER_FILE: Duration = Duration::from_secs(3);
 
 /// Each attempt to send a snapshot verifies it, so the pause after a refusal grows with its size.
 const NO_ROOM_BYTES_PER_SECOND: u64 = 32 << 20;
@@ -165,7 +167,8 @@ impl Network {
         for file in snapshot.files() {
             self.send_file(&mut connection, &snapshot, file).await?;
         }
-        let reply = connection.call(Body::SnapshotEnd(SnapshotEnd {}), INSTALL_TIMEOUT).await?;
+        let limit = INSTALL_TIMEOUT + INSTALL_TIME_PER_FILE.mul_f64(snapshot.files().len() as f64);
+        let reply = connection.call(Body::SnapshotEnd(SnapshotEnd {}), limit).await?;
         let Body::SnapshotInstalled(reply) = reply else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,

@@ -250,6 +250,9 @@ pub(crate) struct StatusReply {
     /// The free space of the disk and its minimum, even if that is reached.
     #[prost(message, optional, tag = "24")]
     pub(crate) disk: Option<Shortage>,
+    /// True while the node waits for votes, or for its own to reach the disk.
+    #[prost(bool, tag = "25")]
+    pub(crate) is_campaigning: bool,
 }
 
 /// A resource of which a node has less than its configuration requires.

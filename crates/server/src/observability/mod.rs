@@ -1,5 +1,6 @@
 //! Logs, metrics, time series, and the monitoring of disk space and memory.
 
+pub(crate) mod ballast;
 mod exposition;
 mod histogram;
 pub(crate) mod history;

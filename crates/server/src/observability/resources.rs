@@ -17,6 +17,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use super::ballast::Ballast;
 use super::memory;
 use crate::config::Config;
 use crate::disk_budget::DiskBudget;
@@ -31,6 +32,7 @@ const PLENTY_BYTES: u64 = 1 << 30;
 pub(crate) struct ResourceMonitor {
     node: NodeId,
     data_dir: PathBuf,
+    ballast: Ballast,
     pub(crate) disk: ResourceGauge,
     pub(crate) memory: ResourceGauge,
     /// 0 until the disk has been measured.
@@ -73,6 +75,7 @@ impl ResourceMonitor {
         let monitor = Arc::new(Self {
             node: config.node,
             data_dir: config.data_dir.clone(),
+            ballast: Ballast::new(config),
             disk: ResourceGauge::new(Resource::Disk, config.disk_free_min_bytes),
             memory: ResourceGauge::new(Resource::Memory, config.memory_free_min_bytes),
             disk_size_bytes: AtomicU64::default(),
@@ -145,12 +148,14 @@ impl ResourceMonitor {
     }
 
     async fn measure(&self, replica: Replica) {
-        let data_dir = self.data_dir.clone();
+        let (data_dir, ballast) = (self.data_dir.clone(), self.ballast.clone());
         // A disk that hangs must not block a thread of the runtime.
         let measure = move || {
             let promised = replica.plan_disk_space();
-            let disk = measure_disk(&data_dir)
-                .map(|it| Disk { free_bytes: it.free_bytes.saturating_sub(promised), ..it });
+            let disk = measure_disk(&data_dir).map(|it| Disk {
+                free_bytes: ballast.adapt(it.free_bytes).saturating_sub(promised),
+                ..it
+            });
             (disk, memory::free_bytes(), replica.state_bytes())
         };
         // An error means that the runtime is shutting down.

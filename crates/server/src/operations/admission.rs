@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use ferry_core::Command;
-use ferry_core::command::{Operation, Step, TaskAction};
-use ferry_types::limits::LARGE_ROW_BYTES;
+use ferry_core::command::{
+    Action, Dequeue, Extend, Operation, Settle, Settlement, Step, TaskAction,
+};
+use ferry_core::{Command, Proposal};
+use ferry_types::limits::{LARGE_ROW_BYTES, REQUEST_TIMEOUT};
 use hyper::Method;
 
 use crate::disk_budget::Demand;
@@ -23,7 +25,8 @@ pub(crate) fn check_load(services: &Services, remaining: Duration) -> Result<(),
         return Ok(());
     }
     Err(ApiError::try_later(format!(
-        "nothing was written: the cluster is overloaded, and needs {} ms for earlier writes; send fewer tasks, or try again later",
+        "this attempt has written nothing: the cluster is overloaded, and needs {} ms for earlier \
+         writes; send fewer tasks, and repeat this request later with the same idempotency key",
         wait.as_millis()
     )))
 }
@@ -33,17 +36,48 @@ pub(super) fn is_enqueue(request: &ApiRequest) -> bool {
     request.method == Method::POST && request.uri.path().ends_with("/tasks")
 }
 
-/// Takes the space for a command from the budget.
-pub(super) fn reserve_space(services: &Services, command: &Command) -> Result<(), ApiError> {
-    let demand = demand(command);
-    services.resources.budget().admit(demand, command.encoded_len() as u64).map_err(
-        |(node, shortage)| match demand {
-            Demand::Tasks | Demand::Change | Demand::Nothing => {
-                ApiError::out_of_space(node, &shortage)
-            }
-            Demand::Results => ApiError::work_paused(node, &shortage),
-        },
-    )
+/// Takes the space for an authorized command from the budget. Drops reports that do not fit, so that
+/// they cost no lease.
+pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Result<(), ApiError> {
+    let admit = |command: &Command| {
+        services.resources.budget().admit(demand(command), command.encoded_len() as u64)
+    };
+    let Err((node, shortage)) = admit(command) else { return Ok(()) };
+    if demand(command) != Demand::Results {
+        return Err(ApiError::out_of_space(node, &shortage));
+    }
+    settlements(command).iter_mut().for_each(|item| item.report = None);
+    admit(command).map_err(|_| {
+        keep_leases(services, settlements(command));
+        ApiError::work_paused(node, &shortage)
+    })
+}
+
+fn settlements(command: &mut Command) -> &mut [Settlement] {
+    if let Command::Settle(Settle { items }) | Command::Dequeue(Dequeue { settle: items, .. }) =
+        command
+    {
+        items
+    } else {
+        &mut []
+    }
+}
+
+/// Extends the leases of refused results, so that their tasks do not run again meanwhile.
+fn keep_leases(services: &Services, refused: &[Settlement]) {
+    let extend = |item: &Settlement| Settlement {
+        action: Some(Action::Extend(Extend::default())),
+        report: None,
+        ..*item
+    };
+    let command = Command::Settle(Settle { items: refused.iter().map(extend).collect() });
+    let (replica, proposal) = (
+        services.replica.clone(),
+        Proposal { command: Some(command), idempotency: None, audit: None },
+    );
+    if !refused.is_empty() {
+        tokio::spawn(async move { replica.propose(proposal, REQUEST_TIMEOUT).await });
+    }
 }
 
 /// Firings also add tasks, but `schedules` proposes none during a shortage.

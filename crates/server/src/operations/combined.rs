@@ -55,7 +55,7 @@ impl<'a> CombinedProposals<'a> {
             }
         }
 
-        if let Err(refusal) = admission::reserve_space(services, &command) {
+        if let Err(refusal) = admission::reserve_space(services, &mut command) {
             // A stored reply is returned even if there is no space for new tasks (G5).
             if !self.is_current {
                 let confirmed = Box::pin(services.replica.linearize(request.remaining())).await;

@@ -8,6 +8,7 @@
 //! 5. Queues that do not exist are left out of the proposal, because the state machine rejects them.
 
 mod missing_queues;
+mod queue_check;
 mod wait;
 
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -23,14 +24,14 @@ use hyper::StatusCode;
 use tokio::time::Instant;
 
 use self::Outcome::{FindLeader, Respond};
+use self::queue_check::{
+    QueueCheck, are_paused_or_missing, check_queues, registered_worker, wake_next_waiters,
+};
 use self::wait::WaitEvent;
 use super::admission;
 use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::lease_holders::LeaseHolders;
-use super::queue_check::{
-    QueueCheck, are_paused_or_missing, check_queues, registered_worker, wake_next_waiters,
-};
 use super::typed_command::TypedCommand;
 use crate::access;
 use crate::request::ApiRequest;
@@ -312,13 +313,13 @@ impl<'a> DequeueOperation<'a> {
         // Without queues, the command only settles.
         let mut command =
             translate::dequeue(dequeue, if pause.is_some() { &[] } else { queues }, settle.clone());
-        let admitted = match pause.filter(|_| settle.count() == 0) {
-            Some((node, shortage)) => Err(ApiError::work_paused(node, &shortage)),
-            None => admission::reserve_space(self.services, &command),
-        };
-        admitted.or_else(|refusal| self.has_stored_reply().then_some(()).ok_or(refusal))?;
         access::authorize(self.services, self.request, &mut command, self.router.remaining())
             .await?;
+        let admitted = match pause.filter(|_| settle.count() == 0) {
+            Some((node, shortage)) => Err(ApiError::work_paused(node, &shortage)),
+            None => admission::reserve_space(self.services, &mut command),
+        };
+        admitted.or_else(|refusal| self.has_stored_reply().then_some(()).ok_or(refusal))?;
         let idempotency = idempotency::for_proposal(self.services, self.request, self.step());
         let proposal = Proposal { command: Some(command), idempotency, audit: None };
         match self.services.replica.propose(proposal, self.router.remaining()).await {

@@ -13,7 +13,7 @@ mod find_tasks;
 mod idempotency;
 mod leader_router;
 mod lease_holders;
-mod queue_check;
+
 mod read;
 mod sweep;
 mod task_documents;

@@ -100,6 +100,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
         let load = admission::check_load(services, router.remaining());
         let (mut command, context) = match load {
             Ok(()) => build()?,
+            Err(_) if idempotency::has_stored_reply(services, request, step) => build()?,
             Err(overload) => {
                 let built = (!admission::is_enqueue(request)).then(build).transpose()?;
                 let other =
@@ -114,7 +115,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
             let (index, reply) = stored.map_err(|error| router.final_error(error))?;
             return Ok((Applied { index, is_replayed: true }, C::unpack(reply)?, context));
         }
-        if let Err(refusal) = admission::reserve_space(services, &command) {
+        if let Err(refusal) = admission::reserve_space(services, &mut command) {
             match Box::pin(find_stored_reply(services, request, router, step)).await? {
                 StoredReply::Found => {}
                 StoredReply::Missing => {

@@ -37,7 +37,7 @@ pub(super) async fn ready(
     let missing = services.replica.bytes_missing_for_snapshot();
     // With less, the node would catch up and then make the cluster reject tasks.
     let reason = match missing
-        .map(|bytes| bytes.saturating_add(services.config.disk_free_min_bytes))
+        .map(|bytes| bytes.saturating_add(2 * services.config.disk_free_min_bytes))
     {
         Some(bytes) => format!(
             "this node needs a snapshot, for which its disk lacks {bytes} bytes; enlarge the disk"

@@ -17,8 +17,8 @@ impl ApiError {
     /// A voter has too little disk space for leases or results. After a 507, workers would give up.
     pub(crate) fn work_paused(node: NodeId, shortage: &Shortage) -> Self {
         Self::try_later(format!(
-            "nothing was written: leases and large results wait, because the disk of node {node} \
-             is almost full ({} bytes are free); delete tasks, or free space there",
+            "this attempt has written nothing: leases and large results wait, because the disk \
+             of node {node} is almost full ({} bytes are free); delete tasks, or free space there",
             shortage.free_bytes
         ))
     }

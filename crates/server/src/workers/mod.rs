@@ -29,8 +29,6 @@ use ferry_scheduler::Paces;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::observability::resources::ResourceMonitor;
-
 pub(crate) use assignment_stream::{AssignmentStream, StreamFormat};
 use pending_settlements::PendingSettlements;
 pub(crate) use pending_settlements::SettlementGuard;
@@ -93,10 +91,10 @@ impl Workers {
 pub(crate) async fn run(
     replica: Replica,
     workers: Arc<Workers>,
-    resources: Arc<ResourceMonitor>,
+    may_lease: impl Fn() -> bool,
     stop: CancellationToken,
 ) {
     let expiry = session_expiry::run(&replica, &workers, &stop);
-    let scheduler = scheduler::run(&replica, &workers, &resources, &stop);
+    let scheduler = scheduler::run(&replica, &workers, may_lease, &stop);
     futures::join!(expiry, scheduler);
 }

@@ -22,7 +22,7 @@ use super::Workers;
 use super::plan_assignments::{AssignmentPlan, plan_assignments};
 use super::projected_capacity::PendingChanges;
 use super::streams::LeasedTaskJson;
-use crate::observability::resources::ResourceMonitor;
+
 use crate::translate;
 
 /// Time limit for a proposal.
@@ -47,14 +47,14 @@ enum Next {
 pub(super) async fn run(
     replica: &Replica,
     workers: &Workers,
-    resources: &ResourceMonitor,
+    may_lease: impl Fn() -> bool,
     stop: &CancellationToken,
 ) {
     let mut proposals = FuturesOrdered::new();
     let mut plans: VecDeque<AssignmentPlan> = VecDeque::new();
     let (mut is_awake, mut wake_at) = (true, None);
     loop {
-        if is_awake && resources.budget().pause_of_leases().is_some() {
+        if is_awake && !may_lease() {
             (is_awake, wake_at) = (false, Some(Instant::now() + SHORTAGE_PAUSE));
         }
         if is_awake && plans.len() < PROPOSALS_MAX {

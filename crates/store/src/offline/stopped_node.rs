@@ -6,8 +6,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ferry_core::{Entry, FORMAT_LEVELS, Machine, UnreadableEntry};
-use ferry_types::{LogIndex, NodeId};
+use ferry_core::command::{Action, Dequeue, Settle};
+use ferry_core::{Command, Entry, FORMAT_LEVELS, Machine, UnreadableEntry};
+use ferry_types::{LogIndex, NodeId, TaskId};
 
 use super::{About, OfflineError};
 use crate::directory::DirLock;
@@ -120,6 +121,7 @@ fn open_copy(
     let log = open_log()?;
     let mut opened = State::open(&group, StateOptions::default())
         .map_err(|error| OfflineError::from(error).with_way_out(!options.skips_damage))?;
+    let lacks_rows = unreadable.as_ref().is_some_and(salvage::Unreadable::affects_log);
     let (stored, known) = (opened.applied, log.state());
     if known.purged > stored {
         let what = "the entries that follow the state are missing";
@@ -128,7 +130,7 @@ fn open_copy(
     for entries in batches(&log) {
         for entry in entries.map_err(log_error)? {
             if stored.is_none_or(|stored| entry.id > stored && entry.id.index > stored.index) {
-                apply(&mut opened, entry, options.rejected)?;
+                apply(&mut opened, entry, options.rejected, lacks_rows)?;
             }
         }
     }
@@ -157,15 +159,19 @@ fn apply(
     opened: &mut OpenedState,
     LogEntry { id, payload }: LogEntry,
     rejected: Option<LogIndex>,
+    lacks_rows: bool,
 ) -> Result<(), OfflineError> {
     let (mut changes, mut membership) = (Vec::new(), None);
     match payload {
         Payload::Blank => {}
         Payload::Membership(members) => membership = Some((Some(id), members)),
         Payload::Commands(encoded) => {
-            let entry = Entry::read(encoded, *FORMAT_LEVELS.end())
+            let mut entry = Entry::read(encoded, *FORMAT_LEVELS.end())
                 .map_err(|error| unreadable(id, &error))?;
             let machine: &mut Machine = &mut opened.machine;
+            if lacks_rows {
+                match_acks_by_task(&mut entry, machine);
+            }
             changes = match rejected == Some(id.index) {
                 true => machine.reject(&entry),
                 false => machine.apply(id.index, entry).changes,
@@ -174,6 +180,22 @@ fn apply(
     }
     opened.applied = Some(id);
     Ok(opened.state.commit(id, membership.as_ref(), &changes)?)
+}
+
+/// Without the lost tasks, dequeues give other tokens to the remaining ones. An ack still shows that
+/// its task is done.
+fn match_acks_by_task(entry: &mut Entry, machine: &Machine) {
+    for command in entry.proposals.iter_mut().flat_map(|it| &mut it.command) {
+        let (Command::Settle(Settle { items }) | Command::Dequeue(Dequeue { settle: items, .. })) =
+            command
+        else {
+            continue;
+        };
+        for ack in items.iter_mut().filter(|it| matches!(it.action, Some(Action::Ack(_)))) {
+            let lease = machine.task(TaskId::new(ack.task)).and_then(|task| task.lease);
+            ack.token = lease.map_or(ack.token, |lease| lease.id.token.get());
+        }
+    }
 }
 
 fn unreadable(id: LogId, error: &UnreadableEntry) -> OfflineError {

@@ -1,4 +1,4 @@
-//! The disk space that a state takes, needs and can free. All functions may wait for the disk.
+//! The disk space that a state takes, needs and can free. Most functions may wait for the disk.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +22,11 @@ impl State {
     /// Returns the part of the free space that earlier commits are going to need.
     pub fn promised_bytes(&self) -> u64 {
         self.db().tables().promised_bytes()
+    }
+
+    /// Returns a counter of the bytes that commits have added. Does not wait.
+    pub fn written_bytes(&self) -> u64 {
+        self.db().written_bytes()
     }
 
     /// Pauses or resumes compactions, depending on the free space.
@@ -74,6 +79,10 @@ impl State {
         if plan.is_finished() {
             self.renew_snapshot(is_urgent)?;
             db.tables().merge_new_files(is_urgent).map_err(failed())?;
+            if is_urgent {
+                self.renew_snapshot(is_urgent)?;
+                db.tables().merge_upper_file().map_err(failed())?;
+            }
         }
         self.renew_snapshot(is_urgent).map(|()| has_freed)
     }

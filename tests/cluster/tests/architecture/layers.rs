@@ -46,7 +46,7 @@ const SERVER: Layers = Layers {
     source: "crates/server/src",
     parent: &[],
     order: &[
-        &["shares"],
+        &["shares", "disk_budget"],
         &["response", "waiters"],
         &["request"],
         &["config", "forwarder", "key_catch_up", "translate"],

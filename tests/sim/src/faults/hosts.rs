@@ -99,6 +99,9 @@ impl Incident<'_> {
     pub(super) async fn slow_down_all_disks(&self) {
         let delay = random::millis(200..2_000);
         self.all_disks(|disk| disk.delay = delay);
+        for host in self.others.iter().skip(1).filter(|_| random::one_in(2)) {
+            kernel::with(|kernel| kernel.hosts[*host].disk.delay = Duration::ZERO);
+        }
         wait_before_repair().await;
         self.crash(Crash::Kill).await;
         self.all_disks(|disk| disk.delay = Duration::ZERO);

@@ -74,7 +74,7 @@ pub(crate) enum Fault {
     SlowNetwork,
     /// Each sync takes up to two seconds longer
     SlowDisk,
-    /// All disks are that slow, and a node is killed
+    /// Several or all disks are that slow, and a node is killed
     SlowDiskAll,
     /// Syncs do not return
     HungDisk,

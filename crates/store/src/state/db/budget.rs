@@ -12,16 +12,24 @@ use crate::state::keyspace::APPLIED_KEY;
 
 /// Space that background work leaves to the log and to small files.
 const MARGIN_BYTES: u64 = 384 << 10;
+/// Space for the writes that happen until the next measurement can pause the compactions.
+const COMPACTION_MARGIN_BYTES: u64 = 8 << 20;
+/// A larger compaction is rare, and waits for room instead of stopping requests.
+const PROMISED_BYTES_MAX: u64 = 256 << 20;
+/// With this much room, the promise is not worth a listing of all files.
+const PLENTY_BYTES: u64 = 8 << 30;
+/// A smaller file is not worth an early compaction.
+const MERGED_BYTES_MIN: usize = 1 << 20;
 
 impl Tables {
     pub(in crate::state) fn file_bytes(&self) -> u64 {
         self.files.property_int_value(LIVE_SST_FILES_SIZE).ok().flatten().unwrap_or(0)
     }
 
-    /// Returns the space that is promised to flushes, and to the compaction of the new files.
+    /// Returns the space that is promised to flushes, and to the next compaction.
     pub(in crate::state) fn promised_bytes(&self) -> u64 {
-        let files = self.files.live_files().unwrap_or_default();
-        self.unflushed_bytes() + bytes(files.iter().filter(|file| file.level == 0))
+        let compaction = if self.room() < PLENTY_BYTES { self.largest_compaction() } else { 0 };
+        self.unflushed_bytes() + compaction.min(PROMISED_BYTES_MAX)
     }
 
     /// Returns the space that remains after all flushes. A disk that cannot be measured has plenty.
@@ -35,12 +43,12 @@ impl Tables {
         memtables.active.file_bytes() + memtables.full.iter().map(|it| it.file_bytes()).sum::<u64>()
     }
 
-    /// Lets RocksDB start compactions only while there is room for a running one and the next.
+    /// Lets RocksDB start compactions only while there is room for the largest.
     /// Returns true if they are paused.
     pub(in crate::state) fn regulate_compactions(&self) -> bool {
         let mut is_paused =
             self.are_compactions_paused.lock().expect("nothing panics while holding the lock");
-        let room = self.room() / 2;
+        let room = self.room().saturating_sub(COMPACTION_MARGIN_BYTES);
         let pause = room < self.file_bytes() && room < self.largest_compaction();
         if std::mem::replace(&mut *is_paused, pause) != pause {
             // Takes effect even if a full disk refuses the file with the options.
@@ -52,17 +60,9 @@ impl Tables {
     /// Returns the size of the files that the next compaction can read.
     fn largest_compaction(&self) -> u64 {
         let (files, first) = (self.files.live_files().unwrap_or_default(), self.first_level());
-        let with_next_level = |upper: &LiveFile| {
-            let overlaps = |it: &&LiveFile| {
-                it.level == upper.level + 1
-                    && it.start_key <= upper.end_key
-                    && upper.start_key <= it.end_key
-            };
-            bytes(files.iter().filter(overlaps).chain([upper]))
-        };
         let upper = files.iter().filter(|file| (1..LAST_LEVEL).contains(&file.level));
         upper
-            .map(with_next_level)
+            .map(|it| with_next_level(it, &files))
             .fold(bytes(files.iter().filter(|it| it.level <= first)), u64::max)
     }
 
@@ -93,13 +93,37 @@ impl Tables {
             })
         };
         if bytes(inputs) <= room || (room > 0 && live_rows_fit()?) {
-            let mut options = CompactOptions::default();
-            options.set_bottommost_level_compaction(BottommostLevelCompaction::Skip);
-            self.compactions.set_urgent(true);
-            self.files.compact_range_opt(key, key, &options);
+            self.compact(key);
         }
         Ok(())
     }
+
+    /// Merges a file into the levels below, which may have older versions of its rows.
+    pub(in crate::state) fn merge_upper_file(&self) -> Result<(), rocksdb::Error> {
+        let files = self.files.live_files()?;
+        let upper = files.iter().rfind(|it| it.level < LAST_LEVEL && it.size >= MERGED_BYTES_MIN);
+        if let Some(file) = upper.filter(|_| self.largest_compaction() < self.room()) {
+            self.compact(file.start_key.as_deref());
+        }
+        Ok(())
+    }
+
+    /// Moves the files with a key down, level by level.
+    fn compact(&self, key: Option<&[u8]>) {
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Skip);
+        self.compactions.set_urgent(true);
+        self.files.compact_range_opt(key, key, &options);
+    }
+}
+
+/// Returns the size of a file and of those below it. RocksDB lists files by level and key.
+fn with_next_level(upper: &LiveFile, files: &[LiveFile]) -> u64 {
+    let level = upper.level + 1;
+    let first = files.partition_point(|it| (it.level, &it.end_key) < (level, &upper.start_key));
+    let below =
+        files[first..].iter().take_while(|it| it.level == level && it.start_key <= upper.end_key);
+    bytes(below.chain([upper]))
 }
 
 fn bytes<'a>(files: impl Iterator<Item = &'a LiveFile>) -> u64 {

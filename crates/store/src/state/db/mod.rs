@@ -161,6 +161,11 @@ impl Db {
         &self.tables.files
     }
 
+    pub(super) fn written_bytes(&self) -> u64 {
+        let memtables = self.tables.lock();
+        memtables.rotated_bytes + memtables.active.file_bytes()
+    }
+
     pub(super) fn tables(&self) -> &Tables {
         &self.tables
     }
@@ -383,7 +388,6 @@ fn copied((key, value): (&Key, &Option<Bytes>)) -> TableRow {
 
 #[cfg(test)]
 mod file_tests;
-#[cfg(test)]
-mod reclaim_tests;
+
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use lz4::block::{CompressionMode, compress};
 use rocksdb::LiveFile;
 
 use super::Db;
@@ -15,7 +16,7 @@ use super::deletions::{Deletions, keys_of, whole};
 use super::flush::Flush;
 use super::key::{Key, KeyRanges};
 use super::memtable::Memtable;
-use super::settings::LAST_LEVEL;
+use super::settings::{LAST_LEVEL, LZ4_ACCELERATION};
 use super::tables::Tables;
 use crate::state::keyspace::{APPLIED_KEY, Keyspace};
 
@@ -31,6 +32,8 @@ const STEP_FILES: usize = 8;
 const STEP_BYTES: u64 = 8 << 20;
 /// Memory for the live rows of a file.
 const LIVE_BYTES_MAX: u64 = 64 << 20;
+/// A smaller value counts with its full size.
+const COMPRESSED_BYTES_MIN: usize = 512;
 /// Number of deleted rows from which the size of all is estimated.
 const SAMPLES: usize = 31;
 
@@ -68,8 +71,9 @@ impl Reclaim {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Live {
     rows: u64,
-    /// Size without compression.
+    /// Upper bound for their size in a file.
     pub(super) bytes: u64,
+    memory_bytes: u64,
 }
 
 impl Live {
@@ -120,7 +124,7 @@ impl Tables {
     pub(in crate::state) fn reclaim(&self, plan: &mut Reclaim) -> Result<bool, rocksdb::Error> {
         self.change_files(|known| {
             let (mut rows, mut dropped, mut read) = (Memtable::default(), Vec::new(), 0);
-            let (current, room) = (self.files.live_files()?, self.room() / 2);
+            let (current, mut room) = (self.files.live_files()?, self.room() / 4 * 3);
             while dropped.len() < STEP_FILES
                 && read < STEP_BYTES
                 && let Some(file) = plan.files.pop()
@@ -132,12 +136,13 @@ impl Tables {
                 let mut live = Live::default();
                 let is_sparse = self.scan(&whole(&keys), |so_far, _, _| {
                     live = so_far;
-                    live.size_in(&file) <= size_max && live.bytes <= LIVE_BYTES_MAX
+                    live.size_in(&file) <= size_max && live.memory_bytes <= LIVE_BYTES_MAX
                 })?;
-                read += live.bytes;
+                read += live.memory_bytes;
                 if !is_sparse {
                     known.0.insert(file.name, plan.live_percent);
-                } else if rows.file_bytes() + live.bytes < room {
+                } else if live.bytes < room {
+                    room -= live.bytes;
                     self.scan(&whole(&keys), |_, key, value| {
                         rows.put(key, Bytes::copy_from_slice(value));
                         true
@@ -172,7 +177,8 @@ impl Tables {
         rows.seek_to_first();
         while let Some((key, value)) = rows.item() {
             live.rows += 1;
-            live.bytes += ROW_BYTES + (key.len() + value.len()) as u64;
+            live.bytes += ROW_BYTES + (key.len() + compressed_bytes(value)) as u64;
+            live.memory_bytes += ROW_BYTES + (key.len() + value.len()) as u64;
             if !take(live, key, value) {
                 return Ok(false);
             }
@@ -181,3 +187,13 @@ impl Tables {
         rows.status().map(|()| true)
     }
 }
+
+fn compressed_bytes(value: &[u8]) -> usize {
+    let mode = Some(CompressionMode::FAST(LZ4_ACCELERATION));
+    let compressed = (value.len() >= COMPRESSED_BYTES_MIN).then(|| compress(value, mode, false));
+    // RocksDB stores a block as it is unless that saves an eighth.
+    compressed.and_then(Result::ok).map_or(value.len(), |it| value.len().min(it.len() * 8 / 7))
+}
+
+#[cfg(test)]
+mod tests;

@@ -16,7 +16,7 @@ use crate::{ActivityKind, StateOptions};
 pub(super) const FILES_PER_COMPACTION: u8 = 8;
 /// RocksDB has seven levels by default.
 pub(super) const LAST_LEVEL: i32 = 6;
-/// Size of the level into which new files are merged, and of the files that a compaction writes.
+/// Size of the level into which new files are merged. Compactions write files of half this size.
 /// Each such merge rewrites most of that level.
 const FIRST_LEVEL_BYTES: u64 = 16 << 20;
 /// Rows are mostly read in order, and larger blocks are cheaper to write.
@@ -25,13 +25,13 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// default of RocksDB must not change it.
 const TABLE_FORMAT: i32 = 7;
 /// Makes LZ4 skip data without repetitions sooner, at the price of slightly larger files.
-const LZ4_ACCELERATION: i32 = 4;
+pub(super) const LZ4_ACCELERATION: i32 = 4;
 /// Makes compactions write each type of row to its own files, so that no file reaches over the
 /// place of the next new rows.
 const FILES_BY_TYPE: &str =
     "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1}";
 /// Size of the files that a compaction should read at most. It needs as much free space.
-pub(super) const COMPACTION_BYTES: u64 = 4 * FIRST_LEVEL_BYTES;
+pub(super) const COMPACTION_BYTES: u64 = 2 * FIRST_LEVEL_BYTES;
 /// By default, RocksDB takes the space of a whole file before it writes the first row.
 const NO_PREALLOCATION: &str = "allow_fallocate=false";
 /// A compaction passes its output to the disk in parts of this size, so that the fsyncs of the log
@@ -88,7 +88,7 @@ pub(super) fn database(options: StateOptions, compactions: Pacer) -> Options {
     settings.set_compaction_filter_factory(PacedCompactions(compactions));
     settings.set_bytes_per_sync(SYNC_BYTES);
     settings.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
-    settings.set_target_file_size_base(FIRST_LEVEL_BYTES);
+    settings.set_target_file_size_base(FIRST_LEVEL_BYTES / 2);
     settings.set_max_compaction_bytes(COMPACTION_BYTES);
     settings.set_level_zero_file_num_compaction_trigger(FILES_PER_COMPACTION.into());
     // `Tables` slows down flushes instead.

@@ -12,8 +12,8 @@ use ferry_types::TaskId;
 
 use super::db::{Db, rows_of_type};
 use super::keyspace::{
-    APPLIED_KEY, COUNTERS_KEY, Keyspace, MEMBERSHIP_KEY, payload_key, report_key, result_key,
-    task_key,
+    APPLIED_KEY, COUNTERS_KEY, Keyspace, MEMBERSHIP_KEY, payload_key, queue_key, report_key,
+    result_key, task_key,
 };
 use super::layout::{CurrentRow, Layout};
 use super::{State, StateOptions, existing_state, load};
@@ -48,11 +48,12 @@ pub(crate) fn copy(from_group: &Path, to_group: &Path) -> Result<Unreadable, Sto
     let to = Db::create(&layout.state(number), StateOptions::default())?;
     let mut copy = Copier { from, to, tasks: BTreeSet::new() };
     // Without these rows, nothing else has a meaning.
-    for key in [&APPLIED_KEY[..], &MEMBERSHIP_KEY, &COUNTERS_KEY] {
+    for key in [&APPLIED_KEY[..], &COUNTERS_KEY] {
         copy.from.get(key)?.map_or(Ok(()), |value| copy.row(key, &value))?;
     }
     let counters = copy.from.get(&COUNTERS_KEY)?.unwrap_or_default();
-    let next_task = copy.from.decode::<CountersRow>(&COUNTERS_KEY, &counters)?.next_task;
+    let CountersRow { next_task, next_queue, .. } = copy.from.decode(&COUNTERS_KEY, &counters)?;
+    copy.row_if_readable(&MEMBERSHIP_KEY)?;
 
     let (mut gaps, mut unreadable) = (Vec::new(), Unreadable::default());
     for keyspace in
@@ -67,6 +68,9 @@ pub(crate) fn copy(from_group: &Path, to_group: &Path) -> Result<Unreadable, Sto
         }
     }
     // A damaged block hides the rows of other files from a scan, but not from a lookup.
+    if unreadable.types.contains(&Keyspace::Queue) {
+        (0..next_queue).try_for_each(|queue| copy.row_if_readable(&queue_key(queue)))?;
+    }
     for (keyspace, first, last) in gaps {
         let numbers: Vec<u64> =
             match keyspace == Keyspace::Task && last.saturating_sub(first) <= GAP_MAX {
@@ -101,6 +105,10 @@ impl Copier {
         self.to.write(|table| table.put(key, Bytes::copy_from_slice(value)))
     }
 
+    fn row_if_readable(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        self.from.get(key).ok().flatten().map_or(Ok(()), |value| self.row(key, &value))
+    }
+
     /// Copies rows up to the first damage, and back to the last. Returns the numbers between.
     fn scan_both_ends(
         &mut self,
@@ -130,6 +138,11 @@ impl Copier {
 }
 
 impl Unreadable {
+    pub(crate) fn affects_log(&self) -> bool {
+        let mut damaged = self.rows_of_tasks.iter().map(|row| &row.0).chain(&self.types);
+        damaged.any(|keyspace| load::loader(*keyspace).is_some())
+    }
+
     /// Makes the copy in `group` fit to be loaded.
     pub(crate) fn repair(&self, group: &Path) -> Result<(), StoreError> {
         references::repair(&Db::open(&current(group)?, StateOptions::default())?).map(drop)
@@ -148,8 +161,7 @@ impl Unreadable {
         }
         db.flush()?;
         references::fail_dependencies(&db, references::repair(&db)?)?;
-        let mut damaged = self.rows_of_tasks.iter().map(|row| &row.0).chain(&self.types);
-        losses.affects_log = damaged.any(|keyspace| load::loader(*keyspace).is_some());
+        losses.affects_log = self.affects_log();
         let reports =
             self.rows_of_tasks.iter().map(|row| &row.0).find(|it| **it == Keyspace::Report);
         losses.types = self.types.iter().chain(reports).map(|it| format!("{it:?}")).collect();

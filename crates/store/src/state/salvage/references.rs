@@ -1,15 +1,16 @@
-//! Corrects the rows that refer to lost tasks.
+//! Corrects the rows that refer to lost tasks, and replaces lost queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_core::StateName;
-use ferry_core::row::{EndedRow, KeyTurnRow, QueueRow, TaskRow, WaitRow, WorkflowRow};
+use ferry_core::command::QueueSettings;
+use ferry_core::row::{EndedRow, FailureRow, KeyTurnRow, QueueRow, TaskRow, WaitRow, WorkflowRow};
 use ferry_types::TaskId;
 use prost::Message;
 
 use crate::StoreError;
 use crate::state::db::Db;
-use crate::state::keyspace::{Keyspace, ended_key};
+use crate::state::keyspace::{Keyspace, ended_key, queue_key};
 use crate::state::load;
 
 /// Returns the missing tasks that others wait for.
@@ -28,9 +29,24 @@ pub(super) fn repair(db: &Db) -> Result<BTreeSet<u64>, StoreError> {
         }
         true
     })?;
-    retain(db, Keyspace::Queue, |it: &mut QueueRow| !it.deleted || queues.contains(&it.id))?;
+    let mut readable = BTreeSet::new();
+    retain(db, Keyspace::Queue, |it: &mut QueueRow| {
+        readable.insert(it.id);
+        !it.deleted || queues.contains(&it.id)
+    })?;
+    for &id in queues.difference(&readable) {
+        let row = QueueRow {
+            id,
+            name: format!("damaged-{id}"),
+            paused: true,
+            settings: QueueSettings::standard(),
+            ..QueueRow::default()
+        };
+        db.write(|table| table.put(&queue_key(id), row.encode_to_vec().into()))?;
+    }
+    retain(db, Keyspace::Failure, |it: &mut FailureRow| readable.contains(&it.queue))?;
     retain(db, Keyspace::Lane, |it: &mut KeyTurnRow| {
-        keys.contains(&(it.queue, Some(it.key.clone())))
+        readable.contains(&it.queue) && keys.contains(&(it.queue, Some(it.key.clone())))
     })?;
     retain(db, Keyspace::Workflow, |it: &mut WorkflowRow| {
         let steps = steps.get(&Some(it.first_task)).copied().unwrap_or(0);

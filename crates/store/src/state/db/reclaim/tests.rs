@@ -1,7 +1,8 @@
 use ferry_types::TaskId;
 
-use super::tests::{Model, all_rows};
-use super::*;
+use super::Db;
+use crate::StateOptions;
+use crate::state::db::tests::{Model, all_rows};
 use crate::state::keyspace::{APPLIED_KEY, payload_key, result_key};
 
 const OPTIONS: StateOptions =
@@ -13,7 +14,8 @@ fn reclaim(db: &Db, is_urgent: bool) -> Result<usize, rocksdb::Error> {
     while !plan.is_finished() {
         steps += usize::from(db.tables.reclaim(&mut plan)?);
     }
-    db.tables.merge_new_files(is_urgent).map(|()| steps)
+    db.tables.merge_new_files(is_urgent)?;
+    db.tables.merge_upper_file().map(|()| steps)
 }
 
 #[test]

@@ -1,0 +1,51 @@
+//! A file that keeps some disk space from other programs. Freeing the space of tasks first takes some.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+
+use nix::fcntl::posix_fallocate;
+
+use crate::config::Config;
+use crate::disk_budget::RESERVE_BYTES_MAX;
+
+/// A disk with this many times the size of the file above its minimum needs no ballast yet.
+const PLENTY: u64 = 64;
+
+#[derive(Clone)]
+pub(crate) struct Ballast {
+    path: PathBuf,
+    bytes: u64,
+    free_min_bytes: u64,
+}
+
+impl Ballast {
+    pub(crate) fn new(config: &Config) -> Self {
+        let (path, free_min_bytes) =
+            (ferry_store::group_dir(&config.data_dir).join("ballast"), config.disk_free_min_bytes);
+        Self { path, bytes: free_min_bytes.min(RESERVE_BYTES_MAX) / 4, free_min_bytes }
+    }
+
+    pub(crate) fn release(&self) {
+        // The file need not exist.
+        let _ = fs::remove_file(&self.path);
+    }
+
+    /// Creates or releases the file. Returns the free space without that of the file, which
+    /// requests never get.
+    pub(super) fn adapt(&self, free: u64) -> u64 {
+        if self.path.exists() {
+            if free < self.bytes {
+                self.release();
+            }
+            return free;
+        }
+        let free = free.saturating_sub(self.bytes);
+        if (1..PLENTY * self.bytes).contains(&free.saturating_sub(self.free_min_bytes))
+            && let Ok(file) = File::create(&self.path)
+            && posix_fallocate(&file, 0, self.bytes.cast_signed()).is_err()
+        {
+            self.release();
+        }
+        free
+    }
+}
