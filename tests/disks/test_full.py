@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from cluster import wait_until
-from nodes import MIB, Nodes, needs_mounts, noise
+from nodes import MIB, Nodes, needs_mounts, noise, small_disk
 
 DISK = int(os.environ.get("FERRY_DISK_MIB", "192")) * MIB
 MINIMUM = {"disk_free_min_bytes": str(DISK // 4)}
@@ -187,8 +187,8 @@ def test_workers_without_results_can_drain_a_full_disk(node):
 
 @needs_mounts
 def test_a_full_disk_costs_no_lease(node):
-    task = post(node, "queues/q/tasks", {"payload": 1})["id"]
-    lease = post(node, "queues/q/dequeue", {})["tasks"][0]["lease"]["id"]
+    task = post(node, "queues/q/tasks", {"tasks": [{"payload": 1}] * 2})["tasks"][1]["id"]
+    lease = post(node, "queues/q/dequeue", {"max": 2, "worker": "w"})["tasks"][0]["lease"]["id"]
     leave_only(node, 4 * MIB)
     post(node, f"leases/{lease}/extend", {"report": {"log": [noise(500)]}})
     before = node.get(f"/v1/tasks/{task}")["lease"]["expires_at"]
@@ -197,6 +197,38 @@ def test_a_full_disk_costs_no_lease(node):
     wait_until(
         lambda: node.get(f"/v1/tasks/{task}")["lease"]["expires_at"] > before, "a longer lease"
     )
+
+
+@needs_mounts
+def test_small_acks_that_unblock_many_tasks_fill_no_disk(node):
+    def workflow(nodes):
+        step = {"queue": "big", "payload": 1, "depends_on": ["root"]}
+        steps = [
+            step | {"ref": f"s{at}", "labels": {it: noise(200) for it in "abcdefgh"}}
+            for at in range(400)
+        ]
+        post(nodes, "workflows", {"tasks": [{"ref": "root", "queue": "q", "payload": 1}, *steps]})
+
+    fill_for_good(node, workflow)
+    for task in post(node, "queues/q/dequeue", {"max": 1_000, "lease_ms": 600_000})["tasks"]:
+        post(node, f"leases/{task['lease']['id']}/ack", {})
+    wait_until(lambda: not node.get("/v1/queues/big")["counts"]["blocked"], "all steps are ready")
+
+
+@needs_mounts
+def test_a_node_without_room_for_the_log_that_it_has_missed_waits():
+    with Nodes(disk_free_min_bytes=str(64 * MIB)) as nodes:
+        leader, _, small = nodes.roles()
+        nodes.kill(small)
+        nodes.fill(leader, 120)
+        with small_disk(nodes.directory(small), 96 * MIB) as resize:
+            nodes.launch(small, "no room for")
+            wait_until(
+                lambda: nodes.send(leader, "POST", "/v1/queues/q/tasks", SURVIVOR).is_success,
+                "enqueues work",
+            )
+            resize(1_024 * MIB)
+            wait_until(lambda: nodes.is_ready(small), "the node catches up")
 
 
 def test_an_idle_node_frees_the_space_between_a_few_remaining_tasks():

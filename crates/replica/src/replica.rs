@@ -28,7 +28,7 @@ use crate::propose::proposer::Proposer;
 use crate::propose::survey::ClockSurvey;
 use crate::raft::{ConsensusThread, Raft};
 use crate::reads::Reads;
-use crate::space::Brake;
+
 use crate::start::Started;
 use crate::{
     AdminError, Answer, Backlog, ProposeError, ReadError, ReplicaOptions, Space, StartError, start,
@@ -65,7 +65,7 @@ pub(crate) struct Inner {
     pub(crate) stop: CancellationToken,
     pub(crate) contact: LeaderContact,
     pub(crate) space: watch::Sender<Space>,
-    pub(crate) brake: Brake,
+
     pub(crate) elections: Arc<SlowElections>,
     pub(crate) snapshot_room: SnapshotRoom,
     /// The thread that applies entries, and the thread that watches the disk.

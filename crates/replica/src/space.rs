@@ -1,14 +1,13 @@
 //! The free space of the nodes, and the loop that frees that of removed tasks.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+
 use std::time::{Duration, Instant};
 
 use ferry_store::State;
 use ferry_types::NodeId;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::background::{FailStop, run_blocking};
@@ -19,9 +18,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_SHORT: Duration = Duration::from_secs(1);
 /// Outside a shortage, a step that has freed nothing is followed by a pause this many times as long.
 const PAUSE_FACTOR: u32 = 30;
-/// Deadlines take at least this long to write as much as is free, or as much as this minimum.
-const BRAKE_TIME: Duration = Duration::from_secs(8);
-const BRAKE_BYTES_MIN: u64 = 8 << 20;
+/// A higher minimum leaves the excess to results.
+const RESERVE_BYTES_MAX: u64 = 256 << 20;
 
 /// The last measurement of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,30 +46,15 @@ impl Space {
     }
 }
 
-/// Slows down the work of deadlines, such as expiring tasks, so that compactions can free the old
-/// rows before the new ones fill a disk.
-#[derive(Clone)]
-pub(crate) struct Brake {
-    state: State,
-    /// The least free space among the voters whose space is low.
-    free_bytes: Arc<AtomicU64>,
-}
-
-impl Brake {
-    pub(crate) fn new(state: State) -> Self {
-        Self { state, free_bytes: Arc::new(u64::MAX.into()) }
+impl Shortage {
+    /// Returns the part of a disk's minimum that is divided among results and deletions.
+    pub fn reserve_bytes(&self) -> u64 {
+        self.free_min_bytes.min(RESERVE_BYTES_MAX)
     }
 
-    pub(crate) async fn pace<T>(&self, write: impl Future<Output = T>) -> T {
-        let before = self.state.written_bytes();
-        let result = write.await;
-        let free = self.free_bytes.load(Ordering::Relaxed).max(BRAKE_BYTES_MIN);
-        let part = self.state.written_bytes().saturating_sub(before) as f64 / free as f64;
-        let pause = BRAKE_TIME.mul_f64(part.min(0.5));
-        if pause.as_millis() > 0 {
-            sleep(pause).await;
-        }
-        result
+    /// Returns true if a disk has less space than requests would have left.
+    pub fn is_exhausted(&self) -> bool {
+        self.free_bytes < self.reserve_bytes() / 8
     }
 }
 
@@ -79,20 +62,15 @@ impl Replica {
     /// Makes this node and the leader act on a measurement.
     pub fn set_space(&self, space: Space) {
         self.inner.space.send_replace(space);
+        self.inner.proposer.brake.set_own(space);
     }
 
     /// Returns the measurements of the other voters that answer within half a second, and the
-    /// number of all voters. Deadlines adapt their speed to them.
+    /// number of all voters. Entries adapt their speed to them.
     pub async fn space_elsewhere(&self) -> (Vec<(NodeId, Space)>, usize) {
         let mut voters = self.status().await.nodes;
         voters.retain(|node| node.role != Role::Learner);
-        let low = voters
-            .iter()
-            .map(|node| node.space)
-            .chain([*self.inner.space.borrow()])
-            .filter(Space::is_low);
-        let least = low.filter_map(|space| Some(space.disk?.free_bytes)).min();
-        self.inner.brake.free_bytes.store(least.unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.inner.proposer.brake.set_others(voters.iter().map(|node| node.space));
         let others = voters.iter().filter(|node| node.reachable && node.id != self.node());
         (others.map(|node| (node.id, node.space)).collect(), voters.len())
     }

@@ -30,6 +30,7 @@ use crate::peer::{
     Admissions, Handshake, Heartbeats, Listener, NewMembers, PeerClient, PeerService,
     RequestConnection, SnapshotRoom,
 };
+use crate::propose::brake::Brake;
 use crate::propose::clock::SharedClock;
 use crate::propose::deadline_timer;
 use crate::propose::proposer::{EntryLevel, Proposer};
@@ -138,6 +139,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         clock.clone(),
         options.table_limits,
         options.node,
+        Arc::new(Brake::new(state.clone())),
     );
     loops.spawn("proposer", stop.clone().run_until_cancelled_owned(propose));
     let report = slowness::report(log.clone(), proposer.backlog.clone());
@@ -165,7 +167,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         survey,
         elections,
         log,
-        brake: space::Brake::new(state.clone()),
+
         state,
         fail_stop,
         loops,
@@ -242,7 +244,6 @@ fn spawn_leadership_loops(
         inner.applier.clone(),
         inner.clock.clone(),
         inner.proposer.clone(),
-        inner.brake.clone(),
         reads.leader.clone(),
         stop.clone(),
     );

@@ -6,8 +6,6 @@
 use ferry_replica::{Shortage, Space};
 use ferry_types::NodeId;
 
-/// A higher minimum leaves the excess to results.
-pub(crate) const RESERVE_BYTES_MAX: u64 = 256 << 20;
 /// A written byte is in the log, in a table, and for a while in the output of a compaction.
 const COPIES: u64 = 3;
 
@@ -71,7 +69,7 @@ impl DiskBudget {
         }
         // The estimate is too high on purpose, so new tasks get some leeway.
         let is_short =
-            |(_, disk): &Refusal| disk.free_bytes < disk.free_min_bytes - reserve(disk) / 4;
+            |(_, disk): &Refusal| disk.free_bytes < disk.free_min_bytes - disk.reserve_bytes() / 4;
         let refusal = match demand {
             Demand::Tasks => self
                 .shortage()
@@ -90,13 +88,13 @@ impl DiskBudget {
     /// Returns a node that would keep less than these quarters of its reserve.
     fn below_quarters(&self, quarters: u64, bytes: u64) -> Option<Refusal> {
         // Only foreign files take that much. Like any failed minority, such nodes stop no work (G9).
-        let has_failed = |(_, disk): &Refusal| disk.free_bytes < reserve(disk) / 8;
+        let has_failed = |(_, disk): &Refusal| disk.is_exhausted();
         let has_majority =
             2 * (self.nodes.len() - self.disks().filter(has_failed).count()) > self.voters;
         let counted = self.disks().filter(|it| !(has_majority && has_failed(it)));
         counted
             .map(|it| self.after(it, bytes))
-            .find(|(_, disk)| disk.free_bytes < reserve(disk) / 4 * quarters)
+            .find(|(_, disk)| disk.free_bytes < disk.reserve_bytes() / 4 * quarters)
     }
 
     fn disks(&self) -> impl Iterator<Item = Refusal> {
@@ -107,10 +105,6 @@ impl DiskBudget {
         let taken = COPIES * (self.earlier_bytes + self.recent_bytes + bytes);
         (node, Shortage { free_bytes: disk.free_bytes.saturating_sub(taken), ..disk })
     }
-}
-
-fn reserve(disk: &Shortage) -> u64 {
-    disk.free_min_bytes.min(RESERVE_BYTES_MAX)
 }
 
 #[cfg(test)]

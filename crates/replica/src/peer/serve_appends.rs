@@ -1,10 +1,11 @@
 use std::io;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ferry_store::LogEntry;
 use ferry_types::Timestamp;
-use futures::{SinkExt, StreamExt};
+use futures::future::OptionFuture;
+use futures::{FutureExt, SinkExt, StreamExt};
 use openraft::alias::VoteOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
@@ -17,6 +18,10 @@ use crate::wire::{AppendReply, AppendRequest, Body, Frame};
 
 /// Maximum number of replies that are sent together.
 const REPLIES_MAX: usize = 64;
+/// Smaller appends are accepted even on a full disk, because they may delete tasks.
+const LARGE_APPEND_BYTES: usize = 64 << 10;
+/// Pause before a large append in a shortage, so that the measurements of the disk keep up.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(25);
 
 /// Information in an append besides its entries. It is used only after consensus has accepted the
 /// sender as the leader, so that a deposed leader cannot set this node's clock.
@@ -39,11 +44,18 @@ pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io
     let (mut replies, frames) = connection.frames.split();
     // Contains one item for each append that consensus is processing.
     let (infos, accepted) = std::sync::mpsc::channel();
-    let checker = service.clone();
+    let (checker, pacer) = (service.clone(), service.space.clone());
     let requests = futures::stream::iter(first.map(Ok))
         .chain(frames)
+        .then(move |frame: io::Result<Frame>| {
+            let is_large = frame.as_ref().is_ok_and(|it| it.body.len() >= LARGE_APPEND_BYTES);
+            let pause =
+                (is_large && pacer.borrow().is_short()).then(|| tokio::time::sleep(SHORTAGE_PAUSE));
+            OptionFuture::from(pause).map(|_| frame)
+        })
         .scan(infos, move |infos, frame| {
-            let append = frame.and_then(append_request);
+            let append = frame
+                .and_then(|frame| check_room(&checker, frame.body.len(), append_request(frame)?));
             let (info, request) = match append.and_then(|append| check_leader(&checker, append)) {
                 Ok((info, request)) => (Ok(info), Some(request)),
                 Err(error) => (Err(error), None),
@@ -104,6 +116,21 @@ async fn answer_heartbeats(
         connection.send(Body::Appended(AppendReply { matching, ..AppendReply::default() })).await?;
     }
     Ok(None)
+}
+
+/// Refuses large entries that would fill the disk, if the cluster has committed them without this
+/// node. A node that was away is not part of the leader's budget.
+fn check_room(service: &PeerService, bytes: usize, append: Append) -> io::Result<Append> {
+    let is_committed =
+        append.1.entries.first().is_some_and(|it| Some(it.log_id) <= append.1.leader_commit);
+    if bytes >= LARGE_APPEND_BYTES
+        && is_committed
+        && service.space.borrow().disk.is_some_and(|it| it.is_exhausted())
+    {
+        service.snapshot_room.admit(bytes as u64, &service.raft);
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    Ok(append)
 }
 
 /// Rejects a deposed leader that consensus would accept, because this node has forgotten its later

@@ -1,4 +1,4 @@
-//! Tracks the disk space of a node that needs a snapshot. Such a node stores no new tasks, so its
+//! Tracks the disk space of a node that has to catch up. Such a node stores no new tasks, so its
 //! lack of space is no reason for the cluster to reject them.
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -32,7 +32,7 @@ impl SnapshotRoom {
         if missing_bytes > 0 && self.missing_bytes(raft).is_none() {
             tracing::warn!(
                 missing_bytes,
-                "no room for the snapshot that this node needs; enlarge its disk by these bytes plus twice disk_free_min_bytes"
+                "no room for the snapshot or the entries that this node needs; enlarge its disk by these bytes plus twice disk_free_min_bytes"
             );
         }
         let mut room = self.lock();

@@ -8,7 +8,6 @@ use super::clock::SharedClock;
 use super::proposer::Proposer;
 use crate::apply::applier::Applier;
 use crate::leadership::leader_watch::LeaderWatch;
-use crate::space::Brake;
 
 /// Time limit for a proposed entry to be applied.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,7 +25,6 @@ pub(crate) async fn run(
     applier: Applier,
     clock: SharedClock,
     proposer: Proposer,
-    brake: Brake,
     mut leader: LeaderWatch,
     stop: CancellationToken,
 ) {
@@ -38,7 +36,7 @@ pub(crate) async fn run(
             Some(_) | None => SLEEP_MAX,
         };
         if pause.is_zero() {
-            if brake.pace(proposer.tick(None, PROPOSE_TIMEOUT)).await.is_ok() {
+            if proposer.tick(None, PROPOSE_TIMEOUT).await.is_ok() {
                 continue;
             }
             // For example, another node has become the leader.

@@ -5,6 +5,7 @@
 //! no other entry is due.
 
 pub(crate) mod backlog;
+pub(crate) mod brake;
 pub(crate) mod clock;
 pub(crate) mod deadline_timer;
 mod deferred;

@@ -19,6 +19,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
 use super::backlog::Backlog;
+use super::brake::Brake;
 use super::clock::SharedClock;
 use super::deferred::Deferred;
 use crate::apply::applier::Progress;
@@ -60,6 +61,7 @@ pub(crate) struct EntryLevel {
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Request>,
     pub(crate) backlog: Arc<Backlog>,
+    pub(crate) brake: Arc<Brake>,
 }
 
 impl Proposer {
@@ -70,9 +72,13 @@ impl Proposer {
         clock: SharedClock,
         limits: TableLimits,
         node: NodeId,
+        brake: Arc<Brake>,
     ) -> (Self, impl Future<Output = ()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
-        (Self { queue, backlog: Arc::default() }, run(raft, level, clock, limits, node, requests))
+        (
+            Self { queue, backlog: Arc::default(), brake: brake.clone() },
+            run(raft, level, clock, limits, node, brake, requests),
+        )
     }
 
     /// Proposes a command at once. The future waits until it is applied.
@@ -150,10 +156,12 @@ async fn run(
     clock: SharedClock,
     limits: TableLimits,
     node: NodeId,
+    brake: Arc<Brake>,
     mut requests: mpsc::Receiver<Request>,
 ) {
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
     let (mut left_over, mut deferred, mut is_repeating) = (None, Deferred::new(), false);
+    let mut paid_bytes = None;
     loop {
         let is_full = left_over.is_some() || requests.len() >= ENTRY_COMMANDS_MAX;
         let needed = if is_full { 1 } else { IN_FLIGHT_MAX };
@@ -162,6 +170,7 @@ async fn run(
             .acquire_many_owned(needed)
             .await
             .expect("the semaphore is never closed");
+        brake.pause(&mut paid_bytes).await;
         if left_over.is_none() && deferred.is_empty() {
             tokio::select! {
                 biased;

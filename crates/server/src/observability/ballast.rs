@@ -3,10 +3,10 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 
+use ferry_replica::Shortage;
 use nix::fcntl::posix_fallocate;
 
 use crate::config::Config;
-use crate::disk_budget::RESERVE_BYTES_MAX;
 
 /// A disk with this many times the size of the file above its minimum needs no ballast yet.
 const PLENTY: u64 = 64;
@@ -22,7 +22,11 @@ impl Ballast {
     pub(crate) fn new(config: &Config) -> Self {
         let (path, free_min_bytes) =
             (ferry_store::group_dir(&config.data_dir).join("ballast"), config.disk_free_min_bytes);
-        Self { path, bytes: free_min_bytes.min(RESERVE_BYTES_MAX) / 4, free_min_bytes }
+        Self {
+            path,
+            bytes: Shortage { free_min_bytes, ..Shortage::default() }.reserve_bytes() / 4,
+            free_min_bytes,
+        }
     }
 
     pub(crate) fn release(&self) {
@@ -30,16 +34,16 @@ impl Ballast {
         let _ = fs::remove_file(&self.path);
     }
 
-    /// Creates or releases the file. Returns the free space without that of the file, which
-    /// requests never get.
-    pub(super) fn adapt(&self, free: u64) -> u64 {
+    /// Creates or releases the file. Returns the free space that requests can get, which
+    /// excludes the `promised` bytes and those of the file.
+    pub(super) fn adapt(&self, free: u64, promised: u64) -> u64 {
         if self.path.exists() {
-            if free < self.bytes {
+            if free < self.bytes.max(promised) {
                 self.release();
             }
-            return free;
+            return free.saturating_sub(promised);
         }
-        let free = free.saturating_sub(self.bytes);
+        let free = free.saturating_sub(self.bytes + promised);
         if (1..PLENTY * self.bytes).contains(&free.saturating_sub(self.free_min_bytes))
             && let Ok(file) = File::create(&self.path)
             && posix_fallocate(&file, 0, self.bytes.cast_signed()).is_err()

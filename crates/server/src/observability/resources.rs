@@ -152,10 +152,8 @@ impl ResourceMonitor {
         // A disk that hangs must not block a thread of the runtime.
         let measure = move || {
             let promised = replica.plan_disk_space();
-            let disk = measure_disk(&data_dir).map(|it| Disk {
-                free_bytes: ballast.adapt(it.free_bytes).saturating_sub(promised),
-                ..it
-            });
+            let disk = measure_disk(&data_dir)
+                .map(|it| Disk { free_bytes: ballast.adapt(it.free_bytes, promised), ..it });
             (disk, memory::free_bytes(), replica.state_bytes())
         };
         // An error means that the runtime is shutting down.

@@ -1,12 +1,14 @@
 //! Decides if the leader has the space and the time for a command.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferry_core::command::{
-    Action, Dequeue, Extend, Operation, Settle, Settlement, Step, TaskAction,
+    Action, Dequeue, Extend, Operation, Settle, Settlement, Step, TaskAction, TaskFilter,
 };
-use ferry_core::{Command, Proposal};
-use ferry_types::limits::{LARGE_ROW_BYTES, REQUEST_TIMEOUT};
+use ferry_core::{Command, Direction, Machine, Proposal, StateName};
+use ferry_types::TaskId;
+use ferry_types::limits::{LARGE_ROW_BYTES, REQUEST_TIMEOUT, TASKS_PER_REQUEST_MAX};
 use hyper::Method;
 
 use crate::disk_budget::Demand;
@@ -17,11 +19,11 @@ use crate::state::Services;
 /// A larger settlement adds more than the end of its lease frees.
 const SMALL_SETTLEMENT_BYTES: usize = 256;
 
-/// Refuses new tasks that would spend half of their time in the queue of proposals. They would
+/// Refuses new tasks that would spend a third of their time in the queue of proposals. They would
 /// otherwise time out after the work for them is done, and delay the writes of workers.
 pub(crate) fn check_load(services: &Services, remaining: Duration) -> Result<(), ApiError> {
     let wait = services.replica.backlog().wait();
-    if wait <= remaining / 2 {
+    if wait <= remaining / 3 {
         return Ok(());
     }
     Err(ApiError::try_later(format!(
@@ -63,21 +65,48 @@ fn settlements(command: &mut Command) -> &mut [Settlement] {
     }
 }
 
-/// Extends the leases of refused results, so that their tasks do not run again meanwhile.
+/// Extends the leases of refused results, so that their tasks do not run again meanwhile. Includes
+/// the other leases of their worker, whose results may wait behind these.
 fn keep_leases(services: &Services, refused: &[Settlement]) {
-    let extend = |item: &Settlement| Settlement {
+    let Some(first) = refused.first() else { return };
+    let mut leases: BTreeMap<_, _> = refused.iter().map(|it| (it.task, it.token)).collect();
+    leases.extend(
+        services.replica.view(|_, machine| leases_beside(machine, first)).unwrap_or_default(),
+    );
+    let extend = |(task, token)| Settlement {
+        task,
+        token,
         action: Some(Action::Extend(Extend::default())),
         report: None,
-        ..*item
     };
-    let command = Command::Settle(Settle { items: refused.iter().map(extend).collect() });
-    let (replica, proposal) = (
-        services.replica.clone(),
-        Proposal { command: Some(command), idempotency: None, audit: None },
-    );
-    if !refused.is_empty() {
-        tokio::spawn(async move { replica.propose(proposal, REQUEST_TIMEOUT).await });
-    }
+    let items = leases.into_iter().map(extend).take(TASKS_PER_REQUEST_MAX).collect();
+    let proposal = Proposal {
+        command: Some(Command::Settle(Settle { items })),
+        idempotency: None,
+        audit: None,
+    };
+    let replica = services.replica.clone();
+    tokio::spawn(async move { replica.propose(proposal, REQUEST_TIMEOUT).await });
+}
+
+/// Returns the tasks and tokens of the leases that have the same worker and queue as a settlement.
+fn leases_beside(machine: &Machine, settlement: &Settlement) -> Option<Vec<(u64, u64)>> {
+    let task = machine.task(TaskId::new(settlement.task))?;
+    let worker = task.lease.filter(|it| it.id.token.get() == settlement.token)?.worker?;
+    let filter = TaskFilter {
+        queue: Some(task.queue.to_string()),
+        worker: Some(worker.to_string()),
+        state: Some(StateName::Leased.into()),
+        ..TaskFilter::default()
+    };
+    let (ids, _) = machine
+        .task_ids(&filter, Direction::Ascending, None, TASKS_PER_REQUEST_MAX, |_| true)
+        .ok()?;
+    Some(
+        ids.into_iter()
+            .filter_map(|id| Some((id.get(), machine.task(id)?.lease?.id.token.get())))
+            .collect(),
+    )
 }
 
 /// Firings also add tasks, but `schedules` proposes none during a shortage.

@@ -40,7 +40,7 @@ pub(super) async fn ready(
         .map(|bytes| bytes.saturating_add(2 * services.config.disk_free_min_bytes))
     {
         Some(bytes) => format!(
-            "this node needs a snapshot, for which its disk lacks {bytes} bytes; enlarge the disk"
+            "this node has to catch up, for which its disk lacks {bytes} bytes; enlarge the disk"
         ),
         None => "this node is catching up with the leader; wait".into(),
     };

@@ -15,6 +15,8 @@ use super::Workers;
 const BATCH_MAX: usize = 1_000;
 /// Time limit for a proposal that ends sessions, and the delay before the next attempt.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// A worker can register again with a shorter session.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until `stop` is cancelled.
 pub(super) async fn run(replica: &Replica, workers: &Workers, stop: &CancellationToken) {
@@ -71,7 +73,7 @@ async fn check_due(replica: &Replica, workers: &Workers) {
             continue;
         };
         match sessions.expires_at(&worker, length, now) {
-            Some(at) if at > now => sessions.check_at(&worker, at),
+            Some(at) if at > now => sessions.check_at(&worker, at.min(now + CHECK_INTERVAL_MAX)),
             Some(_) => {
                 // The next check finds that the worker is gone, or tries again.
                 sessions.check_at(&worker, now + TIMEOUT);

@@ -101,8 +101,21 @@ impl Tables {
     /// Merges a file into the levels below, which may have older versions of its rows.
     pub(in crate::state) fn merge_upper_file(&self) -> Result<(), rocksdb::Error> {
         let files = self.files.live_files()?;
-        let upper = files.iter().rfind(|it| it.level < LAST_LEVEL && it.size >= MERGED_BYTES_MIN);
-        if let Some(file) = upper.filter(|_| self.largest_compaction() < self.room()) {
+        let (room, first) = (self.room(), self.first_level());
+        let has_new = files.iter().any(|it| it.level == 0);
+        let new = bytes(files.iter().filter(|it| has_new && it.level <= first));
+        let fits = |file: &&LiveFile| {
+            let path = files.iter().filter(|it| {
+                (1..LAST_LEVEL).contains(&it.level)
+                    && it.start_key <= file.start_key
+                    && file.start_key <= it.end_key
+            });
+            path.map(|it| with_next_level(it, &files)).fold(new, u64::max) < room
+        };
+        let mut upper = files
+            .iter()
+            .filter(|it| (1..LAST_LEVEL).contains(&it.level) && it.size >= MERGED_BYTES_MIN);
+        if let Some(file) = upper.rfind(fits) {
             self.compact(file.start_key.as_deref());
         }
         Ok(())
