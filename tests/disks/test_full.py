@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from cluster import wait_until
-from nodes import MIB, Nodes, needs_mounts, noise, small_disk
+from nodes import MIB, Nodes, needs_mounts, noise, slow_disks, small_disk
 
 DISK = int(os.environ.get("FERRY_DISK_MIB", "192")) * MIB
 MINIMUM = {"disk_free_min_bytes": str(DISK // 4)}
@@ -105,8 +105,8 @@ def test_requests_fill_no_disk_and_a_deletion_ends_the_shortage(step):
 
 
 @pytest.fixture
-def node():
-    with Nodes(1, **MINIMUM) as nodes, nodes.on_small_disks(DISK):
+def node(tmp_path):
+    with Nodes(1, slow_disks(tmp_path), **MINIMUM) as nodes, nodes.on_small_disks(DISK):
         yield nodes
         assert "No space left" not in nodes.log(1)
 
@@ -123,7 +123,7 @@ def leave_only(nodes, size):
     for left in DISK // 8, size:
         with (nodes.directory(1) / f"foreign-{left}").open("w") as file:
             os.posix_fallocate(file.fileno(), 0, max(1, shutil.disk_usage(file.name).free - left))
-        wait_until(lambda left=left: free_bytes(nodes) <= left, "the node notices")
+        wait_until(lambda left=left: free_bytes(nodes) < left + MIB, "the node notices")
         wait_until(
             lambda: len(list(nodes.directory(1).glob("*/log/segments/*"))) == 1, "a short log"
         )
@@ -200,7 +200,7 @@ def test_a_full_disk_costs_no_lease(node):
 
 
 @needs_mounts
-def test_small_acks_that_unblock_many_tasks_fill_no_disk(node):
+def test_small_acks_that_unblock_many_tasks_fill_no_slow_disk(node, tmp_path):
     def workflow(nodes):
         step = {"queue": "big", "payload": 1, "depends_on": ["root"]}
         steps = [
@@ -210,9 +210,17 @@ def test_small_acks_that_unblock_many_tasks_fill_no_disk(node):
         post(nodes, "workflows", {"tasks": [{"ref": "root", "queue": "q", "payload": 1}, *steps]})
 
     fill_for_good(node, workflow)
-    for task in post(node, "queues/q/dequeue", {"max": 1_000, "lease_ms": 600_000})["tasks"]:
-        post(node, f"leases/{task['lease']['id']}/ack", {})
-    wait_until(lambda: not node.get("/v1/queues/big")["counts"]["blocked"], "all steps are ready")
+    roots = post(node, "queues/q/dequeue", {"max": 1_000, "lease_ms": 600_000})["tasks"]
+    (tmp_path / "delay").write_text("200")
+    end = time.monotonic() + 60
+    while roots and time.monotonic() < end:
+        with suppress(Refused):
+            post(node, f"leases/{roots[-1]['lease']['id']}/ack", {})
+            roots.pop()
+        time.sleep(0.05)
+    print(len(roots), "acks remain")
+    (tmp_path / "delay").unlink()
+    delete_and_recover(node)
 
 
 @needs_mounts

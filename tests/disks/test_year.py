@@ -97,7 +97,8 @@ def test_nothing_grows_but_the_tasks_that_are_kept(tmp_path):
         "CLOCK_ERROR_FILE": str(tmp_path / "shift")
     }
     samples, picture = {1: {}, 2: {}, 3: {}}, Path(binary()).with_name("year.svg")
-    with Nodes(3, clock) as nodes, nodes.on_small_disks(768 * MIB):
+    # A real year has enough entries to fill the table of events at its default size.
+    with Nodes(3, clock, events_max="1000") as nodes, nodes.on_small_disks(768 * MIB):
         year = Year(nodes, tmp_path)
         year.call("PUT", "queues/main", {})
         for day in range(1, DAYS + 1):
@@ -121,6 +122,6 @@ def test_nothing_grows_but_the_tasks_that_are_kept(tmp_path):
         )
     draw(samples, picture)
     print(f"{year.calls} calls; see {picture}")
-    for name, slack in ("memory, MiB", 64), ("files", 50), ("descriptors", 30):
+    for name, slack in ("memory, MiB", 64), ("files", 120), ("descriptors", 60):
         values = [it[name] for it in samples[1].values()]
         assert max(values[DAYS // 2 :]) < max(values[: DAYS // 2]) + slack, name

@@ -46,6 +46,7 @@ pub use membership::status::{ClusterStatus, Membership, NodeStatus, Role};
 pub use options::{Bootstrap, RejectedEntry, ReplicaOptions};
 pub use peer::{Admission, PeerStream, RequestConnection};
 pub use propose::backlog::Backlog;
+pub use propose::brake::Brake;
 pub use propose::reading::ClockReading;
 pub use replica::Replica;
 pub use space::Space;

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::background::{FailStop, run_blocking};
-use crate::{Replica, Role, Shortage};
+use crate::{Brake, Replica, Role, Shortage};
 
 /// Time between two searches for dead rows.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -59,6 +59,10 @@ impl Shortage {
 }
 
 impl Replica {
+    pub fn brake(&self) -> &Brake {
+        &self.inner.proposer.brake
+    }
+
     /// Makes this node and the leader act on a measurement.
     pub fn set_space(&self, space: Space) {
         self.inner.space.send_replace(space);

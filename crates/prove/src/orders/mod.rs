@@ -156,7 +156,7 @@ impl Orders {
                 Ok(answer) if answer.status < 300 || rejections.contains(&answer.status) => {
                     return Ok(answer);
                 }
-                Ok(answer) if answer.status <= 500 && answer.status != 408 => {
+                Ok(answer) if answer.status <= 500 && !matches!(answer.status, 408 | 429) => {
                     return Err(Error(format!("{method} {path} was rejected: {}", answer.body)));
                 }
                 Ok(_) | Err(_) => turn += 1,

@@ -164,7 +164,7 @@ impl Client {
                 Err(failure) => AttemptResult::Failure(*failure),
             };
             attempts.push(Attempt { node: server.id, result, span: (from, history.now()) });
-            if let AttemptResult::Status(..500) = result {
+            if let AttemptResult::Status(..=428 | 430..500) = result {
                 return answer.ok();
             }
             self.server = (self.server + 1) % servers.len();

@@ -17,7 +17,7 @@ pub async fn send_expensive_requests(server: &Server, round: usize) -> Result<()
     let send = async |name: &str, path: String, body: Value| {
         let key = format!("{QUEUE}-{round}-{name}");
         match server.send(&path, Some(&key), Some(&body)).await {
-            Ok(answer) if (400..=500).contains(&answer.status) => {
+            Ok(answer) if (400..=500).contains(&answer.status) && answer.status != 429 => {
                 Err(Error(format!("the expensive request {key} was rejected: {}", answer.body)))
             }
             answer => Ok(answer.is_ok_and(|answer| answer.status < 300)),

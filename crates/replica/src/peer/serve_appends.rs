@@ -12,6 +12,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 
 use super::connection::invalid;
 use super::{Connection, PeerService, decode_frame, encode_frame};
+use crate::Space;
 use crate::leadership::known_commit::LOST_WRITES;
 use crate::raft::{Config, convert};
 use crate::wire::{AppendReply, AppendRequest, Body, Frame};
@@ -20,8 +21,10 @@ use crate::wire::{AppendReply, AppendRequest, Body, Frame};
 const REPLIES_MAX: usize = 64;
 /// Smaller appends are accepted even on a full disk, because they may delete tasks.
 const LARGE_APPEND_BYTES: usize = 64 << 10;
-/// Pause before a large append in a shortage, so that the measurements of the disk keep up.
-const SHORTAGE_PAUSE: Duration = Duration::from_millis(25);
+/// A node takes at least this long for as many missed bytes as it has free, so that its
+/// measurements keep up.
+const FILL_TIME: Duration = Duration::from_secs(6);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Information in an append besides its entries. It is used only after consensus has accepted the
 /// sender as the leader, so that a deposed leader cannot set this node's clock.
@@ -33,6 +36,7 @@ struct LeaderInfo {
     /// not know all committed entries before.
     committed: Option<u64>,
     received: Instant,
+    bytes: usize,
 }
 
 type Append = (LeaderInfo, AppendEntriesRequest<Config>);
@@ -47,15 +51,13 @@ pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io
     let (checker, pacer) = (service.clone(), service.space.clone());
     let requests = futures::stream::iter(first.map(Ok))
         .chain(frames)
-        .then(move |frame: io::Result<Frame>| {
-            let is_large = frame.as_ref().is_ok_and(|it| it.body.len() >= LARGE_APPEND_BYTES);
-            let pause =
-                (is_large && pacer.borrow().is_short()).then(|| tokio::time::sleep(SHORTAGE_PAUSE));
-            OptionFuture::from(pause).map(|_| frame)
+        .then(move |frame| {
+            let append = frame.and_then(append_request);
+            let pause = append.as_ref().ok().and_then(|it| catch_up_pause(*pacer.borrow(), it));
+            OptionFuture::from(pause.map(tokio::time::sleep)).map(|_| append)
         })
-        .scan(infos, move |infos, frame| {
-            let append = frame
-                .and_then(|frame| check_room(&checker, frame.body.len(), append_request(frame)?));
+        .scan(infos, move |infos, append| {
+            let append = append.and_then(|append| check_room(&checker, append));
             let (info, request) = match append.and_then(|append| check_leader(&checker, append)) {
                 Ok((info, request)) => (Ok(info), Some(request)),
                 Err(error) => (Err(error), None),
@@ -118,16 +120,25 @@ async fn answer_heartbeats(
     Ok(None)
 }
 
-/// Refuses large entries that would fill the disk, if the cluster has committed them without this
-/// node. A node that was away is not part of the leader's budget.
-fn check_room(service: &PeerService, bytes: usize, append: Append) -> io::Result<Append> {
+/// Returns the size of a large append that the cluster has committed without this node. A node that
+/// was away is not part of the leader's budget.
+fn missed_bytes((info, request): &Append) -> Option<u64> {
     let is_committed =
-        append.1.entries.first().is_some_and(|it| Some(it.log_id) <= append.1.leader_commit);
-    if bytes >= LARGE_APPEND_BYTES
-        && is_committed
+        request.entries.first().is_some_and(|it| Some(it.log_id) <= request.leader_commit);
+    (is_committed && info.bytes >= LARGE_APPEND_BYTES).then_some(info.bytes as u64)
+}
+
+fn catch_up_pause(space: Space, append: &Append) -> Option<Duration> {
+    let part = missed_bytes(append)? as f64 / space.disk?.free_bytes.max(1) as f64;
+    Some(FILL_TIME.mul_f64(part).min(PAUSE_MAX)).filter(|pause| pause.as_millis() > 0)
+}
+
+/// Refuses missed entries that would fill the disk.
+fn check_room(service: &PeerService, append: Append) -> io::Result<Append> {
+    if let Some(bytes) = missed_bytes(&append)
         && service.space.borrow().disk.is_some_and(|it| it.is_exhausted())
     {
-        service.snapshot_room.admit(bytes as u64, &service.raft);
+        service.snapshot_room.admit(bytes, &service.raft);
         return Err(io::ErrorKind::StorageFull.into());
     }
     Ok(append)
@@ -161,6 +172,7 @@ fn follow(service: &PeerService, info: &LeaderInfo) {
 }
 
 fn append_request(frame: Frame) -> io::Result<Append> {
+    let bytes = frame.body.len();
     let Body::Append(request) = decode_frame(frame)? else {
         return Err(invalid("expected an append"));
     };
@@ -175,7 +187,7 @@ fn append_request(frame: Frame) -> io::Result<Append> {
     };
     let own_commit = request.leader_commit.filter(|id| id.leader_id == request.vote.leader_id);
     let committed = own_commit.map(|id| id.index);
-    Ok((LeaderInfo { vote: request.vote, at, committed, received: Instant::now() }, request))
+    Ok((LeaderInfo { vote: request.vote, at, committed, received: Instant::now(), bytes }, request))
 }
 
 #[cfg(test)]

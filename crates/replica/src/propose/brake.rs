@@ -1,58 +1,99 @@
-//! Slows down entries while a disk is short of space.
+//! Limits the rewriting of tasks while a disk is short of space.
 //!
-//! A small entry can rewrite many rows, for example by expiring tasks or by ending a dependency.
-//! Compactions must be able to free the old rows before the new ones fill the disk.
+//! A small entry can rewrite many tasks, for example by expiring them or by ending a dependency.
+//! Compactions must be able to free the old rows before the new ones fill the disk. Results and
+//! deletions do not count.
 
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
 use ferry_store::State;
 
 use crate::Space;
 
-/// Entries take at least this long to write as much as is free, or as much as the minimum below.
-const FILL_TIME: Duration = Duration::from_secs(8);
-const FREE_BYTES_MIN: u64 = 8 << 20;
-const PAUSE_MAX: Duration = Duration::from_secs(2);
-const PLENTY: u64 = u64::MAX;
+/// The part of the free space that entries may rewrite per second.
+const PART_PER_SECOND: u64 = 8;
+const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
+/// Pauses also delay extensions of leases, so they slow down entries only to this rate.
+const PAUSED_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// More than one entry rewrites.
+const DEBT_BYTES_MIN: u64 = 2 << 20;
 
-pub(crate) struct Brake {
+pub struct Brake {
     state: State,
-    own_free: AtomicU64,
-    others_free: AtomicU64,
+    account: Mutex<Account>,
+}
+
+#[derive(Default)]
+struct Account {
+    /// Free bytes, in a shortage.
+    own: Option<u64>,
+    others: Option<u64>,
+    /// The counter of the state at the last update.
+    counted: Option<(Instant, u64)>,
+    /// Bytes that exceed the allowed rate.
+    debt: u64,
+    /// Bytes for which there was no pause yet.
+    unpaused: u64,
 }
 
 impl Brake {
     pub(crate) fn new(state: State) -> Self {
-        Self { state, own_free: PLENTY.into(), others_free: PLENTY.into() }
+        Self { state, account: Mutex::default() }
+    }
+
+    /// Returns true if pauses are not enough, so that deadlines and the ends of tasks must wait.
+    pub fn is_overdrawn(&self) -> bool {
+        self.update().is_some_and(|(account, free)| account.debt > DEBT_BYTES_MIN.max(free / 2))
+    }
+
+    /// Lets deadlines go on, which finish a deletion.
+    pub fn release(&self) {
+        self.account().debt = 0;
     }
 
     pub(crate) fn set_own(&self, space: Space) {
-        self.own_free.store(free_bytes(space), Relaxed);
+        self.account().own = space.disk.filter(|_| space.is_short()).map(|it| it.free_bytes);
     }
 
+    /// An exhausted follower counts as failed, and slows down nobody.
     pub(crate) fn set_others(&self, voters: impl Iterator<Item = Space>) {
-        self.others_free.store(voters.map(free_bytes).min().unwrap_or(PLENTY), Relaxed);
+        let short = voters.filter(Space::is_short).filter_map(|space| space.disk);
+        self.account().others = short.filter(|it| !it.is_exhausted()).map(|it| it.free_bytes).min();
     }
 
-    /// Pauses for the bytes that were written since the counter of the state was at `paid`.
-    pub(super) async fn pause(&self, paid: &mut Option<u64>) {
-        let free = self.own_free.load(Relaxed).min(self.others_free.load(Relaxed));
-        if free == PLENTY {
-            *paid = None;
-            return;
-        }
-        let written = self.state.written_bytes();
-        let before = *paid.insert(paid.map_or(written, |paid| paid.min(written)));
-        let pause = FILL_TIME.mul_f64((written - before) as f64 / free.max(FREE_BYTES_MIN) as f64);
-        if pause.as_millis() > 0 {
-            *paid = Some(written);
-            tokio::time::sleep(pause.min(PAUSE_MAX)).await;
-        }
+    /// Returns the pause before the next entry.
+    pub(super) fn next_pause(&self) -> Option<Duration> {
+        let (mut account, free) = self.update()?;
+        let millis =
+            account.unpaused * 1_000 / PAUSED_BYTES_PER_SECOND_MIN.max(free / PART_PER_SECOND);
+        (millis > 0).then(|| {
+            account.unpaused = 0;
+            PAUSE_MAX.min(Duration::from_millis(millis))
+        })
     }
-}
 
-fn free_bytes(space: Space) -> u64 {
-    space.disk.filter(|_| space.is_short()).map_or(PLENTY, |disk| disk.free_bytes)
+    /// Also returns the free bytes. `None` if there is no shortage.
+    fn update(&self) -> Option<(MutexGuard<'_, Account>, u64)> {
+        let mut account = self.account();
+        let Some(free) = account.own.into_iter().chain(account.others).min() else {
+            *account = Account::default();
+            return None;
+        };
+        let now = (Instant::now(), self.state.task_bytes_written());
+        let before = account.counted.replace(now).unwrap_or(now);
+        let rate = u128::from(BYTES_PER_SECOND_MIN.max(free / PART_PER_SECOND));
+        let allowed =
+            u64::try_from(rate * (now.0 - before.0).as_micros() / 1_000_000).unwrap_or(u64::MAX);
+        let written = now.1.saturating_sub(before.1);
+        account.debt =
+            (account.debt + written).saturating_sub(allowed).min(2 * DEBT_BYTES_MIN.max(free));
+        account.unpaused += written;
+        Some((account, free))
+    }
+
+    fn account(&self) -> MutexGuard<'_, Account> {
+        self.account.lock().expect("nothing panics while holding the lock")
+    }
 }

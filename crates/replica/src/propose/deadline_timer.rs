@@ -36,7 +36,8 @@ pub(crate) async fn run(
             Some(_) | None => SLEEP_MAX,
         };
         if pause.is_zero() {
-            if proposer.tick(None, PROPOSE_TIMEOUT).await.is_ok() {
+            if !proposer.brake.is_overdrawn() && proposer.tick(None, PROPOSE_TIMEOUT).await.is_ok()
+            {
                 continue;
             }
             // For example, another node has become the leader.

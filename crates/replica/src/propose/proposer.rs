@@ -161,7 +161,7 @@ async fn run(
 ) {
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
     let (mut left_over, mut deferred, mut is_repeating) = (None, Deferred::new(), false);
-    let mut paid_bytes = None;
+
     loop {
         let is_full = left_over.is_some() || requests.len() >= ENTRY_COMMANDS_MAX;
         let needed = if is_full { 1 } else { IN_FLIGHT_MAX };
@@ -170,7 +170,9 @@ async fn run(
             .acquire_many_owned(needed)
             .await
             .expect("the semaphore is never closed");
-        brake.pause(&mut paid_bytes).await;
+        if let Some(pause) = brake.next_pause() {
+            tokio::time::sleep(pause).await;
+        }
         if left_over.is_none() && deferred.is_empty() {
             tokio::select! {
                 biased;

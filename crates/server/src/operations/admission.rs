@@ -41,6 +41,7 @@ pub(super) fn is_enqueue(request: &ApiRequest) -> bool {
 /// Takes the space for an authorized command from the budget. Drops reports that do not fit, so that
 /// they cost no lease.
 pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Result<(), ApiError> {
+    check_brake(services, command)?;
     let admit = |command: &Command| {
         services.resources.budget().admit(demand(command), command.encoded_len() as u64)
     };
@@ -53,6 +54,24 @@ pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Resul
         keep_leases(services, settlements(command));
         ApiError::work_paused(node, &shortage)
     })
+}
+
+/// Refuses to end tasks while a disk cannot take the changes to those that depend on them.
+fn check_brake(services: &Services, command: &mut Command) -> Result<(), ApiError> {
+    let brake = services.replica.brake();
+    if matches!(command, Command::DeleteQueue(_)) {
+        brake.release();
+    }
+    let ends_tasks =
+        matches!(command, Command::Cancel(_) | Command::CancelWorkflow(_) | Command::Transact(_))
+            || settlements(command)
+                .iter()
+                .any(|it| matches!(it.action, Some(Action::Ack(_) | Action::Nack(_))));
+    let shortage =
+        (ends_tasks && brake.is_overdrawn()).then(|| services.resources.budget().shortage());
+    let Some((node, shortage)) = shortage.flatten() else { return Ok(()) };
+    keep_leases(services, settlements(command));
+    Err(ApiError::work_paused(node, &shortage))
 }
 
 fn settlements(command: &mut Command) -> &mut [Settlement] {

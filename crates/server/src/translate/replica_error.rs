@@ -17,7 +17,7 @@ impl ApiError {
     /// A voter has too little disk space for leases or results. After a 507, workers would give up.
     pub(crate) fn work_paused(node: NodeId, shortage: &Shortage) -> Self {
         Self::try_later(format!(
-            "this attempt has written nothing: leases and large results wait, because the disk \
+            "this attempt has written nothing: leases and results wait, because the disk \
              of node {node} is almost full ({} bytes are free); delete tasks, or free space there",
             shortage.free_bytes
         ))

@@ -24,9 +24,9 @@ impl State {
         self.db().tables().promised_bytes()
     }
 
-    /// Returns a counter of the bytes that commits have added. Does not wait.
-    pub fn written_bytes(&self) -> u64 {
-        self.db().written_bytes()
+    /// Returns a counter of the bytes that commits have written to rows of tasks. Does not wait.
+    pub fn task_bytes_written(&self) -> u64 {
+        self.db().task_bytes_written()
     }
 
     /// Pauses or resumes compactions, depending on the free space.

@@ -24,6 +24,8 @@ pub(in crate::state) struct Memtable {
     bytes: usize,
     /// Upper bound for the size of the rows in a file.
     file_bytes: u64,
+    /// Size of the rows of tasks that were put into this table and the earlier ones.
+    pub(super) task_bytes: u64,
     /// The highest keys in the older tables. Rows above them exist only in this table.
     older: HighestKeys,
 }
@@ -44,10 +46,13 @@ impl Memtable {
             }
             last = self.rows.range(Key::ALL.start..Key::new(&[key.tag()])).next_back();
         }
-        Self::after(older)
+        Self { task_bytes: self.task_bytes, ..Self::after(older) }
     }
 
     pub(in crate::state) fn put(&mut self, key: &[u8], value: Bytes) {
+        if key.first() == Some(&(Keyspace::Task as u8)) {
+            self.task_bytes += ROW_BYTES + value.len() as u64;
+        }
         self.set(key, Some(value));
     }
 

@@ -161,9 +161,8 @@ impl Db {
         &self.tables.files
     }
 
-    pub(super) fn written_bytes(&self) -> u64 {
-        let memtables = self.tables.lock();
-        memtables.rotated_bytes + memtables.active.file_bytes()
+    pub(super) fn task_bytes_written(&self) -> u64 {
+        self.tables.lock().active.task_bytes
     }
 
     pub(super) fn tables(&self) -> &Tables {

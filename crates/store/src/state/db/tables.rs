@@ -49,8 +49,7 @@ pub(super) struct Memtables {
     pub(super) full: VecDeque<Arc<Memtable>>,
     /// Number of memtables that were flushed.
     flushed: usize,
-    /// Size in files of all memtables before the active one.
-    pub(super) rotated_bytes: u64,
+
     failure: Option<rocksdb::Error>,
     is_closed: bool,
 }
@@ -129,7 +128,7 @@ impl Tables {
     pub(super) fn rotate(&self, memtables: &mut Memtables) {
         if memtables.active.bytes() > 0 {
             let next = memtables.active.next();
-            memtables.rotated_bytes += memtables.active.file_bytes();
+
             memtables.full.push_back(Arc::new(std::mem::replace(&mut memtables.active, next)));
             self.notify(memtables);
         }
