@@ -218,7 +218,6 @@ def test_small_acks_that_unblock_many_tasks_fill_no_slow_disk(node, tmp_path):
             post(node, f"leases/{roots[-1]['lease']['id']}/ack", {})
             roots.pop()
         time.sleep(0.05)
-    print(len(roots), "acks remain")
     (tmp_path / "delay").unlink()
     delete_and_recover(node)
 
@@ -228,8 +227,8 @@ def test_a_node_without_room_for_the_log_that_it_has_missed_waits():
     with Nodes(disk_free_min_bytes=str(64 * MIB)) as nodes:
         leader, _, small = nodes.roles()
         nodes.kill(small)
-        nodes.fill(leader, 120)
-        with small_disk(nodes.directory(small), 96 * MIB) as resize:
+        nodes.fill(leader, 60)
+        with small_disk(nodes.directory(small), 40 * MIB) as resize:
             nodes.launch(small, "no room for")
             wait_until(
                 lambda: nodes.send(leader, "POST", "/v1/queues/q/tasks", SURVIVOR).is_success,

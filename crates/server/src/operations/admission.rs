@@ -111,21 +111,19 @@ fn keep_leases(services: &Services, refused: &[Settlement]) {
 /// Returns the tasks and tokens of the leases that have the same worker and queue as a settlement.
 fn leases_beside(machine: &Machine, settlement: &Settlement) -> Option<Vec<(u64, u64)>> {
     let task = machine.task(TaskId::new(settlement.task))?;
-    let worker = task.lease.filter(|it| it.id.token.get() == settlement.token)?.worker?;
+    let worker = task.lease.filter(|it| it.id.token.get() == settlement.token)?.worker;
     let filter = TaskFilter {
         queue: Some(task.queue.to_string()),
-        worker: Some(worker.to_string()),
+        worker: worker.as_ref().map(ToString::to_string),
         state: Some(StateName::Leased.into()),
         ..TaskFilter::default()
     };
     let (ids, _) = machine
         .task_ids(&filter, Direction::Ascending, None, TASKS_PER_REQUEST_MAX, |_| true)
         .ok()?;
-    Some(
-        ids.into_iter()
-            .filter_map(|id| Some((id.get(), machine.task(id)?.lease?.id.token.get())))
-            .collect(),
-    )
+    let leases =
+        ids.into_iter().filter_map(|id| machine.task(id)?.lease).filter(|it| it.worker == worker);
+    Some(leases.map(|it| (it.id.task.get(), it.id.token.get())).collect())
 }
 
 /// Firings also add tasks, but `schedules` proposes none during a shortage.
