@@ -1,6 +1,7 @@
 """Slow disks and processors make writes slow, but depose no leader."""
 
 import os
+import signal
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -45,7 +46,8 @@ def write_and_fail_over(nodes):
     with ThreadPoolExecutor(4) as pool:
         times = [it for times in pool.map(produce, [1, 2, 3, leader]) for it in times]
     assert nodes.get("/v1/cluster")["term"] == term
-    nodes.kill(leader)
+    # On a busy machine, the process can take seconds to disappear.
+    os.kill(nodes.pid(leader), signal.SIGKILL)
     start = time.monotonic()
     nodes.must(follower, "POST", "queues/q/tasks", {"payload": 1})
     pause = time.monotonic() - start

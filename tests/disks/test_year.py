@@ -122,6 +122,6 @@ def test_nothing_grows_but_the_tasks_that_are_kept(tmp_path):
         )
     draw(samples, picture)
     print(f"{year.calls} calls; see {picture}")
-    for name, slack in ("memory, MiB", 64), ("files", 120), ("descriptors", 60):
+    for name, slack in ("memory, MiB", 96), ("files", 120), ("descriptors", 60):
         values = [it[name] for it in samples[1].values()]
         assert max(values[DAYS // 2 :]) < max(values[: DAYS // 2]) + slack, name

@@ -1,49 +1,57 @@
 //! Logs the cause if this node is slow.
 
+use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_store::Log;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::Backlog;
 
-const SAMPLES: usize = 20;
-const INTERVAL: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Intervals without a warning that follow one.
+const QUIET_INTERVALS: u32 = 5;
 const FSYNCS_MIN: u64 = 3;
 const SLOW_FSYNC: Duration = Duration::from_millis(100);
-const LATE_TIMER: Duration = Duration::from_millis(25);
 const LONG_WAIT: Duration = Duration::from_secs(1);
-const WARNING_PAUSE: Duration = Duration::from_secs(50);
 
-/// A single pause causes no warning.
+/// A single slow fsync causes no warning.
 pub(crate) async fn report(log: Log, backlog: Arc<Backlog>) {
+    let thread = Path::new("/proc").join(fs::read_link("/proc/thread-self").unwrap_or_default());
+    let mut quiet = 0;
     loop {
-        let (before, mut delays) = (log.fsync_times(), [Duration::ZERO; SAMPLES]);
-        for delay in &mut delays {
-            let due = Instant::now() + INTERVAL;
-            sleep(INTERVAL).await;
-            *delay = due.elapsed();
-        }
-        delays.sort_unstable();
-        let (delay, fsyncs) = (delays[SAMPLES * 3 / 4], log.fsync_times().since(&before));
+        let (fsyncs, (ran, waited)) = (log.fsync_times(), cpu_times(&thread));
+        sleep(INTERVAL).await;
+        let (fsyncs, now, wait) =
+            (log.fsync_times().since(&fsyncs), cpu_times(&thread), backlog.wait());
+        let (ran, waited) = (now.0.saturating_sub(ran), now.1.saturating_sub(waited));
         let fsync =
             fsyncs.percentile(50).filter(|_| fsyncs.count() >= FSYNCS_MIN).unwrap_or_default();
+        if quiet > 0 {
+            quiet -= 1;
+            continue;
+        }
         if fsync >= SLOW_FSYNC {
             tracing::warn!(fsync_ms = fsync.as_millis(), "the disk is slow, so writes are slow");
+            quiet = QUIET_INTERVALS;
         }
-        if delay >= LATE_TIMER {
-            tracing::warn!(
-                delay_ms = delay.as_millis(),
-                "the node is short of CPU time, so requests are slow"
-            );
+        if waited >= LONG_WAIT.max(3 * ran) {
+            tracing::warn!(?ran, ?waited, "the node is short of CPU time, so requests are slow");
+            quiet = QUIET_INTERVALS;
         }
-        let wait = backlog.wait();
         if wait >= LONG_WAIT {
             tracing::warn!(wait_ms = wait.as_millis(), "the cluster is overloaded");
-        }
-        if fsync >= SLOW_FSYNC || delay >= LATE_TIMER || wait >= LONG_WAIT {
-            sleep(WARNING_PAUSE).await;
+            quiet = QUIET_INTERVALS;
         }
     }
+}
+
+/// Returns the times that a thread has run and has waited for a processor, or zeros if the system
+/// does not count them.
+fn cpu_times(thread: &Path) -> (Duration, Duration) {
+    let text = fs::read_to_string(thread.join("schedstat")).unwrap_or_default();
+    let mut times = text.split(' ').flat_map(str::parse).map(Duration::from_nanos);
+    times.next().zip(times.next()).unwrap_or_default()
 }
