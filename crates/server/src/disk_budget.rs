@@ -9,7 +9,7 @@ use ferry_types::NodeId;
 /// A written byte is in the log, in a table, and for a while in the output of a compaction.
 const COPIES: u64 = 3;
 
-/// What a command adds to the disk.
+/// The kind of data that a command adds to the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Demand {
     Tasks,

@@ -14,7 +14,7 @@ const NOTICE_TIME: Duration = Duration::from_secs(4);
 /// A slow disk stops this many times, for [`STALL`] each.
 const STALLS: usize = 8;
 const STALL: Duration = Duration::from_millis(300);
-/// The same for all disks at once. Each stall is longer than an election timeout.
+/// Number of times that all disks stop together, each longer than an election timeout.
 const LONG_STALLS: usize = 3;
 const LONG_STALL: Duration = Duration::from_secs(2);
 

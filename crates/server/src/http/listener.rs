@@ -13,7 +13,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which the kernel closes a connection whose other end acknowledges nothing, for
 /// example because the host has failed.
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for a stream. The kernel also applies the limit to a client that is alive but
+/// Time limit for a stream. The kernel also applies the limit to a client that is alive but
 /// does not read, such as a backup whose pipe is full.
 const USER_TIMEOUT_WITH_PAUSES: Duration = Duration::from_secs(300);
 /// Connections that the kernel keeps until the node accepts them. If there are more, their clients

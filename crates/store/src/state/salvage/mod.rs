@@ -22,7 +22,7 @@ use crate::StoreError;
 /// In a larger gap, only the numbers of known tasks are tried.
 const GAP_MAX: u64 = 10_000_000;
 
-/// What a damaged state has lost.
+/// The tasks and rows that a damaged state has lost.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Losses {
