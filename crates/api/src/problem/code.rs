@@ -106,7 +106,7 @@ pub enum Code {
     TooManyConnections,
     /// The write may or may not have taken effect. Repeat it with the same `Idempotency-Key`.
     OutcomeUnknown,
-    /// A node is short of disk space. New tasks are rejected; leases can still be settled.
+    /// A node is short of disk space. New tasks are rejected; workers go on while its reserve lasts.
     DiskFull,
     /// A node is short of memory. New tasks are rejected; leases can still be settled.
     MemoryFull,

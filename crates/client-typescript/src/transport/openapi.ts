@@ -326,7 +326,7 @@ export interface Api {
      *     - `index_not_reached`: The node did not reach the log index in time. Try again later, or ask for a lower index.
      *     - `too_many_connections`: The node has too many open connections. Use fewer, or try again later.
      *     - `outcome_unknown`: The write may or may not have taken effect. Repeat it with the same `Idempotency-Key`.
-     *     - `disk_full`: A node is short of disk space. New tasks are rejected; leases can still be settled.
+     *     - `disk_full`: A node is short of disk space. New tasks are rejected; workers go on while its reserve lasts.
      *     - `memory_full`: A node is short of memory. New tasks are rejected; leases can still be settled.
      * @enum {string}
      */
