@@ -19,7 +19,7 @@ FREQUENCIES = {
     **dict.fromkeys(["dead", "late", "settle", "to", "unique", "workflow"], (0.2, 0.6)),
     **dict.fromkeys(["dead_letter_queue", "overlap", "payload", "queue", "until"], (0.6, 0.9)),
     **dict.fromkeys(["error", "force", "max", "max_attempts", "on_conflict"], (0.1, 0.5)),
-    **dict.fromkeys(["after", "depends_on", "max_lost_leases"], (0.1, 0.4)),
+    **dict.fromkeys(["after", "decline_ms", "depends_on", "max_lost_leases"], (0.1, 0.4)),
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {
@@ -57,7 +57,8 @@ CHOICES = {
     "wait_ms": [0],
     "session_ms": [600_000],
     "lease_ms ttl_ms time_limit_ms max_delay_ms max_ms min_age_ms max_age_ms slo_ms": DURATIONS,
-    "delay_ms initial_ms result_retention_ms dead_retention_ms": [0, *DURATIONS],
+    "declared": ["record"],
+    "decline_ms delay_ms initial_ms result_retention_ms dead_retention_ms": [0, *DURATIONS],
     "until": ["done", *DURATIONS, 201 * HOUR // 2],
     "every_ms": [HOUR + 60_000],
     "cron": ["30 * * * *"],
@@ -67,6 +68,7 @@ CHOICES = {
     "after": [[0]],
 }
 EXCLUSIVE = [("payload_base64", "payload"), ("run_at", "delay_ms"), ("lost", "delay_ms")]
+EXCLUSIVE += [("decline_ms", "dead")]
 
 
 class Values:

@@ -3,10 +3,16 @@
     PROGRAM work SLOTS      runs a registered worker until SIGTERM
     PROGRAM enqueue JSON    enqueues `echo` with this input, and prints the id
     PROGRAM workflow        submits echo([echo(echo("a")), echo("b")]), and prints the last id
+    PROGRAM call NAME...    makes the calls of `requests.toml`, and prints the outcome of each
+    PROGRAM produce FROM TO enqueues `notify` or `added` for these users; not in Rust
 
 A worker prints `started ID` and `ended ID` around each call. The task `echo` returns its input. The
 task `obey` gets `{"do": ..., "text": ...}`: `fail`, `give up` and `crash` end with the text as
-their error, and `wait` reports a progress and waits for the file with that name.
+their error, and `wait` reports a progress and waits for the file with that name. `abort` ends the
+process. `notify` works through `rows`, and returns its arguments with the rows that it has done.
+
+With `VERSION=2`, `notify` has the parameter `urgent`, and there is a task `added`. Other variables
+set options of the worker, such as `NAME` and `GRACE`. `DECLARED` has its declarations as JSON.
 """
 
 import os
@@ -22,10 +28,13 @@ from cluster import TLS, Cluster, wait_until
 
 HERE = Path(__file__).parent
 PROGRAMS = {
-    "rust": [os.environ["FERRY_TEST_WORKER"]],
+    "rust": [os.environ.get("FERRY_TEST_WORKER")],
     "python": [sys.executable, "worker.py"],
     "typescript": ["node", "worker.mjs"],
 }
+# Rust has no layer for tasks, and so neither declarations nor a grace period.
+task_libraries = pytest.mark.parametrize("language", ["python", "typescript"])
+only_pull = pytest.mark.parametrize("policy", ["pull"])
 
 
 class Queue:
@@ -36,6 +45,7 @@ class Queue:
         self.language = language
         self.name = f"q-{uuid.uuid4().hex}"
         self.output = folder / "output"
+        self.errors = folder / "errors"
         self.gate = folder / "gate"
         self.workers = []
         self.environment = {**os.environ, "FERRY_SERVER": ",".join(cluster.servers)}
@@ -44,18 +54,35 @@ class Queue:
     def request(self, method, path, body=None):
         response = httpx.request(method, self.cluster.url(1) + path, json=body, verify=TLS)
         assert response.is_success, response.text
-        return response.json()
+        return response.content and response.json()
 
-    def run(self, language, *arguments):
-        command = [*PROGRAMS[language], *arguments]
-        return subprocess.check_output(command, cwd=HERE, env=self.environment, text=True).strip()
-
-    def start_worker(self, slots=4):
-        command = [*PROGRAMS[self.language], "work", str(slots)]
-        with self.output.open("a") as output:
-            worker = subprocess.Popen(command, cwd=HERE, env=self.environment, stdout=output)
+    def start(self, language, arguments, variables, **streams):
+        variables = {name: str(value) for name, value in variables.items()}
+        environment = {**self.environment, "NAME": uuid.uuid4().hex, **variables}
+        command = [*PROGRAMS[language], *map(str, arguments)]
+        worker = subprocess.Popen(command, cwd=HERE, env=environment, text=True, **streams)
         self.workers.append(worker)
         return worker
+
+    def run(self, language, *arguments, **variables):
+        program = self.start(language, arguments, variables, stdout=subprocess.PIPE)
+        output, _ = program.communicate(timeout=90)
+        assert program.returncode == 0
+        return output.strip()
+
+    def start_worker(self, slots=4, **variables):
+        with self.output.open("a") as out, self.errors.open("a") as errors:
+            return self.start(self.language, ["work", slots], variables, stdout=out, stderr=errors)
+
+    def close(self):
+        for worker in self.workers:
+            worker.kill()
+            worker.wait()
+        if self.errors.exists():
+            print(self.errors.read_text()[-5000:])
+
+    def counts(self):
+        return self.cluster.get(f"/v1/queues/{self.name}")["counts"]
 
     def enqueue(self, name, payload, **fields):
         body = {"type": name, "payload": payload, **fields}
@@ -107,6 +134,4 @@ def queue(cluster, language, policy, tmp_path):
     settings = {"assign": policy, "retry": {"initial_ms": 1}}
     queue.request("PUT", f"/v1/queues/{queue.name}", settings)
     yield queue
-    for worker in queue.workers:
-        worker.kill()
-        worker.wait()
+    queue.close()

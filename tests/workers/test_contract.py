@@ -4,12 +4,9 @@ import json
 import signal
 from datetime import datetime
 
-import pytest
-
 from cluster import wait_until
-from conftest import PROGRAMS
+from conftest import PROGRAMS, only_pull
 
-only_pull = pytest.mark.parametrize("policy", ["pull"])
 VALUES = [
     "one\u2028two\u0085three\n",
     "中" * 200_000,

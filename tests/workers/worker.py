@@ -6,11 +6,16 @@ import functools
 import json
 import os
 import sys
+import time
 from pathlib import Path
 
+import ferry_queue
 from ferry_queue import App, Context, NonRetryableError, Snooze, group
 
-app = App(queue=os.environ["QUEUE"])
+app = App(queue=os.environ["QUEUE"], timeout=float(os.environ.get("TIMEOUT", 30)))
+IS_NEW = os.environ.get("VERSION") == "2"
+FLAGS = ["name", "grace", "session", "deploy-wait", "hung-after", "declare", "mode"]
+OUTCOMES = {"ClusterUnavailable": "not written", "OutcomeUnknown": "unknown"}
 
 
 @app.around
@@ -38,6 +43,10 @@ async def obey(task: Context, order):
             raise NonRetryableError(text)
         case "crash":
             sys.exit(text)
+        case "abort":
+            os._exit(1)
+        case "block":
+            return time.sleep(float(text))  # noqa: ASYNC251
         case "snooze":
             raise Snooze(3600)
         case "return too much":
@@ -50,11 +59,79 @@ async def obey(task: Context, order):
     return "done"
 
 
+@app.task
+def hang():
+    time.sleep(3600)
+
+
+def work(task, user, rows, urgent, dry_run):
+    if user < 0:
+        raise LookupError("no such user")
+    done = 0
+    while done < rows and not task.cancelled:
+        time.sleep(0.01)
+        done += 1
+    return {"user": user, "rows": done, "urgent": urgent, "dry_run": dry_run}
+
+
+if IS_NEW:
+
+    @app.task
+    def notify(task: Context, user: int, rows: int, urgent: bool = False, dry_run: bool = False):
+        return work(task, user, rows, urgent, dry_run)
+
+    added = app.task(name="added")(notify.function)
+else:
+
+    @app.task
+    def notify(task: Context, user: int, rows: int, dry_run: bool = False):
+        return work(task, user, rows, False, dry_run)
+
+
+declared = json.loads(os.environ.get("DECLARED", "{}"))
+if "limit" in declared:
+    app.declare_queue(app.queue, max_concurrency=declared["limit"], lease=declared["lease"])
+for name, (cron, value) in declared.get("schedules", {}).items():
+    app.schedule(name, cron, echo.options(delay=5).step(value))
+
+
+def step_for(user):
+    task = added if IS_NEW and user % 3 == 0 else notify
+    more = {"urgent": True} if IS_NEW and user % 3 == 1 else {}
+    return task.step(user=user, rows=50 * (user % 100 == 0), dry_run=user % 2 == 0, **more)
+
+
+async def call(name):
+    is_async = "ASYNC" in os.environ
+    if name == "together":
+        return (await asyncio.gather(*map(echo.aenqueue, range(3))))[0].id
+    if name == "enqueue":
+        return (await echo.aenqueue(1) if is_async else echo.enqueue(1)).id
+    job = app.job(os.environ.get("JOB", "t1"))
+    await job.aresult() if is_async else job.result()
+    return job.id
+
+
+async def call_all(names):
+    for name in names:
+        try:
+            print("done:", await call(name))
+        except ferry_queue.FerryError as error:
+            print(f"{OUTCOMES.get(type(error).__name__, 'rejected')}: {error}")
+
+
 if __name__ == "__main__":
     match sys.argv[1:]:
         case ["work", slots]:
             command = [sys.executable, "-m", "ferry_queue", "worker", "--slots", slots]
+            for flag in FLAGS:
+                if value := os.environ.get(flag.upper().replace("-", "_")):
+                    command += [f"--{flag}", value]
             os.execv(sys.executable, command)
+        case ["call", *names]:
+            asyncio.run(call_all(names))
+        case ["produce", first, end]:
+            print(*(job.id for job in app.enqueue_many(map(step_for, range(int(first), int(end))))))
         case ["enqueue", value]:
             print(echo.enqueue(json.loads(value)).id)
         case ["workflow"]:

@@ -168,7 +168,7 @@ impl Operation {
                 AckRequest { result, ..AckRequest::default() }.check()?,
             ),
             Self::Nack(NackOperation { lease, error, delay_ms, dead }) => {
-                let nack = NackRequest { error, delay_ms, dead, report: None };
+                let nack = NackRequest { error, delay_ms, dead, ..NackRequest::default() };
                 CheckedOperation::Nack(lease, nack.check()?)
             }
             Self::Cancel(CancelOperation { task }) => CheckedOperation::Cancel(task),

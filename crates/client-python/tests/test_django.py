@@ -285,3 +285,9 @@ def test_example_enqueues_only_on_commit(node, tmp_path, monkeypatch):
     run(sys.executable, "manage.py", "shell", "-c", ORDERS)
     jobs = httpx.get(f"{node.url}/v1/tasks?queue=orders").json()["tasks"]
     assert [(job["type"], job["state"]) for job in jobs] == [("shop.tasks.confirm", "succeeded")]
+
+
+def test_a_new_result_equals_the_stored_one(tasks):
+    result = tasks.add.enqueue(1, 2)
+    assert tasks.add.get_result(result.id) == result
+    assert result.enqueued_at.tzinfo is timezone.utc

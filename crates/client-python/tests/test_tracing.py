@@ -56,6 +56,7 @@ def test_only_failed_attempts_have_errors(spans):
     assert [span["attributes"]["ferry.attempt"] for span in failed] == [1, 2]
     for span in failed:
         assert span["status"]["description"] == "ValueError: no luck"
+        assert span["attributes"]["error.type"] == "ValueError"
         assert [event["attributes"]["exception.type"] for event in span["events"]] == ["ValueError"]
 
 
@@ -67,3 +68,9 @@ def test_spans_follow_the_messaging_conventions(spans, operation, kind):
     assert attributes["messaging.system"] == "ferry"
     assert attributes["messaging.operation.type"] == operation
     assert attributes["messaging.destination.name"].startswith("traced-")
+
+
+def test_a_send_names_its_job_or_the_size_of_its_batch(spans):
+    sends = [span["attributes"] for span in spans if span["name"] == "send plain"]
+    batches = [it for it in sends if "messaging.message.id" not in it]
+    assert [it["messaging.batch.message_count"] for it in batches] == [2]

@@ -14,6 +14,7 @@ from ferry_queue import DistributedQueue, DistributedTaskScheduler, aio
 from ferry_queue.threads import BackgroundLoop
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.cluster import Cluster
+from ferry_queue.transport.http import Endpoint
 from workers import counts
 
 
@@ -126,3 +127,9 @@ def test_key_files_work_as_editors_save_them(tmp_path, monkeypatch, encoding):
     with pytest.raises(ValueError, match="without comments") as raised:
         Cluster()
     assert "secret" not in str(raised.value)
+
+
+def test_a_password_in_a_url_is_refused_and_not_shown():
+    with pytest.raises(ValueError, match="cannot contain a password") as raised:
+        Endpoint("http://ada:hunter2@127.0.0.1:1")
+    assert "hunter2" not in str(raised.value)

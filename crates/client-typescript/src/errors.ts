@@ -30,10 +30,13 @@ export class ClusterUnavailable extends FerryError {}
 /** A write was sent, but its outcome was not reported. Repeat it with `key` as its `idempotencyKey`. */
 export class OutcomeUnknown extends FerryError {
   readonly key: string;
+  /** @internal */
+  readonly reason: string;
 
   constructor(reason: string, key: string) {
     super(`${reason}; the write may have taken effect (idempotency key ${key})`);
     this.key = key;
+    this.reason = reason;
   }
 }
 
@@ -128,6 +131,14 @@ for (const [name, kind] of Object.entries({
   Interrupted,
 })) {
   Object.defineProperty(kind.prototype, "name", { value: name, writable: true, configurable: true });
+  // An application can contain several copies of this package.
+  const mark = Symbol.for(`ferry-queue.${name}`);
+  Object.defineProperty(kind.prototype, mark, { value: true });
+  Object.defineProperty(kind, Symbol.hasInstance, {
+    value(this: unknown, value: unknown): boolean {
+      return this === kind ? mark in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+    },
+  });
 }
 
 /** @internal Returns true for a rejection with one of the codes. */

@@ -2,7 +2,7 @@
 
 import { inspect } from "node:util";
 import { hasCode } from "./errors.js";
-import { Declarations, listSchedules, Schedule } from "./tasks/declarations.js";
+import { type Declarations, listSchedules, Schedule } from "./tasks/declarations.js";
 import { Job } from "./tasks/job.js";
 import {
   checkNames,
@@ -11,6 +11,7 @@ import {
   type QueueOptions,
   queueFields,
   type ScheduleOptions,
+  taskFields,
 } from "./tasks/options.js";
 import { enqueueMany, safeName } from "./tasks/producer.js";
 import type { Schema, Stored } from "./tasks/schema.js";
@@ -20,7 +21,8 @@ import { Cluster, type ConnectionOptions } from "./transport/cluster.js";
 import { encode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
 import { type Method, pathOf, type Sender } from "./transport/request.js";
-import { Worker, type WorkerOptions } from "./worker/worker.js";
+import type { WorkerOptions } from "./worker/options.js";
+import { Worker } from "./worker/worker.js";
 
 export interface FerryOptions extends ConnectionOptions {
   /** The queue of tasks that name no other. Default: `default`. */
@@ -66,7 +68,7 @@ export class Ferry {
     checkNames(options, ["queue", "defaults", "servers", "apiKey", "authority", "timeout"]);
     const { queue = "default", defaults = {}, ...connection } = options;
     this.queue = queue;
-    this.declarations = new Declarations(`${queue}.`);
+    this.declarations = { home: queue, queues: new Map(), schedules: new Map() };
     this.#defaults = merged({}, defaults);
     this.connection = connection;
   }
@@ -121,12 +123,19 @@ export class Ferry {
   }
 
   /**
-   * Enqueues steps in order, up to 1,000 of one queue with each request. All inputs are checked first.
+   * Enqueues steps in order, up to 1,000 with each request. All inputs are checked first.
    *
-   * Each request enqueues all of its jobs or none. If a later one fails, throws `PartlyEnqueued`.
+   * Each request enqueues all of its jobs or none. If a later one fails, throws `PartlyEnqueued`. A repetition with the
+   * same `idempotencyKey`, or with the `key` of `OutcomeUnknown`, is safe.
    */
-  async enqueueMany<Each extends Step<unknown>>(steps: Iterable<Each>): Promise<Job<ResultOf<Each>>[]> {
-    return (await enqueueMany(checkedSteps(steps))).map(({ id, existed }) => new Job(this, id, existed));
+  async enqueueMany<Each extends Step<unknown>>(
+    steps: Iterable<Each>,
+    options: Pick<Options, "idempotencyKey"> = {},
+  ): Promise<Job<ResultOf<Each>>[]> {
+    const { idempotencyKey } = options;
+    taskFields({ idempotencyKey });
+    const enqueued = await enqueueMany(checkedSteps(steps), idempotencyKey);
+    return enqueued.map(({ id, existed }) => new Job(this, id, existed));
   }
 
   /** Makes workers give a queue these settings when they start. Other settings stay as they are. */
@@ -136,7 +145,7 @@ export class Ferry {
 
   /** Makes workers create a schedule when they start. It is named `QUEUE.NAME`, after the queue of the application. */
   schedule(name: string, step: Step<unknown>, options: ScheduleOptions): void {
-    const fullName = safeName(this.declarations.prefix + name);
+    const fullName = safeName(`${this.queue}.${name}`);
     if (this.declarations.schedules.has(fullName)) throw new TypeError(`there is a schedule named ${fullName} already`);
     this.declarations.schedules.set(fullName, new Schedule(step, options));
   }
@@ -175,11 +184,21 @@ export class Ferry {
 
   /** Keeps all workers from starting jobs of a queue. */
   async pause(queue: string = this.queue): Promise<void> {
-    await this.request("POST", pathOf("queues", queue, "pause"));
+    try {
+      await this.request("POST", pathOf("queues", queue, "pause"));
+    } catch (error) {
+      if (!hasCode(error, "queue_not_found")) throw error;
+      await this.request("PUT", `${pathOf("queues", queue)}?if_absent=true`, this.declarations.queues.get(queue) ?? {});
+      await this.request("POST", pathOf("queues", queue, "pause"));
+    }
   }
 
   async resume(queue: string = this.queue): Promise<void> {
-    await this.request("POST", pathOf("queues", queue, "resume"));
+    try {
+      await this.request("POST", pathOf("queues", queue, "resume"));
+    } catch (error) {
+      if (!hasCode(error, "queue_not_found")) throw error;
+    }
   }
 
   /** Sends any request of the HTTP API, with failover and an idempotency key. Returns the JSON of the response. */

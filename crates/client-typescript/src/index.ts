@@ -18,12 +18,14 @@ export {
 } from "./errors.js";
 export { Ferry, type FerryOptions, type Hook } from "./ferry.js";
 export type { GroupJob, Job, JobStatus } from "./tasks/job.js";
-export type { Options, QueueOptions, Retry, ScheduleOptions } from "./tasks/options.js";
+export type { Options, Overrides, QueueOptions, Retry, ScheduleOptions } from "./tasks/options.js";
 export type { WaitOptions } from "./tasks/results.js";
 export type { Schema, Stored } from "./tasks/schema.js";
 export { type Group, group, type Step, type WorkflowOptions } from "./tasks/steps.js";
 export type { AnyTask, Context, Definition, Task } from "./tasks/task.js";
 export type { Duration } from "./time.js";
 export type { Api } from "./transport/openapi.js";
+export type { JobEvent, JobEventName } from "./worker/events.js";
 export type { Logger } from "./worker/journal.js";
-export type { Worker, WorkerOptions } from "./worker/worker.js";
+export type { WorkerOptions } from "./worker/options.js";
+export type { Worker } from "./worker/worker.js";

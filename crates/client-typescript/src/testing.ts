@@ -71,7 +71,7 @@ export class Capture {
     Object.assign(task, { state: "leased", attempt: 1, started_at: new Date().toISOString() });
     const attempt = new Attempt(task);
     try {
-      const outcome = ofResult(await attempt.run(this.#ferry, declared));
+      const outcome = ofResult(await attempt.run(this.#ferry, declared), attempt.context.name);
       if (outcome.action === "nack") throw new TypeError(outcome.error);
       if (outcome.action === "ack" && outcome.result) task.result = decode(outcome.result);
       task.state = "succeeded";
@@ -91,6 +91,11 @@ export class Capture {
         const sent = decode(body) as Api["NewTask"] | { tasks: Api["NewTask"][] };
         const queue = decodeURIComponent(id);
         return "tasks" in sent ? { tasks: sent.tasks.map((each) => this.#add(queue, each)) } : this.#add(queue, sent);
+      }
+      case "POST transactions": {
+        const { operations } = decode(body) as { operations: { enqueue: Api["NewTask"] & { queue: string } }[] };
+        if (!operations.every((each) => each.enqueue)) throw new Error("a capture can only enqueue in a transaction");
+        return { results: operations.map(({ enqueue: { queue, ...sent } }) => this.#add(queue, sent)) };
       }
       case "POST workflows":
         return this.#addWorkflow((decode(body) as { tasks: Api["WorkflowTask"][] }).tasks);

@@ -8,6 +8,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import {
   appendFileSync,
   copyFileSync,
+  cpSync,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -106,4 +107,58 @@ test("the types are strict, in this and an older TypeScript, and for CommonJS", 
   compile(cwd);
   const child = startNode(context, ["required.cjs"], { cwd });
   assert.deepEqual([await child.ended, child.output], [0, "[]\n"]);
+});
+
+// A worker whose function blocks for longer than its lease, so that it needs its thread.
+const BLOCKING = `
+  async function main() {
+    const ferry = new Ferry({ queue: "q" + process.pid });
+    const run = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000);
+    const job = await ferry.task({ name: "block", lease: "2s", maxLostLeases: 1, run }).enqueue();
+    const worker = ferry.worker();
+    worker.run();
+    return job.result().finally(() => worker.stop());
+  }`;
+
+test("Jest, webpack and the old resolution of TypeScript need no configuration", async (context) => {
+  const env = { FERRY_SERVER: (await Cluster.start(context)).urls.join() };
+  const tools = join(process.env.FERRY_NODE_TOOLS, "node_modules");
+  const cwd = join(project, "tools");
+  mkdirSync(cwd);
+  const files = {
+    "package.json": "{}",
+    "old.ts": 'export { capture } from "ferry-queue/testing";',
+    "jobs.test.js": `const { Ferry } = require("ferry-queue"); ${BLOCKING}
+      test("capture", () => expect(require("ferry-queue/testing").capture(new Ferry()).jobs).toEqual([]));
+      test("worker", () => expect(main()).resolves.toBe("timed-out"), 30000);`,
+    "entry.mjs": `import { Ferry } from "ferry-queue"; ${BLOCKING} main();`,
+    "pack.js": `require("${tools}/webpack")({ mode: "production", target: "node", entry: "./entry.mjs" }, (_, stats) => {
+      if (stats.hasErrors()) throw new Error(stats.toString());
+    });`,
+  };
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
+  compile(cwd, join(tools, "typescript"), "--module", "commonjs", "--noEmit");
+  for (const program of [join(tools, "jest/bin/jest.js"), "pack.js", "dist/main.js"]) {
+    const child = startNode(context, [program], { cwd, env });
+    assert.equal(await child.ended, 0, child.output);
+  }
+});
+
+test("the commands of the README install the package from a git URL", () => {
+  const [repository, cwd] = [temporaryFolder(), temporaryFolder()];
+  cpSync(root, join(repository, "crates/client-typescript"), {
+    recursive: true,
+    filter: (path) => !/(node_modules|dist)$/.test(path),
+  });
+  const sh = (script, options) => execFileSync("sh", ["-ec", script], { encoding: "utf8", stdio: "pipe", ...options });
+  sh("git init && git add . && git -c user.name=test -c user.email=test@example.org commit -m test", {
+    cwd: repository,
+  });
+  writeFileSync(join(cwd, "package.json"), "{}");
+  const [commands] = /^git clone[^`]*/m.exec(readFileSync(join(root, "README.md"), "utf8"));
+  sh(commands, {
+    cwd,
+    env: { ...process.env, FERRY_GIT_URL: `file://${repository}`, npm_config_prefer_offline: "true" },
+  });
+  assert.equal(sh(`node --print 'require("ferry-queue").Ferry.name'`, { cwd }), "Ferry\n");
 });

@@ -1,13 +1,16 @@
 import assert from "node:assert/strict";
+import { createRequire } from "node:module";
 import { test } from "node:test";
 import { SpanStatusCode, trace } from "@opentelemetry/api";
+import { HttpInstrumentation } from "@opentelemetry/instrumentation-http";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { Cluster, serve } from "./support.js";
 
+const exporter = new InMemorySpanExporter();
+new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+const tracer = trace.getTracer("test");
+
 test("each job continues the trace of its own request, although their enqueues are combined", async (context) => {
-  const exporter = new InMemorySpanExporter();
-  new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
-  const tracer = trace.getTracer("test");
   const ferry = (await Cluster.start(context)).app();
   const task = ferry.task({
     name: "mail",
@@ -37,4 +40,38 @@ test("each job continues the trace of its own request, although their enqueues a
       ],
     );
   }
+});
+
+test("with the instrumentation of HTTP, no job joins another trace, and a worker adds no spans of its own", async (context) => {
+  const cluster = await Cluster.start(context);
+  const ferry = cluster.app({ servers: cluster.urls[0] });
+  const task = ferry.task({ name: "mail", retry: { attempts: 1 }, run: () => Promise.reject(new RangeError()) });
+  exporter.reset();
+  new HttpInstrumentation();
+  createRequire(import.meta.url)("node:http");
+  const worker = serve(context, ferry);
+  const request = async (span) => [await task.enqueue(), span.spanContext().traceId];
+  const loop = async (pause) => {
+    const sent = [];
+    while (sent.length < 30) {
+      await new Promise(pause);
+      sent.push(await tracer.startActiveSpan("request", request));
+    }
+    return sent;
+  };
+  const sent = (await Promise.all([loop((done) => setTimeout(done)), loop((done) => setImmediate(done))])).flat();
+  await task.enqueueMany([1, 2]);
+  await worker.logged(/is dead/);
+  await worker.stop();
+
+  const spans = exporter.getFinishedSpans().slice();
+  const roots = spans.filter((span) => !span.parentSpanContext);
+  assert.deepEqual(
+    roots.map((span) => span.attributes["messaging.batch.message_count"]),
+    [2],
+  );
+  const first = (name) => spans.find((span) => span.name === name).attributes;
+  assert(first("POST") && first("send mail")["messaging.message.id"]);
+  assert.equal(first("process mail")["error.type"], "RangeError");
+  for (const [job, traceId] of sent) assert.equal((await cluster.task(job)).traceparent.split("-")[1], traceId);
 });

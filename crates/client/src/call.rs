@@ -4,22 +4,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferry_api::{Code, headers, routes};
-use ferry_types::{IdempotencyKey, limits};
+use ferry_api::{Code, ProblemClass, headers, routes};
+use ferry_types::IdempotencyKey;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use crate::attempt::{Attempt, CONCLUSIVE, evaluate};
+use crate::attempt::{Attempt, evaluate};
 use crate::client::Shared;
+use crate::retries::{Retries, time_left};
 use crate::servers::Server;
 use crate::{Cause, Client, Error, leader, outbox};
 
-/// Pause after all servers have failed; doubled after each round up to the maximum.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Time that the network may take, in addition to the time limit of the node.
+/// Longest time that the network may take, in addition to the time limit of the node.
 pub(crate) const NETWORK_TIME: Duration = Duration::from_millis(500);
 
 /// A request that can be sent several times.
@@ -66,15 +64,14 @@ impl Call {
     /// last attempt may exceed the limit, so that a retried dequeue can wait as long as requested.
     pub(crate) async fn run(self: &Arc<Self>, client: &Client) -> Result<Bytes, Error> {
         let shared = &client.shared;
-        let mut retries = Retries::new(self);
-        let deadline = retries.deadline;
+        let mut retries = Retries::new(self, shared);
         let first = shared.servers.preferred();
         let (mut server, mut maybe_applied) = (first, false);
         let key = || self.key(shared).cloned();
         loop {
             let node = shared.servers.get(server);
+            let deadline = retries.begin();
             let attempt = if self.is_combinable && self.bytes() <= outbox::WRITE_BYTES_MAX {
-                let deadline = Instant::now() + attempt_limit(shared, deadline);
                 let sent = shared.api_key.as_ref().map(|api_key| (api_key, api_key.header()));
                 let attempt = outbox::attempt(client, &node, self, deadline).await;
                 // `send` only reloads the API key if a whole request is forbidden.
@@ -93,7 +90,8 @@ impl Call {
             let cause = match attempt {
                 Attempt::Success(body) => return Ok(body),
                 Attempt::Refused(problem) => {
-                    let is_open = maybe_applied && !CONCLUSIVE.contains(&problem.code);
+                    let class = ProblemClass::of(problem.code, problem.status);
+                    let is_open = maybe_applied && class != ProblemClass::Conclusive;
                     return Err(match self.retry {
                         Retry::WithKey(_) if is_open => {
                             let cause = Cause::Problem { url: node.name(), problem };
@@ -105,11 +103,15 @@ impl Call {
                     });
                 }
                 Attempt::NotWritten(cause) => cause,
+                Attempt::Blocked(cause) => retries.blocked(cause),
                 Attempt::Unknown(cause) => {
                     maybe_applied = true;
                     cause
                 }
             };
+            if server == first {
+                shared.servers.skip(first);
+            }
             if maybe_applied && matches!(self.retry, Retry::IfNotApplied) {
                 return Err(Error::Unknown { key: None, cause });
             }
@@ -139,13 +141,13 @@ impl Call {
     /// Opens a stream on the first server that accepts it. Fails if a server rejects the request or
     /// the time limit is reached.
     pub(crate) async fn open(&self, shared: &Shared) -> Result<Response, Error> {
-        let mut retries = Retries::new(self);
+        let mut retries = Retries::new(self, shared);
         let mut server = shared.servers.preferred();
         loop {
             let node = shared.servers.get(server);
-            let limit = attempt_limit(shared, retries.deadline);
+            let limit = time_left(retries.begin());
             let sent = self.send(shared, |key| self.request(shared, &node.url, limit, key));
-            let sent = tokio::time::timeout(limit + NETWORK_TIME, sent).await;
+            let sent = tokio::time::timeout(limit + self.network_time(), sent).await;
             let url = || node.name();
             let cause = match sent {
                 Err(_elapsed) => Cause::Timeout { url: url() },
@@ -157,6 +159,7 @@ impl Call {
                 Ok(Ok(response)) => match evaluate(&node, response).await {
                     Attempt::Refused(problem) => return Err(Error::Refused(problem)),
                     Attempt::NotWritten(cause) | Attempt::Unknown(cause) => cause,
+                    Attempt::Blocked(cause) => retries.blocked(cause),
                     Attempt::Success(_) => {
                         Cause::Malformed { url: url(), message: "no stream".into() }
                     }
@@ -195,6 +198,7 @@ impl Call {
     ) -> RequestBuilder {
         let mut request = shared
             .http
+            .get()
             .request(self.method.clone(), self.url(server))
             .header(headers::FERRY_TIMEOUT_MS, limit.as_millis().to_string());
         if let Some(api_key) = api_key {
@@ -223,8 +227,8 @@ impl Call {
         server: &Server,
         deadline: Instant,
     ) -> Attempt {
-        let limit = attempt_limit(shared, deadline);
-        let timeout = limit + self.wait + NETWORK_TIME;
+        let limit = time_left(deadline);
+        let timeout = limit + self.wait + self.network_time();
         let request =
             |key: Option<&_>| self.request(shared, &server.url, limit, key).timeout(timeout);
         let url = || server.name();
@@ -242,6 +246,10 @@ impl Call {
         evaluate(server, response).await
     }
 
+    fn network_time(&self) -> Duration {
+        (self.timeout / 10).clamp(NETWORK_TIME / 2, NETWORK_TIME)
+    }
+
     fn url(&self, server: &Url) -> Url {
         let mut url = server.clone();
         url.set_path(&[server.path().trim_end_matches('/'), &self.path].concat());
@@ -250,66 +258,4 @@ impl Call {
         }
         url
     }
-}
-
-/// Determines how often and how long a call is retried.
-struct Retries {
-    deadline: Instant,
-    /// Applies as long as no server has accepted a connection.
-    connect_deadline: Instant,
-    /// The failure to report: the last one of a server that accepted the connection, or else the
-    /// first one.
-    failure: Option<Cause>,
-    /// Number of servers that have failed since the last pause.
-    failed_servers: usize,
-    pause: Duration,
-}
-
-impl Retries {
-    fn new(call: &Call) -> Self {
-        let now = Instant::now();
-        Self {
-            deadline: now + call.timeout,
-            connect_deadline: now + call.connect_timeout,
-            failure: None,
-            failed_servers: 0,
-            pause: PAUSE_MIN,
-        }
-    }
-
-    /// Waits until the next server may be tried. Returns the cause to report if there is no time
-    /// for another attempt.
-    async fn wait(&mut self, shared: &Shared, cause: Cause) -> Result<(), Cause> {
-        self.failed_servers += 1;
-        let have_all_failed = self.failed_servers >= shared.servers.count();
-        let mut delay = Duration::ZERO;
-        if have_all_failed {
-            self.failed_servers = 0;
-            delay = self.pause;
-            self.pause = PAUSE_MAX.min(self.pause * 2);
-        }
-        // The limit applies to the client, so another node may reject the request too.
-        delay = delay.max(cause.retry_after().unwrap_or_default());
-        let next = Instant::now() + delay;
-        let failure = match self.failure.take() {
-            Some(failure) if cause.is_unreachable() => failure,
-            Some(_) | None => cause,
-        };
-        let is_unreachable =
-            failure.is_unreachable() && have_all_failed && next >= self.connect_deadline;
-        if is_unreachable || next >= self.deadline {
-            return Err(failure);
-        }
-        self.failure = Some(failure);
-        if !delay.is_zero() {
-            tokio::time::sleep(delay).await;
-        }
-        Ok(())
-    }
-}
-
-/// Returns the time limit of an attempt that starts now.
-fn attempt_limit(shared: &Shared, deadline: Instant) -> Duration {
-    let left = deadline.saturating_duration_since(Instant::now());
-    left.min(shared.try_timeout).min(limits::REQUEST_TIMEOUT_MAX).max(Duration::from_millis(1))
 }

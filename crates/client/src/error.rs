@@ -1,7 +1,7 @@
 use std::io;
 use std::time::Duration;
 
-use ferry_api::{Code, Problem};
+use ferry_api::Problem;
 use ferry_tls::rustls::{self, InvalidMessage};
 use ferry_types::IdempotencyKey;
 
@@ -144,7 +144,7 @@ impl Cause {
     /// because there were too many.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
-            Self::Problem { problem, .. } if problem.code == Code::TooManyRequests => {
+            Self::Problem { problem, .. } if problem.status == 429 => {
                 problem.retry_after_ms.map(Duration::from_millis)
             }
             Self::Problem { .. }

@@ -29,7 +29,7 @@ async fn find(shared: Arc<Shared>, leader: u64) {
     for index in first..first + servers.count() {
         let mut url = servers.get(index).url.clone();
         url.set_path(routes::LIVEZ.path);
-        let response = shared.http.get(url).timeout(PROBE_TIMEOUT).send().await;
+        let response = shared.http.get().get(url).timeout(PROBE_TIMEOUT).send().await;
         if response.is_ok_and(|response| node(&response) == Some(leader)) {
             return servers.prefer_leader(index, leader);
         }

@@ -38,6 +38,7 @@ mod error;
 mod leader;
 mod outbox;
 mod request;
+mod retries;
 mod servers;
 mod streams;
 

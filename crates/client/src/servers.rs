@@ -16,9 +16,9 @@ impl Server {
         Arc::new(Self { url, outbox: Outbox::default() })
     }
 
-    /// Returns the URL for messages.
+    /// Returns the URL for messages, without a password.
     pub(crate) fn name(&self) -> String {
-        self.url.as_str().trim_end_matches('/').to_owned()
+        self.url.origin().ascii_serialization()
     }
 }
 
@@ -74,6 +74,13 @@ impl Servers {
         let index = index % state.servers.len();
         if std::mem::replace(&mut state.preferred, index) != index {
             state.leader = None;
+        }
+    }
+
+    /// Makes later calls begin with the next server, if they would begin with this failed one.
+    pub(crate) fn skip(&self, index: usize) {
+        if self.preferred() == index {
+            self.fail_over(index + 1);
         }
     }
 

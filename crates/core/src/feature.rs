@@ -94,6 +94,10 @@ pub enum Feature {
     RealAges,
     /// A task can take a free lock although its class is not among those that compete for it.
     CrowdedLocks,
+    /// A nack can decline a task, so that its attempt does not count.
+    Declines,
+    /// A queue keeps a record of what workers have declared.
+    Declarations,
 }
 
 impl Feature {
@@ -135,7 +139,9 @@ impl Feature {
             | Self::PastLeases
             | Self::WholeImports
             | Self::RealAges
-            | Self::CrowdedLocks => 3,
+            | Self::CrowdedLocks
+            | Self::Declines
+            | Self::Declarations => 3,
         }
     }
 }
@@ -180,6 +186,8 @@ impl fmt::Display for Feature {
             Self::WholeImports => "importing dead letters or following moves",
             Self::RealAges => "counting ages in real time",
             Self::CrowdedLocks => "offering a lock to all classes of tasks",
+            Self::Declines => "declining a task",
+            Self::Declarations => "recording declarations",
         })
     }
 }
@@ -194,6 +202,12 @@ impl Command {
         match self {
             Self::PutApiKey(put) if !put.settings.signing_keys.is_empty() => {
                 Some(Feature::SigningKeys)
+            }
+            Self::PutQueue(put) if put.settings.declared.is_some() => Some(Feature::Declarations),
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().any(declines) =>
+            {
+                Some(Feature::Declines)
             }
             Self::PutQueue(put) if !put.settings.annotations.is_empty() => {
                 Some(Feature::Annotations)
@@ -264,6 +278,10 @@ impl Command {
 
 const fn knows_moves(imported: &ImportedTask) -> bool {
     imported.dead_letter.is_some() || imported.task.task.options.follows_moves
+}
+
+fn declines(settlement: &Settlement) -> bool {
+    matches!(&settlement.action, Some(Action::Nack(nack)) if nack.decline_ms.is_some())
 }
 
 fn has_options(settlement: &Settlement) -> bool {

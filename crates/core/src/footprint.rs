@@ -76,9 +76,9 @@ impl WorkerSettings {
 }
 
 impl QueueSettings {
-    /// Returns the memory of the annotations, in bytes.
+    /// Returns the memory of the annotations and declarations, in bytes.
     pub(crate) fn footprint(&self) -> u64 {
-        pairs(&self.annotations)
+        pairs(&self.annotations) + self.declared.as_ref().map_or(0, |text| text.len() as u64)
     }
 }
 

@@ -12,8 +12,9 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use ferry_core::command::{
-    ChangeTasks, DeadLetter, DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, RecordBackup,
-    SubmitWorkflow, TableLimits, TaskFilter, TaskIdentity, WorkflowOptions, WorkflowTask,
+    Action, ChangeTasks, DeadLetter, DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, Nack,
+    PutQueue, RecordBackup, Settle, Settlement, SubmitWorkflow, TableLimits, TaskFilter,
+    TaskIdentity, WorkflowOptions, WorkflowTask,
 };
 use ferry_core::rejection::{Deferred, TableFull};
 use ferry_core::reply::{NumberedReplies, Refused, WorkflowView};
@@ -121,6 +122,7 @@ fn encodings_have_not_changed() {
     samples::moves::commands().into_iter().for_each(|sample| golden.check(sample));
     golden.check(("row-task-moved", samples::moves::task()));
     check_combinations(&mut golden);
+    check_deploys(&mut golden);
     golden.finish();
 }
 
@@ -134,7 +136,12 @@ fn check_combinations(golden: &mut Golden) {
         let proposals = vec![Proposal { command, ..Proposal::default() }];
         golden.check((name, Entry { proposals, ..tick().1 }));
     }
-    let past = PastLeases { tokens: vec![902], payload_token: 903, late_token: Some(904) };
+    let past = PastLeases {
+        tokens: vec![902],
+        payload_token: 903,
+        late_token: Some(904),
+        declined_at_ms: None,
+    };
     let mut task = TaskRow { past_leases: Some(Box::new(past)), ..rows().task };
     task.options.has_moved = true;
     golden.check(("row-task-past-leases", task));
@@ -146,6 +153,23 @@ fn check_combinations(golden: &mut Golden) {
         "row-older-offsets",
         TimeOffset { second, third, fourth, fifth, ..TimeOffset::default() },
     ));
+}
+
+fn check_deploys(golden: &mut Golden) {
+    let action = Some(Action::Nack(Nack { decline_ms: Some(906), ..Nack::default() }));
+    let decline =
+        Command::Settle(Settle { items: vec![Settlement { action, ..Settlement::default() }] });
+    let mut put = Box::<PutQueue>::default();
+    put.settings.declared = Some("d".into());
+    for (name, command) in
+        [("command-decline", decline), ("command-declare", Command::PutQueue(put))]
+    {
+        let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];
+        golden.check((name, Entry { proposals, ..tick().1 }));
+    }
+    let past = PastLeases { declined_at_ms: Some(907), ..PastLeases::default() };
+    golden
+        .check(("row-task-declined", TaskRow { past_leases: Some(Box::new(past)), ..rows().task }));
 }
 
 fn check_rows(golden: &mut Golden) {

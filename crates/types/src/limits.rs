@@ -170,6 +170,8 @@ pub const TASKS_PER_LOOK_MAX: usize = 2_000;
 pub const ANNOTATIONS_MAX: usize = 100;
 /// Maximum total size of the names and values of a queue's annotations, in bytes.
 pub const ANNOTATIONS_BYTES_MAX: usize = 32 << 10;
+/// Maximum size of a queue's record of declarations, in bytes.
+pub const DECLARED_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of schedules in a cluster.
 pub const SCHEDULES_MAX: usize = 10_000;
 /// Number of its latest runs that a schedule keeps.

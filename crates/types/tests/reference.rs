@@ -85,6 +85,7 @@ fn requests() -> Rows {
         ),
         ("Annotations of a queue", count(ANNOTATIONS_MAX)),
         ("Their names and values together", bytes(ANNOTATIONS_BYTES_MAX)),
+        ("Record of the declarations of a queue", bytes(DECLARED_BYTES_MAX)),
         ("Tasks of one state that a search counts", count(TASKS_COUNTED_MAX)),
         (
             "Time that a request waits for the result of a task; a longer wait is shortened",

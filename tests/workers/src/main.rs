@@ -1,5 +1,8 @@
 //! The program of `conftest.py` in Rust.
 
+mod calls;
+mod deploy;
+
 use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
@@ -13,13 +16,15 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let client = Client::builder().servers(std::env::var("FERRY_SERVER")?.split(',')).build()?;
+    let timeout = std::env::var("TIMEOUT").map_or(Ok(30.0), |seconds| seconds.parse())?;
+    let builder = Client::builder().timeout(Duration::from_secs_f64(timeout));
+    let client = builder.servers(std::env::var("FERRY_SERVER")?.split(',')).build()?;
     let queue = std::env::var("QUEUE")?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["work", slots] => {
             let mut terminated = signal(SignalKind::terminate())?;
-            let name = format!("rust-{}", std::process::id()).parse()?;
+            let name = std::env::var("NAME")?.parse()?;
             let settings = WorkerSettings { slots: slots.parse()?, ..Default::default() };
             let worker =
                 Worker::new(client.clone(), vec![queue.parse()?]).registered(name, settings);
@@ -32,6 +37,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
             let task = format!(r#"{{"type":"echo","payload":{{"args":[{input}]}}}}"#);
             let task: NewTask = serde_json::from_str(&task)?;
             println!("{}", client.enqueue(&queue.parse()?, task).await?.id);
+        }
+        ["call", ref calls @ ..] => {
+            for call in calls {
+                calls::make(&client, &queue.parse()?, call).await;
+            }
         }
         ["workflow"] => {
             let step = |name: &str, payload: Value, earlier: &[&str]| json!({"ref": name, "queue": queue, "type": "echo", "payload": payload, "depends_on": earlier});
@@ -46,7 +56,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 client.submit_workflow_with_options(&serde_json::from_str(&workflow)?).await?;
             println!("{}", submitted.tasks[3].id);
         }
-        _ => return Err("expected work, enqueue or workflow".into()),
+        _ => return Err("expected work, enqueue, call or workflow".into()),
     }
     Ok(())
 }
@@ -61,6 +71,9 @@ impl Drop for Running {
 }
 
 async fn handle(client: Client, task: RunningTask) -> Outcome {
+    if !matches!(task.task_type.as_deref(), Some("echo" | "obey")) {
+        return deploy::handle(&client, &task).await;
+    }
     println!("started {}", task.id);
     let _running = Running(task.clone());
     let input: Box<RawValue> = task.input(&client).await.expect("any input fits");
@@ -76,6 +89,7 @@ async fn handle(client: Client, task: RunningTask) -> Outcome {
         "fail" => return failed(false),
         "give up" => return failed(true),
         "crash" => panic!("{text}"),
+        "abort" => std::process::exit(1),
         "snooze" => return task.snooze(Duration::from_secs(3600)),
         "return too much" => json!("x".repeat(1 << 20)),
         "return too deep" => (0..70).fold(json!(0), |inner, _| json!([inner])),

@@ -64,6 +64,11 @@ pub struct NackRequest {
     /// Makes the task dead at once, without further attempts.
     #[serde(deserialize_with = "json::or_default")]
     pub dead: bool,
+    /// Declines a task that this worker cannot run. The attempt does not count until workers have
+    /// declined the task for this many milliseconds. Meanwhile, the default backoff grows from a
+    /// second to a minute. Excludes `dead`.
+    #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
+    pub decline_ms: Option<u64>,
     /// The last progress and log of the attempt.
     pub report: Option<Report>,
 }
@@ -141,6 +146,12 @@ impl NackRequest {
         self.report = check_report(self.report)?;
         if let Some(delay) = self.delay_ms {
             InvalidField::check_millis("delay_ms", delay, 0, DELAY_MAX)?;
+        }
+        if let Some(limit) = self.decline_ms {
+            InvalidField::check_millis("decline_ms", limit, 0, DELAY_MAX)?;
+            if self.dead {
+                return Err(InvalidField::new("decline_ms", "cannot be set together with `dead`"));
+            }
         }
         if let Some(error) = &mut self.error {
             truncate(error, ERROR_BYTES_MAX);
@@ -245,6 +256,8 @@ struct Item {
     #[serde(default)]
     dead: Option<bool>,
     #[serde(default)]
+    decline_ms: Option<u64>,
+    #[serde(default)]
     lease_ms: Option<u64>,
     #[serde(default)]
     report: Option<Report>,
@@ -268,14 +281,15 @@ impl TryFrom<Item> for Settlement {
     type Error = InvalidField;
 
     fn try_from(item: Item) -> Result<Self, InvalidField> {
-        let Item { lease, action, result, error, delay_ms, dead, lease_ms, report, late, lost } =
+        let Item { lease, action, result, error, delay_ms, decline_ms, lease_ms, report, .. } =
             item;
-        let (late, lost) = (late == Some(true), lost == Some(true));
+        let [dead, late, lost] = [item.dead, item.late, item.lost].map(|flag| flag == Some(true));
         for (field, is_given, owners) in [
             ("result", result.is_some(), &[ActionName::Ack][..]),
             ("error", error.is_some(), &[ActionName::Nack]),
             ("delay_ms", delay_ms.is_some(), &[ActionName::Nack, ActionName::Release]),
-            ("dead", dead == Some(true), &[ActionName::Nack]),
+            ("dead", dead, &[ActionName::Nack]),
+            ("decline_ms", decline_ms.is_some(), &[ActionName::Nack]),
             ("late", late, &[ActionName::Ack]),
             ("lost", lost, &[ActionName::Release]),
             ("lease_ms", lease_ms.is_some(), &[ActionName::Extend]),
@@ -290,7 +304,7 @@ impl TryFrom<Item> for Settlement {
         let action = match action {
             ActionName::Ack => Action::Ack(AckRequest { result, report, late }),
             ActionName::Nack => {
-                Action::Nack(NackRequest { error, delay_ms, dead: dead.unwrap_or(false), report })
+                Action::Nack(NackRequest { error, delay_ms, dead, decline_ms, report })
             }
             ActionName::Extend => Action::Extend(ExtendRequest { lease_ms, report }),
             ActionName::Release => {
@@ -310,6 +324,7 @@ impl From<Settlement> for Item {
             error: None,
             delay_ms: None,
             dead: None,
+            decline_ms: None,
             lease_ms: None,
             report: None,
             late: None,
@@ -319,9 +334,9 @@ impl From<Settlement> for Item {
             Action::Ack(AckRequest { result, report, late }) => {
                 Self { result, report, late: late.then_some(true), ..bare(ActionName::Ack) }
             }
-            Action::Nack(NackRequest { error, delay_ms, dead, report }) => {
+            Action::Nack(NackRequest { error, delay_ms, dead, decline_ms, report }) => {
                 let dead = dead.then_some(true);
-                Self { error, delay_ms, dead, report, ..bare(ActionName::Nack) }
+                Self { error, delay_ms, dead, decline_ms, report, ..bare(ActionName::Nack) }
             }
             Action::Extend(ExtendRequest { lease_ms, report }) => {
                 Self { lease_ms, report, ..bare(ActionName::Extend) }

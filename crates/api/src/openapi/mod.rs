@@ -18,6 +18,7 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value, json};
 
 use crate::routes::Route;
+use crate::{Code, ProblemClass};
 use operations::Operation;
 use schemas::Schemas;
 
@@ -53,6 +54,7 @@ fn build() -> Value {
         path[operation.method()] = operation.describe(&mut schemas);
     }
     let codes = operations::ANY_REQUEST.map(|code| format!("`{code}`")).join(", ");
+    let class = |code: &Code| (code.as_str(), json!(ProblemClass::of(*code, 0)));
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -65,6 +67,7 @@ fn build() -> Value {
         "servers": [{ "url": "/", "description": "The node that serves this document." }],
         "security": [{ "bearer": [] }],
         "paths": paths,
+        "x-problem-classes": Code::ALL.iter().map(class).collect::<Value>(),
         "components": {
             "securitySchemes": {
                 "bearer": { "type": "http", "scheme": "bearer", "description": API_KEYS },

@@ -80,6 +80,13 @@ pub(super) struct WorkflowFilter {
 }
 
 #[derive(Deserialize, JsonSchema)]
+pub(super) struct GetQueueQuery {
+    /// Adds the setting `declared`, even if it is empty, from format level 3 on.
+    #[schemars(extend("default" = false))]
+    declared: Option<bool>,
+}
+
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct PutQueueQuery {
     /// Leaves an existing queue as it is, and returns it with status 200.
     #[schemars(extend("default" = false))]

@@ -1,5 +1,6 @@
 //! Problems: the bodies of error responses (RFC 9457), their codes, and errors in single fields.
 
+mod class;
 mod code;
 pub(crate) mod invalid_field;
 
@@ -10,6 +11,7 @@ use serde_with::skip_serializing_none;
 
 use crate::{StateCounts, TaskState};
 
+pub use class::ProblemClass;
 pub use code::*;
 pub use invalid_field::InvalidField;
 

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 use ferry_types::QueueName;
 use ferry_types::limits::{
-    ANNOTATIONS_BYTES_MAX, ANNOTATIONS_MAX, ATTEMPTS_MAX, CONCURRENCY_MAX, DELAY_MAX, LEASE_MAX,
+    ANNOTATIONS_BYTES_MAX, ANNOTATIONS_MAX, ATTEMPTS_MAX, CONCURRENCY_MAX, DECLARED_BYTES_MAX,
+    DELAY_MAX, LEASE_MAX,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -98,6 +99,10 @@ pub struct QueueSettings {
     /// Up to 100 texts that have no effect, such as the owner of the queue. `null` removes one.
     #[serde(deserialize_with = "annotations", skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
+    /// A text of up to 64 KiB in which task libraries record what their code has declared. It stays
+    /// unless a request replaces it, and only a read with `declared=true` returns it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub declared: Option<String>,
 }
 
 impl QueueSettings {
@@ -133,6 +138,8 @@ impl QueueSettings {
             "items",
         )?;
         InvalidField::check_length("annotations", bytes, ANNOTATIONS_BYTES_MAX, "bytes")?;
+        let bytes = self.declared.as_ref().map_or(0, String::len);
+        InvalidField::check_length("declared", bytes, DECLARED_BYTES_MAX, "bytes")?;
         if self.annotations.contains_key("") {
             return Err(InvalidField::new("annotations", "cannot have an empty name"));
         }
@@ -179,6 +186,7 @@ impl Default for QueueSettings {
             assign: AssignPolicy::Pull,
             dead_letter_queue: None,
             annotations: BTreeMap::new(),
+            declared: None,
         }
     }
 }

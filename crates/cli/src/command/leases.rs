@@ -111,7 +111,7 @@ pub(crate) struct Nack {
 impl Nack {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { lease, error, delay_ms, dead } = self;
-        let request = NackRequest { error, delay_ms, dead, report: None };
+        let request = NackRequest { error, delay_ms, dead, ..NackRequest::default() };
         let settled = fetch(global.client()?.nack(lease, &request)).await?;
         global.output().show(&settled, task_state)
     }

@@ -79,6 +79,10 @@ class Snooze(Picklable):
         super().__init__(f"run again in {self.seconds} seconds")
 
 
+class LossyConversionWarning(UserWarning):
+    """An argument or a result does not arrive exactly as it is, for example a tuple as a list."""
+
+
 class RemoteTraceback(Exception):
     """The traceback from the worker, attached as the `__cause__` of a task's exception."""
 

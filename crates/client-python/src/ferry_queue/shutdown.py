@@ -13,14 +13,18 @@ import atexit
 import concurrent.futures.thread
 import contextlib
 import logging
+import math
 import os
 import signal
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from queue import Empty, SimpleQueue
 from types import FrameType
 from typing import Any, ClassVar
+
+from ferry_queue.running import forks
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -78,10 +82,14 @@ def stop_before_exit(worker: concurrent.futures.Future[Any], stop: Callable[[], 
 
 
 def stop_on_signals(
-    worker: concurrent.futures.Future[Any], stop: Callable[[float], object], grace: float
+    worker: concurrent.futures.Future[Any],
+    stop: Callable[[float], object],
+    grace: float,
+    echo: float = 0.0,
 ) -> None:
     """Calls `stop(grace)` at the first SIGTERM or SIGINT, and `stop(0)` at later ones.
 
+    Ignores a repetition within `echo` seconds, as from a launcher that passes signals on.
     Returns when the worker ends. Outside the main thread it returns at once, because only that
     thread can handle signals.
     """
@@ -90,12 +98,17 @@ def stop_on_signals(
     steps = iter([(grace, "finishing running tasks; send the signal again to release them")])
     received: SimpleQueue[int | None] = SimpleQueue()
     worker.add_done_callback(lambda _: received.put(None))
+    ignored_until = -math.inf
 
     def handle(number: int, _: FrameType | None) -> None:
         # A handler can interrupt itself, so it must not log or take locks.
-        received.put(number)
+        nonlocal ignored_until
+        if time.monotonic() >= ignored_until:
+            ignored_until = time.monotonic() + echo
+            received.put(number)
 
     previous = {number: signal.signal(number, handle) for number in (signal.SIGTERM, signal.SIGINT)}
+    forks.handlers.update(previous)
     try:
         while not worker.done():
             with contextlib.suppress(Empty):
@@ -105,6 +118,7 @@ def stop_on_signals(
                     stop(seconds)
                     log.warning("received %s: %s", signal.Signals(caught).name, step)
     finally:
+        forks.handlers.clear()
         for number, handler in previous.items():
             signal.signal(number, handler)
 

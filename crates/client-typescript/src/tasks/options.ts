@@ -4,7 +4,7 @@ import { inspect } from "node:util";
 import { type Duration, milliseconds } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 
-/** Allows `undefined` for each field. It restores the default. */
+/** Allows `undefined` for each field. It counts as not given. */
 type Optional<T> = { [Name in keyof T]?: T[Name] | undefined };
 
 /** The number of attempts, and the waits between them. */
@@ -68,6 +68,9 @@ export type Options = SharedOptions &
     /** The labels that the worker must have. */
     selector: Api["Labels"];
   }>;
+
+/** Options that replace those of a task. `null` restores the default of the cluster. */
+export type Overrides = { [Name in keyof Options]?: Options[Name] | null | undefined };
 
 /** Settings of a queue. Its limits hold for all workers together. */
 export type QueueOptions = SharedOptions &
@@ -191,12 +194,18 @@ export function checkNames(options: unknown, known: readonly string[]): void {
 }
 
 /** @internal Returns options with some changes. `retry` and `labels` are merged. */
-export function merged(earlier: Options, later: Options): Options {
-  checkNames(later, Object.keys(TASK));
+export function merged(earlier: Options, overrides: Overrides): Options {
+  checkNames(overrides, Object.keys(TASK));
+  const later = given(overrides) as Options;
   const options = { ...earlier, ...("delay" in later || "runAt" in later ? NO_START : {}), ...later };
-  if (earlier.retry && typeof later.retry === "object") options.retry = { ...earlier.retry, ...later.retry };
-  if (earlier.labels && later.labels) options.labels = { ...earlier.labels, ...later.labels };
+  if (earlier.retry && later.retry && typeof later.retry === "object")
+    options.retry = { ...earlier.retry, ...given(later.retry) };
+  if (earlier.labels && later.labels) options.labels = { ...earlier.labels, ...given(later.labels) };
   return options;
+}
+
+function given<T extends object>(options: T): T {
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as T;
 }
 
 const NO_START: Options = { delay: undefined, runAt: undefined };

@@ -1,15 +1,17 @@
 /** The requests that enqueue steps. */
 
-import { PartlyEnqueued } from "../errors.js";
+import { OutcomeUnknown, PartlyEnqueued } from "../errors.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
-import { pathOf, type Request } from "../transport/request.js";
+import { newKey, pathOf, type Request } from "../transport/request.js";
 import { taskFields } from "./options.js";
 import type { Step, WorkflowOptions } from "./steps.js";
 import type { AnyTask } from "./task.js";
 import { sending } from "./tracing.js";
 
 type AnyStep = Step<unknown>;
+/** Steps for one request, each with its JSON. */
+type Batch = { task: AnyTask; item: string }[];
 
 // Limits of a request with many tasks.
 const BATCH_TASKS_MAX = 1_000;
@@ -21,11 +23,16 @@ const NAME_LENGTH_MAX = 80;
 export async function enqueue(step: AnyStep): Promise<Api["EnqueuedTask"]> {
   await step.check();
   const { queue, settings } = step.task;
-  return post(step.task, pathOf("queues", queue, "tasks"), step.encode(), settings.idempotencyKey ?? undefined);
+  return post(step.task, 0, {
+    path: pathOf("queues", queue, "tasks"),
+    body: step.encode(),
+    key: settings.idempotencyKey ?? undefined,
+    expects: "id",
+  });
 }
 
-/** Enqueues steps that wait for no others, in order. */
-export async function enqueueMany(steps: readonly AnyStep[]): Promise<Api["EnqueuedTask"][]> {
+/** Enqueues steps that wait for no others, in order. A repetition with the same key adds none twice. */
+export async function enqueueMany(steps: readonly AnyStep[], key: string = newKey()): Promise<Api["EnqueuedTask"][]> {
   for (const step of steps) {
     if (step.source || step.dependencies.length > 0 || step.task.settings.idempotencyKey) {
       throw new TypeError(`a step of ${step.task.name} is a workflow or has an idempotencyKey: call its enqueue()`);
@@ -33,11 +40,12 @@ export async function enqueueMany(steps: readonly AnyStep[]): Promise<Api["Enque
     await step.check();
   }
   const enqueued: Api["EnqueuedTask"][] = [];
-  for (const { task, items } of batchesOf(steps)) {
+  for (const batch of batchesOf(steps)) {
     try {
-      const body = `{"tasks":[${items.join(",")}]}`;
-      enqueued.push(...(await post<Api["EnqueuedTasks"]>(task, pathOf("queues", task.queue, "tasks"), body)).tasks);
-    } catch (error) {
+      // Counted from the end, so that the key also fits if only the rest is repeated.
+      enqueued.push(...(await enqueueBatch(batch, `${key}/${steps.length - enqueued.length}`)));
+    } catch (failure) {
+      const error = failure instanceof OutcomeUnknown ? new OutcomeUnknown(failure.reason, key) : failure;
       throw enqueued.length > 0 ? new PartlyEnqueued(enqueued.length, error as Error) : error;
     }
   }
@@ -64,12 +72,12 @@ export async function submit(
   // A node would close the connection, which leaves the outcome unknown.
   if (bytes > WORKFLOW_BYTES_MAX)
     throw new RangeError(`the workflow has ${bytes} bytes as JSON, and the limit is ${WORKFLOW_BYTES_MAX}`);
-  const { id, tasks } = await post<Api["SubmittedWorkflow"]>(
-    task,
-    pathOf("workflows"),
+  const { id, tasks } = await post<Api["SubmittedWorkflow"]>(task, items.length, {
+    path: pathOf("workflows"),
     body,
-    idempotencyKey ?? undefined,
-  );
+    key: idempotencyKey ?? undefined,
+    expects: "tasks",
+  });
   return { id, last: last.map((step) => tasks[positions.get(step) as number]?.id as string) };
 }
 
@@ -78,28 +86,43 @@ export function safeName(name: string): string {
   return name.replace(/[^\w.-]/g, "_").slice(0, NAME_LENGTH_MAX);
 }
 
-function post<T>(task: AnyTask, path: string, body: string, key?: string): Promise<T> {
-  return sending(task.name, task.queue, (traceparent) => {
-    const request: Request = { method: "POST", path, body, key, prefer: "return=minimal", traceparent };
-    return task.ferry.sender.send<T>(request);
-  });
+function post<T>(task: AnyTask, count: number, { path, body, key, expects }: Omit<Request, "method">): Promise<T> {
+  return sending(task.name, task.queue, count, (traceparent) =>
+    task.ferry.sender.send<T>({ method: "POST", path, body, key, expects, prefer: "return=minimal", traceparent }),
+  );
 }
 
-/** Yields runs of steps that have the same queue and fit into one request. */
-function* batchesOf(steps: readonly AnyStep[]): Generator<{ task: AnyTask; items: string[] }> {
-  let batch: { task: AnyTask; items: string[]; bytes: number } | undefined;
+/** Sends an enqueue, or else a transaction, which allows several queues and equal unique keys. */
+async function enqueueBatch(batch: Batch, key: string): Promise<Api["EnqueuedTask"][]> {
+  const first = batch[0]?.task as AnyTask;
+  const uniques = batch.flatMap(({ task }) => task.settings.unique ?? []);
+  if (batch.every(({ task }) => task.queue === first.queue) && new Set(uniques).size === uniques.length) {
+    const body = `{"tasks":[${batch.map(({ item }) => item)}]}`;
+    const request = { path: pathOf("queues", first.queue, "tasks"), body, key, expects: "tasks" };
+    return (await post<Api["EnqueuedTasks"]>(first, batch.length, request)).tasks;
+  }
+  const operations = batch.map(({ task, item }) => `{"enqueue":${withField(item, "queue", encode(task.queue))}}`);
+  const request = { path: pathOf("transactions"), body: `{"operations":[${operations}]}`, key, expects: "results" };
+  return (await post<{ results: Api["EnqueuedTask"][] }>(first, batch.length, request)).results;
+}
+
+/** Yields runs of steps of one application that fit into one request. */
+function* batchesOf(steps: readonly AnyStep[]): Generator<Batch> {
+  let batch: Batch = [];
+  let total = 0;
   for (const step of steps) {
     const item = step.encode();
     const bytes = Buffer.byteLength(item);
-    const isFull = batch && (batch.items.length === BATCH_TASKS_MAX || batch.bytes + bytes > BATCH_BYTES_MAX);
-    if (batch === undefined || isFull || batch.task.queue !== step.task.queue || batch.task.ferry !== step.task.ferry) {
-      if (batch) yield batch;
-      batch = { task: step.task, items: [], bytes: 0 };
+    const isFull = batch.length === BATCH_TASKS_MAX || total + bytes > BATCH_BYTES_MAX;
+    if (batch[0] && (isFull || batch[0].task.ferry !== step.task.ferry)) {
+      yield batch;
+      batch = [];
+      total = 0;
     }
-    batch.items.push(item);
-    batch.bytes += bytes;
+    batch.push({ task: step.task, item });
+    total += bytes;
   }
-  if (batch) yield batch;
+  if (batch.length > 0) yield batch;
 }
 
 /** Numbers the steps of a workflow, each after those that it waits for. A chain can be too long for recursion. */

@@ -1,5 +1,6 @@
 /** Reads the outcomes of tasks and workflows, and waits for them. */
 
+import { setMaxListeners } from "node:events";
 import { performance } from "node:perf_hooks";
 import { hasCode, JobNotFound, ResultTimeout } from "../errors.js";
 import { type Duration, milliseconds, sleep, within } from "../time.js";
@@ -31,6 +32,7 @@ const CHECKS_MAX = 16;
 let held = 0;
 const checks: Promise<unknown>[] = [];
 let checksStarted = 0;
+const copies = new WeakMap<AbortSignal, AbortSignal>();
 
 /** @internal One call that waits. */
 export class Wait {
@@ -41,7 +43,8 @@ export class Wait {
 
   constructor(sender: Sender, options: WaitOptions) {
     checkNames(options, ["timeout", "signal"]);
-    const { timeout = Infinity, signal } = options;
+    const { timeout = Infinity } = options;
+    const signal = options.signal && shared(options.signal);
     this.#deadline = performance.now() + (timeout === Infinity ? timeout : milliseconds(timeout, "timeout"));
     this.#signal = signal;
     this.#sender = {
@@ -116,7 +119,7 @@ export async function documentOf(sender: Sender, id: string, more?: Partial<Requ
   try {
     // The id often comes from a URL of the application.
     if (/^[\w-]{1,100}$/.test(id))
-      return await sender.send({ method: "GET", path: pathOf("tasks", id, "result"), ...more });
+      return await sender.send({ method: "GET", path: pathOf("tasks", id, "result"), expects: "state", ...more });
   } catch (error) {
     if (!hasCode(error, "task_not_found", "invalid_argument")) throw error;
   }
@@ -159,6 +162,17 @@ export async function resultsOf<Key>(
       if (item.state === "succeeded" && wanted.has(keyOf(item))) found.set(keyOf(item), item.result);
   }
   return found;
+}
+
+/** Returns a copy of a signal that any number of waits can listen to without a warning. */
+function shared(signal: AbortSignal): AbortSignal {
+  const known = signal.aborted ? signal : copies.get(signal);
+  if (known) return known;
+  const copy = new AbortController();
+  setMaxListeners(0, copy.signal);
+  signal.addEventListener("abort", () => copy.abort(signal.reason), { once: true });
+  copies.set(signal, copy.signal);
+  return copy.signal;
 }
 
 function mayStall(task: TaskDocument): task is TaskDocument & { workflow: string } {

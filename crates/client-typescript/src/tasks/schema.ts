@@ -15,9 +15,11 @@ export interface Schema<Input = unknown, Output = Input> {
 /** The type of a value after it was stored as JSON. For example, a `Date` becomes a string. */
 export type Stored<T> = T extends { toJSON(): infer Json }
   ? Json
-  : T extends object
-    ? { [Key in keyof T]: Stored<T[Key]> }
-    : T;
+  : T extends bigint
+    ? bigint | number
+    : T extends object
+      ? { [Key in keyof T]: Stored<T[Key]> }
+      : T;
 
 const ISSUES_SHOWN = 5;
 

@@ -1,9 +1,10 @@
 /** Calls that have not been enqueued yet, and the workflows that they form. */
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 import { InvalidInput } from "../errors.js";
 import { decode, encode, VALUE_BYTES_MAX, withField } from "../transport/json.js";
 import { GroupJob, Job } from "./job.js";
+import { warnOfLoss } from "./losses.js";
 import { checkNames } from "./options.js";
 import { callOf, inputOf, payloadOf } from "./payload.js";
 import { enqueue, submit } from "./producer.js";
@@ -50,7 +51,7 @@ export class Step<out Result> {
     return new Step(
       task,
       encodeInput(task, () => {
-        if (!(input instanceof Uint8Array)) return payloadOf(input, task.declaration.spread);
+        if (!types.isUint8Array(input)) return withWarning(task, input, payloadOf(input, task.declaration.spread));
         if (input.length > VALUE_BYTES_MAX)
           throw new RangeError(`it has ${input.length} bytes, and the limit is ${VALUE_BYTES_MAX}`);
         return Buffer.from(input);
@@ -67,7 +68,7 @@ export class Step<out Result> {
     }
     return new Step(
       task,
-      encodeInput(task, () => encode({ args: more, kwargs: {} })),
+      encodeInput(task, () => withWarning(task, more, encode({ args: more, kwargs: {} }))),
       source,
       membersOf(source),
     );
@@ -154,6 +155,11 @@ function submitChecked(last: readonly Step<unknown>[], options: WorkflowOptions 
 
 function membersOf(earlier: Earlier): readonly Step<unknown>[] {
   return earlier instanceof Group ? earlier.steps : checkedSteps([earlier]);
+}
+
+function withWarning(task: AnyTask, input: unknown, json: string): string {
+  warnOfLoss("input", task.name, input, task.declaration.input !== undefined);
+  return json;
 }
 
 function encodeInput<T>(task: AnyTask, encoded: () => T): T {

@@ -4,7 +4,7 @@ import type { Ferry } from "../ferry.js";
 import { encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { Job } from "./job.js";
-import { merged, type Options, taskFields } from "./options.js";
+import { merged, type Options, type Overrides, taskFields } from "./options.js";
 import type { Schema } from "./schema.js";
 import { Step } from "./steps.js";
 
@@ -76,23 +76,27 @@ export class Task<in Input, out Result> {
   }
 
   /** Enqueues a job. Once the promise is fulfilled, the job is on disk on a majority of nodes. */
-  async enqueue(input: Input, options?: Options): Promise<Job<Result>> {
+  async enqueue(input: Input, options?: Overrides): Promise<Job<Result>> {
     return this.step(input, options).enqueue();
   }
 
   /** Enqueues a job for each input, in order. See `ferry.enqueueMany`. */
-  async enqueueMany(inputs: Iterable<Input>, options?: Options): Promise<Job<Result>[]> {
-    const task = options === undefined ? this : this.options(options);
-    return this.ferry.enqueueMany(Array.from(inputs, (input) => task.step(input)));
+  async enqueueMany(inputs: Iterable<Input>, options?: Overrides): Promise<Job<Result>[]> {
+    const { idempotencyKey, ...others } = options ?? {};
+    const task = this.options(others);
+    return this.ferry.enqueueMany(
+      Array.from(inputs, (input) => task.step(input)),
+      { idempotencyKey: idempotencyKey ?? undefined },
+    );
   }
 
   /** Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule. */
-  step(input: Input, options?: Options): Step<Result> {
+  step(input: Input, options?: Overrides): Step<Result> {
     return Step.of(options === undefined ? this : this.options(options), input);
   }
 
   /** Returns this task with other options, for the calls that are made through the copy. */
-  options(options: Options): Task<Input, Result> {
+  options(options: Overrides): Task<Input, Result> {
     return new Task(this.ferry, this.declaration, merged(this.settings, options));
   }
 

@@ -7,23 +7,33 @@
 import type * as OpenTelemetry from "@opentelemetry/api";
 import { Snooze } from "../errors.js";
 import type { Api } from "../transport/openapi.js";
+import { registry } from "../transport/untraced.js";
 
 type Telemetry = typeof OpenTelemetry;
 
-const REGISTRY = Symbol.for("opentelemetry.js.api.1");
 const TRACEPARENT = /^[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/;
 
 let telemetry: Promise<Telemetry | undefined> | undefined;
 
-/** Records a span for an enqueue, and passes the header that continues its trace. */
-export function sending<T>(name: string, queue: string, send: (traceparent?: string) => Promise<T>): Promise<T> {
+/** Records a span for an enqueue, and passes the header that continues its trace. `count` is 0 for a single job. */
+export function sending<T>(
+  name: string,
+  queue: string,
+  count: number,
+  send: (traceparent?: string) => Promise<T>,
+): Promise<T> {
   if (!isInUse()) return send();
   return load().then((api) => {
     if (api === undefined) return send();
     const options = { kind: api.SpanKind.PRODUCER, attributes: attributes("send", queue) };
-    return inSpan(api, `send ${name}`, options, api.context.active(), (span) => {
+    return inSpan(api, `send ${name}`, options, api.context.active(), async (span) => {
+      if (count > 0) span.setAttribute("messaging.batch.message_count", count);
       const own = span.spanContext();
-      return send(api.isSpanContextValid(own) ? `00-${own.traceId}-${own.spanId}-0${own.traceFlags & 1}` : undefined);
+      const sent = await send(
+        api.isSpanContextValid(own) ? `00-${own.traceId}-${own.spanId}-0${own.traceFlags & 1}` : undefined,
+      );
+      if (count === 0) span.setAttribute("messaging.message.id", (sent as Api["EnqueuedTask"]).id);
+      return sent;
     });
   });
 }
@@ -46,12 +56,21 @@ export function processing<T>(task: Api["TaskDocument"], run: () => Promise<T>):
 }
 
 function isInUse(): boolean {
-  return (globalThis as { [REGISTRY]?: { trace?: unknown } })[REGISTRY]?.trace !== undefined;
+  return registry()?.trace !== undefined;
 }
 
 function load(): Promise<Telemetry | undefined> {
-  telemetry ??= import("@opentelemetry/api").catch(() => undefined);
+  telemetry ??= importApi();
   return telemetry;
+}
+
+async function importApi(): Promise<Telemetry | undefined> {
+  // Within `try`, bundlers accept that the package is missing.
+  try {
+    return await import("@opentelemetry/api");
+  } catch {
+    return undefined;
+  }
 }
 
 function inSpan<T>(
@@ -77,6 +96,7 @@ function recordFailure(api: Telemetry, span: OpenTelemetry.Span, error: unknown)
   try {
     if (error instanceof Snooze) return;
     span.setStatus({ code: api.SpanStatusCode.ERROR });
+    span.setAttribute("error.type", error instanceof Error ? error.name : "_OTHER");
     span.recordException(error instanceof Error ? error : String(error));
   } catch {
     // Any value can be thrown, and it must stay the reason of the failure.

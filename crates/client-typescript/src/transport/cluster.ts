@@ -15,7 +15,7 @@ import { ApiKey, Authority } from "./credentials.js";
 import { decode } from "./json.js";
 import type { Api } from "./openapi.js";
 import { Outbox } from "./outbox.js";
-import { type Answer, AttemptFailed, errorFrom, newKey, type Request, type Sender } from "./request.js";
+import { type Answer, AttemptFailed, Blocked, errorFrom, newKey, type Request, type Sender } from "./request.js";
 
 export interface ConnectionOptions {
   /** The URLs of the nodes, as a list or separated by commas. Default: `FERRY_SERVER`, or the nodes of `ferry dev`. */
@@ -35,6 +35,8 @@ const DELAY_MAX_MS = 500;
 // Time that one node has to answer, and more time for its response to arrive.
 const NODE_TIMEOUT_MS = 5_000;
 const RESPONSE_DELAY_MS = 500;
+// Part of the time of a request that one node may use. With the delay of its response, it is half.
+const NODE_SHARE = 0.4;
 const PROBE_TIMEOUT_MS = 1_000;
 // Nodes send an empty line every 3 seconds.
 const STREAM_SILENCE_MS = 10_000;
@@ -42,6 +44,9 @@ const STREAM_SILENCE_MS = 10_000;
 // a deleted API key, say nothing about an earlier attempt.
 const CONCLUSIVE: Api["ProblemCode"][] = [
   "queue_not_found",
+  "limit_not_found",
+  "api_key_not_found",
+  "not_empty",
   "lease_lost",
   "wrong_state",
   "already_exists",
@@ -84,19 +89,22 @@ export class Cluster implements Sender {
 
   async send<T>(request: Request): Promise<T> {
     const timeoutMs = Math.min(request.timeoutMs ?? Infinity, this.#timeoutMs);
-    const deadline = performance.now() + timeoutMs;
-    // A node that hangs must leave time for another one.
-    const nodeTimeoutMs = Math.min(NODE_TIMEOUT_MS, this.#nodes.length > 1 ? timeoutMs / 2 : timeoutMs);
+    let deadline = performance.now() + timeoutMs;
+    // Time by which the wait of a node can still move the deadline.
+    let waitMs = request.waitMs ?? 0;
+    const nodeTimeoutMs = Math.min(NODE_TIMEOUT_MS, timeoutMs * NODE_SHARE);
     const first = this.#preferred;
     let delayMs = DELAY_FIRST_MS;
     let isMaybeWritten = false;
+    let blocked = 0;
     // The last failure of each node.
     let reasons: Record<string, string> | undefined;
     for (let tried = 0; ; tried += 1) {
       const index = (first + tried) % this.#nodes.length;
       const { connection, outbox } = this.#node(index);
+      const startedAt = performance.now();
       try {
-        const answer = await outbox.attempt(request, Math.min(deadline, performance.now() + nodeTimeoutMs));
+        const answer = await outbox.attempt(request, Math.min(deadline, startedAt + nodeTimeoutMs));
         this.#stay(first, index);
         if (request.key !== undefined) this.#follow(answer.node);
         return answer.document as T;
@@ -109,13 +117,20 @@ export class Cluster implements Sender {
         }
         if (!(error instanceof AttemptFailed)) throw error;
         isMaybeWritten ||= error.isMaybeWritten;
+        blocked = error instanceof Blocked ? blocked + 1 : 0;
+        if (!error.retryAfterMs) connection.closeIdle();
+        const waitedMs = Math.min(performance.now() - startedAt, waitMs);
+        deadline += waitedMs;
+        waitMs -= waitedMs;
+        // A write cannot change, because it has a key.
+        if (request.method === "GET" && request.waitMs) Object.assign(request, { waitMs: 0, prefer: undefined });
         reasons = { ...reasons, [connection.url]: `${connection.url}: ${error.message}` };
         const endsRound = (tried + 1) % this.#nodes.length === 0;
         const pauseMs = Math.max(error.retryAfterMs, endsRound ? delayMs : 0);
         if (endsRound) delayMs = Math.min(delayMs * 2, DELAY_MAX_MS);
-        if (performance.now() + pauseMs >= deadline) {
+        if (performance.now() + pauseMs >= deadline || blocked === this.#nodes.length) {
           // With a short timeout, every later request would wait for the same node.
-          this.#stay(first, (index + 1) % this.#nodes.length);
+          this.#stay(first, (first + 1) % this.#nodes.length);
           const reason = Object.values(reasons).join("; ");
           if (isMaybeWritten && request.key !== undefined) throw new OutcomeUnknown(reason, request.key);
           throw new ClusterUnavailable(reason + this.#hint);
@@ -167,19 +182,20 @@ export class Cluster implements Sender {
       headers["content-type"] = "application/json";
       headers["content-length"] = String(Buffer.byteLength(body));
     }
-    const silenceMs = limitMs + RESPONSE_DELAY_MS;
-    return this.#exchange(connection, { method, path, headers, body, silenceMs, waitMs, signal });
+    const silenceMs = limitMs + Math.min(Math.max(this.#timeoutMs / 10, RESPONSE_DELAY_MS / 2), RESPONSE_DELAY_MS);
+    return this.#exchange(connection, { method, path, headers, body, silenceMs, waitMs, signal }, request.expects);
   }
 
-  async #exchange(connection: Connection, message: Message): Promise<Answer> {
+  async #exchange(connection: Connection, message: Message, expects?: string): Promise<Answer> {
     for (;;) {
       const sent = this.#apiKey.secret;
       if (sent) message.headers.authorization = `Bearer ${sent}`;
-      const { status, node, text } = await connection.exchange(message);
+      const { status, node, text, location } = await connection.exchange(message);
       if ((status === 401 || status === 403) && this.#apiKey.wasReplaced(sent)) continue;
-      if (status === 204 || (status === 200 && message.onLine)) return { document: undefined, node };
+      if ((status === 204 && !expects) || (status === 200 && message.onLine)) return { document: undefined, node };
       const document = decodeOrNot(text);
-      if (status >= 300 || document === undefined) throw errorFrom(status, document);
+      const isExpected = expects ? expects in Object(document) : document !== undefined;
+      if (status >= 300 || !isExpected) throw errorFrom(status, document, location);
       return { document, node };
     }
   }

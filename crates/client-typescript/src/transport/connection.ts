@@ -1,7 +1,9 @@
 /** The HTTP connections to one node. Idle ones do not keep the process alive. */
 
+import dns from "node:dns";
 import http from "node:http";
 import https from "node:https";
+import type { LookupFunction } from "node:net";
 import type { Duplex } from "node:stream";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { urlToHttpOptions } from "node:url";
@@ -31,6 +33,7 @@ export interface Response {
   status: number;
   node: string | undefined;
   text: string;
+  location: string | undefined;
 }
 
 // Shorter than the time after which nodes and common proxies close an idle connection.
@@ -39,6 +42,7 @@ const IDLE_MS = 4_000;
 export class Connection {
   readonly url: string;
   readonly #options: http.RequestOptions;
+  readonly #agent: http.Agent;
   readonly #prefix: string;
   readonly #isSecure: boolean;
 
@@ -57,7 +61,13 @@ export class Connection {
     const settings = { keepAlive: true, timeout: IDLE_MS };
     const agent = this.#isSecure ? new TlsAgent(settings, authority) : new http.Agent(settings);
     const { hostname, port } = urlToHttpOptions(parsed);
-    this.#options = { hostname, port, agent };
+    this.#options = { hostname, port, agent, lookup: lookupInTurns() };
+    this.#agent = agent;
+  }
+
+  /** After a failure, these connections may all be dead, or lead to the same one of several nodes. */
+  closeIdle(): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
   }
 
   /** Sends a message once. Throws AttemptFailed if no complete response arrives. */
@@ -109,7 +119,12 @@ export class Connection {
         response.on("error", fail);
         response.on("end", () => {
           clearTimeout(timer);
-          resolve({ status, node: response.headers["ferry-node"]?.toString(), text });
+          resolve({
+            status,
+            node: response.headers["ferry-node"]?.toString(),
+            text,
+            location: response.headers.location,
+          });
         });
       });
       request.end(message.body);
@@ -132,6 +147,17 @@ class TlsAgent extends https.Agent {
   ): Duplex | null | undefined {
     return super.createConnection({ ...options, ca: this.#authority.certificates() }, done);
   }
+}
+
+/** Begins each connection with the next address of a name, because a frozen node accepts connections. */
+function lookupInTurns(): LookupFunction {
+  let turn = 0;
+  return (name, options, done) =>
+    dns.lookup(name, options, (error, found, family) => {
+      if (!Array.isArray(found)) return done(error, found, family);
+      found.sort((one, other) => (one.address < other.address ? -1 : 1));
+      done(error, [...found.splice(turn++ % found.length), ...found]);
+    });
 }
 
 function describe(error: NodeJS.ErrnoException): string {

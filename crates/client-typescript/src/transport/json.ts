@@ -57,9 +57,9 @@ function checked(this: Record<string, unknown>, key: string, value: unknown): un
 function checkedObject(original: unknown, value: object | null): unknown {
   if (value === null) {
     if (types.isDate(original)) throw new TypeError("an invalid Date has no JSON form");
-  } else if (ArrayBuffer.isView(original) || original instanceof ArrayBuffer) {
+  } else if (ArrayBuffer.isView(original) || types.isAnyArrayBuffer(original)) {
     throw new TypeError("bytes have no JSON form; use a string in base64, or an array");
-  } else if (value instanceof Error) {
+  } else if (value instanceof Error || types.isNativeError(value)) {
     // Results of `Promise.allSettled` contain errors, whose fields JSON would leave out.
     return { name: value.name, message: value.message };
   } else if (Symbol.toStringTag in value) {

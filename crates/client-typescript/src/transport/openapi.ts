@@ -168,6 +168,8 @@ export interface Api {
         action: "nack";
         /** @description Makes the task dead at once, without further attempts. Default: `false`. */
         dead?: boolean | null;
+        /** @description Declines a task that this worker cannot run. The attempt does not count until workers have declined the task for this many milliseconds. Meanwhile, the default backoff grows from a second to a minute. Excludes `dead`. */
+        decline_ms?: number | null;
         /** @description The backoff before the next attempt, in milliseconds. By default, calculated from the retry policy. */
         delay_ms?: number | null;
         /** @description The error message. Only the first 4,096 bytes are kept. The first line should describe the error, because histories contain only this line. */
@@ -374,6 +376,8 @@ export interface Api {
         dead_letter_queue?: Api["QueueName"] | null;
         /** @description The time for which dead tasks are kept, in milliseconds. By default, they are kept forever. */
         dead_retention_ms?: number | null;
+        /** @description A text of up to 64 KiB in which task libraries record what their code has declared. It stays unless a request replaces it, and only a read with `declared=true` returns it. */
+        declared?: string | null;
         /** @description Refuses a `rate` that the cluster would round, which it does below format level 2. Never part of a response. */
         exact_rate?: boolean | null;
         /** @description Makes keys take turns, regardless of the priority and age of their tasks. Tasks without a key share one turn. Default: `false`. */
@@ -840,6 +844,13 @@ export interface Api {
         task: Api["TaskId"];
         /** @description The type that the producer gave the task. */
         type?: string;
+    };
+    /** @description A page of workers, sorted by name. */
+    WorkerList: {
+        /** @description The `page_token` of the next page; left out on the last page. */
+        next_page_token?: string;
+        /** @description Up to `limit` workers, without their leases. */
+        workers: Api["WorkerDocument"][];
     };
     /** @description The slots and resources that a worker's leases use. */
     WorkerLoad: {

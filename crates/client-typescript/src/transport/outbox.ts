@@ -6,11 +6,13 @@
  * its own idempotency key, time limit and retries.
  */
 
+import { AsyncResource } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { RequestRejected } from "../errors.js";
 import type { Api } from "./openapi.js";
 import { type Answer, AttemptFailed, errorFrom, newKey, type Request } from "./request.js";
+import { registry, untraced } from "./untraced.js";
 
 const COMBINABLE = /^\/v1\/(queues\/[\w.-]{1,80}\/tasks|leases\/[\w.]+\/(ack|nack|extend|release))$/;
 // Size above which a write is sent separately, so that it does not delay others.
@@ -27,6 +29,8 @@ type Attempt = (request: Request, deadline: number) => Promise<Answer>;
 interface Write {
   request: Request;
   bytes: number;
+  /** The context of the caller, if it may have a trace. */
+  caller: AsyncResource | undefined;
   deadline: number;
   resolve: (answer: Answer | Promise<Answer>) => void;
   reject: (error: unknown) => void;
@@ -51,7 +55,8 @@ export class Outbox {
       return this.#attempt(request, deadline);
     }
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ request, bytes, deadline, resolve, reject });
+      const caller = registry() && new AsyncResource("FerryWrite");
+      this.#waiting.push({ request, bytes, caller, deadline, resolve, reject });
       this.#waitingBytes += bytes;
       this.#schedule();
     });
@@ -108,10 +113,14 @@ export class Outbox {
 
   async #sendTogether(writes: Write[]): Promise<void> {
     const deadline = writes.reduce((earliest, write) => Math.min(earliest, write.deadline), Infinity);
-    if (writes.length === 1 && writes[0]) return writes[0].resolve(await this.#attempt(writes[0].request, deadline));
+    if (writes.length === 1 && writes[0]) {
+      const { request, caller, resolve } = writes[0];
+      const send = (): Promise<Answer> => this.#attempt(request, deadline);
+      return resolve(await (caller ? caller.runInAsyncScope(send) : send()));
+    }
     let answer: Answer;
     try {
-      answer = await this.#attempt(combine(writes), deadline);
+      answer = await untraced(() => this.#attempt(combine(writes), deadline));
     } catch (error) {
       if (!(error instanceof RequestRejected)) throw error;
       // One write can be the cause, for example if it is nested too deeply.

@@ -1,6 +1,7 @@
 /** A request, and the possible results of sending it to one node. */
 
 import { randomBytes } from "node:crypto";
+import { inspect } from "node:util";
 import { RequestRejected } from "../errors.js";
 import type { Api } from "./openapi.js";
 
@@ -19,6 +20,8 @@ export interface Request {
   waitMs?: number;
   /** Replaces the timeout of the client, if it is shorter. */
   timeoutMs?: number;
+  /** A field without which a successful response cannot come from a node. */
+  expects?: string;
   prefer?: string;
   traceparent?: string;
   /** Ends the wait for the response. The request may still take effect. */
@@ -48,20 +51,20 @@ export class AttemptFailed extends Error {
   }
 }
 
+/** A proxy has not passed the request on, and would not do so the next time. */
+export class Blocked extends AttemptFailed {}
+
+// Statuses of a proxy that can pass. Some proxies answer with 404 while they know no node.
+const PASSING_REFUSALS = [404, 408, 429];
 const NOT_WRITTEN = ["no_leader", "shutting_down", "too_many_connections"];
 const TEMPORARY_STATUSES = [408, 429, 500, 502, 503, 504];
 // Codes that come with such a status, but that the caller has to handle.
 const LIMIT_REACHED = ["queue_full", "quota_exceeded", "too_many_waiters"];
 
 /** Returns the error for an unsuccessful response. */
-export function errorFrom(status: number, document: unknown): AttemptFailed | RequestRejected {
+export function errorFrom(status: number, document: unknown, location?: string): AttemptFailed | RequestRejected {
   const problem: Partial<Api["Problem"]> = typeof document === "object" && document !== null ? document : {};
-  if (typeof problem.code !== "string") {
-    if (status === 413)
-      return new RequestRejected({ status, code: "body_too_large", detail: "a proxy refuses the request" });
-    return new AttemptFailed(`status ${status} without a problem document`, status >= 500 || status < 300);
-  }
-
+  if (status < 400 || typeof problem.code !== "string") return errorOfProxy(status, location);
   if (TEMPORARY_STATUSES.includes(status) && !LIMIT_REACHED.includes(problem.code)) {
     const isMaybeWritten = status !== 408 && status !== 429 && !NOT_WRITTEN.includes(problem.code);
     const retryAfterMs = status === 429 ? problem.retry_after_ms : 0;
@@ -73,6 +76,16 @@ export function errorFrom(status: number, document: unknown): AttemptFailed | Re
       "and check that the key was not deleted and has not expired";
   }
   return new RequestRejected({ ...problem, status });
+}
+
+/** Returns the error for a response that no node has written. */
+function errorOfProxy(status: number, location: string | undefined): AttemptFailed | RequestRejected {
+  const target = location ? `, which redirects to ${inspect(location)}` : "";
+  const reason = `status ${status} from a proxy or another server${target}`;
+  if (status === 413)
+    return new RequestRejected({ status, code: "body_too_large", detail: `the request is too large: ${reason}` });
+  if (PASSING_REFUSALS.includes(status)) return new AttemptFailed(reason, false);
+  return status >= 300 && status < 500 ? new Blocked(reason, false) : new AttemptFailed(reason, true);
 }
 
 /** Returns the path of a request, with its segments escaped. */

@@ -28,6 +28,8 @@ export class Attempt {
   hasNews: boolean = false;
   /** The limit for a task that has none of its own. */
   attemptsOfQueue: number | undefined;
+  /** Set if this worker cannot call the function, whatever a hook does with the error. */
+  refusal: { error: unknown } | undefined;
   #controller: AbortController | undefined;
   #progress: string | undefined;
   #log: string[] = [];
@@ -42,6 +44,11 @@ export class Attempt {
     this.#controller ??= new AbortController();
     if (this.interruption) this.#controller.abort(this.interruption);
     return this.#controller.signal;
+  }
+
+  /** True if the function may know of an interruption, so that its result may be incomplete. */
+  get mayHaveStopped(): boolean {
+    return this.#controller?.signal.aborted ?? false;
   }
 
   /** Asks the function to stop. */
@@ -89,9 +96,22 @@ export class Attempt {
   }
 
   async #call(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
+    let call: () => unknown;
+    try {
+      call = await this.#prepare(ferry, tasks);
+      this.refusal = undefined;
+    } catch (error) {
+      this.refusal = { error };
+      throw error;
+    }
+    if (this.interruption) this.signal.throwIfAborted();
+    return await call();
+  }
+
+  async #prepare(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>): Promise<() => unknown> {
     const { name } = this.context;
     const { input: schema, run } = tasks.get(name) ?? {};
-    // It is retried, because a worker with newer code may know it.
+
     if (run === undefined) {
       throw new Error(
         `this worker has no task named ${JSON.stringify(name)}: check the type of the job, and the tasks of the worker`,
@@ -100,7 +120,7 @@ export class Attempt {
     const call = callOf(this.task);
     if (call.input !== undefined || call.inputs) call.args = [await this.#earlierResults(ferry, call), ...call.args];
     const input = schema ? await validate(name, schema, inputOf(call)) : inputOf(call);
-    return await run(input, this.context);
+    return run.bind(undefined, input, this.context);
   }
 
   /** Returns the result of an earlier step, or those of a group. One that has failed is left undefined. */

@@ -86,7 +86,14 @@ export class Dequeues {
     if (acks.length > 0) body = withField(body, "settle", `[${acks.map((ack) => ack.item).join(",")}]`);
     let response: Api["DequeueResponse"] = { tasks: [] };
     try {
-      response = await sender.send({ method: "POST", path: pathOf("dequeue"), body, waitMs, signal: stopping });
+      response = await sender.send({
+        method: "POST",
+        path: pathOf("dequeue"),
+        body,
+        waitMs,
+        expects: "tasks",
+        signal: stopping,
+      });
     } catch (error) {
       // A result may be the cause. The acks are now sent on their own.
       if (acks.length === 0 || !(error instanceof RequestRejected)) throw error;

@@ -1,9 +1,10 @@
-/** The log of a worker. */
+/** The log and the events of a worker. */
 
 import { performance } from "node:perf_hooks";
 import type { Api } from "../transport/openapi.js";
+import type { JobEvent, JobEventName } from "./events.js";
 import type { Lease } from "./lease.js";
-import type { Outcome } from "./outcome.js";
+import { describe, type Outcome } from "./outcome.js";
 
 /** Receives the log of a worker. `console` and the loggers of Pino and Winston fit. */
 export interface Logger {
@@ -17,9 +18,18 @@ export interface Logger {
 // Characters that move the cursor or change the direction of text.
 const UNPRINTABLE = /[^\P{Cc}\n]|[\u2028-\u202e\u2066-\u2069]/gu;
 
+// Time between warnings of declined jobs, of which a deploy can cause thousands.
+const DECLINE_INTERVAL_MS = 1_000;
+
 /** @internal */
 export class Journal {
   readonly #logger: Logger;
+  readonly listeners: Map<JobEventName, ((event: JobEvent) => unknown)[]> = new Map();
+  /** The listeners that have not ended, and the requests about lost leases. */
+  readonly #pending: Set<Promise<unknown>> = new Set();
+  /** Runs a listener in the context of the application. */
+  inContext: (call: () => void) => void = (call) => call();
+  #quietUntil = 0;
 
   constructor(logger: Logger | undefined) {
     const to = (level: string) => (message: string) =>
@@ -37,26 +47,82 @@ export class Journal {
     }
   }
 
-  /** Logs an outcome, with the new state of the task or the reason why it was not stored. */
-  settled(lease: Lease, outcome: Outcome, state: Api["TaskState"] | Error): void {
-    if (outcome.action === "ack" && state === "succeeded" && !this.#logger.debug) return;
-    const { id, type, attempt } = lease.attempt.task;
-    const job = `job ${id} (${type?.replaceAll("\n", "\\n") ?? "no type"})`;
-    const detail = outcome.action === "nack" ? `\n${outcome.error}` : "";
-    if (state instanceof Error) {
-      this.write("warn", `the outcome of ${job} was not stored: ${state.message}${detail}`);
-    } else if (outcome.action === "ack") {
-      this.write("debug", `${job} succeeded in ${Math.round(performance.now() - lease.receivedAt)} ms`);
-    } else if (outcome.action === "nack") {
-      const isDead = state === "dead";
+  /** Reports an outcome, with the new state of the task or the reason why it was not stored. */
+  settled(lease: Lease, outcome: Outcome, state: Api["TaskState"] | "declined" | Error): void {
+    const error = outcome.action === "nack" ? outcome.error : undefined;
+    if (typeof state !== "string") {
+      // The watchdog may have released it.
+      if (!lease.hasStarted) return;
       this.write(
-        isDead ? "error" : "warn",
-        `${job} failed in attempt ${attempt}, and ${isDead ? "is dead" : "will be retried"}${detail}`,
+        "warn",
+        `the outcome of ${titleOf(lease)} was not stored: ${state.message}${error ? `\n${error}` : ""}`,
       );
-    } else if (outcome.delayMs > 0) {
-      this.write("info", `${job} runs again in ${outcome.delayMs / 1000} s`);
+      this.lost(lease, error ?? state.message);
+    } else if (outcome.action === "ack") {
+      if (this.#logger.debug)
+        this.write("debug", `${titleOf(lease)} succeeded in ${Math.round(performance.now() - lease.receivedAt)} ms`);
+      this.#emit("succeeded", lease);
+    } else if (outcome.action === "release") {
+      const when = outcome.delayMs > 0 ? `runs again in ${outcome.delayMs / 1000} s` : "is back in its queue";
+      this.write(lease.hasStarted ? "info" : "debug", `${titleOf(lease)} ${when}`);
+      this.#emit("released", lease);
+    } else if (state === "declined") {
+      this.#declined(lease, outcome.error);
     } else {
-      this.write("info", `${job} is back in its queue`);
+      this.#failed(lease, state === "dead", outcome.error);
     }
   }
+
+  /** Asks the cluster what has become of a job whose lease is lost, and reports that. */
+  lost(lease: Lease, reason: string): void {
+    const isOverdue = performance.now() + 50 >= lease.receivedAt + lease.limitMs;
+    const report = (state: string | undefined): void => {
+      const hasFailed = isOverdue && ["ready", "retrying", "leased"].includes(state ?? "");
+      // A dead letter is ready again, in another queue.
+      if (state === "dead" || (hasFailed && lease.attempt.context.isLastAttempt)) this.#failed(lease, true, reason);
+      else this.#emit(hasFailed ? "failed" : "lost", lease, reason);
+    };
+    this.#track(lease.stateAfterLoss().then(report));
+  }
+
+  /** Waits for the listeners, also for those of later answers. */
+  async idle(): Promise<void> {
+    while (this.#pending.size > 0) await Promise.all(this.#pending);
+  }
+
+  #declined(lease: Lease, error: string): void {
+    const isDue = performance.now() >= this.#quietUntil;
+    if (isDue) this.#quietUntil = performance.now() + DECLINE_INTERVAL_MS;
+    this.write(
+      isDue ? "warn" : "debug",
+      `declined ${titleOf(lease)}, and its attempt does not count: ${error.split("\n", 1)[0]}`,
+    );
+    this.#emit("released", lease, error);
+  }
+
+  #failed(lease: Lease, isDead: boolean, error: string): void {
+    const failure = `${titleOf(lease)} failed in attempt ${lease.attempt.task.attempt}`;
+    this.write(isDead ? "error" : "warn", `${failure}, and ${isDead ? "is dead" : "will be retried"}\n${error}`);
+    this.#emit(isDead ? "dead" : "failed", lease, error);
+  }
+
+  #emit(name: JobEventName, lease: Lease, error?: string): void {
+    for (const listener of this.listeners.get(name) ?? []) {
+      this.inContext(() => {
+        const called = Promise.resolve({ task: lease.attempt.context, error }).then(listener);
+        this.#track(
+          called.catch((failure) => this.write("error", `a listener for ${name} has thrown: ${describe(failure)}`)),
+        );
+      });
+    }
+  }
+
+  #track(work: Promise<unknown>): void {
+    this.#pending.add(work);
+    void work.then(() => this.#pending.delete(work));
+  }
+}
+
+function titleOf({ attempt: { task } }: Lease): string {
+  return `job ${task.id} (${task.type?.replaceAll("\n", "\\n") ?? "no type"})`;
 }

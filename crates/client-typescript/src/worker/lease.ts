@@ -3,7 +3,7 @@
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
 import { FerryError, hasCode, Interrupted, RequestRejected } from "../errors.js";
-import { TIMER_MAX_MS } from "../time.js";
+import { sleep, TIMER_MAX_MS } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Sender } from "../transport/request.js";
 import { Attempt, type LeasedTask } from "./attempt.js";
@@ -15,6 +15,7 @@ const WATCH_MIN_MS = 1_000;
 const WATCH_MAX_MS = 10_000;
 // Time after the expected end of a lease at which the cluster is asked about it.
 const EXPIRY_MARGIN_MS = 50;
+const INQUIRY_MS = 5_000;
 const DURATION_DEFAULT_MS = 30_000;
 
 /** A lease that is extended in the background until `end` is called or it is lost. */
@@ -26,6 +27,11 @@ export class Lease {
   readonly durationMs: number;
   /** False once the lease is being settled or is lost. */
   isHeld: boolean = true;
+  hasStarted: boolean = false;
+  /** The time limit of the task or of its queue, or `Infinity`. */
+  limitMs: number = Infinity;
+  /** Called at the end of the extensions. */
+  onEnd: (() => void) | undefined;
   readonly #sender: Sender;
   readonly #onLost: (lease: Lease) => void;
   #extendedAt = this.receivedAt;
@@ -52,6 +58,24 @@ export class Lease {
     clearTimeout(this.#timer);
     clearTimeout(this.#limitTimer);
     this.#timer = undefined;
+    this.onEnd?.();
+    this.onEnd = undefined;
+  }
+
+  /** Asks the cluster for the state of the task once this lease has ended there too. Never throws. */
+  async stateAfterLoss(): Promise<string | undefined> {
+    if (this.attempt.interruption?.code === "cancelled") return "cancelled";
+    for (const delayMs of [0, 100, 400, 1_500]) {
+      await sleep(delayMs);
+      try {
+        await this.#sender.send({ method: "POST", path: pathOf("leases", this.id, "extend"), timeoutMs: INQUIRY_MS });
+      } catch (error) {
+        if (!(error instanceof RequestRejected)) break;
+        const { state, attempt } = error.problem;
+        if (state !== "leased" || attempt !== this.attempt.task.attempt) return state;
+      }
+    }
+    return undefined;
   }
 
   #lose(code: Interrupted["code"], reason: string): void {

@@ -2,29 +2,35 @@
 
 import { inspect, types } from "node:util";
 import { NonRetryableError, Snooze } from "../errors.js";
+import { warnOfLoss } from "../tasks/losses.js";
 import { encode, withField } from "../transport/json.js";
 
 /** The end of an attempt. An ack has the JSON of the result, if there is one. */
 export type Outcome =
   | { action: "ack"; result: string | undefined }
-  | { action: "nack"; error: string; dead: boolean }
+  | { action: "nack"; error: string; dead: boolean; declineMs?: number; delayMs?: number }
   | { action: "release"; delayMs: number };
 
 export const RELEASED: Outcome = { action: "release", delayMs: 0 };
+/** Stands for no limit: a year. */
+export const DECLINE_MS_MAX: number = 365 * 86_400_000;
 
 // The cluster keeps 4,096 bytes. These limits leave room for the frames and for some causes.
 const MESSAGE_LENGTH_MAX = 600;
 const FRAMES_MAX = 10;
 const CAUSES_MAX = 5;
 const ERROR_LENGTH_MAX = 4_096;
+const SHOWN_FIELDS = ["name", "message", "code", "status", "statusCode", "error", "reason", "type"];
 // Frames of this package and of the event loop, below those of the function.
 const OWN_FRAME =
   /\b(Attempt\.#?\w+|enter|processing) \(.*(attempt|tracing)\.js:|worker[/\\]attempt\.js:|node:internal\/process\/task_queues/;
 
 /** Returns an ack. If the result cannot be stored, the task is dead, because a retry would end the same way. */
-export function ofResult(result: unknown): Outcome {
+export function ofResult(result: unknown, task: string): Outcome {
   try {
-    return { action: "ack", result: result === undefined ? undefined : encode(result) };
+    const json = result === undefined ? undefined : encode(result);
+    warnOfLoss("result", task, result, true);
+    return { action: "ack", result: json };
   } catch (error) {
     return unstorable(
       "result",
@@ -44,6 +50,14 @@ export function ofError(error: unknown): Outcome {
   }
 }
 
+/** Returns the outcome for a task that a worker with newer code may run within some time. */
+export function ofRefusal(error: unknown, waitMs: number): Outcome {
+  const outcome = ofError(error);
+  return outcome.action === "nack" && !outcome.dead && waitMs > 0
+    ? { ...outcome, declineMs: Math.min(waitMs, DECLINE_MS_MAX) }
+    : outcome;
+}
+
 export function unstorable(subject: string, reason: string | undefined): Outcome {
   return { action: "nack", error: `the ${subject} cannot be stored: ${reason}`, dead: true };
 }
@@ -54,14 +68,19 @@ export function bodyOf(outcome: Outcome): string {
     case "ack":
       return outcome.result === undefined ? "{}" : withField("{}", "result", outcome.result);
     case "nack":
-      return JSON.stringify({ error: outcome.error, dead: outcome.dead });
+      return JSON.stringify({
+        error: outcome.error,
+        dead: outcome.dead,
+        decline_ms: outcome.declineMs,
+        delay_ms: outcome.delayMs,
+      });
     case "release":
       return JSON.stringify({ delay_ms: outcome.delayMs });
   }
 }
 
 /** Returns the message, the stack and the causes of an error. Other properties can hold secrets, such as headers. */
-function describe(thrown: unknown): string {
+export function describe(thrown: unknown): string {
   const parts: string[] = [];
   try {
     for (const error of new Set(withCauses(thrown)))
@@ -105,8 +124,16 @@ function describeValue(value: unknown): string {
   const text =
     typeof value === "string" && value.trim()
       ? value.trim()
-      : inspect(value, { depth: 1, breakLength: Infinity, compact: true });
+      : inspect(withoutSecrets(value), { depth: 1, breakLength: Infinity, compact: true });
   return text.slice(0, MESSAGE_LENGTH_MAX);
+}
+
+/** Keeps only the usual fields of an error. An object such as a response can have the headers of its request. */
+function withoutSecrets(value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  const fields = SHOWN_FIELDS.map((name) => [name, (value as Record<string, unknown>)[name]]);
+  const shown = fields.filter(([, field]) => typeof field === "string" || typeof field === "number");
+  return shown.length > 0 ? Object.fromEntries(shown) : { keys: Object.keys(value).slice(0, 10) };
 }
 
 function isError(value: unknown): value is Error {

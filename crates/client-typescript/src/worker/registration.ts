@@ -24,8 +24,8 @@ export class Registration {
   readonly name: string;
   /** The queues whose tasks are not assigned, but must be dequeued. */
   pullQueues: string[] = [];
-  /** The setting `max_attempts` of the queues that exist. */
-  readonly maxAttempts: Map<string, number | undefined> = new Map();
+  /** The settings of the queues that exist. */
+  readonly queues: Map<string, Api["QueueSettings"] | undefined> = new Map();
   readonly #cluster: Cluster;
   readonly #settings: Settings;
   readonly #journal: Journal;
@@ -37,6 +37,19 @@ export class Registration {
     this.#cluster = cluster;
     this.#settings = settings;
     this.#journal = journal;
+  }
+
+  /** Ends the leases of an earlier process with this name, which may have started their jobs. */
+  async endEarlierSession(signal: AbortSignal): Promise<void> {
+    const path = pathOf("workers", this.name);
+    try {
+      const { leases } = await this.#cluster.send<Api["WorkerDocument"]>({ method: "GET", path, signal });
+      if (!leases?.length) return;
+      await this.#cluster.send({ method: "DELETE", path, signal });
+      this.#journal.write("warn", `an earlier worker ${this.name} has lost its jobs: ${leases.length}`);
+    } catch (error) {
+      if (!(error instanceof RequestRejected)) throw error;
+    }
   }
 
   async register(signal: AbortSignal): Promise<void> {
@@ -128,7 +141,7 @@ export class Registration {
           // The first task creates the queue with the default settings.
           if (!hasCode(error, "queue_not_found")) throw error;
         });
-      this.maxAttempts.set(name, queue?.settings.max_attempts ?? undefined);
+      this.queues.set(name, queue?.settings);
       if ((queue?.settings.assign ?? "pull") === "pull") pullQueues.push(name);
     }
     this.pullQueues = pullQueues;

@@ -1,6 +1,6 @@
 /** Sends the outcomes of a worker: acks with its next dequeue if it is busy, others at once. */
 
-import { RequestRejected } from "../errors.js";
+import { hasCode, RequestRejected } from "../errors.js";
 import { sleep } from "../time.js";
 import { withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
@@ -8,7 +8,7 @@ import { pathOf, type Request, type Sender } from "../transport/request.js";
 import type { Changes } from "./changes.js";
 import type { Journal } from "./journal.js";
 import type { Lease } from "./lease.js";
-import { bodyOf, type Outcome, unstorable } from "./outcome.js";
+import { bodyOf, type Outcome, RELEASED, unstorable } from "./outcome.js";
 
 /** An ack that waits for a dequeue, with its JSON. */
 export interface Ack {
@@ -40,7 +40,8 @@ export class Settlements {
     this.#closed = closed;
   }
 
-  add(lease: Lease, outcome: Outcome): void {
+  /** `key` is the idempotency key, if the watchdog may send the outcome too. */
+  add(lease: Lease, outcome: Outcome, key?: string): void {
     lease.isHeld = false;
     if (this.#isCarrying && outcome.action === "ack") {
       const item = withField(
@@ -54,7 +55,7 @@ export class Settlements {
         return;
       }
     }
-    void this.#send(lease, outcome);
+    void this.#send(lease, outcome, key);
   }
 
   /** While this is set, acks wait for `take`. Otherwise they are sent at once. */
@@ -81,10 +82,20 @@ export class Settlements {
     }
   }
 
-  async #send(lease: Lease, wanted: Outcome): Promise<void> {
+  async #send(lease: Lease, wanted: Outcome, key?: string): Promise<void> {
     this.inFlight.add(lease);
     let outcome = wanted;
-    let state = await this.#store(lease, outcome);
+    let state = await this.#store(lease, outcome, key);
+    // An older cluster knows no declines.
+    if (
+      outcome.action === "nack" &&
+      outcome.declineMs &&
+      state instanceof RequestRejected &&
+      !hasCode(state, "lease_lost")
+    ) {
+      outcome = outcome.delayMs ? RELEASED : { ...outcome, declineMs: undefined };
+      state = await this.#store(lease, outcome);
+    }
     if (isUnacceptable(state) && lease.attempt.dropProgress()) state = await this.#store(lease, outcome);
     if (isUnacceptable(state)) {
       outcome = unstorable(outcome.action === "ack" ? "result" : "outcome", state.problem.detail);
@@ -97,18 +108,23 @@ export class Settlements {
   }
 
   /** Repeats a settlement with one key until the cluster answers. Leases do not expire while it has no leader. */
-  async #store(lease: Lease, outcome: Outcome): Promise<Api["TaskState"] | Error> {
-    const body = outcome.action === "release" ? bodyOf(outcome) : lease.attempt.withReport(bodyOf(outcome));
-    const request: Request = { method: "POST", path: pathOf("leases", lease.id, outcome.action), body };
+  async #store(lease: Lease, outcome: Outcome, key?: string): Promise<Api["TaskState"] | "declined" | Error> {
+    const request = requestOf(lease, outcome, key);
     for (;;) {
       try {
-        return (await this.#sender.send<Api["Settled"]>(request)).state;
+        const { state, attempt } = await this.#sender.send<Api["Settled"]>(request);
+        return outcome.action === "nack" && attempt === lease.attempt.task.attempt - 1 ? "declined" : state;
       } catch (error) {
         if (error instanceof RequestRejected || this.#closed.aborted) return error as Error;
         await sleep(RETRY_DELAY_MS, this.#closed);
       }
     }
   }
+}
+
+export function requestOf(lease: Lease, outcome: Outcome, key: string | undefined): Request {
+  const body = outcome.action === "release" ? bodyOf(outcome) : lease.attempt.withReport(bodyOf(outcome));
+  return { method: "POST", path: pathOf("leases", lease.id, outcome.action), body, key, expects: "state" };
 }
 
 function isUnacceptable(state: unknown): state is RequestRejected {

@@ -1,34 +1,55 @@
-/** Stops a worker on SIGTERM and Ctrl-C. */
+/** Stops the workers of a process on SIGTERM and Ctrl-C. */
+
+import { performance } from "node:perf_hooks";
+import { setTimeout } from "node:timers";
 
 const SIGNALS: NodeJS.Signals[] = ["SIGTERM", "SIGINT"];
 // Time for the code after `await worker.run()`.
 const CLEANUP_MS = 5_000;
+// Time in which a second signal is taken for a copy of the first, as from `npm start`.
+const ECHO_MS = 100;
+
+const workers = new Set<() => void>();
+let receivedAt = -Infinity;
+let mustExit = false;
+
+const listener = Object.assign(
+  (signal: NodeJS.Signals): void => {
+    if (performance.now() - receivedAt < ECHO_MS) return;
+    const others = process.listeners(signal).filter((other) => !("isOfWorker" in other));
+    if (receivedAt === -Infinity) mustExit = others.length <= observers();
+    receivedAt = performance.now();
+    for (const stop of workers) stop();
+  },
+  { isOfWorker: true },
+);
 
 /**
  * Calls `onSignal` with the number of signals so far. Returns the function to call when the worker has stopped.
  *
  * Without this listener, the signal would have ended the process. So that a server or a pool of connections does not
- * keep it alive now, it exits soon after the worker, unless it has other listeners.
+ * keep it alive now, it exits soon after its last worker, unless the application listens too.
  */
 export function listen(onSignal: (count: number) => void): () => void {
-  let received: NodeJS.Signals | undefined;
   let count = 0;
-  let hasOthers = false;
-  const listener = Object.assign(
-    (signal: NodeJS.Signals): void => {
-      received = signal;
-      count += 1;
-      hasOthers ||= process.listeners(signal).some((other) => !("isOfWorker" in other));
-      onSignal(count);
-    },
-    { isOfWorker: true },
-  );
+  const stop = (): void => onSignal(++count);
   // In front, because a listener from `process.once` is gone after its call.
-  for (const signal of SIGNALS) process.prependListener(signal, listener);
+  if (workers.size === 0) for (const signal of SIGNALS) process.prependListener(signal, listener);
+  workers.add(stop);
   return () => {
+    workers.delete(stop);
+    if (workers.size > 0) return;
     for (const signal of SIGNALS) process.off(signal, listener);
-    // The last worker of the process sets the timer.
-    if (received && !hasOthers && process.listenerCount(received) === 0)
-      setTimeout(() => process.exit(), CLEANUP_MS).unref();
+    // Another copy of this package may still have workers.
+    const isLast = process.listeners("SIGTERM").every((other) => !("isOfWorker" in other));
+    if (mustExit && isLast) setTimeout(() => process.exit(), CLEANUP_MS).unref();
+    receivedAt = -Infinity;
+    mustExit = false;
   };
+}
+
+/** Counts the listeners of the package `signal-exit`, in its versions 3 and 4. They leave the exit to any other one. */
+function observers(): number {
+  const countIn = (owner: object, key: PropertyKey): number => Reflect.get(owner, key)?.count ?? 0;
+  return countIn(process, "__signal_exit_emitter__") + countIn(globalThis, Symbol.for("signal-exit emitter"));
 }

@@ -1,14 +1,38 @@
-/** Runs the leased tasks of a worker. A function keeps its slot until it ends, even after its lease is lost. */
+/**
+ * Runs the leased tasks of a worker. A function keeps its slot after its lease is lost, until it ends or counts as hung.
+ *
+ * Each function starts in its own callback of the event loop. So it has its own asynchronous context, and the jobs after
+ * one that blocks can be released before they use up their time limits.
+ */
 
-import { clearTimeout, setTimeout } from "node:timers";
-import { Interrupted } from "../errors.js";
+import { performance } from "node:perf_hooks";
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+import { FerryError, Interrupted } from "../errors.js";
+import { TIMER_MAX_MS } from "../time.js";
+import type { Api } from "../transport/openapi.js";
 import type { Sender } from "../transport/request.js";
+import { untraced } from "../transport/untraced.js";
 import type { Attempt, LeasedTask } from "./attempt.js";
 import type { Changes } from "./changes.js";
 import type { Journal } from "./journal.js";
 import { Lease } from "./lease.js";
-import { type Outcome, ofError, ofResult, RELEASED } from "./outcome.js";
+import { type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "./outcome.js";
 import type { Settlements } from "./settlements.js";
+import { Suspects } from "./suspects.js";
+import { PATIENCE_FACTOR, startWaitMs } from "./watchdog/shared.js";
+import type { Watchdog } from "./watchdog/watchdog.js";
+
+export interface Setup {
+  size: number;
+  deployWaitMs: number;
+  hungAfterMs: number;
+  queues: ReadonlyMap<string, Api["QueueSettings"] | undefined>;
+  watchdog: Watchdog;
+  run: (attempt: Attempt) => Promise<unknown>;
+  /** Calls a function in the context in which the application has started the worker. */
+  inContext: (call: () => void) => void;
+  fail: (error: Error) => void;
+}
 
 export interface Parts {
   sender: Sender;
@@ -21,13 +45,13 @@ export interface Parts {
 const SEEN_MAX = 10_000;
 // Time for which an assigned task waits for a slot that an interrupted function still uses.
 const SLOT_WAIT_MS = 1_000;
-// Time after which a function that ignores its signal is reported.
-const PATIENCE_MS = 5_000;
 
 export class Slots {
   readonly running: Set<Lease> = new Set();
-  readonly #size: number;
-  readonly #run: (attempt: Attempt) => Promise<unknown>;
+  readonly #setup: Setup;
+  readonly #suspects: Suspects;
+  /** The timers of interrupted functions. Those that are no longer in `running` hang. */
+  readonly #interrupted = new Map<Lease, NodeJS.Timeout>();
   readonly #parts: Parts;
   /** Leases without a slot, each with the timer that releases it. The cluster counts leases, not functions. */
   readonly #waiting = new Map<Lease, NodeJS.Timeout>();
@@ -35,15 +59,15 @@ export class Slots {
   #seenEarlier = new Set<string>();
   #isClosed = false;
 
-  constructor(size: number, run: (attempt: Attempt) => Promise<unknown>, parts: Parts) {
-    this.#size = size;
-    this.#run = run;
+  constructor(setup: Setup, parts: Parts) {
+    this.#setup = setup;
+    this.#suspects = new Suspects(parts.settlements);
     this.#parts = parts;
   }
 
   /** Acks that wait for the next dequeue do not count, because it settles them first. */
   get free(): number {
-    return this.#size - this.running.size - this.#waiting.size - this.#parts.settlements.inFlight.size;
+    return this.#setup.size - this.running.size - this.#waiting.size - this.#parts.settlements.inFlight.size;
   }
 
   get holdsLeases(): boolean {
@@ -63,12 +87,18 @@ export class Slots {
     }
     this.#seen.add(task.lease.id);
     const lease = new Lease(this.#parts.sender, task, this.#onLost);
+    const queue = this.#setup.queues.get(task.queue);
+    lease.attempt.attemptsOfQueue = queue?.max_attempts ?? undefined;
+    lease.limitMs = task.time_limit_ms ?? queue?.time_limit_ms ?? Infinity;
     if (this.#isClosed) this.#release(lease);
-    else if (this.running.size < this.#size) this.#start(lease);
+    else if (this.running.size < this.#setup.size) this.#start(lease);
     else
       this.#waiting.set(
         lease,
-        setTimeout(() => this.#release(lease), Math.min(SLOT_WAIT_MS, lease.durationMs / 2)),
+        setTimeout(
+          () => this.#release(lease),
+          Math.min(SLOT_WAIT_MS, lease.durationMs / 2, startWaitMs(lease.limitMs)),
+        ),
       );
   }
 
@@ -99,18 +129,50 @@ export class Slots {
 
   #start(lease: Lease): void {
     this.running.add(lease);
-    this.#run(lease.attempt).then(
-      (result) => this.#onEnded(lease, ofResult(result)),
-      // A function that stops because the worker does has not failed.
-      (error) => this.#onEnded(lease, lease.attempt.interruption ? RELEASED : ofError(error)),
-    );
+    const { task } = lease.attempt;
+    const schedule = (): void => this.#setup.inContext(() => setImmediate(this.#call, lease, performance.now()));
+    const limit = task.max_lost_leases ?? this.#setup.queues.get(task.queue)?.max_lost_leases ?? 0;
+    if (task.lost_leases) void this.#suspects.admit(lease, limit).then(schedule);
+    else schedule();
   }
 
+  readonly #call = (lease: Lease, scheduledAt: number): void => {
+    const { attempt } = lease;
+    const end = (outcome: Outcome): void => untraced(() => this.#onEnded(lease, outcome));
+    const isLate = performance.now() - scheduledAt > startWaitMs(lease.limitMs);
+    lease.hasStarted = lease.isHeld && !isLate && !this.#isClosed && this.#setup.watchdog.begin(lease);
+    if (!lease.hasStarted) {
+      end(RELEASED);
+      return;
+    }
+    const refusal = (): Outcome | undefined =>
+      attempt.refusal && ofRefusal(attempt.refusal.error, this.#setup.deployWaitMs);
+    // A function that stops because the worker does has neither failed nor succeeded.
+    this.#setup.run(attempt).then(
+      (result) => end(attempt.mayHaveStopped ? RELEASED : (refusal() ?? ofResult(result, attempt.context.name))),
+      (error) =>
+        end(
+          attempt.interruption
+            ? RELEASED
+            : attempt.refusal
+              ? ofRefusal(error, this.#setup.deployWaitMs)
+              : ofError(error),
+        ),
+    );
+  };
+
   #onEnded(lease: Lease, outcome: Outcome): void {
+    clearTimeout(this.#interrupted.get(lease));
+    this.#interrupted.delete(lease);
+    const key = this.#setup.watchdog.end(lease, outcome);
+    if (lease.isHeld) this.#parts.settlements.add(lease, outcome, key);
+    this.#free(lease);
+  }
+
+  #free(lease: Lease): void {
     this.running.delete(lease);
-    if (lease.isHeld) this.#parts.settlements.add(lease, outcome);
     for (const next of this.#waiting.keys()) {
-      if (this.running.size >= this.#size) break;
+      if (this.running.size >= this.#setup.size) break;
       this.#stopWaiting(next);
       if (next.isHeld) this.#start(next);
     }
@@ -119,12 +181,28 @@ export class Slots {
 
   readonly #onLost = (lease: Lease): void => {
     const { journal, changes } = this.#parts;
-    const { task, interruption } = lease.attempt;
-    journal.write("warn", interruption?.message ?? "");
-    setTimeout(() => {
-      if (this.running.has(lease))
-        journal.write("warn", `job ${task.id} ignores task.signal, and keeps its slot until it ends`);
-    }, PATIENCE_MS).unref();
+    const { hungAfterMs } = this.#setup;
+    const reason = lease.attempt.interruption?.message ?? "";
+    journal.write("warn", reason);
+    journal.lost(lease, reason);
+    const leftMs = Math.max(lease.receivedAt + lease.limitMs - performance.now(), 0);
+    const patienceMs = Math.min(leftMs + hungAfterMs, hungAfterMs * PATIENCE_FACTOR, TIMER_MAX_MS);
+    if (this.running.has(lease))
+      this.#interrupted.set(lease, setTimeout(() => this.#abandon(lease), patienceMs).unref());
     changes.notify();
   };
+
+  #abandon(lease: Lease): void {
+    if (this.#isClosed) return;
+    const hang = `job ${lease.attempt.task.id} ignores task.signal, and hangs`;
+    const hung = [...this.#interrupted.keys()].filter((each) => !this.running.has(each)).length + 1;
+    if (hung < this.#setup.size) {
+      this.#parts.journal.write("error", `${hang}; another job takes its slot`);
+      this.#free(lease);
+    } else {
+      const error = new FerryError(`the worker gives up: ${hang}, and too many functions cannot be stopped`);
+      this.#parts.journal.write("error", error.message);
+      this.#setup.fail(error);
+    }
+  }
 }

@@ -5,6 +5,7 @@
  * interrupted and released.
  */
 
+import { AsyncResource } from "node:async_hooks";
 import { randomBytes } from "node:crypto";
 import { once, setMaxListeners } from "node:events";
 import { hostname } from "node:os";
@@ -12,55 +13,25 @@ import { ClusterUnavailable, OutcomeUnknown } from "../errors.js";
 import type { Ferry } from "../ferry.js";
 import { checkNames } from "../tasks/options.js";
 import { safeName } from "../tasks/producer.js";
-import type { AnyTask, Declaration } from "../tasks/task.js";
-import { type Duration, milliseconds, sleep, within } from "../time.js";
-import type { Api } from "../transport/openapi.js";
+import type { AnyTask } from "../tasks/task.js";
+import { milliseconds, sleep, within } from "../time.js";
 import type { Sender } from "../transport/request.js";
-import type { Attempt } from "./attempt.js";
+import { untraced } from "../transport/untraced.js";
 import { Changes } from "./changes.js";
+import { Declaration } from "./declare/declaration.js";
 import { Dequeues } from "./dequeues.js";
-import { Journal, type Logger } from "./journal.js";
+import { EVENT_NAMES, type JobEvent, type JobEventName } from "./events.js";
+import { Journal } from "./journal.js";
+import { checkOptions, limitOf, type WorkerOptions } from "./options.js";
 import { Registration, type Settings } from "./registration.js";
 import { Settlements } from "./settlements.js";
 import { listen } from "./signals.js";
 import { type Parts, Slots } from "./slots.js";
-import { startWatchdog } from "./watchdog.js";
+import { Watchdog } from "./watchdog/watchdog.js";
 
-export interface WorkerOptions {
-  /** The number of jobs that run at a time, up to 1,000. Default: 10. */
-  slots?: number | undefined;
-  /** The queues to serve. Default: those of the tasks. */
-  queues?: readonly string[] | undefined;
-  /** A name that no other worker has. Default: the host, the process id and a random part. */
-  name?: string | undefined;
-  /** The resources that the worker has for its jobs, such as `{ gpu: 2 }`. */
-  resources?: Api["Resources"] | undefined;
-  /** The labels by which jobs select their worker. */
-  labels?: Api["Labels"] | undefined;
-  /** The time for which a stopping worker lets its jobs finish. Default: 25 seconds. */
-  grace?: Duration | undefined;
-  /** The time after the death of the worker at which others get its jobs. Default: 10 seconds. */
-  session?: Duration | undefined;
-  /** With false, SIGTERM and SIGINT are left to the application, which calls `stop`. */
-  signals?: boolean | undefined;
-  /** Default: writes to stderr, without the jobs that succeed. */
-  logger?: Logger | undefined;
-}
-
-const OPTIONS: (keyof WorkerOptions)[] = [
-  "slots",
-  "queues",
-  "name",
-  "resources",
-  "labels",
-  "grace",
-  "session",
-  "signals",
-  "logger",
-];
-const SLOTS_MAX = 1_000;
 // Time after which a worker that cannot reach the cluster says so.
 const PATIENCE_MS = 2_000;
+const RETRY_DELAY_MS = 500;
 // Times after the grace period: for the functions to end, and for releasing their tasks.
 const INTERRUPT_MS = 1_000;
 const RELEASE_MS = 3_000;
@@ -69,9 +40,13 @@ const RELEASE_MS = 3_000;
 export class Worker {
   readonly name: string;
   readonly #ferry: Ferry;
-  readonly #tasks: ReadonlyMap<string, Declaration>;
+  readonly #tasks: ReadonlyMap<string, AnyTask["declaration"]>;
   readonly #settings: Settings;
   readonly #graceMs: number;
+  readonly #deployWaitMs: number;
+  readonly #hungAfterMs: number;
+  readonly #declare: string;
+  readonly #watchdog: Watchdog;
   readonly #hasSignals: boolean;
   readonly #journal: Journal;
   readonly #stopping = new AbortController();
@@ -81,18 +56,12 @@ export class Worker {
 
   /** @internal */
   constructor(ferry: Ferry, tasks: readonly AnyTask[], options: WorkerOptions) {
-    checkNames(options, OPTIONS);
+    checkOptions(options);
     const { slots = 10, resources, labels } = options;
     if (!Array.isArray(tasks) || tasks.length === 0 || !tasks.every((task) => task?.declaration?.run)) {
       throw new TypeError(
         "a worker needs an array of tasks that have run, as in ferry.worker([welcome], { slots: 16 })",
       );
-    }
-    if (!Number.isInteger(slots) || slots < 1 || slots > SLOTS_MAX) {
-      throw new RangeError(`slots must be an integer from 1 to ${SLOTS_MAX}, not ${JSON.stringify(slots)}`);
-    }
-    if (options.queues !== undefined && !(Array.isArray(options.queues) && options.queues.length > 0)) {
-      throw new TypeError("queues must be an array with at least one name");
     }
     const queues = [...new Set<string>(options.queues ?? tasks.map((task) => task.queue))];
     this.name = options.name ?? safeName(`${hostname().slice(0, 60)}-${process.pid}-${randomBytes(2).toString("hex")}`);
@@ -106,6 +75,12 @@ export class Worker {
       session_ms: milliseconds(options.session ?? "10s", "session"),
     };
     this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
+    this.#deployWaitMs = limitOf(options.deployWait ?? "1h", "deployWait");
+    // A breakpoint looks like a function that hangs.
+    const isDebugged = /--inspect|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
+    this.#hungAfterMs = limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter");
+    this.#declare = options.declare ?? "changes";
+    this.#watchdog = new Watchdog(slots);
     this.#hasSignals = options.signals ?? true;
     this.#journal = new Journal(options.logger);
     setMaxListeners(0, this.#stopping.signal, this.#closed.signal);
@@ -114,11 +89,24 @@ export class Worker {
   /**
    * Runs jobs until the worker has stopped. It waits for a cluster that is unreachable, however long that takes.
    *
-   * Throws if the cluster refuses the worker, for example because of its API key.
+   * Throws if the cluster refuses the worker, for example because of its API key, or if too many functions hang.
    */
   run(): Promise<void> {
-    this.#ended ??= this.#run();
+    if (this.#ended === undefined) {
+      const context = new AsyncResource("FerryWorker");
+      this.#journal.inContext = (call) => context.runInAsyncScope(call);
+      this.#ended = untraced(() => this.#run());
+    }
     return this.#ended;
+  }
+
+  /** Calls a listener when the cluster has stored the end of an attempt of this worker. Its errors are logged. */
+  on(event: JobEventName, listener: (event: JobEvent) => unknown): this {
+    if (!EVENT_NAMES.includes(event) || typeof listener !== "function")
+      throw new TypeError(`on needs one of the events ${EVENT_NAMES.join(", ")}, and a function`);
+    const { listeners } = this.#journal;
+    listeners.set(event, [...(listeners.get(event) ?? []), listener]);
+    return this;
   }
 
   /** Takes no new jobs, and waits until the worker has stopped. Jobs that outlast `grace` return to their queues. */
@@ -140,7 +128,8 @@ export class Worker {
       ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0))
       : undefined;
     try {
-      await startWatchdog(this.#ferry.connection, this.name, this.#journal, this.#closed.signal);
+      const watch = { name: this.name, connection: this.#ferry.connection, hungAfterMs: this.#hungAfterMs };
+      await this.#watchdog.start(watch, this.#journal, this.#closed.signal);
       if (await this.#connect(cluster, registration)) await this.#serve(cluster, registration);
     } finally {
       this.#closed.abort();
@@ -155,8 +144,12 @@ export class Worker {
     for (let timeoutMs = PATIENCE_MS; !signal.aborted; timeoutMs = Infinity) {
       try {
         const sender: Sender = { send: (request) => cluster.send({ ...request, signal, timeoutMs }) };
-        await declarations.apply(sender, this.#settings.queues, (message) => this.#journal.write("warn", message));
+        for (const { step } of declarations.schedules.values()) await step.check();
+        const declaration = new Declaration(sender, this.#journal, declarations, this.#settings.queues);
+        this.#settings.labels = { ...this.#settings.labels, ...(await declaration.start(this.#declare)) };
+        await registration.endEarlierSession(signal);
         await registration.register(signal);
+        void declaration.rollBack(this.name, this.#settings.session_ms, signal);
         const { slots, queues } = this.#settings;
         const lines = [
           `worker ${this.name} is ready: ${slots} ${slots === 1 ? "slot" : "slots"}`,
@@ -171,6 +164,7 @@ export class Worker {
         if (signal.aborted) break;
         if (!(error instanceof ClusterUnavailable || error instanceof OutcomeUnknown)) throw error;
         this.#journal.write("warn", `waiting for the cluster: ${error.message}`);
+        await sleep(RETRY_DELAY_MS, signal);
       }
     }
     return false;
@@ -181,16 +175,24 @@ export class Worker {
     const changes = new Changes();
     const settlements = new Settlements(sender, this.#journal, changes, this.#closed.signal);
     const parts: Parts = { sender, journal: this.#journal, changes, settlements };
-    const run = (attempt: Attempt): Promise<unknown> => {
-      attempt.attemptsOfQueue = registration.maxAttempts.get(attempt.task.queue);
-      return attempt.run(this.#ferry, this.#tasks);
-    };
-    const slots = new Slots(this.#settings.slots ?? 1, run, parts);
     let refusal: unknown;
     const stopOn = (error: unknown): void => {
       refusal ??= error;
       this.#beginStop(this.#graceMs);
     };
+    const slots = new Slots(
+      {
+        size: this.#settings.slots ?? 1,
+        deployWaitMs: this.#deployWaitMs,
+        hungAfterMs: this.#hungAfterMs,
+        queues: registration.queues,
+        watchdog: this.#watchdog,
+        run: (attempt) => attempt.run(this.#ferry, this.#tasks),
+        inContext: this.#journal.inContext,
+        fail: stopOn,
+      },
+      parts,
+    );
     const dequeues = new Dequeues(registration, slots, parts).run(stopping).catch(stopOn);
     // Both keep the session alive until the last job has ended.
     registration.keepAlive(this.#closed.signal).catch(stopOn);
@@ -217,6 +219,7 @@ export class Worker {
     this.#closed.abort();
     for (const lease of settlements.inFlight) lease.end();
     await registration.deregister();
+    await within(RELEASE_MS, this.#journal.idle());
     this.#journal.write("info", `worker ${this.name} has stopped`);
     if (refusal) throw refusal;
   }

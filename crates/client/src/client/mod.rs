@@ -1,6 +1,7 @@
 //! [`Client`] and its builder. The methods for the HTTP API are grouped by resource.
 
 mod cluster;
+mod connections;
 mod queues;
 mod tasks;
 
@@ -21,8 +22,10 @@ use serde_json::value::RawValue;
 use crate::Keys;
 use crate::api_key::ApiKey;
 use crate::call::{Call, Retry};
+use crate::retries::share_of;
 use crate::servers::Servers;
 use crate::{Error, Request};
+use connections::Connections;
 
 /// Maximum time to connect to one node.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,7 +39,7 @@ pub struct Client {
 /// State shared by all clones of a client.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(crate) http: reqwest::Client,
+    pub(crate) http: Connections,
     pub(crate) servers: Servers,
     pub(crate) api_key: Option<ApiKey>,
     pub(crate) try_timeout: Duration,
@@ -133,7 +136,8 @@ impl ClientBuilder {
     }
 
     /// Sets how long to wait for one node before trying the next. The wait of a dequeue is added to
-    /// it. The default is 5 seconds, the maximum 60 seconds.
+    /// it. The default is 5 seconds, the maximum 60 seconds. A node gets about half of the time
+    /// limit of a request that can be retried.
     #[must_use]
     pub fn try_timeout(mut self, timeout: Duration) -> Self {
         self.try_timeout = timeout;
@@ -176,14 +180,8 @@ impl ClientBuilder {
             (None, Some(path)) => Some(ApiKey::from_file(path)?),
             (None, None) => None,
         };
-        let http = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .user_agent(self.user_agent)
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
-            .connect_timeout(CONNECTION_TIMEOUT.min(connect_timeout))
-            .tcp_keepalive(Duration::from_secs(15))
-            .build()
+        let limit = CONNECTION_TIMEOUT.min(connect_timeout).min(share_of(timeout));
+        let http = Connections::new(tls, self.user_agent, limit)
             .map_err(|error| Error::Invalid(format!("cannot create an HTTP client: {error}")))?;
         let keys = Keys::default();
         let shared = Shared {

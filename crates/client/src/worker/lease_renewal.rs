@@ -4,7 +4,7 @@ use ferry_api::{ExtendRequest, LeaseDocument};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::settling::rejects_content;
-use super::{Outcome, RunningTask, is_unknown_overload};
+use super::{Outcome, RunningTask};
 use crate::{Client, Error};
 
 /// Minimum time between two extensions.
@@ -63,13 +63,12 @@ async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocu
                 reports.mark_unchanged();
                 ticks.reset_immediately();
             }
-            Err(Error::Refused(problem)) if !is_unknown_overload(&problem) => return,
+            Err(Error::Refused(_)) => return,
             Ok(_) => {}
             // Other errors do not mean that the lease is lost: without a leader, the cluster's time
             // does not advance and no lease expires.
             Err(
-                Error::Refused(_)
-                | Error::Unanswered { .. }
+                Error::Unanswered { .. }
                 | Error::NotWritten { .. }
                 | Error::Unknown { .. }
                 | Error::Invalid(_),

@@ -25,6 +25,7 @@ mod registered;
 mod registration;
 mod running_task;
 mod settling;
+mod suspects;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -33,8 +34,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ferry_api::{
-    AckRequest, Action, Code, NackRequest, Problem, ReleaseRequest, Report, SettledItem,
-    Settlement, TaskDocument, WorkerSettings,
+    AckRequest, Action, Code, NackRequest, ReleaseRequest, Report, SettledItem, Settlement,
+    TaskDocument, WorkerSettings,
 };
 use ferry_types::{QueueName, WorkerName};
 use tokio::task::JoinError;
@@ -140,7 +141,7 @@ impl Worker {
 
     /// Registers the worker, so that the cluster can assign tasks to it. The number of slots
     /// determines how many handlers run at a time. No other process may use the name. An earlier
-    /// registration with this name is replaced, and its leases continue.
+    /// registration with this name is replaced, and its leases count as lost.
     #[must_use]
     pub fn registered(self, name: WorkerName, settings: WorkerSettings) -> Self {
         let settings = WorkerSettings { queues: self.queues.clone(), ..settings };
@@ -273,11 +274,6 @@ async fn failing_on_panic(work: impl Future<Output = Outcome>) -> Outcome {
         })
     })
     .await
-}
-
-/// Returns true if a problem has an unknown code, and its status asks the client to try again.
-fn is_unknown_overload(problem: &Problem) -> bool {
-    problem.code == Code::Unrecognized && matches!(problem.status, 408 | 429)
 }
 
 /// Returns the result of a spawned future and propagates its panic.

@@ -173,7 +173,9 @@ async fn dequeue(worker: &Arc<Worker>, mut request: DequeueRequest) -> Dequeued 
     let response = match worker.missing_queues.dequeue(&worker.client, &mut request).await {
         Ok(response) => response,
         // If the settlements are not the cause, the next dequeue is rejected without them.
-        Err(Error::Refused(problem)) if rejects_content(&problem) && !request.settle.is_empty() => {
+        Err(Error::Refused(problem))
+            if request.settle.iter().any(|item| rejects_content(&problem) || declines(item)) =>
+        {
             return settle_each(worker, request.settle).await;
         }
         Err(error) => {
@@ -208,6 +210,10 @@ async fn settle_each(worker: &Arc<Worker>, settlements: Vec<Settlement>) -> Dequ
         dequeued.outcome = dequeued.outcome.or(retry.err().map(Err));
     }
     dequeued
+}
+
+const fn declines(settlement: &Settlement) -> bool {
+    matches!(&settlement.action, Action::Nack(nack) if nack.decline_ms.is_some())
 }
 
 /// Returns the size of a settlement in a request. For a plain ack, this is an upper bound.

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferry_api::{AssignPolicy, Code, TaskState};
@@ -20,6 +21,7 @@ pub(super) struct QueueSurvey {
     pub(super) pull: Vec<QueueName>,
     /// True if no queue has unfinished tasks.
     pub(super) are_empty: bool,
+    pub(super) max_lost_leases: BTreeMap<QueueName, u32>,
 }
 
 impl Worker {
@@ -29,7 +31,8 @@ impl Worker {
     /// # Errors
     /// A request fails, or none of the queues exists and the worker stops when they are empty.
     pub(super) async fn survey_queues(&self) -> Result<QueueSurvey, Error> {
-        let mut survey = QueueSurvey { pull: Vec::new(), are_empty: true };
+        let mut survey =
+            QueueSurvey { pull: Vec::new(), are_empty: true, max_lost_leases: BTreeMap::new() };
         let mut missing = 0;
         for queue in &self.queues {
             let (document, json) = match self.client.queue(queue).send_with_json().await {
@@ -46,6 +49,7 @@ impl Worker {
             // `bytes` counts all unfinished tasks, including those in states of a newer node.
             let has_unknown_work = document.bytes > 0 && has_unknown_states(&json);
             survey.are_empty &= document.counts.unfinished() == 0 && !has_unknown_work;
+            survey.max_lost_leases.insert(queue.clone(), document.settings.max_lost_leases);
             if document.settings.assign == AssignPolicy::Pull {
                 survey.pull.push(queue.clone());
             }

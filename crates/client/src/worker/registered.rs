@@ -10,7 +10,8 @@ use tokio::task::JoinSet;
 use super::assignment_stream::AssignmentStream;
 use super::queue_survey::QueueSurvey;
 use super::registration::{self, Registration};
-use super::{Event, Outcome, RETRY_PAUSE, RunningTask, Worker, is_unknown_overload, joined};
+use super::suspects::Suspects;
+use super::{Event, Outcome, RETRY_PAUSE, RunningTask, Worker, joined};
 use crate::Error;
 
 /// Number of settled leases to remember: ten times the maximum number of leases of a worker.
@@ -35,6 +36,7 @@ pub(super) struct Registered<H> {
     /// Contains the next survey of the queues.
     survey: JoinSet<Result<QueueSurvey, Error>>,
     stream: JoinSet<Error>,
+    suspects: Arc<Suspects>,
 }
 
 /// An event that the main loop handles.
@@ -63,6 +65,7 @@ where
             dequeue: JoinSet::new(),
             survey: JoinSet::new(),
             stream: JoinSet::new(),
+            suspects: Arc::default(),
         }
     }
 
@@ -121,7 +124,7 @@ where
         let client = &self.worker.client;
         loop {
             let registered = match self.worker.survey_queues().await {
-                Ok(survey) => self.registration.register(client).await.map(|()| survey),
+                Ok(survey) => self.registration.start(client).await.map(|()| survey),
                 Err(error) => Err(error),
             };
             match registered {
@@ -134,6 +137,7 @@ where
     /// Stores the result of a survey and schedules the next one.
     fn apply_survey(&mut self, survey: QueueSurvey) {
         self.pull = survey.pull;
+        self.suspects.set_limits(survey.max_lost_leases);
         let worker = self.worker.clone();
         self.survey.spawn(async move {
             loop {
@@ -183,8 +187,13 @@ where
             return;
         }
         let (worker, handler) = (self.worker.clone(), self.handler.clone());
+        let admission = self.suspects.admit(lease, &task);
         self.handlers.spawn(async move {
-            if let Some(settlement) = worker.handle(task, &*handler).await {
+            let settlement = match admission.wait().await {
+                Ok(()) => worker.handle(task, &*handler).await,
+                Err(action) => Some(Settlement { lease, action }),
+            };
+            if let Some(settlement) = settlement {
                 settle(&worker, settlement).await;
             }
             lease
@@ -243,9 +252,7 @@ async fn settle(worker: &Worker, settlement: Settlement) {
         match worker.settle(settlement.clone(), None).await {
             Ok(()) => return,
             // Endless retries would occupy the slot and keep the worker from stopping.
-            Err(Error::Refused(problem))
-                if problem.code == Code::Unrecognized && !is_unknown_overload(&problem) =>
-            {
+            Err(Error::Refused(problem)) if problem.code == Code::Unrecognized => {
                 worker.report(Event::Retrying(&Error::Refused(problem)));
                 return;
             }

@@ -19,6 +19,17 @@ impl Registration {
         Duration::from_millis(self.settings.session_ms) / 3
     }
 
+    /// Registers the worker for the first time. An earlier process with its name may have started
+    /// the tasks that it holds, so their leases must end.
+    pub(super) async fn start(&self, client: &Client) -> Result<(), Error> {
+        match client.worker(&self.name).await {
+            Ok(earlier) if earlier.load.slots > 0 => self.unregister(client).await?,
+            Ok(_) | Err(Error::Refused(_)) => {}
+            Err(error) => return Err(error),
+        }
+        self.register(client).await
+    }
+
     /// Starts a session, or updates the settings of the existing one and ends its drain.
     pub(super) async fn register(&self, client: &Client) -> Result<(), Error> {
         client.put_worker(&self.name, &self.settings).await.map(drop)

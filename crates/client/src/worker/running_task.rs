@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ferry_api::{Report, TaskDocument};
+use ferry_api::{NackRequest, Report, TaskDocument};
 use ferry_types::limits::DELAY_MAX;
 use serde::Serialize;
 use tokio::sync::watch;
@@ -55,9 +55,16 @@ impl RunningTask {
     /// does not count.
     #[must_use]
     pub fn snooze(&self, delay: Duration) -> Outcome {
-        let millis = u64::try_from(delay.min(DELAY_MAX).as_millis()).expect("the limit fits");
-        self.snooze_ms.store(millis, Ordering::Relaxed);
+        self.snooze_ms.store(bounded_millis(delay), Ordering::Relaxed);
         Outcome::Released
+    }
+
+    /// Returns the outcome for a task that only a newer worker can run, such as one of an unknown
+    /// type. Its attempts do not count until workers have declined it for `limit`.
+    #[must_use]
+    pub fn decline(&self, reason: impl Into<String>, limit: Duration) -> Outcome {
+        let (error, decline_ms) = (Some(reason.into()), Some(bounded_millis(limit)));
+        Outcome::Failed(NackRequest { error, decline_ms, ..NackRequest::default() })
     }
 
     pub(super) fn snooze_ms(&self) -> u64 {
@@ -86,4 +93,8 @@ impl Deref for RunningTask {
     fn deref(&self) -> &TaskDocument {
         &self.document
     }
+}
+
+pub(super) fn bounded_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.min(DELAY_MAX).as_millis()).expect("the limit fits")
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ferry_api::{AckRequest, Action, Code, NackRequest, Problem, SettledItem, Settlement};
 use ferry_types::limits::{ERROR_BYTES_MAX, PAYLOAD_BYTES_MAX};
 
+use super::running_task::bounded_millis;
 use super::{Event, Outcome, Worker};
 use crate::Error;
 
@@ -57,6 +58,7 @@ impl Worker {
                     self.report_settled(&response.settled);
                     return Ok(());
                 }
+                Err(Error::Refused(_)) if remove_decline(&mut settlement.action) => continue,
                 Err(Error::Refused(problem)) if rejects_content(&problem) && !is_replaced => {
                     problem
                 }
@@ -90,6 +92,16 @@ impl Worker {
 /// Returns true if a result or a report can be the cause of a rejection.
 pub(super) const fn rejects_content(problem: &Problem) -> bool {
     matches!(problem.code, Code::MalformedJson | Code::InvalidArgument | Code::BodyTooLarge)
+}
+
+/// Replaces a decline, which an older cluster rejects. Returns false for other actions.
+fn remove_decline(action: &mut Action) -> bool {
+    let Action::Nack(nack) = action else { return false };
+    let Some(limit_ms) = nack.decline_ms.take() else { return false };
+    if limit_ms == bounded_millis(Duration::MAX) {
+        *action = Outcome::Released.into();
+    }
+    true
 }
 
 /// A retry would repeat the effects of a handler that has succeeded, and fail in the same way.

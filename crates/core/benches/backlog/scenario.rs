@@ -120,7 +120,10 @@ fn ack(backlog: &mut Backlog) -> Entry {
 fn nack(backlog: &mut Backlog) -> Entry {
     let error = Some("connection refused".into());
     // The tasks are ready again when the next entry is applied.
-    settle_each(backlog, &Action::Nack(Nack { error, delay_ms: Some(STEP_MS), dead: false }))
+    settle_each(
+        backlog,
+        &Action::Nack(Nack { error, delay_ms: Some(STEP_MS), dead: false, decline_ms: None }),
+    )
 }
 
 fn extend(backlog: &mut Backlog) -> Entry {

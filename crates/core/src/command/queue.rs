@@ -76,6 +76,9 @@ pub struct QueueSettings {
     /// Queue to which its tasks move when they die.
     #[prost(string, optional, tag = "19")]
     pub dead_letter_queue: Option<String>,
+    /// The record of what workers have declared. A command without one keeps the stored record.
+    #[prost(string, optional, tag = "20")]
+    pub declared: Option<String>,
 }
 
 impl QueueSettings {
@@ -104,6 +107,7 @@ impl QueueSettings {
             time_limit_ms: None,
             annotations: BTreeMap::new(),
             dead_letter_queue: None,
+            declared: None,
         }
     }
 }

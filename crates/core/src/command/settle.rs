@@ -76,6 +76,10 @@ pub struct Nack {
     /// True to mark the task as dead even if it has attempts left.
     #[prost(bool, tag = "3")]
     pub dead: bool,
+    /// Time from the first of consecutive declines in which the attempt does not count. Never set
+    /// in a transaction.
+    #[prost(uint64, optional, tag = "4")]
+    pub decline_ms: Option<u64>,
 }
 
 /// Moves the deadline of a lease. The new duration starts at the time of the entry.

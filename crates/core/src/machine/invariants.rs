@@ -180,7 +180,7 @@ impl Machine {
                 *finished_at <= now && (is_kept || kept_until > finished_at)
             }
             TaskState::Leased(_) => task.due() <= now && task.attempt > 0 && was_leased,
-            TaskState::Retrying => task.attempt > 0 && was_leased,
+            TaskState::Retrying => was_leased,
             TaskState::Succeeded { finished_at, kept_until, .. } => {
                 task.attempt > 0 && *finished_at <= now && (is_kept || kept_until > finished_at)
             }

@@ -14,7 +14,7 @@ pub struct Moved {
     pub first_token: u64,
 }
 
-/// The leases with which a late ack can complete a task.
+/// The leases of a task that have ended. A late ack can still complete it with one of them.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PastLeases {
     /// Tokens of the latest leases that ended without an ack, oldest first.
@@ -26,4 +26,7 @@ pub struct PastLeases {
     /// Token of the late ack that completed the task.
     #[prost(uint64, optional, tag = "3")]
     pub late_token: Option<u64>,
+    /// Time of the first decline since the task last failed, was postponed or got new attempts.
+    #[prost(uint64, optional, tag = "4")]
+    pub declined_at_ms: Option<u64>,
 }

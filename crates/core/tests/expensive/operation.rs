@@ -158,7 +158,7 @@ impl Ending {
         let held: Vec<Lease> = results.iter().flat_map(leases).collect();
         let nack = |dead| {
             let error = Some(text(0, ERROR_BYTES_MAX - 64));
-            settle(&held, &Action::Nack(Nack { error, delay_ms: Some(0), dead }))
+            settle(&held, &Action::Nack(Nack { error, delay_ms: Some(0), dead, decline_ms: None }))
         };
         let ack = |it: &Lease| {
             Step::Ack(LeaseAck { task: it.task, token: it.token, ack: Ack::default() })

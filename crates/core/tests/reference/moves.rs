@@ -54,6 +54,7 @@ impl Reference {
         row.moved = row.started_at_ms.map(|_| Box::new(Moved { from, attempts, first_token }));
         row.options.has_moved |= row.moved.is_none();
         (row.queue, row.attempt, row.lost_leases) = (number, 0, 0);
+        super::settle::forget_declines(row);
         (row.options.unique, row.options.ttl_ms) = (None, ttl_ms);
         (row.finished_at_ms, row.kept_until_ms) = (None, None);
         row.ttl_ends_at_ms = ttl_ms.map(|ttl| start + ttl);

@@ -182,6 +182,7 @@ impl Reference {
         self.failed.remove(&id);
         self.task_mut(id).row.attempt = 0;
         self.task_mut(id).row.lost_leases = 0;
+        super::settle::forget_declines(&mut self.task_mut(id).row);
         self.make_due(id, event);
     }
 

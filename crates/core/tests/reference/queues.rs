@@ -7,7 +7,9 @@ use super::{Queue, Reference, Task, not_found};
 
 impl Reference {
     pub(crate) fn put(&mut self, put: PutQueue) -> Result<Reply, Rejection> {
-        let PutQueue { queue, settings, expected, if_absent } = put;
+        let PutQueue { queue, mut settings, expected, if_absent } = put;
+        settings.declared =
+            settings.declared.or_else(|| self.queues.get(&queue)?.settings.declared.clone());
         if if_absent && self.queues.contains_key(&queue) {
             let status = Some(Box::new(self.status(&queue)));
             return Ok(Reply::QueuePut(QueuePut { created: false, status }));

@@ -79,7 +79,10 @@ impl Reference {
                 self.ack(id, if is_lost { self.last_token } else { token }, ack);
                 Ok(accepted(StateName::Succeeded, attempt))
             }
-            Action::Nack(nack) => Ok(accepted(self.nack(id, EventName::Nacked, nack), attempt)),
+            Action::Nack(nack) => Ok(match self.decline(id, &nack) {
+                Some(state) => accepted(state, attempt - 1),
+                None => accepted(self.nack(id, EventName::Nacked, nack), attempt),
+            }),
             Action::Extend(Extend { lease_ms }) => {
                 let (now, index) = (self.now, self.index);
                 let limit = self.time_limit_end(id).unwrap_or(u64::MAX);
@@ -100,6 +103,7 @@ impl Reference {
                 row.attempt -= 1;
                 let state = if delay_ms == 0 { StateName::Ready } else { StateName::Scheduled };
                 if delay_ms > 0 {
+                    forget_declines(row);
                     row.run_at_ms = Some(due);
                     row.ttl_ends_at_ms = row.options.ttl_ms.map(|ttl| due + ttl);
                 }
@@ -139,11 +143,31 @@ impl Reference {
         Some(row.started_at_ms? + own.or(self.settings(id).time_limit_ms)?)
     }
 
+    fn decline(&mut self, id: u64, nack: &Nack) -> Option<StateName> {
+        let now = self.now;
+        let past = self.task(id).row.past_leases.clone().unwrap_or_default();
+        let first = past.declined_at_ms.unwrap_or(now);
+        if nack.dead || first + nack.decline_ms? <= now {
+            return None;
+        }
+        self.count_failure(id, nack.error.as_deref());
+        let due = now + nack.delay_ms.unwrap_or(((now - first) / 2).clamp(1_000, 60_000));
+        let task = self.task_mut(id);
+        task.jitter = 0;
+        task.row.attempt -= 1;
+        task.row.last_error.clone_from(&nack.error);
+        task.row.past_leases.get_or_insert_default().declined_at_ms = Some(first);
+        task.row.run_at_ms = (due != task.row.enqueued_at_ms).then_some(due);
+        let state = if due == now { StateName::Ready } else { StateName::Retrying };
+        self.change_state(id, EventName::Nacked, state);
+        Some(state)
+    }
+
     pub(crate) fn nack(
         &mut self,
         id: u64,
         event: EventName,
-        Nack { error, delay_ms, dead }: Nack,
+        Nack { error, delay_ms, dead, decline_ms }: Nack,
     ) -> StateName {
         let out_of_attempts = self.is_out_of_attempts(id);
         let now = self.now;
@@ -152,6 +176,9 @@ impl Reference {
         let task = self.task_mut(id);
         let retry = task.row.options.retry.as_deref().copied().unwrap_or(standard);
         task.row.last_error = error;
+        if decline_ms.is_none() {
+            forget_declines(&mut task.row);
+        }
         if dead || out_of_attempts {
             self.mark_dead(id, event);
             return StateName::Dead;
@@ -216,4 +243,8 @@ impl Reference {
     pub(crate) fn task_mut(&mut self, id: u64) -> &mut Task {
         self.tasks.iter_mut().find(|task| task.row.id == id).expect("the caller has found the task")
     }
+}
+
+pub(crate) fn forget_declines(row: &mut ferry_core::row::TaskRow) {
+    row.past_leases.iter_mut().for_each(|past| past.declined_at_ms = None);
 }

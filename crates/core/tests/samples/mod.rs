@@ -53,6 +53,7 @@ const SETTINGS: QueueSettings = QueueSettings {
     max_lost_leases: 117,
     time_limit_ms: Some(118),
     annotations: BTreeMap::new(),
+    declared: None,
     dead_letter_queue: None,
 };
 
@@ -168,7 +169,8 @@ fn options() -> TaskOptions {
 
 fn transact() -> Transact {
     let ack = Ack { result: Bytes::from_static(b"1"), late: false };
-    let nack = Nack { error: Some("boom".into()), delay_ms: Some(31), dead: true };
+    let nack =
+        Nack { error: Some("boom".into()), delay_ms: Some(31), dead: true, decline_ms: None };
     let steps = [
         Step::Enqueue(enqueue_with_relations()),
         Step::Ack(LeaseAck { task: 145, token: 146, ack }),
@@ -199,7 +201,12 @@ fn dequeue() -> Dequeue {
 fn settlements() -> Vec<Settlement> {
     let actions = [
         Action::Ack(Ack { result: Bytes::from_static(b"1"), late: false }),
-        Action::Nack(Nack { error: Some("boom".into()), delay_ms: Some(31), dead: true }),
+        Action::Nack(Nack {
+            error: Some("boom".into()),
+            delay_ms: Some(31),
+            dead: true,
+            decline_ms: None,
+        }),
         Action::Extend(Extend { lease_ms: Some(32) }),
         Action::Release(Release { delay_ms: 33, lost: false }),
     ];

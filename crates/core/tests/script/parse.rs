@@ -174,6 +174,7 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
             error: words.option("error"),
             delay_ms: words.duration("delay"),
             dead: words.flag("dead"),
+            decline_ms: words.duration("decline"),
         }),
         "extend" => Action::Extend(Extend { lease_ms: words.duration("lease") }),
         _ => Action::Release(Release {
@@ -207,6 +208,7 @@ fn put(words: &mut Words) -> PutQueue {
         max_lost_leases: words.parsed("lost").unwrap_or(standard.max_lost_leases),
         time_limit_ms: words.duration("limit"),
         assign: words.option("assign").map(|text| workers::policy(&text)),
+        declared: None,
         annotations: std::iter::from_fn(|| words.label()).collect(),
         dead_letter_queue: words.option("dead_letters"),
     };

@@ -325,8 +325,11 @@ fn settlement() -> impl Strategy<Value = RandomSettlement> {
             option::of(Just("boom".into())),
             option::weighted(0.3, half_seconds(0..6)),
             prop::bool::weighted(0.1),
+            option::weighted(0.3, half_seconds(0..8)),
         )
-            .prop_map(|(error, delay_ms, dead)| Action::Nack(Nack { error, delay_ms, dead })),
+            .prop_map(|(error, delay_ms, dead, decline_ms)| {
+                Action::Nack(Nack { error, delay_ms, dead, decline_ms })
+            }),
         2 => option::of(half_seconds(1..12)).prop_map(|lease_ms| Action::Extend(Extend { lease_ms })),
         2 => option::weighted(0.3, half_seconds(1..10)).prop_map(|delay| {
             Action::Release(Release { delay_ms: delay.unwrap_or(0), lost: false })

@@ -61,6 +61,7 @@ pub(crate) fn settings() -> impl Strategy<Value = QueueSettings> {
         |((max_concurrency, rate, assign), key_concurrency, fair, attempts)| QueueSettings {
             max_lost_leases: attempts.0,
             time_limit_ms: attempts.1,
+            declared: fair.then(|| "record".into()),
             annotations: fair.then(|| ("owner".into(), "ops".into())).into_iter().collect(),
             dead_letter_queue: attempts.2,
             max_concurrency,

@@ -31,7 +31,8 @@ impl TransactionStep {
                         token,
                         ack: Ack { late: false, ..ack },
                     }),
-                    Some(Action::Nack(nack)) => {
+                    Some(Action::Nack(mut nack)) => {
+                        nack.decline_ms = None;
                         transact::Step::Nack(LeaseNack { task, token, nack })
                     }
                     _ => transact::Step::Ack(LeaseAck { task, token, ack: Ack::default() }),

@@ -12,7 +12,7 @@ use ferry_core::command::{
 };
 use ferry_core::rejection::{QueueNotFound, Rejection};
 use ferry_core::reply::QueuePut;
-use ferry_core::{Machine, QueueView, StateName};
+use ferry_core::{Feature, Machine, QueueView, StateName};
 use ferry_types::{Permission, QueueName, Timestamp};
 use hyper::StatusCode;
 
@@ -108,6 +108,8 @@ pub(super) async fn get(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
+    let has_record = request.query.flag("declared", false)?
+        && services.replica.format_level() >= Feature::Declarations.level();
     let now = services.replica.now();
     let select = |machine: &Machine, grants: &Grants<'_>| {
         if !grants.knows(queue.as_str()) {
@@ -116,7 +118,10 @@ pub(super) async fn get(
         Ok(view(machine, grants, queue.as_str(), now))
     };
     respond(&services, &request, select, |view| {
-        let document = document(view.ok_or_else(|| queue_not_found(&queue))?, now);
+        let (mut view, waits_for) = view.ok_or_else(|| queue_not_found(&queue))?;
+        let declared = has_record.then(|| view.settings.declared.take().unwrap_or_default());
+        let mut document = document((view, waits_for), now);
+        document.settings.declared = declared;
         Ok(KnownSettings::of(&services, &request).show(document))
     })
     .await

@@ -31,6 +31,7 @@ pub(crate) fn queue_settings(
         assign: assign_policy(&settings.assign),
         dead_letter_queue: settings.dead_letter_queue.as_ref().map(|queue| queue.as_str().into()),
         annotations: settings.annotations.clone(),
+        declared: settings.declared.clone(),
     })
 }
 
@@ -55,6 +56,8 @@ pub(crate) fn settings_document(settings: command::QueueSettings) -> api::QueueS
         assign: assign_policy_document(settings.assign),
         dead_letter_queue: settings.dead_letter_queue.map(QueueName::from_stored),
         annotations: settings.annotations,
+        // The Rust client of 0.0.2 rejects unknown settings.
+        declared: None,
     }
 }
 

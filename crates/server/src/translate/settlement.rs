@@ -63,7 +63,12 @@ pub(crate) fn ack(ack: api::AckRequest) -> command::Ack {
 }
 
 pub(crate) fn nack(nack: api::NackRequest) -> command::Nack {
-    command::Nack { error: nack.error, delay_ms: nack.delay_ms, dead: nack.dead }
+    command::Nack {
+        error: nack.error,
+        delay_ms: nack.delay_ms,
+        dead: nack.dead,
+        decline_ms: nack.decline_ms,
+    }
 }
 
 /// Returns the outcome of settling `lease`.

@@ -1,7 +1,9 @@
 //! Operations on queues, limits and schedules.
 
 use super::{Operation, local, read, write};
-use crate::openapi::parameters::{DeleteQuery, DetailsQuery, PurgeQuery, PutQueueQuery};
+use crate::openapi::parameters::{
+    DeleteQuery, DetailsQuery, GetQueueQuery, PurgeQuery, PutQueueQuery,
+};
 use crate::routes::*;
 use crate::*;
 
@@ -9,7 +11,10 @@ pub(super) fn queues() -> Vec<Operation> {
     let missing = [Code::QueueNotFound];
     vec![
         read(LIST_QUEUES, "listQueues", "List queues.").query::<PageQuery>().returns::<QueueList>(200),
-        read(GET_QUEUE, "getQueue", "Get a queue.").returns::<QueueDocument>(200).fails(&missing),
+        read(GET_QUEUE, "getQueue", "Get a queue.")
+            .query::<GetQueueQuery>()
+            .returns::<QueueDocument>(200)
+            .fails(&missing),
         write(PUT_QUEUE, "putQueue", "Create a queue (201) or replace its settings (200).")
             .query::<PutQueueQuery>()
             .body::<QueueSettings, QueueSettings>(r#"{"max_attempts": 5, "rate": {"per_second": 50}}"#)

@@ -15,7 +15,6 @@ from typing import Any, TypeVar
 from ferry_queue.aio.outbox import Outbox, SendAlone, is_combinable
 from ferry_queue.errors import FerryError, RequestRejected
 from ferry_queue.transport.attempt import (
-    RESPONSE_DELAY,
     Answer,
     AttemptFailed,
     Request,
@@ -124,7 +123,7 @@ class Client:
                 async for line in connection.lines(silence_max):
                     yield line
             elif not self.cluster.has_new_key(response, sent):
-                answer_from(response)
+                answer_from(response, request)
         finally:
             connection.close()
 
@@ -168,7 +167,7 @@ class Client:
         return await self._attempt(url, request, limit)
 
     async def _attempt(self, url: str, request: Request, limit: float) -> Answer:
-        connections, time_max = self._connections[url], limit + RESPONSE_DELAY
+        connections, time_max = self._connections[url], limit + self.cluster.response_delay
         while True:
             sent, message = self.cluster.api_key.secret, self.cluster.message(url, request, limit)
             try:
@@ -176,4 +175,4 @@ class Client:
             except OSError as error:
                 raise failure_from(error) from error
             if not self.cluster.has_new_key(response, sent):
-                return answer_from(response)
+                return answer_from(response, request)

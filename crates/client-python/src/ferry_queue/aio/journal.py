@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import time
 from typing import Any
 
 from ferry_queue.aio.client import Client
-from ferry_queue.aio.lease import Lease
+from ferry_queue.aio.lease import DECLINED, Lease
 from ferry_queue.aio.queue_state import WAITING
 from ferry_queue.errors import FerryError
 from ferry_queue.escape import escape_record
 from ferry_queue.running.outcome import Outcome
+from ferry_queue.running.sketch import exception_from
 
 # Text for the log, by the state of a task after a failed attempt.
 NACK_OUTCOMES = {"dead": "no attempts left", **dict.fromkeys(WAITING, "it will be retried")}
 # Seconds for which the `max_attempts` of a queue is remembered.
 SETTINGS_AGE_MAX = 10.0
+# Seconds between warnings of declined tasks, of which a deploy can cause thousands.
+DECLINE_INTERVAL = 1.0
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -30,6 +34,9 @@ class Journal:
         self._success_level = success_level
         # The `max_attempts` of queues, each with the time at which it was read.
         self._limits: dict[str, tuple[int, float]] = {}
+        self._quiet_until = 0.0
+        # Requests that ask if the loss of a lease has made its task dead.
+        self.inquiries: set[asyncio.Task[None]] = set()
 
     def succeeded(self, lease: Lease) -> None:
         """Logs an ack."""
@@ -37,14 +44,29 @@ class Journal:
             seconds = time.monotonic() - lease.received_at
             log.log(self._success_level, "task %s succeeded in %.3f s", title(lease), seconds)
 
-    def lost(self, lease: Lease, *, runs_on: bool = False) -> None:
+    def lost(self, lease: Lease, *, runs_on: bool = False, is_overdue: bool = False) -> None:
         """Logs an attempt whose outcome is discarded."""
-        note = "; its function cannot be stopped, and keeps its slot until it ends" * runs_on
+        note = "; its function cannot be stopped, and keeps its slot" * runs_on
         log.warning("task %s %s%s", title(lease), lease.loss, note)
+        inquiry = asyncio.ensure_future(self._report_death(lease, is_overdue))
+        self.inquiries.add(inquiry)
+        inquiry.add_done_callback(self.inquiries.discard)
+
+    async def _report_death(self, lease: Lease, is_overdue: bool) -> None:
+        state = await lease.state_after_loss()
+        if is_overdue and state in ("leased", *WAITING):
+            # A dead letter is ready again, in another queue.
+            limit = await self._max_attempts(lease.task)
+            if limit and lease.task["attempt"] - lease.task.get("lost_leases", 0) >= limit:
+                state = "dead"
+        if state == "dead":
+            log.error(f"{template(lease)} is dead: it %s", lease.task["id"], lease.loss)
 
     async def settled(self, lease: Lease, outcome: Outcome, state: str | FerryError) -> None:
         """Logs an outcome, with the new state of the task or the reason why it is unknown."""
-        if outcome.action == "nack":
+        if state == DECLINED:
+            self._declined(lease, outcome)
+        elif outcome.action == "nack":
             await self._failed(lease, outcome, state)
         elif isinstance(state, FerryError):
             log.warning("cannot settle task %s: %s", title(lease), state)
@@ -54,6 +76,13 @@ class Journal:
             log.info("task %s runs again in %s seconds", title(lease), delay / 1000)
         else:
             log.warning("released task %s before it finished", title(lease))
+
+    def _declined(self, lease: Lease, outcome: Outcome) -> None:
+        level = logging.DEBUG
+        if time.monotonic() >= self._quiet_until:
+            level, self._quiet_until = logging.WARNING, time.monotonic() + DECLINE_INTERVAL
+        reason = escape_record(outcome.fields["error"].partition("\n")[0])
+        log.log(level, "declined task %s, and its attempt does not count: %s", title(lease), reason)
 
     async def _failed(self, lease: Lease, outcome: Outcome, state: str | FerryError) -> None:
         task, level = lease.task, logging.ERROR if state == "dead" else logging.WARNING
@@ -69,15 +98,25 @@ class Journal:
             level = logging.INFO
         number = task["attempt"] - task.get("lost_leases", 0)
         attempt = f"attempt {number}" + (f" of {limit}" if limit else "")
-        if outcome.error is None:
-            # Without the first and the last line of an error with a traceback.
-            lines = outcome.fields["error"].split("\n")
-            consequence += "\n" + "\n".join(lines[1:-1]) if lines[2:] else f": {lines[0]}"
-            consequence = escape_record(consequence)
+        # Without the first and the last line of an error with a traceback.
+        lines = outcome.fields["error"].split("\n")
+        text = "\n".join(lines[1:-1])
+        if outcome.error is None and outcome.sketch is None:
+            consequence = escape_record(consequence + (f"\n{text}" if text else f": {lines[0]}"))
         # Formatting an exception calls methods that its class defines.
         with contextlib.suppress(BaseException):
-            message = "task %s failed, %s; %s"
-            log.log(level, message, title(lease), attempt, consequence, exc_info=triple(outcome))
+            message, values = (
+                f"{template(lease)} failed, %s; %s",
+                (task["id"], attempt, consequence),
+            )
+            if outcome.sketch is None:
+                log.log(level, message, *values, exc_info=triple(outcome.error))
+            elif log.isEnabledFor(level):
+                copy = triple(exception_from(outcome.sketch))
+                record = log.makeRecord(log.name, level, __file__, 0, message, values, copy)
+                # Unlike the copy, this has the causes.
+                record.exc_text = escape_record(text)
+                log.handle(record)
 
     async def _max_attempts(self, task: dict[str, Any]) -> int | None:
         """Returns the maximum number of attempts: 0 if unlimited, None if it cannot be read."""
@@ -99,7 +138,11 @@ def title(lease: Lease) -> str:
     return f"{lease.task['id']} ({name if name.isprintable() else ascii(name)})"
 
 
-def triple(outcome: Outcome) -> Any:
-    """Returns the exception of an outcome for `logging`, which would ignore one that is false."""
-    error = outcome.error
+def template(lease: Lease) -> str:
+    """Returns the start of a message for the id. Sentry groups by it, so it contains the type."""
+    return "task %s " + title(lease).partition(" ")[2].replace("%", "%%")
+
+
+def triple(error: BaseException | None) -> Any:
+    """Returns an exception for `logging`, which would ignore one that is false."""
     return None if error is None else (type(error), error, error.__traceback__)

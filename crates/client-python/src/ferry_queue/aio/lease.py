@@ -29,6 +29,8 @@ WATCH_INTERVAL = 1.0
 EXPIRY_MARGIN = 0.05
 # Statuses of a settlement that the cluster can never accept.
 UNACCEPTABLE = (400, 413)
+# Stands for the state of a task after a nack that has not counted.
+DECLINED = "declined"
 
 
 class Lease:
@@ -70,6 +72,8 @@ class Lease:
         try:
             return outcome, await self._send(outcome)
         except RequestRejected as error:
+            if "decline_ms" in outcome.fields and not isinstance(error, LeaseLost):
+                return await self.settle(outcome.without_decline())
             if error.status not in UNACCEPTABLE:
                 raise
             subject = "result" if outcome.action == "ack" else "outcome"
@@ -99,17 +103,34 @@ class Lease:
             self.stop_extending()
             self.on_lost()
 
+    async def state_after_loss(self) -> str | None:
+        """Asks the cluster for the state of the task once this lease has ended there too."""
+        for delay in (0.0, 0.1, 0.4, 1.5):
+            await asyncio.sleep(delay)
+            try:
+                await self._client.write("POST", "leases", self.id, "extend")
+            except LeaseLost as error:
+                state, attempt = error.problem.get("state"), error.problem.get("attempt")
+                if state != "leased" or attempt != self.task["attempt"]:
+                    return str(state)
+            except FerryError:
+                break
+        return None
+
     async def _send(self, outcome: Outcome) -> str:
         body = self.settlement(outcome)
         try:
             answer = await self._client.write("POST", "leases", self.id, outcome.action, body=body)
         except RequestRejected as error:
             # The cluster returns this code if the task was cancelled.
-            if error.code == "wrong_state":
+            if error.code == "wrong_state" and "decline_ms" not in outcome.fields:
                 raise LeaseLost(error.problem) from error
             raise
-        state: str = (answer.document or {}).get("state", "unknown")
-        return state
+        settled = answer.document or {}
+        is_declined = (
+            outcome.action == "nack" and settled.get("attempt") == self.task["attempt"] - 1
+        )
+        return DECLINED if is_declined else str(settled.get("state", "unknown"))
 
     def _begin(self) -> None:
         self._extending = asyncio.get_running_loop().create_task(self._extend())

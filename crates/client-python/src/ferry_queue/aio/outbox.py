@@ -21,6 +21,8 @@ from ferry_queue.transport.attempt import RESPONSE_DELAY, Answer, AttemptFailed,
 from ferry_queue.transport.documents import encode
 
 COMBINABLE = re.compile(r"/v1/(queues/[\w.-]{1,80}/tasks|leases/[\w./]+)")
+# The only header that a combined write can have.
+TRACE = {"traceparent"}
 # Size above which a write is sent separately, so that it does not delay others.
 WRITE_BYTES_MAX = 64 << 10
 # Limits of a request with combined writes. With their keys, they fit in one log entry.
@@ -39,7 +41,7 @@ def closed(*, maybe_written: bool) -> AttemptFailed:
 
 def is_combinable(request: Request) -> bool:
     """Returns True if a request may be sent together with others."""
-    is_plain = len(request.content) <= WRITE_BYTES_MAX and not request.headers
+    is_plain = len(request.content) <= WRITE_BYTES_MAX and request.headers.keys() <= TRACE
     return request.key is not None and is_plain and bool(COMBINABLE.fullmatch(request.path))
 
 
@@ -58,8 +60,9 @@ class Write:
     def encode(self) -> bytes:
         """Returns the write as an item of `POST /v1/writes`. Paths need no escaping."""
         request = self.request
-        fields = request.path.encode(), encode(request.key), request.content or b"null"
-        return b'{"path":"%s","idempotency_key":%s,"body":%s}' % fields
+        trace = b"%s," % encode(request.headers)[1:-1] if request.headers else b""
+        fields = request.path.encode(), encode(request.key), trace, request.content or b"null"
+        return b'{"path":"%s","idempotency_key":%s,%s"body":%s}' % fields
 
     def finish(self, result: Answer | Exception) -> None:
         """Passes the result to the caller, unless it has stopped waiting."""
@@ -80,7 +83,7 @@ def combine(writes: list[Write]) -> Request:
         # Only enqueues return payloads.
         is_minimal &= request.is_minimal or request.path.startswith("/v1/leases/")
     content = b'{"writes":[%s]}' % b",".join(write.encode() for write in writes)
-    return Request("POST", "/v1/writes", content, is_minimal=is_minimal)
+    return Request("POST", "/v1/writes", content, is_minimal=is_minimal, expects="results")
 
 
 class Outbox:

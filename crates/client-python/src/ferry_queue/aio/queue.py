@@ -23,7 +23,7 @@ from ferry_queue.errors import FerryError, RequestRejected
 from ferry_queue.running.attempt import unreadable_outcome
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.transport.attempt import Request
-from ferry_queue.transport.batches import enqueue_all
+from ferry_queue.transport.batches import NewTask, enqueue_all
 from ferry_queue.transport.cluster import Operation
 from ferry_queue.transport.documents import encode
 
@@ -197,7 +197,7 @@ class DistributedQueue:
         """Encodes all items at once, so that none is added if one of them is not JSON."""
         if self.maxsize > 0:
             raise ValueError("put_many does not work with `maxsize`: set `max_tasks` on the queue")
-        tasks = [(self.name, encode(encode_payload(item))) for item in items]
+        tasks = [NewTask(self.name, encode(encode_payload(item))) for item in items]
 
         def enqueue() -> Operation[None]:
             with raising_queue_full():

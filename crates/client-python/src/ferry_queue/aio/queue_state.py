@@ -10,8 +10,8 @@ from ferry_queue.errors import RequestRejected
 
 WAITING = ("ready", "scheduled", "retrying", "blocked")
 FINISHED = ("succeeded", "dead", "cancelled", "expired")
-# Maximum time that one request can wait for a task's result, in seconds.
-RESULT_WAIT_MAX = 60
+# Maximum time that one request can wait for a task's result, in seconds. Proxies end longer ones.
+RESULT_WAIT_MAX = 20
 # Seconds between looks at a dead letter. A request for its result would not wait for its worker.
 DEAD_LETTER_POLL = 0.5
 

@@ -41,13 +41,24 @@ class Registration:
         self.name = name
         self.settings = settings
         self._is_leaving = False
+        # False once the leases under this name belong to this process.
+        self.is_new = True
+        # The settings of the queues that exist.
+        self._queues: dict[str, dict[str, Any]] = {}
         self._pull_queues: list[str] = []
         self._settings_read_at = -SETTINGS_INTERVAL
 
     async def register(self) -> None:
         """Starts a session, or continues the current one."""
         self._is_leaving = False
+        if self.is_new:
+            await self._end_earlier_session()
+            self.is_new = False
         await self._client.write("PUT", "workers", self.name, body=self.settings)
+
+    def limit_of(self, task: dict[str, Any], name: str) -> int:
+        """Returns a limit of a task, or else that of its queue; 0 if there is none."""
+        return task.get(name, self._queues.get(task["queue"], {}).get(name)) or 0
 
     async def drain(self, started: Container[str]) -> None:
         """Stops new assignments and releases leases whose ids are not in `started`."""
@@ -129,7 +140,15 @@ class Registration:
                 raise
             # The first task creates the queue with the default settings.
             return "pull"
+        self._queues[queue] = document["settings"]
         return document["settings"].get("assign", "pull")
+
+    async def _end_earlier_session(self) -> None:
+        """Ends the leases of an earlier process with this name, which may have started them."""
+        with contextlib.suppress(RequestRejected):
+            if leases := (await self._client.read("workers", self.name)).document.get("leases"):
+                await self._client.write("DELETE", "workers", self.name)
+                log.warning("an earlier worker %s has lost its tasks: %d", self.name, len(leases))
 
     async def _register_again(self) -> None:
         log.warning("the session of worker %s has ended: registering again", self.name)

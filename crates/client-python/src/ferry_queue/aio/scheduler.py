@@ -104,6 +104,7 @@ class DistributedTaskScheduler:
             "session_ms": int(session * 1000),
         }
         registration = Registration(self._client, name, settings)
+        registration.is_new = name not in self._registrations
         await registration.register()
         self._registrations[name] = registration
 

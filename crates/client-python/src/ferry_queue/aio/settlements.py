@@ -40,8 +40,12 @@ class Settlements:
             self._waiting.append((lease, outcome, item))
             self._waiting_bytes += len(item)
         else:
-            lease.is_held = False
-            self.track(self._send(lease, outcome))
+            self.send(lease, outcome)
+
+    def send(self, lease: Lease, outcome: Outcome) -> asyncio.Task[None]:
+        """Settles a lease at once."""
+        lease.is_held = False
+        return self.track(self._send(lease, outcome))
 
     def take(self) -> tuple[list[bytes], Callable[[list[dict[str, Any]]], None]]:
         """Returns the waiting acks for a dequeue, and the function that receives their results."""
@@ -62,17 +66,25 @@ class Settlements:
         """Sends the waiting acks without a dequeue."""
         self.take()[1]([])
 
-    def track(self, request: Coroutine[Any, Any, None]) -> None:
+    def track(self, request: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Runs a coroutine that keeps a slot until it ends."""
         task = asyncio.get_running_loop().create_task(request)
         self.requests.add(task)
         task.add_done_callback(self._on_done)
+        return task
 
     def _on_done(self, task: asyncio.Task[None]) -> None:
         self.requests.discard(task)
         self._on_change()
 
     async def _send(self, lease: Lease, outcome: Outcome) -> None:
+        try:
+            await self._store(lease, outcome)
+        finally:
+            # The frames of the exception refer to the outcome, and would keep their variables.
+            outcome.error = None
+
+    async def _store(self, lease: Lease, outcome: Outcome) -> None:
         state: str | FerryError
         while True:
             try:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib
-import inspect
 import json
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
@@ -21,6 +20,7 @@ from ferry_queue.app.options import (
     schedule_fields,
     task_fields,
 )
+from ferry_queue.app.origin import Origin
 from ferry_queue.app.producer import Producer
 from ferry_queue.app.steps import Step, group, safe_name
 from ferry_queue.app.task import Decorator, TaskFunction
@@ -72,6 +72,7 @@ class App:
         self._include = [include] if isinstance(include, str) else list(include)
         self._defaults: Options = defaults or {}
         task_fields(self._defaults)
+        self._origins: dict[str, Origin] = {}
         self._queues: dict[str, dict[str, Any]] = {}
         # Each with its step, which is made when the annotations of the function can be read.
         self._schedules: dict[str, tuple[dict[str, Any], Callable[[], Step[Any]]]] = {}
@@ -117,42 +118,54 @@ class App:
         """Returns the job with an id, whichever process has enqueued it."""
         return Job(self._producer, str(job_id))
 
-    def enqueue_many(self, steps: Iterable[Step[R]]) -> list[Job[R]]:
-        """Enqueues calls in order, up to 1,000 of one queue with each request.
+    def enqueue_many(
+        self, steps: Iterable[Step[R]], *, idempotency_key: str | None = None
+    ) -> list[Job[R]]:
+        """Enqueues calls in order, up to 1,000 with each request.
 
         Each request enqueues all of its calls or none. If a later one fails, raises PartlyEnqueued.
+        A repetition with the same `idempotency_key`, or with the `key` of OutcomeUnknown, is safe.
         """
-        return self._producer.run(self._enqueue_many(steps))
+        return self._producer.run(self._enqueue_many(steps, idempotency_key))
 
-    async def aenqueue_many(self, steps: Iterable[Step[R]]) -> list[Job[R]]:
+    async def aenqueue_many(
+        self, steps: Iterable[Step[R]], *, idempotency_key: str | None = None
+    ) -> list[Job[R]]:
         """Enqueues calls like `enqueue_many`, from asyncio."""
-        return await self._producer.arun(self._enqueue_many(steps))
+        return await self._producer.arun(self._enqueue_many(steps, idempotency_key))
 
-    def _enqueue_many(self, steps: Iterable[Step[R]]) -> Operation[list[Job[R]]]:
+    def _enqueue_many(self, steps: Iterable[Step[R]], key: str | None) -> Operation[list[Job[R]]]:
+        if key is not None:
+            task_fields({"idempotency_key": key})
         calls, producer = group(steps).steps, self._producer
         for step in calls:
             if step.dependencies or step.task.settings.get("idempotency_key"):
                 raise ValueError(f"{step} needs its own request: call its enqueue()")
-        ids = (yield from producer.enqueue_many(calls)) if calls else []
+        ids = (yield from producer.enqueue_many(calls, key)) if calls else []
         return [Job(producer, id_, step.task) for id_, step in zip(ids, calls, strict=True)]
 
     def _declare(
-        self, function: Callable[..., Any], name: str | None = None, **options: Any
+        self,
+        function: Callable[..., Any],
+        name: str | None = None,
+        check: bool = True,
+        **options: Any,
     ) -> TaskFunction[Any, Any]:
         if isinstance(function, TaskFunction):
             raise TypeError(f"{function.name} is a task already: put @app.task below @app.cron")
         if not callable(function):
             raise TypeError(f"expected a function, not {function!r}; options need their names")
         name = name or function.__name__
-        earlier = self.tasks.get(name)
-        # A module runs twice if it is reloaded, or both run as a script and imported.
-        if earlier is not None and place_of(earlier.function) != place_of(function):
+        earlier, origin = self.tasks.get(name), Origin(function)
+        if earlier is not None and not origin.repeats(self._origins.get(name, origin)):
             raise ValueError(
                 f"{earlier.function.__module__} has declared a task named {name} already: "
-                'give one of them another name, as in @app.task(name="...")'
+                'give one of them another name, as in @app.task(name="..."), '
+                "and use functools.wraps in decorators"
             )
+        self._origins[name] = origin
         task = self.tasks[name] = TaskFunction[Any, Any](
-            self, function, name, self._defaults
+            self, function, name, self._defaults, check
         ).options(**options)
         return task
 
@@ -183,16 +196,8 @@ class App:
         documents = {}
         for name, (settings, make_step) in self._schedules.items():
             step = make_step()
-            documents[name] = {
-                **settings,
-                "queue": step.task.queue,
-                "task": json.loads(step.encode()),
-            }
+            task = json.loads(step.encode())
+            # The firing decides when a job starts.
+            task = {key: it for key, it in task.items() if key not in ("delay_ms", "run_at")}
+            documents[name] = {**settings, "queue": step.task.queue, "task": task}
         return documents
-
-
-def place_of(function: Callable[..., Any]) -> tuple[object, object]:
-    """Returns the file and the name of a function."""
-    original = inspect.unwrap(function)
-    code = getattr(original, "__code__", None)
-    return getattr(code, "co_filename", None), getattr(original, "__qualname__", None)

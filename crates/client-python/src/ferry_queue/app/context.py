@@ -38,7 +38,9 @@ class Context:
 
         The job was cancelled, its time limit or lease has ended, or the worker must stop now.
         """
-        return self._attempt.is_interrupted
+        is_interrupted = self._attempt.is_interrupted
+        self._attempt.has_noticed |= is_interrupted
+        return is_interrupted
 
     @property
     def scheduled_for(self) -> datetime | None:

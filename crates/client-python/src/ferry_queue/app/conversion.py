@@ -9,37 +9,40 @@ import collections.abc
 import functools
 import inspect
 import json
+import sys
 import types
 import typing
-from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal
 
-from ferry_queue.app.context import Context
+from ferry_queue.app import losses, unset
 from ferry_queue.running.exceptions import message_of
 from ferry_queue.transport.documents import encode_strictly
 
-SIMPLE = (int, str, bool, float, type(None))
-LAZY = (collections.abc.Iterable, collections.abc.Iterator)
-# Stands for the results that a step of a workflow receives.
-INPUT = object()
+UNIONS = (typing.Union, types.UnionType)
 
 
 class Converter:
     """Converts the values of one type. Errors are a TypeError that begins with `subject`."""
 
     def __init__(self, annotation: Any, subject: str) -> None:
-        self.annotation = annotation
+        self.annotation = annotation = for_pydantic(annotation)
         self._subject = subject
-        self._simple = annotation if annotation in SIMPLE else None
-        self._is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
+        self._simple = annotation if annotation in losses.SCALARS else None
+        self._is_union = typing.get_origin(annotation) in UNIONS
         # Only the adapter for JSON takes a string for base64.
         self._adapter = functools.cache(self._new_adapter)
         if self._simple is None and annotation is not Any:
             self._adapter("utf8")
 
-    def dump(self, value: Any) -> Any:
-        """Returns a value as JSON values."""
-        if type(value) is self._simple or self.annotation is Any:
+    def dump(self, value: Any, *, is_result: bool = False) -> Any:
+        """Returns a value as JSON values, and warns if it would not arrive as it is.
+
+        A result is not refused for that, because its function has done its work.
+        """
+        if type(value) is self._simple:
+            return value
+        if self.annotation is Any:
+            losses.warn(self._subject, losses.in_json(value))
             return value
         adapter = self._adapter("utf8")
         try:
@@ -48,13 +51,30 @@ class Converter:
         except ValueError as error:
             raise self._mismatch(error) from None
         (dumped,) = json.loads(content)
-        arrives = type(self.load(dumped) if self._is_union else checked[0])
+        try:
+            arrived = self.load(dumped)
+            if unset.add_notes(checked[0], dumped, arrived):
+                arrived = self.load(dumped)
+        except TypeError:
+            # NaN and lone surrogates raise ValueError.
+            encode_strictly(dumped)
+            if self._is_union or not is_result:
+                raise
+            losses.warn(self._subject, losses.Loss("it cannot be converted back"))
+            return dumped
+        arrives = type(arrived if self._is_union else checked[0])
         # Any sequence may arrive as a list.
         if arrives is not list and not isinstance(checked[0], arrives):
             raise TypeError(
                 f"{self._subject}: this {type(value).__name__} would arrive as {arrives.__name__}, "
                 "because both have the same JSON; remove one of them from the annotation"
             )
+        if loss := losses.between(value, arrived):
+            on_the_way = losses.between(checked[0], arrived)
+            if on_the_way and on_the_way.is_other_value and not is_result:
+                advice = "a validator or serializer must not change a value that is valid"
+                raise TypeError(f"{self._subject}: {on_the_way}; {advice}")
+            losses.warn(self._subject, loss)
         return dumped
 
     def load(self, value: Any) -> Any:
@@ -62,7 +82,12 @@ class Converter:
         if type(value) is self._simple or self.annotation is Any:
             return value
         try:
-            return self._adapter("base64").validate_json(encode_strictly([value]))[0]
+            validate, content = self._adapter("base64").validate_json, encode_strictly([value])
+            if unset.NOTE.encode() not in content:
+                return validate(content)[0]
+            (loaded,) = validate(encode_strictly([unset.without_notes(value)]))
+            unset.apply_notes(loaded, value)
+            return loaded
         except ValueError as error:
             raise self._mismatch(error) from None
 
@@ -95,59 +120,29 @@ class Converter:
         return TypeError(f"{self._subject}: {'; '.join(problems)}")
 
 
-class Signature:
-    """The parameters and the result of a task."""
+def for_pydantic(annotation: Any, outer: tuple[Any, ...] = ()) -> Any:
+    """Replaces the types that Pydantic refuses, or would turn into iterators for one pass."""
+    origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
+    if (origin or annotation) is collections.abc.Iterable:
+        return types.GenericAlias(list, for_pydantic(arguments[0], outer) if arguments else Any)
+    if typing.is_typeddict(annotation) and sys.version_info < (3, 12):
+        return dict if annotation in outer else backport(annotation, (*outer, annotation))
+    replaced = tuple(for_pydantic(argument, outer) for argument in arguments)
+    if all(new is old for new, old in zip(replaced, arguments, strict=True)):
+        return annotation
+    generic: Any = typing.Union if origin in UNIONS else origin
+    return generic[replaced if replaced[1:] else replaced[0]]
 
-    def __init__(self, name: str, function: Callable[..., Any]) -> None:
-        """Raises TypeError if an annotation cannot be evaluated or converted."""
-        self._name = name
-        try:
-            hints = typing.get_type_hints(function, include_extras=True)
-        except NameError as error:
-            advice = "import its types at the top level, and not only under TYPE_CHECKING"
-            raise TypeError(f"cannot read the annotations of {name}: {error}; {advice}") from None
-        parameters = list(inspect.signature(function).parameters.values())
-        self.has_context = bool(parameters) and hints.get(parameters[0].name) is Context
-        self.parameters = inspect.Signature(parameters[self.has_context :])
-        self.result = Converter(hints.get("return", Any), f"the result of {name}")
-        self._converters = {}
-        # Converters for the items of parameters that receive the results of a group one by one.
-        self._items = {}
-        for parameter in self.parameters.parameters:
-            annotation, subject = hints.get(parameter, Any), f"the argument {parameter} of {name}"
-            if typing.get_origin(annotation) in LAZY:
-                (item,) = typing.get_args(annotation) or (Any,)
-                self._items[parameter], annotation = Converter(item, subject), list[item]  # type: ignore[valid-type]
-            self._converters[parameter] = Converter(annotation, subject)
 
-    def dump(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> inspect.BoundArguments:
-        """Checks the arguments of a call, and returns them as JSON values."""
-        return self._convert(args, kwargs, lambda name, it: self._converters[name].dump(it))
+def backport(typed_dict: Any, outer: tuple[Any, ...]) -> Any:
+    """Returns a `typing.TypedDict` as one of `typing_extensions`, which Pydantic installs."""
+    import typing_extensions
 
-    def load(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> inspect.BoundArguments:
-        """Reverses `dump`. An iterator of results stays lazy if its parameter allows that."""
-        return self._convert(args, kwargs, self._load)
-
-    def _load(self, name: str, value: Any) -> Any:
-        is_lazy = isinstance(value, collections.abc.Iterator)
-        if name in self._items and (is_lazy or isinstance(value, list)):
-            return map(self._items[name].load, value)
-        return self._converters[name].load(list(value) if is_lazy else value)
-
-    def _convert(
-        self, args: Sequence[Any], kwargs: Mapping[str, Any], convert: Callable[[str, Any], Any]
-    ) -> inspect.BoundArguments:
-        try:
-            bound = self.parameters.bind(*args, **kwargs)
-        except TypeError as error:
-            raise TypeError(f"{self._name}(): {error}") from None
-        for name, value in bound.arguments.items():
-            kind = self.parameters.parameters[name].kind
-            if kind is inspect.Parameter.VAR_POSITIONAL:
-                value = tuple(item if item is INPUT else convert(name, item) for item in value)
-            elif kind is inspect.Parameter.VAR_KEYWORD:
-                value = {key: convert(name, item) for key, item in value.items()}
-            elif value is not INPUT:
-                value = convert(name, value)
-            bound.arguments[name] = value
-        return bound
+    extensions: Any = typing_extensions
+    fields = {}
+    for name, hint in typing.get_type_hints(typed_dict, include_extras=True).items():
+        is_marked = typing.get_origin(hint) in (extensions.Required, extensions.NotRequired)
+        fields[name] = for_pydantic(hint, outer)
+        if name in typed_dict.__optional_keys__ and not is_marked:
+            fields[name] = extensions.NotRequired[fields[name]]
+    return extensions.TypedDict(typed_dict.__name__, fields)

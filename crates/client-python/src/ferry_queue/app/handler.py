@@ -8,12 +8,13 @@ from collections.abc import Awaitable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from ferry_queue.aio.functions import Arguments
-from ferry_queue.app import tracing
+from ferry_queue.app import databases, tracing
 from ferry_queue.app.context import Context
 from ferry_queue.app.results import select
+from ferry_queue.app.signature import Call
 from ferry_queue.errors import NonRetryableError
-from ferry_queue.running.attempt import Attempt, decode_payload
-from ferry_queue.running.outcome import Outcome, unusable_result
+from ferry_queue.running.attempt import Attempt, current, declining, decode_payload
+from ferry_queue.running.outcome import DECLINE_MS_MAX, Outcome, unusable_result
 from ferry_queue.transport.documents import result_of
 
 if TYPE_CHECKING:
@@ -24,8 +25,13 @@ if TYPE_CHECKING:
 class AppHandler:
     """A handler that runs only the tasks of one application."""
 
-    def __init__(self, app: App) -> None:
+    def __init__(self, app: App, deploy_wait: float | None = None) -> None:
+        """`deploy_wait` has the seconds for which a job may wait for a worker that can run it.
+
+        A capture has none. It also leaves the database connections of its test open.
+        """
         self._app = app
+        self._deploy_wait = deploy_wait
 
     def is_async(self, task: dict[str, Any]) -> bool:
         """Returns True for a coroutine function, unless the results of other steps must be read."""
@@ -34,29 +40,45 @@ class AppHandler:
 
     def call(self, attempt: Attempt) -> Any:
         """Calls the function of a task, within the hooks of the application."""
-        declared = self._find(attempt.task)
-        bound = declared.signature().load(*self._arguments(attempt.task, declared))
+        task, has_orm = attempt.task, self._deploy_wait is not None and databases.has_django()
+        with declining(attempt):
+            declared = self._find(task)
+            args, kwargs = self._arguments(task, declared)
+            bound = declared.signature().load(args, kwargs, has_input=has_inputs(task))
+        pending = None
         if declared.is_async:
-            return self._call_async(attempt, declared, bound)
-        with contextlib.ExitStack() as hooks:
-            result = self._enter(hooks, attempt, declared, bound)
-            return finish(result, hooks.pop_all()) if inspect.isawaitable(result) else result
+            pending = self._call_async(attempt, declared, bound)
+        else:
+            with (
+                databases.fresh_connections() if has_orm else tracing.NOTHING,
+                contextlib.ExitStack() as hooks,
+            ):
+                result = self._enter(hooks, attempt, declared, bound)
+                if not inspect.isawaitable(result):
+                    return result
+                pending = finish(result, hooks.pop_all())
+        # Nothing is pending if a hook has suppressed an exception.
+        return databases.with_own_connections(pending) if pending and has_orm else pending
 
     def succeeded(self, task: dict[str, Any], result: Any) -> Outcome:
         """Returns the outcome for a result."""
         try:
-            return Outcome.of_result(self._find(task).signature().result.dump(result))
+            converter = self._find(task).signature().result
+            return Outcome.of_result(converter.dump(result, is_result=True))
         except BaseException as error:
             return Outcome.of_error(unusable_result(error), retry=False)
 
     def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
         """Returns the outcome for an exception."""
-        return Outcome.of_error(error)
+        outcome, attempt = Outcome.of_error(error), current.get()
+        is_retried = outcome.action == "nack" and not outcome.fields["dead"]
+        if is_retried and self._deploy_wait and attempt is not None and attempt.is_declined:
+            outcome.fields["decline_ms"] = int(min(self._deploy_wait * 1000, DECLINE_MS_MAX))
+        return outcome
 
     def _find(self, task: dict[str, Any]) -> TaskFunction[Any, Any]:
         name = task.get("type", "")
         if name not in self._app.tasks:
-            # It is retried, because a worker with newer code may know it.
             raise LookupError(
                 f"this worker has no task named {name!r}: check the type of the job, and that the "
                 "worker has the current code and imports the module of the task"
@@ -64,7 +86,7 @@ class AppHandler:
         return self._app.tasks[name]
 
     async def _call_async(
-        self, attempt: Attempt, declared: TaskFunction[Any, Any], bound: inspect.BoundArguments
+        self, attempt: Attempt, declared: TaskFunction[Any, Any], bound: Call
     ) -> Any:
         with contextlib.ExitStack() as hooks:
             return await self._enter(hooks, attempt, declared, bound)
@@ -74,7 +96,7 @@ class AppHandler:
         hooks: contextlib.ExitStack[Any],
         attempt: Attempt,
         declared: TaskFunction[Any, Any],
-        bound: inspect.BoundArguments,
+        bound: Call,
     ) -> Any:
         context = Context(attempt)
         hooks.enter_context(tracing.processing(attempt.task))

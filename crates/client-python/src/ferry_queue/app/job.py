@@ -13,6 +13,7 @@ from ferry_queue.aio.queue_state import is_finished
 from ferry_queue.app.context import parse_time
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.results import select
+from ferry_queue.app.unset import without_notes
 from ferry_queue.errors import TaskCancelled
 from ferry_queue.options import Duration
 from ferry_queue.running.exceptions import decode_error
@@ -63,6 +64,8 @@ class Job(Generic[R]):
         self.id = task_id
         self._producer = producer
         self._task = task
+        # The time of the cluster, if this process has enqueued the job alone.
+        self._enqueued_at: str | None = None
 
     def __repr__(self) -> str:
         return f"<job {self.id}>"
@@ -129,7 +132,7 @@ class Job(Generic[R]):
         # A process that does not know the task gets JSON values.
         task = self._task or self._producer.tasks.get(document.get("type", ""))
         value = result_of(document)
-        result: R = value if task is None else task.signature().result.load(value)
+        result: R = without_notes(value) if task is None else task.signature().result.load(value)
         return result
 
     def _status(self) -> Operation[JobStatus[R]]:

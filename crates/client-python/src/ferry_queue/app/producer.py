@@ -17,7 +17,7 @@ from ferry_queue.app.results import PAGE_ITEMS, read_pages
 from ferry_queue.errors import JobNotFound, RequestRejected
 from ferry_queue.options import Duration, milliseconds
 from ferry_queue.transport.attempt import Request
-from ferry_queue.transport.batches import enqueue_all
+from ferry_queue.transport.batches import NewTask, enqueue_all
 from ferry_queue.transport.cluster import Cluster, Operation
 from ferry_queue.transport.documents import encode
 
@@ -66,20 +66,25 @@ class Producer:
             client = self._clients[key] = Client(self.cluster)
         return await client.run(operation, deadline_after(timeout))
 
-    def enqueue(self, step: Step[Any]) -> Operation[str]:
-        """Enqueues a step that waits for no other, and returns the id of its task."""
+    def enqueue(self, step: Step[Any]) -> Operation[dict[str, Any]]:
+        """Enqueues a step that waits for no other, and returns its task without the payload."""
         task = step.task
         request = Request.enqueue(task.queue, step.encode())
         request.use_key(task.settings.get("idempotency_key"))
-        with tracing.sending(task.name, task.queue) as request.headers:
-            task_id: str = (yield request).document["id"]
-        return task_id
+        with tracing.sending(task.name, task.queue) as send:
+            request.headers = send.headers
+            document: dict[str, Any] = (yield request).document
+            send.id = document["id"]
+        return document
 
-    def enqueue_many(self, steps: Sequence[Step[Any]]) -> Operation[list[str]]:
+    def enqueue_many(self, steps: Sequence[Step[Any]], key: str | None) -> Operation[list[str]]:
         """Enqueues steps that wait for no others, and returns the ids of their tasks."""
-        tasks = [(step.task.queue, step.encode()) for step in steps]
-        with tracing.sending(steps[0].task.name, steps[0].task.queue) as headers:
-            return (yield from enqueue_all(tasks, headers))
+        tasks = [
+            NewTask(step.task.queue, step.encode(), step.task.settings.get("unique"))
+            for step in steps
+        ]
+        with tracing.sending(steps[0].task.name, steps[0].task.queue, len(steps)) as send:
+            return (yield from enqueue_all(tasks, send.headers, key))
 
     def submit(self, plan: Plan) -> Operation[tuple[str, list[str]]]:
         """Submits a workflow. Returns its id, and those of the tasks of its last steps."""
@@ -87,7 +92,8 @@ class Producer:
         body = b'%s,"tasks":[%s]}' % (head[:-1], b",".join(plan.tasks()))
         request = Request.write("POST", "workflows", body=body)
         request.use_key(plan.idempotency_key)
-        with tracing.sending(plan.name, plan.steps[0].task.queue) as request.headers:
+        with tracing.sending(plan.name, plan.steps[0].task.queue, len(plan.steps)) as send:
+            request.headers, request.expects = send.headers, "tasks"
             document = (yield request).document
         return document["id"], [document["tasks"][position]["id"] for position in plan.last]
 

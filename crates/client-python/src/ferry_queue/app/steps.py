@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ferry_queue.app.conversion import INPUT
 from ferry_queue.app.job import GroupJob, Job
+from ferry_queue.app.signature import INPUT
 from ferry_queue.transport.cluster import Operation
 from ferry_queue.transport.documents import encode_strictly
 
@@ -43,7 +43,7 @@ class Step(Generic[R]):
         self._after: tuple[Step[Any], ...] = ()
         has_source = source is not None
         dumped = task.signature().dump((INPUT,) * has_source + self.args, kwargs)
-        self._arguments = dumped.arguments
+        self._dumped = dumped
         try:
             payload = {"args": dumped.args[has_source:], "kwargs": dumped.kwargs}
             self._payload = encode_strictly(payload)
@@ -57,7 +57,8 @@ class Step(Generic[R]):
         """Compares the tasks and the arguments, but not the options."""
         if not isinstance(other, Step):
             return NotImplemented
-        return (self.task.name, self._arguments) == (other.task.name, other._arguments)
+        first, second = (step.task.signature().by_name(step._dumped) for step in (self, other))
+        return self.task.name == other.task.name and first == second
 
     def __hash__(self) -> int:
         return hash(self.task.name)
@@ -121,9 +122,11 @@ class Step(Generic[R]):
     def _enqueue(self, name: str | None) -> Operation[Job[R]]:
         producer = self.task.app._producer
         if self._source is None and not self._after and name is None:
-            task_id = yield from producer.enqueue(self)
-        else:
-            _, (task_id,) = yield from producer.submit(Plan([self], name))
+            document = yield from producer.enqueue(self)
+            job = Job(producer, document["id"], self.task)
+            job._enqueued_at = document.get("enqueued_at")
+            return job
+        _, (task_id,) = yield from producer.submit(Plan([self], name))
         return Job(producer, task_id, self.task)
 
 

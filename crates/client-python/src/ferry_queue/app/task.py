@@ -9,10 +9,10 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from ferry_queue.app.context import Context
-from ferry_queue.app.conversion import Signature
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.job import Job
 from ferry_queue.app.options import Options, task_fields
+from ferry_queue.app.signature import Signature
 from ferry_queue.app.steps import Step
 
 if TYPE_CHECKING:
@@ -27,17 +27,24 @@ R = TypeVar("R")
 class TaskFunction(Generic[P, R]):
     """A function that workers run. `P` are its parameters without the Context; `R` its result."""
 
-    def __init__(self, app: App, function: Callable[..., Any], name: str, options: Options) -> None:
+    def __init__(
+        self,
+        app: App,
+        function: Callable[..., Any],
+        name: str,
+        options: Options,
+        check: bool = True,
+    ) -> None:
         functools.update_wrapper(self, function, updated=())
         self.app = app
         self.function = function
         self.name = name
         self.is_async = inspect.iscoroutinefunction(function)
         # Read at first use, when the module has defined the classes that annotations name.
-        self.signature = functools.cache(lambda: Signature(name, function))
+        self.signature = functools.cache(lambda: Signature(name, function, check=check))
         self._set_options(options)
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls the function here and now, without a queue."""
         context = [Context.without_worker(self.name, self.queue)] * self.signature().has_context
         result: R = self.function(*context, *args, **kwargs)
@@ -63,18 +70,18 @@ class TaskFunction(Generic[P, R]):
         changed._set_options({**earlier, **options})
         return changed
 
-    def enqueue(self, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a call. Once this returns, the call is on disk on a majority of nodes.
 
         Raises TypeError if the arguments do not match the function.
         """
         return self.step(*args, **kwargs).enqueue()
 
-    async def aenqueue(self, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+    async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a call like `enqueue`, from asyncio."""
         return await self.step(*args, **kwargs).aenqueue()
 
-    def step(self, *args: P.args, **kwargs: P.kwargs) -> Step[R]:
+    def step(self, /, *args: P.args, **kwargs: P.kwargs) -> Step[R]:
         """Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule."""
         return Step(self, args, kwargs)
 
@@ -87,7 +94,7 @@ class TaskFunction(Generic[P, R]):
 class AsyncTaskFunction(TaskFunction[P, R]):
     """A task whose function is a coroutine function. Only type checkers see this class."""
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:  # type: ignore[override]
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:  # type: ignore[override]
         """Calls the function here and now, without a queue."""
         raise NotImplementedError
 
@@ -111,9 +118,14 @@ class Decorator:
     @overload
     def __call__(self, function: Callable[P, R], /) -> TaskFunction[P, R]: ...
     @overload
-    def __call__(self, /, *, name: str | None = None, **options: Unpack[Options]) -> Decorator: ...
+    def __call__(
+        self, /, *, name: str | None = None, check: bool = True, **options: Unpack[Options]
+    ) -> Decorator: ...
     def __call__(self, function: Any = None, /, **options: Any) -> Any:
-        """Declares a function. Its name is `name`, by default that of the function."""
+        """Declares a function. Its name is `name`, by default that of the function.
+
+        With `check=False`, its signature is ignored, and arguments must be JSON values.
+        """
         if function is None:
             return Decorator(functools.partial(self._declare, **options))
         return self._declare(function, **options)

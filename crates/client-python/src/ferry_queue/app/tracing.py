@@ -6,6 +6,7 @@ Nothing happens unless the application has imported OpenTelemetry, which it must
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import sys
 from collections.abc import Iterator
 from typing import Any
@@ -16,14 +17,22 @@ from ferry_queue.running.exceptions import summary_of
 NOTHING = contextlib.nullcontext()
 
 
+@dataclasses.dataclass(slots=True)
+class Send:
+    """An enqueue: the headers that continue its trace, and the id of a single job."""
+
+    headers: dict[str, str]
+    id: str | None = None
+
+
 def is_in_use() -> bool:
     """Returns True if OpenTelemetry has been imported."""
     return "opentelemetry.trace" in sys.modules
 
 
-def sending(name: str, queue: str) -> contextlib.AbstractContextManager[dict[str, str]]:
-    """Records a span for an enqueue, and provides the headers that continue its trace."""
-    return send_span(name, queue) if is_in_use() else contextlib.nullcontext({})
+def sending(name: str, queue: str, count: int = 0) -> contextlib.AbstractContextManager[Send]:
+    """Records a span for an enqueue. `count` is the size of a batch or a workflow."""
+    return send_span(name, queue, count) if is_in_use() else contextlib.nullcontext(Send({}))
 
 
 def processing(task: dict[str, Any]) -> contextlib.AbstractContextManager[None]:
@@ -32,7 +41,7 @@ def processing(task: dict[str, Any]) -> contextlib.AbstractContextManager[None]:
 
 
 @contextlib.contextmanager
-def send_span(name: str, queue: str) -> Iterator[dict[str, str]]:
+def send_span(name: str, queue: str, count: int) -> Iterator[Send]:
     """See `sending`."""
     from opentelemetry import trace
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
@@ -42,7 +51,16 @@ def send_span(name: str, queue: str) -> Iterator[dict[str, str]]:
     with tracer.start_span(f"send {name}", kind=trace.SpanKind.PRODUCER, attributes=fields) as span:
         TraceContextTextMapPropagator().inject(carrier, trace.set_span_in_context(span))
         # The cluster stores only this header.
-        yield {"traceparent": carrier["traceparent"]} if carrier else {}
+        send = Send({"traceparent": carrier["traceparent"]} if carrier else {})
+        if count:
+            span.set_attribute("messaging.batch.message_count", count)
+        try:
+            yield send
+        except Exception as error:
+            span.set_attribute("error.type", type(error).__qualname__)
+            raise
+        if send.id is not None:
+            span.set_attribute("messaging.message.id", send.id)
 
 
 @contextlib.contextmanager
@@ -64,6 +82,7 @@ def process_span(task: dict[str, Any]) -> Iterator[None]:
     except Snooze:
         raise
     except BaseException as error:
+        span.set_attribute("error.type", type(error).__qualname__)
         span.set_status(trace.StatusCode.ERROR, summary_of(error))
         with contextlib.suppress(Exception):
             span.record_exception(error)

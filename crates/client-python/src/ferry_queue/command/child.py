@@ -7,6 +7,6 @@ from ferry_queue.command.loading import load
 from ferry_queue.running.child import end_with_parent, serve
 
 if __name__ == "__main__":
-    path, log_level, connection, lifeline = sys.argv[1:]
+    path, log_level, deploy_wait, connection, lifeline = sys.argv[1:]
     end_with_parent(int(lifeline))
-    serve(AppHandler(load(path, log_level)), int(connection))
+    serve(AppHandler(load(path, log_level), float(deploy_wait)), int(connection))

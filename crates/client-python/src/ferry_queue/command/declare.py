@@ -1,12 +1,31 @@
-"""Creates the queues and schedules of an application on the cluster."""
+"""Creates the queues and schedules of an application, and applies what its code has changed.
+
+1. A value is applied if it differs from the one that was last declared. Otherwise it stays as an
+   operator has set it.
+2. The declarations of an earlier version wait until no worker of a later one is left.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import json
 import logging
+from collections.abc import AsyncIterator, Container
 from typing import Any
 
 from ferry_queue.aio.client import Client
+from ferry_queue.command.record import Record, digest, digests
 from ferry_queue.errors import FerryError, RequestRejected
+
+Documents = dict[str, dict[str, Any]]
+
+# The label of a worker that has the version of its declarations.
+LABEL = "ferry.declared"
+# Number of sessions without a newer worker after which an earlier version counts as a rollback.
+ROLLBACK_SESSIONS = 6
+TIMING = ("cron", "every_ms", "timezone")
+SCHEDULE_FIELDS = (*TIMING, "catch_up", "overlap", "jitter_ms", "queue", "task", "paused")
+ADVICE = "--declare always applies the code"
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -15,39 +34,167 @@ class DeclarationRejected(FerryError):
     """The cluster does not accept the settings of a queue or a schedule."""
 
 
-async def declare_queue(client: Client, name: str, settings: dict[str, Any]) -> None:
-    """Creates a queue or changes the given settings. Others stay as an operator has set them."""
-    current = await read(client, "queues", name)
-    if current is None:
-        await write(client, "PUT", "queues", name, settings, is_needed=bool(settings))
-    elif not contains(current.get("settings"), settings):
-        await write(client, "PATCH", "queues", name, settings)
+class Declaration:
+    """The queues and schedules in the code of a worker."""
 
+    def __init__(self, client: Client, home: str, queues: Documents, schedules: Documents) -> None:
+        """`home` is the queue of the application."""
+        self._client = client
+        self._home = home
+        self._queues = queues
+        self._schedules = schedules
+        declared = [{name: it for name, it in queues.items() if it}, schedules]
+        self._is_empty, self._version = not any(declared), digest(declared)
+        self._is_waiting = False
 
-async def declare_schedule(client: Client, name: str, settings: dict[str, Any]) -> None:
-    """Creates or replaces a schedule. One that an operator has paused stays paused."""
-    current = await read(client, "schedules", name) or {}
-    paused = current.get("paused", False)
-    is_same = contains(current, settings)
-    await write(client, "PUT", "schedules", name, {**settings, "paused": paused}, not is_same)
-    if paused:
-        log.warning("the schedule %s is paused", name)
+    async def start(self, mode: str) -> dict[str, str]:
+        """Declares as `--declare` says, and returns the labels for the worker."""
+        if mode == "never":
+            return {} if self._is_empty else {LABEL: self._version}
+        records = {name: await self._open(name) for name in self._queues}
+        home, is_forced = records[self._home], mode == "always"
+        is_earlier = bool(home.newer_than(self._version)) and not is_forced
+        self._is_waiting = is_earlier and self._has_changes(records)
+        if self._is_waiting:
+            log.warning(
+                "this code has earlier queue settings or schedules than the cluster; they apply "
+                "once no newer worker is left, or at once with --declare always"
+            )
+        elif not is_earlier:
+            await self._apply(records, is_forced=is_forced)
+            await self._warn_of_other_schedules()
+        return {LABEL: self._version} if home.versions else {}
 
+    async def roll_back(self, worker: str, session: float) -> None:
+        """Applies the declarations of an earlier version once the newer workers are gone."""
+        quiet = 0
+        while self._is_waiting:
+            await asyncio.sleep(session)
+            try:
+                newer = (await self._read(self._home)).newer_than(self._version)
+                versions = {
+                    it["worker"]: it.get("labels", {}).get(LABEL)
+                    async for it in self._list("workers")
+                }
+                is_alone = worker in versions and set(newer).isdisjoint(versions.values())
+                quiet = quiet + 1 if is_alone else 0
+                if newer and quiet >= ROLLBACK_SESSIONS:
+                    await self._apply({name: await self._open(name) for name in self._queues})
+                self._is_waiting = bool(newer)
+            except FerryError as error:
+                quiet = 0
+                log.warning("cannot check for newer workers: %s", error)
 
-async def warn_of_other_schedules(client: Client, prefix: str, declared: set[str]) -> None:
-    """Names schedules that an earlier version of the application may have declared.
+    def _has_changes(self, records: dict[str, Record]) -> bool:
+        home = records[self._home]
+        return any(
+            digests(settings).items() - records[name].settings.items()
+            for name, settings in self._queues.items()
+        ) or any(
+            digests(settings) != home.schedules.get(name) or name in home.dropped
+            for name, settings in self._schedules.items()
+        )
 
-    They are not deleted, because this worker may be the one that runs an earlier version.
-    """
-    query: dict[str, Any] = {"limit": 1_000}
-    while page := await read(client, "schedules", query=query):
-        for name in (schedule["schedule"] for schedule in page["schedules"]):
-            if name.startswith(prefix) and name not in declared:
+    async def _apply(self, records: dict[str, Record], *, is_forced: bool = False) -> None:
+        home, is_complete = records[self._home], True
+        for name, record in records.items():
+            is_complete &= await self._declare_queue(name, record, is_forced)
+        for name in self._schedules:
+            is_complete &= await self._declare_schedule(name, home, is_forced)
+        if is_complete and (home.versions or not self._is_empty):
+            home.set_version(self._version, self._schedules)
+        if patch := home.patch():
+            await write(self._client, "PATCH", "queues", self._home, patch, is_needed=False)
+
+    async def _declare_queue(self, name: str, record: Record, is_forced: bool) -> bool:
+        wanted, declared = self._queues[name], digests(self._queues[name])
+        different = [key for key in wanted if not contains(record.actual.get(key), wanted[key])]
+        changed = [
+            key for key in different if is_forced or declared[key] != record.settings.get(key)
+        ]
+        record.settings.update(declared)
+        body = {**{key: wanted[key] for key in changed}, **record.patch()}
+        if not record.exists or (
+            body and not await write(self._client, "PATCH", "queues", name, body, bool(changed))
+        ):
+            return not changed
+        report(f"the queue {name}", record.actual, wanted, changed)
+        return True
+
+    async def _declare_schedule(self, name: str, home: Record, is_forced: bool) -> bool:
+        wanted, declared = self._schedules[name], digests(self._schedules[name])
+        actual = await read(self._client, "schedules", name) or {}
+        earlier = home.schedules.get(name)
+        if earlier is None or is_forced or (not actual and name in home.dropped):
+            changed = set(SCHEDULE_FIELDS) - {"paused"}
+        else:
+            changed = {key for key, _ in declared.items() ^ earlier.items()}
+        if ("cron" in wanted) != ("cron" in actual) and not changed.isdisjoint(TIMING):
+            changed.update(TIMING)
+        if changed:
+            sources = {
+                key: actual if actual and key not in changed else wanted for key in SCHEDULE_FIELDS
+            }
+            body = {key: source[key] for key, source in sources.items() if key in source}
+            is_needed = not contains(actual, body)
+            if not await write(self._client, "PUT", "schedules", name, body, is_needed):
+                return not is_needed
+            home.schedules[name] = declared
+        if actual:
+            report(f"the schedule {name}", actual, wanted, changed)
+        elif not changed:
+            log.warning(
+                "the schedule %s was deleted, or the API key cannot read it; %s", name, ADVICE
+            )
+        if actual.get("paused"):
+            log.warning("the schedule %s is paused", name)
+        return True
+
+    async def _open(self, name: str) -> Record:
+        """Returns the record of a queue, after creating the queue if it does not exist."""
+        record, settings = await self._read(name), self._queues[name]
+        if not record.exists and await write(
+            self._client, "PUT", "queues", name, settings, bool(settings)
+        ):
+            return await self._read(name)
+        return record
+
+    async def _read(self, name: str) -> Record:
+        # Older nodes reject the parameter.
+        queue = await read(self._client, "queues", name, query={"declared": "true"})
+        return Record(queue or await read(self._client, "queues", name))
+
+    async def _warn_of_other_schedules(self) -> None:
+        async for schedule in self._list("schedules"):
+            name = schedule["schedule"]
+            if name.startswith(f"{self._home}.") and name not in self._schedules:
                 advice = f"if it is no longer needed, run: ferry schedules delete {name}"
                 log.warning("the application does not declare the schedule %s; %s", name, advice)
-        if not page.get("next_page_token"):
-            return
-        query["page_token"] = page["next_page_token"]
+
+    async def _list(self, kind: str) -> AsyncIterator[dict[str, Any]]:
+        query: dict[str, Any] = {"limit": 1_000}
+        while page := await read(self._client, kind, query=query):
+            for item in page[kind]:
+                yield item
+            if not page.get("next_page_token"):
+                return
+            query["page_token"] = page["next_page_token"]
+
+
+def report(
+    subject: str, actual: dict[str, Any], wanted: dict[str, Any], changed: Container[str]
+) -> None:
+    """Logs the values that the code has changed, and those that an operator has."""
+    # A task has arguments, which may be secret.
+    for key in sorted(wanted.keys() - {"task"}):
+        if not contains(actual.get(key), wanted[key]):
+            old, new = json.dumps(actual.get(key)), json.dumps(wanted[key])
+            if key in changed:
+                log.info("changed %s of %s from %s to %s", key, subject, old, new)
+            else:
+                log.info(
+                    "%s of %s stays %s, and the code has %s; %s", key, subject, old, new, ADVICE
+                )
 
 
 async def read(client: Client, *path: str, query: dict[str, Any] | None = None) -> Any:
@@ -62,8 +209,8 @@ async def read(client: Client, *path: str, query: dict[str, Any] | None = None) 
 
 async def write(
     client: Client, method: str, kind: str, name: str, body: Any, is_needed: bool = True
-) -> None:
-    """Sends settings. Without the permission `manage`, the worker goes on without them."""
+) -> bool:
+    """Sends settings. Returns False without the permission `manage`; the worker then goes on."""
     subject = f"the {kind.removesuffix('s')} {name}"
     try:
         await client.write(method, kind, name, body=body)
@@ -73,6 +220,8 @@ async def write(
             raise DeclarationRejected(f"cannot declare {subject}: {detail}") from None
         if is_needed:
             log.warning("cannot declare %s: the API key lacks the permission `manage`", subject)
+        return False
+    return True
 
 
 def contains(current: Any, wanted: Any) -> bool:

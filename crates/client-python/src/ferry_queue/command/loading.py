@@ -14,7 +14,7 @@ from ferry_queue.running.attempt import current
 
 
 class AppNotFound(Exception):
-    """The argument of the command does not name an application."""
+    """The argument of the command does not name an application that can run."""
 
 
 def load(path: str, log_level: str) -> App:
@@ -37,6 +37,12 @@ def load(path: str, log_level: str) -> App:
         hint = f"; did you mean {others[0]}?" if others else ""
         raise AppNotFound(f"{name}:{attribute or 'app'} is not a ferry_queue.App{hint}")
     app._load()
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey is not None and any(map(monkey.is_module_patched, ("threading", "queue"))):
+        raise AppNotFound(
+            f"{name} calls gevent.monkey.patch_all(), which would make the worker hang; "
+            "patch only in the module that starts your web server"
+        )
     if not app.tasks:
         raise AppNotFound(f"{path} has no tasks; name their modules in App(include=[...])")
     set_up_log(log_level)
@@ -47,6 +53,9 @@ def set_up_log(level: str) -> None:
     """Logs to stderr, unless the application has set up the log itself."""
     root = logging.getLogger()
     logging.getLogger("ferry_queue").setLevel(level.upper())
+    # `dictConfig` disables the loggers that exist when the application is imported.
+    for name in ("ferry_queue", "ferry_queue.client", "ferry_queue.worker"):
+        logging.getLogger(name).disabled = False
     if all(isinstance(handler, TaskLogHandler) for handler in root.handlers):
         handler = logging.StreamHandler()
         handler.setFormatter(Formatter("%(asctime)s %(levelname)-7s %(task)s%(message)s"))

@@ -11,17 +11,26 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from ferry_queue.command.leftovers import exit_now
 from ferry_queue.command.loading import AppNotFound, load, set_up_log
 from ferry_queue.command.reload import IS_WATCHED, run_and_reload
-from ferry_queue.command.service import Service, Settings
+from ferry_queue.command.service import Service, Settings, WorkerHung
 from ferry_queue.errors import FerryError
 from ferry_queue.running.processes import ChildFailed
 from ferry_queue.shutdown import stop_on_signals
 
 SLOTS_MAX = 1_000
-# Seconds that running tasks have to finish, without and with `--reload`.
-GRACE = 25.0
+# Seconds that running tasks have to finish with `--reload`.
 RELOAD_GRACE = 1.0
+# Seconds in which a second signal is taken for a copy of the first.
+SIGNAL_ECHO = 0.1
+# The flags for seconds, with their ranges.
+TIMES = [
+    ("grace", 0, math.inf, "time for running tasks after a signal"),
+    ("session", 1, 600, "time until others get the tasks if this worker dies"),
+    ("deploy-wait", 0, math.inf, "time for which an unknown task waits for a newer worker"),
+    ("hung-after", 0, math.inf, "time after its limit at which a function counts as hung"),
+]
 EPILOG = """\
 examples:
   ferry-worker tasks                       serve all queues of `app` in tasks.py
@@ -42,21 +51,23 @@ def main(arguments: Sequence[str] | None = None) -> int:
         set_up_log(options.log_level)
         run_and_reload([sys.executable, "-m", "ferry_queue", *arguments])
         return 0
-    grace = options.grace
-    if grace is None:
-        grace = RELOAD_GRACE if options.reload else GRACE
+    if options.grace is None and options.reload:
+        options.grace = RELOAD_GRACE
     try:
         app = load(options.path, options.log_level)
     except AppNotFound as error:
         return fail(error)
+    service, settings, code = None, settings_from(options), 0
     try:
-        service = Service(app, settings_from(options))
-        stop_on_signals(service.ended, service.stop, grace)
+        service = Service(app, settings)
+        stop_on_signals(service.ended, service.stop, settings.grace, SIGNAL_ECHO)
         service.ended.result()
-    except (FerryError, ChildFailed, OSError, ValueError) as error:
-        return fail(error)
-    log.info("the worker has stopped")
-    return 0
+        log.info("the worker has stopped")
+    except (FerryError, ChildFailed, WorkerHung, OSError, ValueError) as error:
+        code = fail(error)
+    if service is not None and service.has_leftovers:
+        exit_now(code)
+    return code
 
 
 def fail(error: Exception) -> int:
@@ -123,17 +134,14 @@ def parser() -> argparse.ArgumentParser:
             help=f"{text}; can be repeated",
             **many,
         )
+    for flag, low, high, text in TIMES:
+        default = getattr(Settings, flag.replace("-", "_"))
+        parse = number(float, low, high)
+        add(f"--{flag}", type=parse, metavar="SECONDS", help=f"{text} (default: {default:g})")
     add(
-        "--grace",
-        type=number(float, 0, math.inf),
-        metavar="SECONDS",
-        help=f"time for running tasks after a signal (default: {GRACE:g})",
-    )
-    add(
-        "--session",
-        type=number(float, 1, 600),
-        metavar="SECONDS",
-        help=f"time until others get the tasks if this worker dies (default: {Settings.session:g})",
+        "--declare",
+        choices=["changes", "always", "never"],
+        help="apply the queue settings and schedules of the code (default: changes)",
     )
     add(
         "--log-level",

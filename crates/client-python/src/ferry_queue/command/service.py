@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import dataclasses
 import logging
 import os
 import secrets
 import socket
 import sys
+import threading
 from collections.abc import Sequence
 from functools import partial
 
@@ -17,16 +19,19 @@ from ferry_queue.aio.client import Client
 from ferry_queue.aio.consumer import Consumer
 from ferry_queue.aio.journal import Journal
 from ferry_queue.aio.registration import Registration
-from ferry_queue.aio.worker import Worker, cancel_all
+from ferry_queue.aio.worker import RETRY_DELAY, Worker, cancel_all
 from ferry_queue.app import App
 from ferry_queue.app.handler import AppHandler
 from ferry_queue.app.steps import safe_name
 from ferry_queue.command import declare
-from ferry_queue.errors import ClusterUnavailable, OutcomeUnknown
+from ferry_queue.command.hangs import Hangs
+from ferry_queue.command.leftovers import exit_now
+from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown
 from ferry_queue.running.attempt import Runner
 from ferry_queue.running.processes import ProcessRunner
 from ferry_queue.running.threads import ThreadRunner
 from ferry_queue.threads import BackgroundLoop
+from ferry_queue.transport.attempt import Request
 
 # Seconds after which a worker that cannot reach the cluster says so.
 PATIENCE = 2.0
@@ -57,6 +62,14 @@ class Settings:
     session: float = 10.0
     log_level: str = "info"
     drain: bool = False
+    grace: float = 25.0
+    deploy_wait: float = 3600.0
+    hung_after: float = 10.0
+    declare: str = "changes"
+
+
+class WorkerHung(Exception):
+    """The worker has stopped because its functions hang."""
 
 
 class Service:
@@ -67,11 +80,21 @@ class Service:
         self._settings = settings
         self._queues = list(dict.fromkeys(settings.queues or app._queue_documents()))
         self._client = Client(app._producer.cluster)
+        queues = {**{name: {} for name in self._queues}, **app._queue_documents()}
+        self._declaration = declare.Declaration(
+            self._client, app.queue, queues, app._schedule_documents()
+        )
+        self._failure: WorkerHung | None = None
         self._loop = BackgroundLoop.shared()
         self._worker = self._loop.run(self._create())
         # Done once the queues and schedules exist, and the worker is registered.
         self.started: concurrent.futures.Future[None] = concurrent.futures.Future()
         self.ended = self._loop.start(self._run())
+
+    @property
+    def has_leftovers(self) -> bool:
+        """True if the work of interrupted functions may go on in this process."""
+        return self._worker.slots.has_interrupted and self._settings.mode != "processes"
 
     def stop(self, grace: float | None = None) -> None:
         """Makes the worker finish its tasks, and release those that run for `grace` seconds."""
@@ -83,27 +106,36 @@ class Service:
             "queues": self._queues,
             "slots": settings.slots,
             "resources": settings.resources,
-            "labels": settings.labels,
+            "labels": dict(settings.labels),
             "session_ms": int(settings.session * 1000),
         }
         self._registration = Registration(client, settings.name, registered, takes_turns=True)
         consumer = Consumer(client, settings.name, None, is_watched=True)
         journal = Journal(client, logging.INFO)
-        return Worker(consumer, self._runner(), journal, self._queues, self._registration)
+        self._runner = self._new_runner()
+        return Worker(consumer, self._runner, journal, self._queues, self._registration)
 
-    def _runner(self) -> Runner:
+    def _new_runner(self) -> Runner:
         settings = self._settings
         if settings.mode == "processes":
             child = [sys.executable, "-m", "ferry_queue.command.child"]
-            return ProcessRunner([*child, settings.path, settings.log_level], settings.slots)
+            child += [settings.path, settings.log_level, str(settings.deploy_wait)]
+            return ProcessRunner(child, settings.slots)
         own_loop = settings.mode == "threads"
-        return ThreadRunner(AppHandler(self._app), settings.slots, own_loop=own_loop)
+        handler = AppHandler(self._app, settings.deploy_wait)
+        return ThreadRunner(handler, settings.slots, own_loop=own_loop)
 
     async def _run(self) -> None:
         helpers: set[asyncio.Task[None]] = set()
+        ended = threading.Event()
+        if isinstance(self._runner, ThreadRunner):
+            watch = Hangs(self._worker.slots, self._runner, self._settings.hung_after).watch
+            threading.Thread(None, watch, "ferry-hangs", (ended, self._fail), daemon=True).start()
 
         async def prepare() -> None:
             await self._connect()
+            name, session = self._settings.name, self._settings.session
+            helpers.add(asyncio.create_task(self._declaration.roll_back(name, session)))
             if self._settings.drain:
                 helpers.add(asyncio.create_task(self._stop_when_drained()))
 
@@ -112,9 +144,24 @@ class Service:
             for helper in helpers:
                 if helper.done():
                     helper.result()
+            if self._failure is not None:
+                raise self._failure
         finally:
+            ended.set()
             await cancel_all(helpers)
             await self._client.aclose()
+
+    def _fail(self, reason: str, is_blocked: bool) -> None:
+        """Ends a hung worker with an error, so that its supervisor starts another."""
+        log.error("the worker gives up: %s", reason)
+        self._failure = WorkerHung(f"{reason}; --mode processes can stop any function")
+        if is_blocked:
+            with contextlib.suppress(FerryError):
+                self._client.cluster.send(
+                    Request.write("DELETE", "workers", self._settings.name), 0
+                )
+            exit_now(1)
+        self.stop(self._settings.grace)
 
     async def _connect(self) -> None:
         """Declares the application, however long the cluster is unreachable."""
@@ -124,23 +171,16 @@ class Service:
         try:
             while not self.started.done():
                 try:
-                    await self._declare()
+                    labels = await self._declaration.start(self._settings.declare)
+                    self._registration.settings["labels"].update(labels)
                     await self._registration.register()
                     self._introduce()
                     self.started.set_result(None)
                 except (ClusterUnavailable, OutcomeUnknown) as error:
                     log.warning("cannot reach the cluster: %s", error)
+                    await asyncio.sleep(RETRY_DELAY)
         finally:
             timer.cancel()
-
-    async def _declare(self) -> None:
-        queues = self._app._queue_documents()
-        for name in dict.fromkeys([*queues, *self._queues]):
-            await declare.declare_queue(self._client, name, queues.get(name, {}))
-        schedules = self._app._schedule_documents()
-        for name, settings in schedules.items():
-            await declare.declare_schedule(self._client, name, settings)
-        await declare.warn_of_other_schedules(self._client, f"{self._app.queue}.", set(schedules))
 
     def _introduce(self) -> None:
         settings = self._settings

@@ -8,11 +8,11 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.utils import timezone
 
+from ferry_queue.app import Job
 from ferry_queue.django import registry
 from ferry_queue.django.configuration import Configuration
-from ferry_queue.django.documents import task_result
+from ferry_queue.django.documents import task_result, time_of
 from ferry_queue.django.framework import (
     BaseTaskBackend,
     Task,
@@ -62,7 +62,7 @@ class FerryBackend(BaseTaskBackend):
         """Enqueues a call at once, even inside a database transaction."""
         self.validate_task(task)
         job = self.configuration.step(task, args, kwargs).enqueue()
-        result = self._new_result(task, job.id, args, kwargs)
+        result = self._new_result(task, job, args, kwargs)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -70,7 +70,7 @@ class FerryBackend(BaseTaskBackend):
         """See `enqueue`."""
         self.validate_task(task)
         job = await self.configuration.step(task, args, kwargs).aenqueue()
-        result = self._new_result(task, job.id, args, kwargs)
+        result = self._new_result(task, job, args, kwargs)
         await signals.task_enqueued.asend(type(self), task_result=result)
         return result
 
@@ -106,13 +106,13 @@ class FerryBackend(BaseTaskBackend):
             yield checks.Warning(message, hint=hint, id="ferry.W001")
 
     def _new_result(
-        self, task: Task[..., Any], job_id: str, args: Any, kwargs: Any
+        self, task: Task[..., Any], job: Job[Any], args: Any, kwargs: Any
     ) -> TaskResult[Any]:
         return TaskResult(
             task=task,
-            id=job_id,
+            id=job.id,
             status=TaskResultStatus("READY"),
-            enqueued_at=timezone.now(),
+            enqueued_at=time_of(job._enqueued_at),
             started_at=None,
             last_attempted_at=None,
             finished_at=None,

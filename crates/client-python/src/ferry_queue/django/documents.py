@@ -8,6 +8,7 @@ import json
 import math
 from collections.abc import Sequence
 from datetime import datetime
+from datetime import timezone as offsets
 from typing import Any
 
 from django.conf import settings
@@ -143,5 +144,6 @@ def time_of(text: str | None) -> datetime | None:
     """Returns a time in the form of `timezone.now()`, which is naive without `USE_TZ`."""
     if text is None:
         return None
-    time = parse_time(text).astimezone(timezone.get_default_timezone())
-    return time if settings.USE_TZ else time.replace(tzinfo=None)
+    if settings.USE_TZ:
+        return parse_time(text).astimezone(offsets.utc)
+    return parse_time(text).astimezone(timezone.get_default_timezone()).replace(tzinfo=None)

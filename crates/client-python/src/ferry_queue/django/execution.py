@@ -1,4 +1,4 @@
-"""Runs Django tasks in a worker, with their signals, and closes their database connections."""
+"""Runs Django tasks in a worker, with their signals."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-from asgiref.sync import ThreadSensitiveContext, sync_to_async
-from django import db
+from asgiref.sync import sync_to_async
 from django.utils import timezone
 
 from ferry_queue.app import Context
@@ -22,6 +21,7 @@ from ferry_queue.django.framework import (
     signals,
 )
 from ferry_queue.errors import Snooze
+from ferry_queue.running.attempt import declining
 
 
 def function_for(task: Task[..., Any], alias: str) -> Callable[..., Any]:
@@ -29,20 +29,10 @@ def function_for(task: Task[..., Any], alias: str) -> Callable[..., Any]:
 
     # `Execution` takes the arguments from the job, as they are part of its result.
     def run(context: Context, /, *args: Any, **kwargs: Any) -> Any:
-        db.reset_queries()
-        db.close_old_connections()
-        try:
-            return Execution(context, alias).run()
-        finally:
-            db.close_old_connections()
+        return Execution(context, alias).run()
 
     async def arun(context: Context, /, *args: Any, **kwargs: Any) -> Any:
-        # Like an ASGI request, each attempt has its own thread for the ORM, which ends with it.
-        async with ThreadSensitiveContext():
-            try:
-                return await Execution(context, alias).arun()
-            finally:
-                await sync_to_async(db.connections.close_all)()
+        return await Execution(context, alias).arun()
 
     return arun if inspect.iscoroutinefunction(task.func) else run
 
@@ -52,6 +42,10 @@ class Execution:
 
     def __init__(self, context: Context, alias: str) -> None:
         self._result = task_result(registry.tasks[context.name], alias, context._attempt.task)
+        task = self._result.task
+        with declining(context._attempt):
+            args = [None] * task.takes_context + self._result.args
+            inspect.signature(task.func, follow_wrapped=False).bind(*args, **self._result.kwargs)
         self._sender = type(self._result.task.get_backend())
 
     def run(self) -> Any:

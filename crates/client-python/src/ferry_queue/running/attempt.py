@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable
+import contextlib
+import math
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, Protocol
 
@@ -20,6 +22,12 @@ class Attempt:
         self.report = report
         # True once the outcome is no longer wanted.
         self.is_interrupted = False
+        # True if the function knows that, so that its result may be incomplete.
+        self.has_noticed = False
+        # True if this worker cannot call the function.
+        self.is_declined = False
+        # Times of `time.monotonic`: the latest start that is fair to the task, and its time limit.
+        self.start_by = self.ends_at = math.inf
         # Stops the function, if that is possible.
         self.on_interrupt: Callable[[], object] | None = None
 
@@ -27,11 +35,20 @@ class Attempt:
         """Asks the function to stop."""
         was_interrupted, self.is_interrupted = self.is_interrupted, True
         if self.on_interrupt is not None and not was_interrupted:
+            self.has_noticed = True
             self.on_interrupt()
 
 
 # The attempt whose function is running.
 current: ContextVar[Attempt | None] = ContextVar("ferry_attempt", default=None)
+
+
+@contextlib.contextmanager
+def declining(attempt: Attempt) -> Iterator[None]:
+    """Marks an exception of its block as a fault of this worker, which a newer one may not have."""
+    attempt.is_declined = True
+    yield
+    attempt.is_declined = False
 
 
 class Handler(Protocol):

@@ -14,9 +14,11 @@ import sys
 import threading
 from typing import Any
 
+from ferry_queue.running import forks
 from ferry_queue.running.attempt import Attempt, Handler, current
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.report import Report
+from ferry_queue.running.sketch import sketch_of
 from ferry_queue.running.threads import call, complete
 
 
@@ -26,6 +28,8 @@ class Parent(Report):
     def __init__(self, descriptor: int) -> None:
         os.set_inheritable(descriptor, False)
         self._socket = socket.socket(fileno=descriptor)
+        # The application may have set a default timeout.
+        self._socket.setblocking(True)
         self._lock = threading.Lock()
         self._process = os.getpid()
         self.tasks = map(json.loads, self._socket.makefile("rb"))
@@ -54,8 +58,7 @@ def end_with_parent(lifeline: int) -> None:
         fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
     # systemd sends this signal to all processes of a service. The parent decides when tasks end.
     signal.signal(signal.SIGTERM, lambda *_: None)
-    # Children of functions must obey it, for example those of a `multiprocessing.Pool`.
-    os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
+    forks.handlers[signal.SIGTERM] = signal.SIG_DFL
 
 
 def serve(handler: Handler, descriptor: int) -> None:
@@ -72,8 +75,9 @@ def serve(handler: Handler, descriptor: int) -> None:
                 stream.flush()
         if attempt.is_interrupted or os.getpid() != process:
             os._exit(1)
-        result = outcome.result.decode()
-        parent.send({"action": outcome.action, "fields": outcome.fields, "result": result})
+        # The frames of the exception refer to the outcome, and would keep their variables.
+        outcome.sketch, outcome.error = sketch_of(outcome.error), None
+        parent.send({**vars(outcome), "result": outcome.result.decode()})
 
 
 def run(handler: Handler, attempt: Attempt, loop: asyncio.AbstractEventLoop) -> Outcome:

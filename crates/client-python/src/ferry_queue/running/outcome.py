@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from ferry_queue.errors import NonRetryableError, Snooze
@@ -11,6 +11,8 @@ from ferry_queue.running.exceptions import format_error, hide_own_frames, messag
 from ferry_queue.transport.documents import encode_strictly, repair
 
 RESULT_BYTES_MAX = 1 << 20
+# Stands for no limit: a year.
+DECLINE_MS_MAX = 365 * 86_400_000
 
 # Returns the error of a task for an exception.
 Describe = Callable[[BaseException], str]
@@ -27,6 +29,8 @@ class Outcome:
     result: bytes = b""
     # The exception of a failed attempt, if it was raised in this process.
     error: BaseException | None = None
+    # The result of `sketch_of` for an exception of a child process.
+    sketch: dict[str, Any] | None = None
 
     @classmethod
     def of_result(cls, result: Any, describe: Describe = format_error) -> Outcome:
@@ -62,6 +66,13 @@ class Outcome:
     def released(cls, delay: float = 0) -> Outcome:
         """Returns the task to its queue after `delay` seconds; the attempt does not count."""
         return cls("release", {"delay_ms": round(max(delay, 0) * 1000)})
+
+    def without_decline(self) -> Outcome:
+        """Returns the nearest outcome that an older cluster accepts."""
+        if "delay_ms" in self.fields:
+            return self.released()
+        fields = {name: value for name, value in self.fields.items() if name != "decline_ms"}
+        return replace(self, fields=fields)
 
 
 def unusable_result(error: BaseException) -> Exception:

@@ -116,6 +116,7 @@ class Child(asyncio.Protocol):
             self._running[0].report.add_line(message["line"])
         else:
             outcome = Outcome(message["action"], message["fields"], message["result"].encode())
+            outcome.sketch = message.get("sketch")
             self._on_idle(self)
             self._finish(outcome)
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
+import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
@@ -13,6 +14,9 @@ from typing import Any
 from ferry_queue.running.attempt import Attempt, Handler, current
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.threads import BackgroundLoop, DaemonThreads
+
+# Seconds between checks for coroutines that cannot start because their event loop is blocked.
+SWEEP_INTERVAL = 0.05
 
 
 class ThreadRunner:
@@ -26,10 +30,13 @@ class ThreadRunner:
         self._handler = handler
         self._loop = asyncio.get_running_loop()
         self._background = BackgroundLoop("ferry-coroutines") if own_loop else None
-        self._coroutine_loop = self._background.loop if self._background else self._loop
+        self.coroutine_loop = self._background.loop if self._background else self._loop
         self._threads = DaemonThreads("ferry-task")
         # Event loops keep only weak references to their tasks.
-        self._coroutines: set[asyncio.Task[None]] = set()
+        self._coroutines: dict[asyncio.Task[Any], Attempt] = {}
+        # The thread that removes an attempt from here either starts or releases it.
+        self._unstarted: dict[Attempt, Callable[[Outcome], None]] = {}
+        self._sweep: asyncio.TimerHandle | None = None
 
     async def open(self, on_more_slots: Callable[[], None]) -> None:
         """Does nothing: threads start when they are needed."""
@@ -40,16 +47,36 @@ class ThreadRunner:
         context.run(current.set, attempt)
         if not self._handler.is_async(attempt.task):
             self._threads.submit(partial(context.run, self._call, attempt, done))
-        elif self._background is None:
+            return
+        self._unstarted[attempt] = done
+        self._sweep = self._sweep or self._schedule_sweep()
+        if self._background is None:
             context.run(self._start_coroutine, attempt, None, done)
         else:
             context.run(self._move_to_loop, attempt, None, done)
+
+    def occupant(self) -> Attempt | None:
+        """Returns the attempt whose coroutine is executing at this moment. Is thread-safe."""
+        task = asyncio.current_task(self.coroutine_loop)
+        return None if task is None else self._coroutines.get(task)
 
     async def aclose(self) -> None:
         """Ends the threads once they are idle."""
         self._threads.shutdown()
         if self._background is not None:
             self._background.close()
+
+    def _schedule_sweep(self) -> asyncio.TimerHandle:
+        return self._loop.call_later(SWEEP_INTERVAL, self._release_late)
+
+    def _release_late(self) -> None:
+        for attempt in list(self._unstarted):
+            if is_late(attempt) and (done := self._unstarted.pop(attempt, None)):
+                done(Outcome.released())
+        self._sweep = self._schedule_sweep() if self._unstarted else None
+
+    def _claim(self, attempt: Attempt) -> bool:
+        return not is_late(attempt) and self._unstarted.pop(attempt, None) is not None
 
     def _call(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
         ended = call(self._handler, attempt)
@@ -65,15 +92,21 @@ class ThreadRunner:
 
     def _move_to_loop(self, *arguments: Any) -> None:
         with contextlib.suppress(RuntimeError):
-            self._coroutine_loop.call_soon_threadsafe(self._start_coroutine, *arguments)
+            self.coroutine_loop.call_soon_threadsafe(self._start_coroutine, *arguments)
 
     def _start_coroutine(
         self, attempt: Attempt, pending: Awaitable[Any] | None, done: Callable[[Outcome], None]
     ) -> None:
         deliver = partial(self._deliver, done)
-        task = self._coroutine_loop.create_task(complete(self._handler, attempt, pending, deliver))
-        self._coroutines.add(task)
-        task.add_done_callback(self._coroutines.discard)
+        coroutine = complete(self._handler, attempt, pending, deliver, self._claim)
+        task = self.coroutine_loop.create_task(coroutine)
+        self._coroutines[task] = attempt
+        task.add_done_callback(self._coroutines.pop)
+
+
+def is_late(attempt: Attempt) -> bool:
+    """Returns True if a function must no longer be started."""
+    return attempt.is_interrupted or time.monotonic() > attempt.start_by
 
 
 def call(handler: Handler, attempt: Attempt) -> Outcome | Awaitable[Any]:
@@ -92,16 +125,20 @@ async def complete(
     attempt: Attempt,
     pending: Awaitable[Any] | None,
     done: Callable[[Outcome], None],
+    claim: Callable[[Attempt], bool] = bool,
 ) -> None:
-    """Awaits `pending`, or else calls the function of an attempt, and passes on the outcome.
+    """Awaits `pending`, or else calls the function if `claim` agrees, and passes on the outcome.
 
     This must be the coroutine of an asyncio task itself. A returned value would be lost if the
     function cancels its own task, or awaits one that raises GeneratorExit.
     """
+    if pending is None and not claim(attempt):
+        return
     task, loop = asyncio.current_task(), asyncio.get_running_loop()
     assert task is not None
     attempt.on_interrupt = partial(loop.call_soon_threadsafe, task.cancel)
     if attempt.is_interrupted:
+        attempt.has_noticed = True
         task.cancel()
     try:
         result = handler.call(attempt) if pending is None else pending

@@ -98,11 +98,11 @@ class Recorder(Producer):
         super().__init__(app.tasks, lambda: Cluster("http://captured.invalid"))
         self._captured = captured
 
-    def enqueue(self, step: Step[Any]) -> Operation[str]:
+    def enqueue(self, step: Step[Any]) -> Operation[dict[str, Any]]:
         """Records a step."""
-        return done(self._captured._add(step, step.encode())["id"])
+        return done(self._captured._add(step, step.encode()))
 
-    def enqueue_many(self, steps: Sequence[Step[Any]]) -> Operation[list[str]]:
+    def enqueue_many(self, steps: Sequence[Step[Any]], key: str | None) -> Operation[list[str]]:
         """Records steps."""
         return done([self._captured._add(step, step.encode())["id"] for step in steps])
 

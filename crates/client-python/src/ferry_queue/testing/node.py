@@ -6,6 +6,7 @@ import concurrent.futures
 import contextlib
 import importlib.metadata
 import json
+import math
 import os
 import random
 import re
@@ -81,7 +82,9 @@ class Node:
         """Connects an application, and runs its tasks and schedules in threads of this process."""
         self.connect(app)
         app._load()
-        service = Service(app, Settings(slots=slots))
+        # A test has no newer worker, no operator and no supervisor.
+        settings = Settings(slots=slots, deploy_wait=0, declare="always", hung_after=math.inf)
+        service = Service(app, settings)
         self._cleanup.callback(concurrent.futures.wait, [service.ended], TIMEOUT)
         self._cleanup.callback(service.stop, 0)
         events = [service.started, service.ended]

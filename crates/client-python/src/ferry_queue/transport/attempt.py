@@ -14,7 +14,7 @@ from ferry_queue.errors import LeaseLost, RequestRejected
 from ferry_queue.transport.documents import decode, encode
 from ferry_queue.transport.http import NotConnected, Response
 
-# Extra time for the response to arrive after the node has timed out, in seconds.
+# Longest extra time for the response to arrive after the node has timed out, in seconds.
 RESPONSE_DELAY = 0.5
 
 # Problem codes after which a retry can succeed.
@@ -25,9 +25,11 @@ NOT_WRITTEN = {
     "too_many_requests",
     "request_timeout",
 }
-MAYBE_WRITTEN = {"outcome_unknown", "index_not_reached", "idempotency_in_flight"}
+MAYBE_WRITTEN = {"outcome_unknown", "index_not_reached"}
 # An unknown code is retried if it comes with one of these statuses.
 TEMPORARY_STATUSES = {408, 429, 500, 502, 503, 504}
+# Statuses of a proxy that can pass. Some proxies answer with 404 while they know no node.
+PASSING_REFUSALS = {404, 408, 429}
 # Codes that come with such a status, but that the caller has to handle.
 LIMIT_REACHED = {"queue_full", "quota_exceeded", "too_many_waiters"}
 # Codes that a node only sends if it has no stored response for the idempotency key. Other
@@ -61,6 +63,8 @@ class Request:
     headers: dict[str, str] = field(default_factory=dict)
     # True if the caller needs no payload in the answer to an enqueue.
     is_minimal: bool = False
+    # A field without which a successful response cannot come from a node.
+    expects: str | None = None
     # True while nobody else knows the key: it is not the caller's, and has never been sent.
     may_change_key: bool = False
 
@@ -77,11 +81,17 @@ class Request:
         return cls(method, api_path(path), content, next(keys), wait, may_change_key=True)
 
     @classmethod
-    def enqueue(cls, queue: str, body: Any) -> Request:
+    def enqueue(cls, queue: str, body: Any, expects: str = "id") -> Request:
         """Returns a write of one task or a batch. Its answer may lack the payloads."""
         request = cls.write("POST", "queues", queue, "tasks", body=body)
-        request.is_minimal = True
+        request.is_minimal, request.expects = True, expects
         return request
+
+    def stop_waiting(self) -> None:
+        """Makes a read ask for an answer at once. A write cannot change, because it has a key."""
+        if self.method == "GET" and self.wait:
+            self.wait = 0.0
+            self.headers.pop("prefer", None)
 
     def use_key(self, key: str | None) -> None:
         """Gives a write its final idempotency key. Does nothing without one."""
@@ -131,16 +141,22 @@ class AttemptFailed(Exception):
         super().__init__(cause)
 
 
-def answer_from(response: Response) -> Answer:
+class Blocked(AttemptFailed):
+    """A proxy has not passed the request on, and would not do so the next time."""
+
+
+def answer_from(response: Response, request: Request) -> Answer:
     """Returns the answer in a complete response, or raises the exception for its error."""
     status, content = response.status, response.take_body()
     try:
         document = decode(content) if content else None
         index = int(response.headers.get(b"ferry-index", 0))
     except ValueError:
-        raise AttemptFailed(f"status {status} without JSON", maybe_written=True) from None
-    if status >= 300:
-        raise error_from(status, document)
+        document, index = None, 0
+    fields = document if isinstance(document, dict) else {}
+    is_expected = request.expects in fields if request.expects else bool(fields) or status == 204
+    if status >= 300 or not is_expected:
+        raise error_from(status, document, response.headers.get(b"location", b""))
     return Answer(document, index, response.headers.get(b"ferry-node"))
 
 
@@ -152,13 +168,11 @@ def failure_from(error: OSError) -> AttemptFailed:
     return AttemptFailed(cause, maybe_written=not isinstance(error, NotConnected))
 
 
-def error_from(status: int, problem: Any) -> AttemptFailed | RequestRejected:
+def error_from(status: int, problem: Any, location: bytes = b"") -> AttemptFailed | RequestRejected:
     """Returns the exception for an unsuccessful response."""
-    try:
-        code = problem["code"]
-    except (KeyError, TypeError):
-        cause = f"status {status} without a problem document"
-        return AttemptFailed(cause, maybe_written=True)
+    code = problem.get("code") if isinstance(problem, dict) else None
+    if status < 400 or not isinstance(code, str):
+        return error_of_proxy(status, location)
     if code in NOT_WRITTEN or code in MAYBE_WRITTEN:
         cause = f"{code}: {problem.get('detail', '')}"
         wait = problem.get("retry_after_ms", 0) / 1000 if code == "too_many_requests" else 0.0
@@ -175,3 +189,16 @@ def error_from(status: int, problem: Any) -> AttemptFailed | RequestRejected:
     if code in ("lease_lost", "lease_not_found"):
         return LeaseLost(problem)
     return RequestRejected(problem)
+
+
+def error_of_proxy(status: int, location: bytes) -> AttemptFailed | RequestRejected:
+    """Returns the exception for a response that no node has written."""
+    cause = f"status {status} from a proxy or another server"
+    if location:
+        cause += f", which redirects to {location.decode('latin-1')!a}"
+    if status == 413:
+        detail = f"the request is too large: {cause}"
+        return RequestRejected({"status": status, "code": "body_too_large", "detail": detail})
+    if 300 <= status < 500 and status not in PASSING_REFUSALS:
+        return Blocked(cause, maybe_written=False)
+    return AttemptFailed(cause, maybe_written=status not in PASSING_REFUSALS)

@@ -2,45 +2,73 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
-from ferry_queue.errors import FerryError, PartlyEnqueued
+from ferry_queue.errors import FerryError, OutcomeUnknown, PartlyEnqueued
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.cluster import Operation
+from ferry_queue.transport.documents import encode
 
 # Limits of one request.
 TASKS_MAX = 1_000
 BYTES_MAX = 2 << 20
 
 
+class NewTask(NamedTuple):
+    """The JSON of a task, with its queue and its unique key."""
+
+    queue: str
+    content: bytes
+    unique: str | None = None
+
+
 def enqueue_all(
-    tasks: Sequence[tuple[str, bytes]], headers: dict[str, str]
+    tasks: Sequence[NewTask], headers: dict[str, str], key: str | None = None
 ) -> Operation[list[str]]:
-    """Enqueues tasks in order, and returns their ids. Each is a queue and the JSON of a task."""
+    """Enqueues tasks in order, and returns their ids. A repetition with its key adds none twice."""
     ids: list[str] = []
-    for queue, batch in batches(tasks):
-        body = b'{"tasks":[%s]}' % b",".join(batch)
-        request = Request.enqueue(queue, body)
+    key = key or f"p{secrets.token_hex(16)}"
+    for batch in batches(tasks):
+        request = request_for(batch)
         request.headers = headers
+        # Counted from the end, so that the key also fits if only the rest is repeated.
+        request.use_key(f"{key}/{len(tasks) - len(ids)}")
         try:
-            answer = yield request
+            try:
+                answer = yield request
+            except OutcomeUnknown as error:
+                raise OutcomeUnknown(error.cause, key) from None
         except FerryError as error:
             if not ids:
                 raise
             raise PartlyEnqueued(len(ids), error) from error
-        ids += [task["id"] for task in answer.document["tasks"]]
+        ids += [task["id"] for task in answer.document[request.expects]]
     return ids
 
 
-def batches(tasks: Sequence[tuple[str, bytes]]) -> Iterator[tuple[str, list[bytes]]]:
-    """Yields runs of tasks that have the same queue and fit into one request."""
-    current, size = "", 0
-    batch: list[bytes] = []
-    for queue, task in tasks:
-        if batch and (queue != current or len(batch) == TASKS_MAX or size + len(task) > BYTES_MAX):
-            yield current, batch
+def request_for(batch: Sequence[NewTask]) -> Request:
+    """Returns an enqueue, or else a transaction, which allows several queues and equal keys."""
+    keys = [task.unique for task in batch if task.unique is not None]
+    if len({task.queue for task in batch}) == 1 and len(set(keys)) == len(keys):
+        body = b'{"tasks":[%s]}' % b",".join(task.content for task in batch)
+        return Request.enqueue(batch[0].queue, body, "tasks")
+    items = (b'{"enqueue":{"queue":%s,%s}' % (encode(it.queue), it.content[1:]) for it in batch)
+    request = Request.write("POST", "transactions", body=b'{"operations":[%s]}' % b",".join(items))
+    request.expects = "results"
+    return request
+
+
+def batches(tasks: Sequence[NewTask]) -> Iterator[list[NewTask]]:
+    """Yields runs of tasks that fit into one request."""
+    size = 0
+    batch: list[NewTask] = []
+    for task in tasks:
+        if batch and (len(batch) == TASKS_MAX or size + len(task.content) > BYTES_MAX):
+            yield batch
             batch, size = [], 0
-        current, size = queue, size + len(task)
+        size += len(task.content)
         batch.append(task)
     if batch:
-        yield current, batch
+        yield batch

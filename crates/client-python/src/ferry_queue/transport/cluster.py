@@ -22,6 +22,7 @@ from ferry_queue.transport.attempt import (
     RESPONSE_DELAY,
     Answer,
     AttemptFailed,
+    Blocked,
     Request,
     answer_from,
     failure_from,
@@ -42,6 +43,8 @@ DELAY_FIRST = 0.05
 DELAY_MAX = 0.5
 # Time that one node has to answer before the next one is tried, in seconds.
 NODE_TIMEOUT = 5.0
+# Part of the time of a request that one node may use. With the delay of its response, it is half.
+NODE_SHARE = 0.4
 # Time that a request has even after the deadline of its caller, in seconds.
 LAST_CHANCE = 2.0
 # Time that a node has to tell its id, in seconds.
@@ -62,6 +65,7 @@ class Cluster:
         """`timeout` limits all attempts of a request together, in seconds."""
         self.servers = Servers(servers)
         self.timeout = timeout
+        self.response_delay = min(max(timeout / 10, RESPONSE_DELAY / 2), RESPONSE_DELAY)
         self.api_key = ApiKey(api_key)
         self.authority = Authority(authority)
         self.endpoints = {url: Endpoint(url) for url in self.servers.urls}
@@ -152,13 +156,13 @@ class Cluster:
     def _attempt(self, url: str, request: Request, limit: float) -> Answer:
         while True:
             sent, message = self.api_key.secret, self.message(url, request, limit)
-            time_max = limit + RESPONSE_DELAY
+            time_max = limit + self.response_delay
             try:
                 response = self._sockets[url].exchange(message, time_max, time_max + request.wait)
             except OSError as error:
                 raise failure_from(error) from error
             if not self.has_new_key(response, sent):
-                return answer_from(response)
+                return answer_from(response, request)
 
 
 class Retries:
@@ -169,7 +173,13 @@ class Retries:
         self._request = request
         now = time.monotonic()
         self._deadline = min(now + cluster.timeout, max(deadline, now + LAST_CHANCE))
+        self._limit = min((self._deadline - now) * NODE_SHARE, NODE_TIMEOUT)
+        self._attempt_start = now
+        # Time by which the wait of a node can still move the deadline.
+        self._wait = request.wait
         self._delay = DELAY_FIRST
+        # Number of attempts in a row that a proxy has refused.
+        self._blocked = 0
         self._first = self._index = cluster.servers.preferred
         self._maybe_written = False
         # The last failure of each node.
@@ -181,8 +191,9 @@ class Retries:
         return self._cluster.servers.url(self._index)
 
     def limit(self) -> float:
-        """Returns the time limit of the next attempt, in seconds."""
-        return min(max(self._deadline - time.monotonic(), 0.001), NODE_TIMEOUT)
+        """Begins an attempt, and returns its time limit in seconds."""
+        self._attempt_start = time.monotonic()
+        return max(min(self._deadline - self._attempt_start, self._limit), 0.001)
 
     def answered(self, answer: Answer) -> Answer:
         """Remembers the node that has answered, and returns its answer."""
@@ -201,12 +212,21 @@ class Retries:
             raise error
         self._maybe_written |= error.maybe_written
         self._causes[self.url] = f"{self.url}: {error}"
+        self._blocked = self._blocked + 1 if isinstance(error, Blocked) else 0
+        if not error.retry_after:
+            self._cluster.endpoints[self.url].failed_at = time.monotonic()
+        waited = min(time.monotonic() - self._attempt_start, self._wait)
+        self._deadline, self._wait = self._deadline + waited, self._wait - waited
+        self._request.stop_waiting()
         self._index += 1
         pause = error.retry_after
         if (self._index - self._first) % len(servers.urls) == 0:
             pause, self._delay = max(pause, self._delay), min(self._delay * 2, DELAY_MAX)
-        if time.monotonic() + pause < self._deadline:
+        if time.monotonic() + pause < self._deadline and self._blocked < len(servers.urls):
             return pause
+        # With a short timeout, every later request would wait for the same node.
+        self._index = self._first + 1
+        self._stay()
         cause = "; ".join(self._causes.values())
         if key is not None and self._maybe_written:
             raise OutcomeUnknown(cause, key) from None

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
+from typing import Any
 
+from ferry_queue.transport.addresses import Addresses
 from ferry_queue.transport.credentials import Authority
 from ferry_queue.transport.http import (
     IDLE_CONNECTIONS_MAX,
-    IDLE_TIME_MAX,
     Endpoint,
     NotConnected,
     Response,
@@ -121,19 +123,42 @@ class Connections:
             self._loop, self._idle = loop, []
             self._guard = close_with_loop(self._idle)
             await anext(self._guard)
-        tls = self._authority.context() if self._endpoint.is_tls else None
-        host, port = self._endpoint.host, self._endpoint.port
-        opening = loop.create_task(loop.create_connection(Connection, host, port, ssl=tls))
+        try:
+            addresses = Addresses(self._endpoint, await self._resolve(limit), limit)
+            while True:
+                try:
+                    return await self._open(*addresses.next())
+                except OSError as error:
+                    addresses.failed(error)
+        except OSError as error:
+            raise NotConnected(str(error) or type(error).__name__) from error
+
+    async def _resolve(self, limit: float) -> Any:
+        address, kind = (self._endpoint.host, self._endpoint.port), socket.SOCK_STREAM
+        with contextlib.suppress(OSError):
+            return socket.getaddrinfo(*address, type=kind, flags=socket.AI_NUMERICHOST)
+        lookup = asyncio.ensure_future(asyncio.get_running_loop().getaddrinfo(*address, type=kind))
+        try:
+            if not (await asyncio.wait([lookup], timeout=limit))[0]:
+                raise TimeoutError("the name was not resolved in time")
+            return lookup.result()
+        finally:
+            lookup.cancel()
+
+    async def _open(self, host: str, limit: float) -> Connection:
+        loop, endpoint = asyncio.get_running_loop(), self._endpoint
+        tls: dict[str, Any] = {}
+        if endpoint.is_tls:
+            tls = {"ssl": self._authority.context(), "server_hostname": endpoint.host}
+        opening = loop.create_task(loop.create_connection(Connection, host, endpoint.port, **tls))
         try:
             # Before Python 3.12, `wait_for` can lose a cancellation.
             if not (await asyncio.wait([opening], timeout=limit))[0]:
                 raise TimeoutError("timed out")
             return opening.result()[1]
-        except BaseException as error:
+        except BaseException:
             if not (opening.cancel() or opening.cancelled() or opening.exception()):
                 opening.result()[1].close()
-            if isinstance(error, OSError):
-                raise NotConnected(str(error) or type(error).__name__) from error
             raise
 
     async def aclose(self) -> None:
@@ -145,7 +170,7 @@ class Connections:
     def _take_idle(self) -> Connection | None:
         while self._idle and self._loop is asyncio.get_running_loop():
             connection = self._idle.pop()
-            if connection.error is None and time.monotonic() - connection.used_at < IDLE_TIME_MAX:
+            if connection.error is None and self._endpoint.may_reuse(connection.used_at):
                 return connection
             connection.close()
         return None

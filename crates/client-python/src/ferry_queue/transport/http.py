@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import time
 from urllib.parse import quote, urlsplit
 
 import httptools
@@ -22,6 +24,9 @@ class Endpoint:
 
     def __init__(self, url: str) -> None:
         parts = urlsplit(url)
+        if "@" in (parts.netloc or url):
+            advice = "use FERRY_API_KEY or the argument `api_key`"
+            raise ValueError(f"the URL of a node cannot contain a password; {advice}")
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f"{url!r} is not the URL of a node, such as http://127.0.0.1:7101")
         self.is_tls = parts.scheme == "https"
@@ -31,6 +36,13 @@ class Endpoint:
         host = f"[{self.host}]" if ":" in self.host else self.host
         authority = f"{host}:{parts.port}" if parts.port else host
         self._headers = f"host: {authority}\r\nuser-agent: {USER_AGENT}\r\n"
+        # The time of the last failed attempt. A URL can stand for several nodes.
+        self.failed_at = -math.inf
+        self.connections_opened = 0
+
+    def may_reuse(self, used_at: float) -> bool:
+        """Returns False if a connection that has been idle since this time may be dead."""
+        return used_at > max(self.failed_at, time.monotonic() - IDLE_TIME_MAX)
 
     def message(self, method: str, path: str, headers: dict[str, str], content: bytes) -> bytes:
         """Returns a request. The caller must make sure that the headers are printable ASCII."""
@@ -89,5 +101,9 @@ class Response:
 
     def on_message_complete(self) -> None:
         """Called by the parser."""
+        if self.status < 200:
+            # The final response follows an interim one.
+            self.status, self.headers = 0, {}
+            return
         self.is_complete = True
         self.keeps_alive = self._parser.should_keep_alive()

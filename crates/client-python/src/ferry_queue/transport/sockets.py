@@ -10,10 +10,10 @@ import time
 import weakref
 from collections import deque
 
+from ferry_queue.transport.addresses import Addresses
 from ferry_queue.transport.credentials import Authority
 from ferry_queue.transport.http import (
     IDLE_CONNECTIONS_MAX,
-    IDLE_TIME_MAX,
     Endpoint,
     NotConnected,
     Response,
@@ -65,7 +65,7 @@ class Sockets:
             except IndexError:
                 return None
             idle_time = time.monotonic() - used_at
-            is_usable = process == os.getpid() and idle_time < IDLE_TIME_MAX
+            is_usable = process == os.getpid() and self._endpoint.may_reuse(used_at)
             if is_usable and (idle_time < RECENT or is_open(connection)):
                 return connection
             connection.close()
@@ -73,13 +73,25 @@ class Sockets:
     def _connect(self, limit: float) -> socket.socket:
         host = self._endpoint.host
         try:
-            connection = socket.create_connection((host, self._endpoint.port), limit)
+            connection = self._open(limit)
+            connection.settimeout(limit)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._endpoint.is_tls:
                 return self._authority.context().wrap_socket(connection, server_hostname=host)
         except OSError as error:
             raise NotConnected(str(error)) from error
         return connection
+
+    def _open(self, limit: float) -> socket.socket:
+        endpoint = self._endpoint
+        found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
+        addresses = Addresses(endpoint, found, limit)
+        while True:
+            host, seconds = addresses.next()
+            try:
+                return socket.create_connection((host, endpoint.port), seconds)
+            except OSError as error:
+                addresses.failed(error)
 
 
 def is_open(connection: socket.socket) -> bool:

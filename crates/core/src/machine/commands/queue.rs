@@ -16,7 +16,7 @@ impl ApplyContext<'_> {
     /// Creates a queue or replaces its settings. Existing tasks stay, even if they exceed the new
     /// bounds.
     pub(crate) fn put_queue(&mut self, command: PutQueue) -> Result<QueuePut, Rejection> {
-        let PutQueue { queue: name, settings, expected, if_absent } = command;
+        let PutQueue { queue: name, mut settings, expected, if_absent } = command;
         if let Some(number) = self.machine.queues.number(&name).filter(|_| if_absent) {
             return Ok(QueuePut { created: false, status: self.queue_status(number) });
         }
@@ -25,6 +25,8 @@ impl ApplyContext<'_> {
         {
             return Err(Rejection::SettingsChanged(SettingsChanged { queue: name }));
         }
+        let stored = || self.machine.queue_settings(&name)?.declared.clone();
+        settings.declared = settings.declared.or_else(stored);
         self.require_room_for_annotations(&name, &settings)?;
         let Some(number) = self.machine.queues.number(&name) else {
             let number = self.create_queue(&name, settings)?;

@@ -136,6 +136,9 @@ impl ApplyContext<'_> {
 
     pub(crate) fn nack(&mut self, lease: LeaseId, nack: Nack) -> Result<Accepted, Rejection> {
         let attempt = self.machine.leased_task(lease)?.attempt;
+        if let Some(state) = self.decline(lease.task, &nack) {
+            return Ok(accepted(lease.task, state, attempt - 1));
+        }
         let state = self.fail(lease.task, EventName::Nacked, &nack);
         Ok(accepted(lease.task, state, attempt))
     }
@@ -159,6 +162,9 @@ impl ApplyContext<'_> {
         let note = |task: &mut Task| {
             if keeps_token {
                 task.keep_token();
+            }
+            if nack.decline_ms.is_none() {
+                task.forget_declines();
             }
             if sets_error {
                 task.set_error(error);
@@ -228,7 +234,10 @@ impl ApplyContext<'_> {
             task.attempt = attempt;
             match delay.is_zero() {
                 true => task.set_state(TaskState::Ready),
-                false => task.reschedule(TaskState::Scheduled, now + delay),
+                false => {
+                    task.forget_declines();
+                    task.reschedule(TaskState::Scheduled, now + delay);
+                }
             }
         });
         let state = if delay.is_zero() { StateName::Ready } else { StateName::Scheduled };

@@ -238,6 +238,7 @@ impl Task {
 
     pub(crate) fn reset_attempts(&mut self) {
         self.attempt = 0;
+        self.forget_declines();
         self.change_past(|past| past.lost = 0);
     }
 

@@ -16,6 +16,13 @@ impl Task {
         self.change_past(|past| change(past.leases.get_or_insert_default()));
     }
 
+    /// Makes the next decline the first one.
+    pub(crate) fn forget_declines(&mut self) {
+        if self.past_leases().is_some_and(|past| past.declined_at_ms.is_some()) {
+            self.change_past_leases(|past| past.declined_at_ms = None);
+        }
+    }
+
     /// Keeps the token of the current lease, which is about to end without an ack.
     pub(crate) fn keep_token(&mut self) {
         let token = self.lease().map(|lease| lease.token.get());

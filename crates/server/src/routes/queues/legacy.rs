@@ -77,6 +77,9 @@ fn with_hidden(wanted: &QueueSettings, current: &QueueSettings) -> QueueSettings
     if settings.dead_letter_queue.is_none() {
         settings.dead_letter_queue.clone_from(&current.dead_letter_queue);
     }
+    if settings.declared.is_none() {
+        settings.declared.clone_from(&current.declared);
+    }
     if settings.annotations.is_empty() {
         settings.annotations.clone_from(&current.annotations);
     }

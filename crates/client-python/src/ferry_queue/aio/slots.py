@@ -1,0 +1,165 @@
+"""Starts the leased tasks of a worker, and passes on their outcomes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import time
+from collections.abc import Callable
+from functools import partial
+
+from ferry_queue.aio.journal import Journal
+from ferry_queue.aio.lease import Lease
+from ferry_queue.aio.registration import Registration
+from ferry_queue.aio.settlements import Settlements
+from ferry_queue.aio.suspects import Suspects
+from ferry_queue.errors import FerryError
+from ferry_queue.running.attempt import Attempt, Runner, unreadable_outcome
+from ferry_queue.running.outcome import Outcome
+
+# Number of leases to remember, so that a repeated assignment is not run again.
+SEEN_MAX = 10_000
+# Time for which a task waits for a slot that an interrupted function still uses, in seconds.
+SLOT_WAIT_MAX = 1.0
+# Part of its time limit that a task may spend waiting in this worker, and bounds in seconds.
+START_SHARE = 0.05
+START_WAIT_MIN = 0.05
+START_WAIT_MAX = 2.0
+
+
+class Slots:
+    """The functions that a worker runs. One keeps its slot even after its lease is lost."""
+
+    def __init__(self, runner: Runner, journal: Journal, registration: Registration | None) -> None:
+        # The attempts whose functions have not ended.
+        self.running: dict[Lease, Attempt] = {}
+        # Those that hang, and no longer use a slot.
+        self.abandoned: set[Lease] = set()
+        # The ids of recent leases, as an ordered set.
+        self.seen: dict[str, None] = {}
+        # True while the queues have more tasks than the worker has slots.
+        self.is_busy = False
+        self.is_closed = False
+        # True if an interrupted function may have left threads or processes behind.
+        self.has_interrupted = False
+        # Set when a slot may have become free.
+        self.changed = asyncio.Event()
+        self.settlements = Settlements(journal, self.changed.set)
+        self._runner = runner
+        self._journal = journal
+        self._registration = registration
+        self._suspects = Suspects(self.settlements)
+
+    @property
+    def free(self) -> int:
+        """Acks that wait for the next dequeue do not count, because it settles them first."""
+        return self._runner.slots - len(self.running) - len(self.settlements.requests)
+
+    async def until(self, condition: Callable[[], bool], seconds: float | None = None) -> None:
+        """Waits until a condition on the slots is true, but at most for some seconds."""
+        loop = asyncio.get_running_loop()
+        deadline = None if seconds is None else loop.time() + seconds
+        timer = None if deadline is None else loop.call_at(deadline, self.changed.set)
+        try:
+            # A timer may be early by the resolution of the clock.
+            while not condition() and (deadline is None or loop.time() + 1e-4 < deadline):
+                self.changed.clear()
+                await self.changed.wait()
+        finally:
+            if timer is not None:
+                timer.cancel()
+
+    def receive(self, lease: Lease) -> None:
+        """Starts a task, or settles its lease if that is not possible."""
+        # A new stream repeats the current leases, perhaps with tasks that were just settled.
+        if lease.id in self.seen:
+            lease.stop_extending()
+            return
+        self.seen[lease.id] = None
+        if len(self.seen) > 2 * SEEN_MAX:
+            recent = [*list(self.seen)[-SEEN_MAX:], *(running.id for running in self.running)]
+            self.seen = dict.fromkeys(recent)
+        if (outcome := unreadable_outcome(lease.task)) is not None:
+            self.settlements.add(lease, outcome)
+        elif lease.task.get("lost_leases") and self._registration is not None:
+            if self._suspects.admit(lease, self._limit(lease, "max_lost_leases")):
+                self.settlements.track(self._start_or_release(lease))
+        elif self._can_start():
+            self._start(lease)
+        else:
+            self.settlements.track(self._start_or_release(lease))
+
+    def abandon(self, lease: Lease) -> None:
+        """Frees the slot of a function that hangs."""
+        if self.running.pop(lease, None) is not None:
+            self.abandoned.add(lease)
+            self.changed.set()
+
+    async def release_all(self) -> None:
+        """Interrupts all functions, and returns their tasks to their queues."""
+        self.has_interrupted |= bool(self.running)
+        for attempt in list(self.running.values()):
+            attempt.interrupt()
+        await self.until(lambda: not self.running, self._runner.stop_time)
+        for lease in self.running:
+            if lease.is_held:
+                self.settlements.add(lease, Outcome.released())
+
+    def _limit(self, lease: Lease, name: str) -> int:
+        if self._registration is None:
+            return int(lease.task.get(name, 0))
+        return self._registration.limit_of(lease.task, name)
+
+    def _can_start(self) -> bool:
+        return len(self.running) < self._runner.slots
+
+    async def _start_or_release(self, lease: Lease) -> None:
+        """Starts a task that has to wait. The cluster assigns by leases, not by functions."""
+        await self._suspects.wait(lease)
+        share = START_SHARE if self._limit(lease, "time_limit_ms") else 0.5
+        await self.until(self._can_start, min(SLOT_WAIT_MAX, lease.seconds * share))
+        if lease.is_held and self._can_start() and not self.is_closed:
+            self._start(lease)
+        else:
+            with contextlib.suppress(FerryError):
+                await lease.settle(Outcome.released())
+
+    def _start(self, lease: Lease) -> None:
+        attempt = self.running[lease] = Attempt(lease.task, lease.report)
+        lease.on_lost = partial(self._on_lost, lease, attempt)
+        now, limit = time.monotonic(), self._limit(lease, "time_limit_ms") / 1000 or math.inf
+        attempt.start_by = now + min(max(limit * START_SHARE, START_WAIT_MIN), START_WAIT_MAX)
+        attempt.ends_at = lease.received_at + limit
+        # The cluster enforces the limit too, but it may be unreachable. That of a queue can change.
+        timer = None
+        if lease.task.get("time_limit_ms"):
+            reason = f"exceeded its time limit of {limit:g} s"
+            timer = asyncio.get_running_loop().call_later(attempt.ends_at - now, lease.lose, reason)
+        self._runner.start(attempt, partial(self._on_ended, lease, attempt, timer))
+
+    def _on_lost(self, lease: Lease, attempt: Attempt) -> None:
+        self.has_interrupted = True
+        attempt.interrupt()
+        is_overdue = time.monotonic() + START_WAIT_MIN >= attempt.ends_at
+        self._journal.lost(lease, runs_on=attempt.on_interrupt is None, is_overdue=is_overdue)
+        self.changed.set()
+
+    def _on_ended(
+        self, lease: Lease, attempt: Attempt, timer: asyncio.Handle | None, outcome: Outcome
+    ) -> None:
+        self.running.pop(lease, None)
+        self.abandoned.discard(lease)
+        lease.on_lost = bool
+        if timer is not None:
+            timer.cancel()
+        if attempt.is_interrupted:
+            outcome.error = None
+            # A function that stops because the worker does has neither failed nor succeeded.
+            if outcome.action == "nack" or (outcome.action == "ack" and attempt.has_noticed):
+                outcome = Outcome.released()
+        if lease.is_held:
+            self.settlements.add(lease, outcome, may_wait=self.is_busy and self.free > 0)
+        if self.free <= 0:
+            self.settlements.flush()
+        self.changed.set()

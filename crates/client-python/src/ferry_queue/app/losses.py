@@ -1,0 +1,113 @@
+"""Finds the first difference between a value and what a worker would get. It shows no values."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import sys
+import warnings
+from collections import deque
+from collections.abc import Iterable
+from datetime import datetime, time
+from decimal import Decimal
+from typing import Any
+
+from ferry_queue.app.unset import is_model
+from ferry_queue.errors import LossyConversionWarning
+
+SCALARS = (int, str, bool, float, type(None))
+
+
+@dataclasses.dataclass
+class Loss:
+    """A difference, with the names of the fields that lead to it."""
+
+    text: str
+    # True if a number or a text would arrive as another one of the same type.
+    is_other_value: bool = False
+    path: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.path[1:]}: {self.text}" if self.path else self.text
+
+
+def warn(subject: str, loss: Loss | None) -> None:
+    """Warns of a loss, at the line of the application that has caused it."""
+    if loss is not None:
+        frame, level = sys._getframe(), 1
+        while frame.f_back and frame.f_globals.get("__name__", "").startswith("ferry_queue."):
+            frame, level = frame.f_back, level + 1
+        warnings.warn(f"{subject}: {loss}", LossyConversionWarning, stacklevel=level)
+
+
+def in_json(value: Any) -> Loss | None:
+    """Returns the loss of a value without an annotation. Other code refuses what has no JSON."""
+    try:
+        return None if is_json(value) else between(value, json.loads(json.dumps(value)))
+    except (TypeError, ValueError, RecursionError):
+        return None
+
+
+def is_json(value: Any) -> bool:
+    """Returns True for a value that has only the types that JSON returns."""
+    kind = type(value)
+    if kind is dict:
+        return set(map(type, value)) <= {str} and is_json(list(value.values()))
+    if kind is list:
+        return all(is_json(item) for item in value if type(item) not in SCALARS)
+    return kind in SCALARS
+
+
+def between(sent: Any, arrived: Any) -> Loss | None:
+    """Returns the first difference that a function could notice."""
+    kind = type(sent)
+    if kind is not type(arrived):
+        # An int is a valid float.
+        if kind is int and type(arrived) is float and sent == arrived:
+            return None
+        return Loss(f"{kind.__name__} arrives as {type(arrived).__name__}")
+    if kind in SCALARS or kind in (bytes, Decimal):
+        return None if sent == arrived else Loss("the value changes", is_other_value=True)
+    if isinstance(sent, (dict, list, tuple, deque)):
+        if len(sent) != len(arrived):
+            return Loss(f"{kind.__name__} arrives with another number of items")
+        if not isinstance(sent, dict):
+            return first_of(map(between, sent, arrived))
+        if sent.keys() != arrived.keys():
+            return Loss("dict arrives with other keys")
+        return first_of(between(item, arrived[key]) for key, item in sent.items())
+    if is_model(sent):
+        return between_models(sent, arrived)
+    if dataclasses.is_dataclass(sent):
+        fields = dataclasses.fields(sent)
+        return first_of(in_field(it.name, sent, arrived, is_sent=it.init) for it in fields)
+    if isinstance(sent, (datetime, time)) and sent.tzinfo and sent.tzinfo.utcoffset(None) is None:
+        return Loss(f"the time zone {sent.tzinfo} arrives as a fixed offset")
+    # The values of some types, such as arrays, cannot be compared.
+    if (sent == arrived) is False and sent.__eq__(arrived) is not NotImplemented:
+        return Loss(f"{kind.__name__} arrives with another value")
+    return None
+
+
+def between_models(sent: Any, arrived: Any) -> Loss | None:
+    """Compares two Pydantic models of one class."""
+    fields = type(sent).model_fields.items()
+    loss = first_of(in_field(name, sent, arrived, is_sent=not it.exclude) for name, it in fields)
+    if loss := loss or between(sent.model_extra, arrived.model_extra):
+        return loss
+    if names := sent.model_fields_set ^ arrived.model_fields_set:
+        return Loss(f"model_fields_set arrives with a difference in {min(names)}")
+    if between(sent.__pydantic_private__, arrived.__pydantic_private__):
+        return Loss("private attributes are not sent")
+    return None
+
+
+def in_field(name: str, sent: Any, arrived: Any, *, is_sent: bool) -> Loss | None:
+    """Compares a field of two objects."""
+    loss = between(getattr(sent, name, None), getattr(arrived, name, None))
+    return loss and Loss(loss.text, loss.is_other_value and is_sent, f".{name}{loss.path}")
+
+
+def first_of(losses: Iterable[Loss | None]) -> Loss | None:
+    """Returns the first loss."""
+    return next(filter(None, losses), None)

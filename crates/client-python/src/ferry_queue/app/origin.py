@@ -1,0 +1,55 @@
+"""Tells a repeated declaration of a task from another function with the same name."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Callable
+from types import CellType, FunctionType
+from typing import Any
+
+
+class Origin:
+    """A function, and the run of the module that is declaring it."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        frame = sys._getframe()
+        while frame.f_back and frame.f_code.co_name != "<module>":
+            frame = frame.f_back
+        self._module = frame.f_code
+        self._function = function
+
+    def repeats(self, earlier: Origin) -> bool:
+        """Returns True if this declaration may replace an earlier one."""
+        # A module runs twice if it is reloaded, or both run as a script and imported.
+        is_same_file = self._module.co_filename == earlier._module.co_filename
+        if is_same_file and self._module is not earlier._module:
+            return place_of(self._function) == place_of(earlier._function)
+        return are_alike(self._function, earlier._function, set())
+
+
+def place_of(function: Callable[..., Any]) -> tuple[object, object]:
+    """Returns the file and the name of a function."""
+    original = inspect.unwrap(function)
+    code = getattr(original, "__code__", None)
+    return getattr(code, "co_filename", None), getattr(original, "__qualname__", None)
+
+
+def are_alike(first: Any, second: Any, seen: set[int]) -> bool:
+    """Returns True for equal values, and for functions with the same code and such values."""
+    if first is second or id(first) in seen:
+        return True
+    if not (isinstance(first, FunctionType) and isinstance(second, FunctionType)):
+        return (first == second) is True
+    seen.add(id(first))
+    cells = zip(first.__closure__ or (), second.__closure__ or (), strict=False)
+    return (
+        first.__code__ is second.__code__
+        and (first.__defaults__, first.__kwdefaults__)
+        == (second.__defaults__, second.__kwdefaults__)
+        # A cell is still empty if it refers to the task itself, or to a later one.
+        and all(
+            CellType() in (one, other) or are_alike(one.cell_contents, other.cell_contents, seen)
+            for one, other in cells
+        )
+    )

@@ -1,0 +1,80 @@
+"""Watches for functions that do not end after their interruption.
+
+The thread of such a function is replaced. The worker fails once as many of them hang as it has
+slots, or if one blocks the event loop of all coroutines.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+import time
+from collections.abc import Callable
+
+from ferry_queue.aio.journal import title
+from ferry_queue.aio.lease import Lease
+from ferry_queue.aio.slots import Slots
+from ferry_queue.running.threads import ThreadRunner
+
+CHECK_INTERVAL = 0.25
+# A function that was interrupted before any time limit may only be long, and has more time.
+PATIENCE_FACTOR = 60
+
+log = logging.getLogger("ferry_queue.worker")
+
+
+class Hangs:
+    """The watch over the slots of a worker. It has a thread, because any loop can be blocked."""
+
+    def __init__(self, slots: Slots, runner: ThreadRunner, hung_after: float) -> None:
+        self._slots = slots
+        self._runner = runner
+        self._hung_after = hung_after
+        self._loop = asyncio.get_running_loop()
+        self._interrupted_at: dict[Lease, float] = {}
+        # The last time at which the event loop of the coroutines has answered.
+        self._alive_at = time.monotonic()
+
+    def watch(self, ended: threading.Event, fail: Callable[[str, bool], None]) -> None:
+        """Calls `fail` with the reason, and with True if the loop of the worker is blocked."""
+        while not ended.wait(CHECK_INTERVAL):
+            try:
+                self._runner.coroutine_loop.call_soon_threadsafe(self._note_life)
+            except RuntimeError:
+                return
+            is_blocked = time.monotonic() - self._alive_at > max(self._hung_after, 1.0)
+            for lease in self._hung():
+                attempt = self._slots.running.get(lease)
+                if is_blocked and attempt is not None and attempt.on_interrupt is not None:
+                    if self._runner.occupant() in (attempt, None):
+                        reason = f"task {title(lease)} blocks the event loop, and cannot be stopped"
+                        return fail(reason, self._runner.coroutine_loop is self._loop)
+                elif not lease.is_held:
+                    self._loop.call_soon_threadsafe(self._replace, lease, fail)
+
+    def _note_life(self) -> None:
+        self._alive_at = time.monotonic()
+
+    def _hung(self) -> list[Lease]:
+        now, running = time.monotonic(), self._slots.running.copy()
+        self._interrupted_at = {
+            lease: self._interrupted_at.get(lease, now)
+            for lease, attempt in running.items()
+            if attempt.is_interrupted or attempt.ends_at < now
+        }
+        return [
+            lease
+            for lease, since in self._interrupted_at.items()
+            if now - max(since, running[lease].ends_at) > self._hung_after
+            or now - since > self._hung_after * PATIENCE_FACTOR
+        ]
+
+    def _replace(self, lease: Lease, fail: Callable[[str, bool], None]) -> None:
+        if lease not in self._slots.running or self._slots.is_closed:
+            return
+        if len(self._slots.abandoned) + 1 >= self._runner.slots:
+            fail(f"task {title(lease)} hangs, and too many threads cannot be stopped", False)
+        else:
+            log.error("task %s hangs; another thread takes its slot", title(lease))
+            self._slots.abandon(lease)

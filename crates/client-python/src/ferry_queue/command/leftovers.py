@@ -1,0 +1,48 @@
+"""Ends a worker's process together with the work that interrupted functions have left behind."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import os
+import signal
+import sys
+import threading
+from pathlib import Path
+from typing import NoReturn
+
+# Seconds for the functions of `atexit`, which may wait for that work.
+EXIT_TIME = 2.0
+
+
+def exit_now(code: int) -> NoReturn:
+    """Exits without waiting for threads. On Linux, also kills the programs that tasks started."""
+    # Their death would let the functions that wait for them go on.
+    signal_descendants("SIGSTOP")
+    threading.Timer(EXIT_TIME, end, [code]).start()
+    try:
+        atexit._run_exitfuncs()
+        sys.stdout.flush()
+    finally:
+        end(code)
+
+
+def end(code: int) -> NoReturn:
+    """Ends this process and its descendants."""
+    signal_descendants("SIGKILL")
+    os._exit(code)
+
+
+def signal_descendants(name: str) -> None:
+    """Signals the descendants, except those that have detached themselves with a new session."""
+    children: dict[int, list[int]] = {}
+    for file in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError, ValueError):
+            _, parent, _, session, *_ = (file / "stat").read_bytes().rpartition(b")")[2].split()
+            if int(session) == os.getsid(0):
+                children.setdefault(int(parent), []).append(int(file.name))
+    descendants = children.pop(os.getpid(), [])
+    for process in descendants:
+        descendants.extend(children.pop(process, []))
+        with contextlib.suppress(OSError):
+            os.kill(process, signal.Signals[name])

@@ -1,0 +1,207 @@
+/**
+ * Creates the queues and schedules of an application, and applies what its code has changed.
+ *
+ * 1. A value is applied if it differs from the one that was last declared. Otherwise it stays as an operator has set it.
+ * 2. The declarations of an earlier version wait until no worker of a later one is left.
+ */
+
+import { FerryError, hasCode, RequestRejected } from "../../errors.js";
+import { type Declarations, listSchedules, read } from "../../tasks/declarations.js";
+import { sleep } from "../../time.js";
+import { decode, encode } from "../../transport/json.js";
+import type { Api } from "../../transport/openapi.js";
+import { type Method, pagesOf, pathOf, type Sender } from "../../transport/request.js";
+import type { Journal } from "../journal.js";
+import { contains, digest, digests, type Fields, QueueRecord } from "./record.js";
+
+type Records = Map<string, QueueRecord>;
+
+// The label of a worker that has the version of its declarations.
+const LABEL = "ferry.declared";
+// Number of sessions without a newer worker after which an earlier version counts as a rollback.
+const ROLLBACK_SESSIONS = 6;
+const TIMING = ["cron", "every_ms", "timezone"];
+const SCHEDULE_FIELDS = [...TIMING, "catch_up", "overlap", "jitter_ms", "queue", "task"];
+const ADVICE = 'declare: "always" applies the code';
+
+/** The queues and schedules in the code of a worker. */
+export class Declaration {
+  readonly #sender: Sender;
+  readonly #journal: Journal;
+  readonly #home: string;
+  readonly #queues = new Map<string, Fields>();
+  readonly #schedules = new Map<string, Fields>();
+  readonly #version: string;
+  readonly #isEmpty: boolean;
+  #isWaiting = false;
+
+  constructor(sender: Sender, journal: Journal, { home, queues, schedules }: Declarations, served: readonly string[]) {
+    this.#sender = sender;
+    this.#journal = journal;
+    this.#home = home;
+    for (const [name, { settings }] of schedules) this.#schedules.set(name, decode(settings) as Fields);
+    const scheduled = [...schedules.values()].map(({ step }) => step.task.queue);
+    // A job stays dead if its dead-letter queue is missing.
+    const targets = [...queues.values()].flatMap((settings) => settings.dead_letter_queue ?? []);
+    for (const name of [...targets, ...queues.keys(), ...served, ...scheduled]) {
+      this.#queues.set(name, decode(encode(queues.get(name) ?? {})) as Fields);
+    }
+    const declared = [...this.#queues].filter(([, settings]) => Object.keys(settings).length > 0);
+    this.#version = digest([Object.fromEntries(declared), Object.fromEntries(this.#schedules)]);
+    this.#isEmpty = declared.length + schedules.size === 0;
+    if (!this.#isEmpty && !this.#queues.has(home)) this.#queues.set(home, {});
+  }
+
+  /** Declares as the option `declare` says, and returns the labels for the worker. */
+  async start(mode: string): Promise<Api["Labels"]> {
+    if (mode === "never") return this.#isEmpty ? {} : { [LABEL]: this.#version };
+    const [home, records] = await this.#open();
+    const isEarlier = home.newerThan(this.#version).length > 0 && mode !== "always";
+    this.#isWaiting = isEarlier && this.#hasChanges(home, records);
+    if (this.#isWaiting) {
+      const when = 'once no newer worker is left, or at once with declare: "always"';
+      this.#warn(`this code has earlier queue settings or schedules than the cluster; they apply ${when}`);
+    } else if (!isEarlier) {
+      await this.#apply(home, records, mode === "always");
+      await this.#warnOfOtherSchedules();
+    }
+    return home.stored.versions.length > 0 ? { [LABEL]: this.#version } : {};
+  }
+
+  /** Applies the declarations of an earlier version once the newer workers are gone. Never throws. */
+  async rollBack(worker: string, sessionMs: number, stopping: AbortSignal): Promise<void> {
+    let quiet = 0;
+    while (this.#isWaiting) {
+      await sleep(sessionMs, stopping);
+      try {
+        const newer = (await QueueRecord.read(this.#sender, this.#home)).newerThan(this.#version);
+        const all: Api["WorkerDocument"][] = [];
+        for await (const page of pagesOf<Api["WorkerList"]>(this.#sender, pathOf("workers"))) all.push(...page.workers);
+        const hasNewer = all.some(({ labels }) => newer.includes(labels?.[LABEL] ?? ""));
+        quiet = !hasNewer && all.some((each) => each.worker === worker) ? quiet + 1 : 0;
+        if (newer.length > 0 && quiet >= ROLLBACK_SESSIONS) await this.#apply(...(await this.#open()), false);
+        this.#isWaiting = newer.length > 0;
+      } catch (error) {
+        if (stopping.aborted) return;
+        quiet = 0;
+        this.#warn(`cannot check for newer workers: ${(error as Error).message}`);
+      }
+    }
+  }
+
+  #hasChanges({ stored }: QueueRecord, records: Records): boolean {
+    return (
+      [...this.#queues].some(([name, wanted]) => !contains(records.get(name)?.stored.settings, digests(wanted))) ||
+      [...this.#schedules].some(
+        ([name, wanted]) =>
+          digest(digests(wanted)) !== digest(stored.schedules[name] ?? {}) || stored.dropped.includes(name),
+      )
+    );
+  }
+
+  async #apply(home: QueueRecord, records: Records, isForced: boolean): Promise<void> {
+    const done: boolean[] = [];
+    for (const [name, record] of records) done.push(await this.#declareQueue(name, record, isForced));
+    for (const name of this.#schedules.keys()) done.push(await this.#declareSchedule(name, home, isForced));
+    if (done.every(Boolean) && (home.stored.versions.length > 0 || !this.#isEmpty))
+      home.setVersion(this.#version, this.#schedules);
+    const patch = home.patch();
+    if (patch.declared) await this.#write("PATCH", "queue", this.#home, patch, false);
+  }
+
+  async #declareQueue(name: string, record: QueueRecord, isForced: boolean): Promise<boolean> {
+    const { actual, stored } = record;
+    const wanted = this.#queues.get(name) ?? {};
+    const changed = Object.keys(wanted).filter(
+      (key) => !contains(actual[key], wanted[key]) && (isForced || digest(wanted[key]) !== stored.settings[key]),
+    );
+    Object.assign(stored.settings, digests(wanted));
+    const body = { ...Object.fromEntries(changed.map((key) => [key, wanted[key]])), ...record.patch() };
+    const isNeeded = changed.length > 0;
+    if (!record.exists) return !isNeeded;
+    if (Object.keys(body).length > 0 && !(await this.#write("PATCH", "queue", name, body, isNeeded))) return !isNeeded;
+    this.#report(`the queue ${name}`, actual, wanted, changed);
+    return true;
+  }
+
+  async #declareSchedule(name: string, { stored }: QueueRecord, isForced: boolean): Promise<boolean> {
+    const wanted = this.#schedules.get(name) ?? {};
+    const declared = digests(wanted);
+    const actual = await this.#about(`the schedule ${name}`, read<Fields>(this.#sender, pathOf("schedules", name)));
+    const earlier = isForced || (!actual && stored.dropped.includes(name)) ? undefined : stored.schedules[name];
+    const changed = SCHEDULE_FIELDS.filter((key) => !earlier || declared[key] !== earlier[key]);
+    if (!wanted.cron !== !actual?.cron && TIMING.some((key) => changed.includes(key))) changed.push(...TIMING);
+    if (changed.length > 0) {
+      const pick = (key: string): [string, unknown] => [key, (actual && !changed.includes(key) ? actual : wanted)[key]];
+      const body = Object.fromEntries([...SCHEDULE_FIELDS, "paused"].map(pick));
+      const isNeeded = !contains(actual, wanted);
+      if (!(await this.#write("PUT", "schedule", name, body, isNeeded))) return !isNeeded;
+      stored.schedules[name] = declared;
+    }
+    if (actual) this.#report(`the schedule ${name}`, actual, wanted, changed);
+    else if (changed.length === 0)
+      this.#warn(`the schedule ${name} was deleted, or the API key cannot read it; ${ADVICE}`);
+    if (actual?.paused) this.#warn(`the schedule ${name} is paused`);
+    return true;
+  }
+
+  /** Creates the queues that do not exist. Returns the record of the application's queue, and those of all. */
+  async #open(): Promise<[QueueRecord, Records]> {
+    const records: Records = new Map();
+    const recordOf = (name: string): Promise<QueueRecord> =>
+      this.#about(`the queue ${name}`, QueueRecord.read(this.#sender, name));
+    for (const [name, settings] of this.#queues) {
+      const record = await recordOf(name);
+      const isNew =
+        !record.exists && (await this.#write("PUT", "queue", name, settings, Object.keys(settings).length > 0));
+      records.set(name, isNew ? await recordOf(name) : record);
+    }
+    return [records.get(this.#home) ?? (await recordOf(this.#home)), records];
+  }
+
+  async #warnOfOtherSchedules(): Promise<void> {
+    for (const { schedule } of await listSchedules(this.#sender)) {
+      if (!schedule.startsWith(`${this.#home}.`) || this.#schedules.has(schedule)) continue;
+      const advice = `if it is no longer needed, run: ferry schedules delete ${schedule}`;
+      this.#warn(`the application does not declare the schedule ${schedule}; ${advice}`);
+    }
+  }
+
+  /** Returns false without the permission for a declaration. The worker then goes on without it. */
+  async #write(method: Method, kind: string, name: string, body: Fields, isNeeded: boolean): Promise<boolean> {
+    const sent = this.#sender.send({ method, path: pathOf(`${kind}s`, name), body: encode(body, Infinity) });
+    try {
+      await this.#about(`the ${kind} ${name}`, sent);
+      return true;
+    } catch (error) {
+      if (!hasCode(error, "forbidden")) throw error;
+      if (isNeeded) this.#warn(`cannot declare the ${kind} ${name}: the API key lacks the permission manage`);
+      return false;
+    }
+  }
+
+  /** Names the subject of a request in its rejection. */
+  async #about<T>(subject: string, request: Promise<T>): Promise<T> {
+    try {
+      return await request;
+    } catch (error) {
+      if (!(error instanceof RequestRejected) || hasCode(error, "unauthorized", "forbidden")) throw error;
+      throw new FerryError(`cannot declare ${subject}: ${error.problem.detail}`, { cause: error });
+    }
+  }
+
+  /** Logs the values that the code has changed, and those that an operator has. */
+  #report(subject: string, actual: Fields, wanted: Fields, changed: string[]): void {
+    for (const [key, value] of Object.entries(wanted)) {
+      // A task has an input, which may be secret.
+      if (key === "task" || contains(actual[key], value)) continue;
+      const [old, now] = [encode(actual[key] ?? null), encode(value)];
+      const kept = `${key} of ${subject} stays ${old}, and the code has ${now}; ${ADVICE}`;
+      this.#journal.write("info", changed.includes(key) ? `changed ${key} of ${subject} from ${old} to ${now}` : kept);
+    }
+  }
+
+  #warn(message: string): void {
+    this.#journal.write("warn", message);
+  }
+}

@@ -1,0 +1,112 @@
+/**
+ * The record of what code has declared, which the cluster keeps with each queue.
+ *
+ * `docs/internals/decisions/0028-deploys.md` has its format, which the libraries share.
+ */
+
+import { createHash } from "node:crypto";
+import { hasCode } from "../../errors.js";
+import { read } from "../../tasks/declarations.js";
+import type { Api } from "../../transport/openapi.js";
+import { pathOf, type Sender } from "../../transport/request.js";
+
+export type Fields = Record<string, unknown>;
+type Digests = Record<string, string>;
+
+interface Stored {
+  settings: Digests;
+  // Only the queue of an application has the rest.
+  schedules: Record<string, Digests>;
+  dropped: string[];
+  versions: string[];
+  current?: string;
+}
+
+const VERSIONS_MAX = 20;
+// Number of schedules that are remembered although the code no longer declares them.
+const DROPPED_MAX = 100;
+const RECORD_BYTES_MAX = 64 << 10;
+
+/** A queue as it is, with the digests of the values that were last declared for it. */
+export class QueueRecord {
+  readonly exists: boolean;
+  readonly actual: Fields;
+  readonly stored: Stored = { settings: {}, schedules: {}, dropped: [], versions: [] };
+  #text: string;
+
+  private constructor(queue: Api["QueueDocument"] | undefined) {
+    this.exists = queue !== undefined;
+    this.actual = queue?.settings ?? {};
+    try {
+      Object.assign(this.stored, JSON.parse(queue?.settings.declared || "{}"));
+    } catch {
+      // Any program can store a text there.
+    }
+    this.#text = JSON.stringify(this.stored);
+  }
+
+  static async read(sender: Sender, queue: string): Promise<QueueRecord> {
+    const path = pathOf("queues", queue);
+    try {
+      return new QueueRecord(await read(sender, `${path}?declared=true`));
+    } catch (error) {
+      // Older nodes reject the parameter.
+      if (!hasCode(error, "unknown_field")) throw error;
+      return new QueueRecord(await read(sender, path));
+    }
+  }
+
+  /** Returns the versions that came after one, if one of them was applied last. */
+  newerThan(version: string): string[] {
+    const { versions, current = "" } = this.stored;
+    const later = versions.includes(version) ? versions.slice(versions.indexOf(version) + 1) : [];
+    return later.includes(current) ? later : [];
+  }
+
+  /** Notes the version of the application that was applied, and the schedules that it has. */
+  setVersion(version: string, schedules: ReadonlyMap<string, unknown>): void {
+    const { stored } = this;
+    if (!stored.versions.includes(version)) stored.versions = [...stored.versions, version].slice(-VERSIONS_MAX);
+    stored.current = version;
+    const dropped = Object.keys(stored.schedules).filter((name) => !schedules.has(name));
+    stored.dropped = dropped.slice(-DROPPED_MAX);
+    for (const name of dropped.slice(0, -DROPPED_MAX)) delete stored.schedules[name];
+  }
+
+  /** Returns the setting that stores the changes of the record, if there are any and the cluster keeps records. */
+  patch(): Fields {
+    const names = Object.keys(this.stored.schedules);
+    // Workers then apply the remaining schedules at every start.
+    while (JSON.stringify(this.stored).length > RECORD_BYTES_MAX && names.length > 0) {
+      for (const name of names.splice(names.length * 0.9)) delete this.stored.schedules[name];
+    }
+    const earlier = this.#text;
+    this.#text = JSON.stringify(this.stored);
+    return this.#text !== earlier && "declared" in this.actual ? { declared: this.#text } : {};
+  }
+}
+
+/** Returns a short text that changes with a JSON value. */
+export function digest(value: unknown): string {
+  return createHash("sha256").update(JSON.stringify(value, sorted)).digest("hex").slice(0, 10);
+}
+
+export function digests(fields: Fields): Digests {
+  return Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, digest(value)]));
+}
+
+/** Returns true if a document has all the wanted values, and perhaps more fields. */
+export function contains(current: unknown, wanted: unknown): boolean {
+  if (!(isObject(current) && isObject(wanted))) return current === wanted;
+  return Object.entries(wanted).every(([name, value]) => contains(current[name], value));
+}
+
+function sorted(_name: string, value: unknown): unknown {
+  if (typeof value === "bigint") return String(value);
+  if (!isObject(value) || Array.isArray(value)) return value;
+  return Object.fromEntries(Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1)));
+}
+
+function isObject(value: unknown): value is Fields {
+  return typeof value === "object" && value !== null;
+}

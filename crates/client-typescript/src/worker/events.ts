@@ -1,0 +1,18 @@
+/** The events of a worker. Each follows the answer of the cluster, so it says what was stored. */
+
+import type { Context } from "../tasks/task.js";
+
+/** @internal */
+export const EVENT_NAMES: readonly JobEventName[] = ["succeeded", "failed", "dead", "released", "lost"];
+
+/**
+ * The end of an attempt. After `failed`, the job is retried. After `released`, the attempt does not count. After `lost`,
+ * its outcome is discarded, for example because the job was cancelled.
+ */
+export type JobEventName = "succeeded" | "failed" | "dead" | "released" | "lost";
+
+export interface JobEvent {
+  readonly task: Context;
+  /** The error with its stack trace, or the reason of an interruption. */
+  readonly error: string | undefined;
+}

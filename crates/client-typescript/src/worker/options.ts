@@ -1,0 +1,72 @@
+/** The options of a worker. */
+
+import { inspect } from "node:util";
+import { checkNames } from "../tasks/options.js";
+import { type Duration, milliseconds } from "../time.js";
+import type { Api } from "../transport/openapi.js";
+import type { Logger } from "./journal.js";
+
+export interface WorkerOptions {
+  /** The number of jobs that run at a time, up to 1,000. Default: 10. */
+  slots?: number | undefined;
+  /** The queues to serve. Default: those of the tasks. */
+  queues?: readonly string[] | undefined;
+  /** A name that no other worker has. Default: the host, the process id and a random part. */
+  name?: string | undefined;
+  /** The resources that the worker has for its jobs, such as `{ gpu: 2 }`. */
+  resources?: Api["Resources"] | undefined;
+  /** The labels by which jobs select their worker. */
+  labels?: Api["Labels"] | undefined;
+  /** The time for which a stopping worker lets its jobs finish. Default: 25 seconds. */
+  grace?: Duration | undefined;
+  /** The time after the death of the worker at which others get its jobs. Default: 10 seconds. */
+  session?: Duration | undefined;
+  /** The time for which a job that this worker does not know waits for a newer worker. Default: 1 hour. */
+  deployWait?: Duration | undefined;
+  /** The time after its time limit at which a function counts as hung, or `Infinity`. Default: 10 seconds. */
+  hungAfter?: Duration | undefined;
+  /** The queue settings and schedules to apply at the start. Default: `changes`, those that the code has changed. */
+  declare?: "changes" | "always" | "never" | undefined;
+  /** With false, SIGTERM and SIGINT are left to the application, which calls `stop`. */
+  signals?: boolean | undefined;
+  /** Default: writes to stderr, without the jobs that succeed. */
+  logger?: Logger | undefined;
+}
+
+const OPTIONS: (keyof WorkerOptions)[] = [
+  "slots",
+  "queues",
+  "name",
+  "resources",
+  "labels",
+  "grace",
+  "session",
+  "deployWait",
+  "hungAfter",
+  "declare",
+  "signals",
+  "logger",
+];
+const SLOTS_MAX = 1_000;
+
+/** @internal Throws for an option that cannot work. */
+export function checkOptions(options: WorkerOptions): void {
+  checkNames(options, OPTIONS);
+  const { slots = 1, declare = "changes" } = options;
+  if (!Number.isInteger(slots) || slots < 1 || slots > SLOTS_MAX) {
+    throw new RangeError(`slots must be an integer from 1 to ${SLOTS_MAX}, not ${JSON.stringify(slots)}`);
+  }
+  if (options.queues !== undefined && !(Array.isArray(options.queues) && options.queues.length > 0)) {
+    throw new TypeError("queues must be an array with at least one name");
+  }
+  if (!["changes", "always", "never"].includes(declare)) {
+    throw new TypeError(`declare must be "changes", "always" or "never", not ${inspect(declare)}`);
+  }
+}
+
+/** @internal Returns the milliseconds of a limit that can be `Infinity`. */
+export function limitOf(duration: Duration, name: string): number {
+  const limit = duration === Infinity ? duration : milliseconds(duration, name);
+  if (limit < 0) throw new RangeError(`${name} must not be negative`);
+  return limit;
+}

@@ -1,0 +1,2 @@
+/** The program of `thread.ts` with all its imports. `build.js` writes it. */
+export declare const SOURCE: string;

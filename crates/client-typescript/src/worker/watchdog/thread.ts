@@ -1,0 +1,177 @@
+/**
+ * The thread of the watchdog. While the event loop of a worker is blocked, it:
+ *
+ * 1. sends the outcomes of jobs with a time limit, and extends the leases of the other started jobs;
+ * 2. releases the jobs that have not started;
+ * 3. ends the process if a function blocks beyond its time limit.
+ */
+
+import { writeSync } from "node:fs";
+import { performance } from "node:perf_hooks";
+import { parentPort } from "node:worker_threads";
+import { sleep } from "../../time.js";
+import { Cluster } from "../../transport/cluster.js";
+import type { Api } from "../../transport/openapi.js";
+import { pathOf, type Request } from "../../transport/request.js";
+import { JOBS, type Message, PATIENCE_FACTOR, REVOKED, STARTING, startWaitMs, TICK, type Watch } from "./shared.js";
+
+const CHECK_MS = 110;
+const BLOCKED_MS = 200;
+// With the checks, a third of the shortest session.
+const PAUSE_MS = 220;
+const REPORT_AFTER_MS = 5_000;
+// Time after which no released lease can be on its way. A new cluster would have lower tokens.
+const REVOKED_MS = 60_000;
+const LEAVE_MS = 2_000;
+
+const watched = new Map<number, Watched>();
+
+class Watched {
+  readonly outcomes = new Map<bigint, Request>();
+  readonly #watch: Watch;
+  readonly #cluster: Cluster;
+  readonly #path: string;
+  #tick = 0n;
+  #tickedAt = performance.now();
+  #blockedAt = 0;
+  #reportAfterMs = REPORT_AFTER_MS;
+
+  constructor(watch: Watch) {
+    process.env = watch.environment;
+    this.#watch = watch;
+    this.#cluster = new Cluster(watch.connection);
+    this.#path = pathOf("workers", watch.name);
+  }
+
+  async check(): Promise<void> {
+    const { cells, name } = this.#watch;
+    const blockedMs = this.#blockedMs();
+    if (this.outcomes.size > 0) {
+      const started = this.#started();
+      for (const token of this.outcomes.keys()) if (!started.has(token)) this.outcomes.delete(token);
+    }
+    if (blockedMs < BLOCKED_MS) {
+      if (performance.now() - this.#blockedAt > REVOKED_MS) Atomics.store(cells, REVOKED, 0n);
+      return;
+    }
+    this.#blockedAt = performance.now();
+    // The next check tries again.
+    await this.#settle(blockedMs).catch(() => {});
+    await sleep(PAUSE_MS);
+    // The whole process may have been suspended.
+    if (this.#blockedMs() < blockedMs) return;
+    const block = `the event loop of worker ${name} has been blocked for ${Math.round(blockedMs / 1000)} s`;
+    if (this.#isHung(blockedMs)) return giveUp(`${block}, beyond the time limit of a job`);
+    if (blockedMs > this.#reportAfterMs) {
+      this.#reportAfterMs *= 4;
+      log(`WARN  ${block}`);
+    }
+  }
+
+  leave(): Promise<unknown> {
+    return this.#cluster.send({ method: "DELETE", path: this.#path, timeoutMs: LEAVE_MS });
+  }
+
+  #blockedMs(): number {
+    const tick = Atomics.load(this.#watch.cells, TICK);
+    if (tick !== this.#tick) {
+      this.#tick = tick;
+      this.#tickedAt = performance.now();
+      this.#reportAfterMs = REPORT_AFTER_MS;
+    }
+    return performance.now() - this.#tickedAt;
+  }
+
+  /** Returns the end of the time limit for each token. */
+  #started(): Map<bigint, number> {
+    const { cells } = this.#watch;
+    const jobs = new Map<bigint, number>();
+    for (let position = JOBS; position < cells.length; position += 2) {
+      const token = Atomics.load(cells, position);
+      if (token) jobs.set(token, Number(Atomics.load(cells, position + 1)));
+    }
+    return jobs;
+  }
+
+  /** Returns the time since each function that may be the cause of the block has exceeded its limit within it. */
+  #overdueMs(blockedMs: number): number[] {
+    const all = [...watched.values()];
+    const starting = all.flatMap((each) => {
+      const position = Number(Atomics.load(each.#watch.cells, STARTING));
+      return position ? [Number(Atomics.load(each.#watch.cells, position + 1))] : [];
+    });
+    const ends = starting.length > 0 ? starting : all.flatMap((each) => [...each.#started().values()]);
+    return ends.filter(Boolean).map((end) => blockedMs - Math.max(end - Number(this.#tick), 0));
+  }
+
+  #isHung(blockedMs: number): boolean {
+    const hungAfterMs = Math.max(...Array.from(watched.values(), (each) => each.#watch.hungAfterMs));
+    const overdue = this.#overdueMs(blockedMs);
+    if (overdue.length > 0 && overdue.every((ms) => ms > hungAfterMs)) return true;
+    return overdue.some((ms) => ms > hungAfterMs * PATIENCE_FACTOR);
+  }
+
+  async #settle(blockedMs: number): Promise<void> {
+    const requests = [...this.outcomes.values()];
+    this.outcomes.clear();
+    await Promise.allSettled(requests.map((request) => this.#cluster.send(request)));
+    const { leases = [] } = await this.#cluster.send<Api["WorkerDocument"]>({ method: "GET", path: this.#path });
+    // This counts as a heartbeat, and shows the time limits.
+    const extended = await this.#send("extend", leases);
+    let started = this.#started();
+    const late = leases.filter((lease, position) => {
+      const durationMs = Date.parse(extended[position]?.expires_at ?? "") - Date.parse(lease.started_at ?? "");
+      return !started.has(tokenOf(lease)) && blockedMs > startWaitMs(durationMs || 0);
+    });
+    const { cells } = this.#watch;
+    for (const token of late.map(tokenOf))
+      if (token > Atomics.load(cells, REVOKED)) Atomics.store(cells, REVOKED, token);
+    started = this.#started();
+    await this.#send(
+      "release",
+      late.filter((lease) => !started.has(tokenOf(lease))),
+    );
+  }
+
+  async #send(action: string, leases: Api["WorkerLease"][]): Promise<Api["SettledItem"][]> {
+    if (leases.length === 0) return [];
+    const body = JSON.stringify({ settle: leases.map(({ lease }) => ({ action, lease })) });
+    const request: Request = { method: "POST", path: pathOf("leases", "settle"), body };
+    return (await this.#cluster.send<{ settled: Api["SettledItem"][] }>(request)).settled;
+  }
+}
+
+function tokenOf({ lease }: Api["WorkerLease"]): bigint {
+  return BigInt(lease.slice(lease.indexOf(".") + 1));
+}
+
+/** Writes to stderr itself, because a logger and `console` need the blocked thread. */
+function log(line: string): void {
+  try {
+    writeSync(2, `${new Date().toISOString()} ${line}\n`);
+  } catch {
+    // The pipe is full or closed.
+  }
+}
+
+async function giveUp(reason: string): Promise<void> {
+  log(`ERROR the worker gives up: ${reason}`);
+  await Promise.allSettled(Array.from(watched.values(), (each) => each.leave()));
+  process.kill(process.pid, "SIGKILL");
+  // The first process of a container survives its own signals.
+  const session = new (await import("node:inspector")).Session();
+  session.connectToMainThread();
+  session.post("Runtime.evaluate", { expression: "process.abort()" });
+}
+
+parentPort?.on("message", async (message: Message) => {
+  if (message.kind === "outcome") watched.get(message.id)?.outcomes.set(message.token, message.request);
+  if (message.kind === "end") watched.delete(message.id);
+  if (message.kind !== "watch") return;
+  watched.set(message.id, new Watched(message.watch));
+  while (watched.has(message.id)) {
+    await sleep(CHECK_MS);
+    await watched.get(message.id)?.check();
+  }
+});
+parentPort?.postMessage("ready");

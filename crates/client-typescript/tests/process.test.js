@@ -1,0 +1,43 @@
+// Workers share their process with other libraries, and with each other.
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { Cluster, startProgram, temporaryFolder } from "./support.js";
+
+const cluster = await Cluster.start();
+
+test("a process with signal-exit ends, and a doubled signal leaves it the grace period", async (context) => {
+  const ferry = cluster.app();
+  const source = `
+    const { onExit } = await import("${process.env.FERRY_NODE_TOOLS}/node_modules/signal-exit/dist/mjs/index.js");
+    const { setTimeout } = await import("node:timers/promises");
+    onExit(() => console.log("cleaned up"));
+    setInterval(() => {}, 1000);
+    ferry.task({ name: "stop", async run(_, { signal }) {
+      process.kill(process.pid);
+      process.kill(process.pid);
+      return setTimeout(500, "finished", { signal });
+    } });
+    await ferry.worker().run();`;
+  const job = await ferry.task({ name: "stop" }).enqueue();
+  const child = startProgram(context, cluster, ferry, source);
+  await child.printed("cleaned up");
+  assert.deepEqual([await child.ended, (await job.status()).result], [0, "finished"]);
+});
+
+test("twenty workers and waits share a thread and their listeners, without preloads", async (context) => {
+  const preload = join(temporaryFolder(), "preload.cjs");
+  writeFileSync(preload, 'require("node:fs").writeSync(1, "preloaded\\n");');
+  const source = `
+    process.on("worker", () => console.log("thread"));
+    const task = ferry.task({ name: "nothing", run() {} });
+    const workers = Array.from({ length: 20 }, () => ferry.worker([task], { logger: { warn: console.warn } }));
+    for (const worker of workers) worker.run();
+    const { signal } = new AbortController();
+    await Promise.all(workers.map(async () => (await task.enqueue(1, { delay: 200 })).result({ signal })));
+    await Promise.all(workers.map((worker) => worker.stop()));`;
+  const child = startProgram(context, cluster, cluster.app(), source, { NODE_OPTIONS: `--require=${preload}` });
+  assert.deepEqual([await child.ended, child.output], [0, "preloaded\nthread\n"]);
+});

@@ -1,0 +1,46 @@
+//! A worker declines a task that it cannot run, for example because its code is too old.
+
+use std::time::Duration;
+
+use ferry_types::TaskId;
+use ferry_types::limits::ERROR_BYTES_MAX;
+
+use crate::command::Nack;
+use crate::event::EventName;
+use crate::machine::apply::ApplyContext;
+use crate::machine::task::{TaskState, truncated};
+use crate::state::StateName;
+
+/// Bounds of the backoff, which is half of the time since the first decline.
+const BACKOFF_MIN_MS: u64 = 1_000;
+const BACKOFF_MAX_MS: u64 = 60_000;
+
+impl ApplyContext<'_> {
+    /// Makes a leased task back off without counting its attempt. It keeps its position and its key.
+    /// Returns its new state, or `None` if the nack is an ordinary failure.
+    pub(super) fn decline(&mut self, id: TaskId, nack: &Nack) -> Option<StateName> {
+        let limit_ms = nack.decline_ms.filter(|_| !nack.dead)?;
+        let now = self.machine.now();
+        let past = self.machine.tasks.get(id)?.past_leases();
+        let first_ms = past.and_then(|past| past.declined_at_ms).unwrap_or(now.as_millis());
+        let waited_ms = now.as_millis().saturating_sub(first_ms);
+        if waited_ms >= limit_ms {
+            return None;
+        }
+        let delay_ms =
+            nack.delay_ms.unwrap_or((waited_ms / 2).clamp(BACKOFF_MIN_MS, BACKOFF_MAX_MS));
+        let state = if delay_ms == 0 { TaskState::Ready } else { TaskState::Retrying };
+        let name = state.name();
+        let error = nack.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
+        self.note_failure(id, error);
+        self.change_task(id, EventName::Nacked, |task| {
+            task.keep_token();
+            task.change_past_leases(|past| past.declined_at_ms = Some(first_ms));
+            task.attempt -= 1;
+            task.set_error(error);
+            task.set_due(now + Duration::from_millis(delay_ms));
+            task.set_state(state);
+        });
+        Some(name)
+    }
+}

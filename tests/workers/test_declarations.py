@@ -1,0 +1,74 @@
+"""A deploy changes only the settings and schedules that its code has changed."""
+
+import json
+
+from cluster import wait_until
+from conftest import only_pull, task_libraries
+
+pytestmark = [only_pull, task_libraries]
+NINE, TEN, NOON = "0 9 1 1 *", "0 10 1 1 *", "0 12 1 1 *"
+OLD = {"limit": 8, "lease": 30, "schedules": {"digest": [NINE, 1], "legacy": [NINE, 1]}}
+NEW = {"limit": 8, "lease": 60, "schedules": {"digest": [TEN, 1]}}
+
+
+def deploy(queue, declared, **variables):
+    worker = queue.start_worker(DECLARED=json.dumps(declared), **variables)
+    wait_until(lambda: queue.errors.read_text().count("is ready") == len(queue.workers), "ready")
+    return worker
+
+
+def state(queue):
+    settings = queue.cluster.get(f"/v1/queues/{queue.name}")["settings"]
+    assert "declared" not in settings
+    schedules = queue.cluster.get("/v1/schedules")["schedules"]
+    own = {
+        it["schedule"].split(".")[1]: it["cron"] for it in schedules if it["queue"] == queue.name
+    }
+    return settings.get("max_concurrency"), settings["lease_ms"] // 1000, own
+
+
+def test_the_values_of_an_operator_stay_until_the_code_changes_them(queue):
+    deploy(queue, OLD)
+    digest = f"/v1/schedules/{queue.name}.digest"
+    queue.request("PUT", f"/v1/queues/{queue.name}", {"max_concurrency": 1})
+    queue.request("PUT", digest, {"cron": NOON, "queue": queue.name, "paused": True})
+    queue.request("DELETE", f"/v1/schedules/{queue.name}.legacy")
+    deploy(queue, OLD)
+    assert state(queue) == (1, 30, {"digest": NOON})
+    assert "stays 1, and the code has 8" in queue.errors.read_text()
+
+    deploy(queue, {**NEW, "schedules": {"digest": [NINE, "other input"]}})
+    assert state(queue) == (1, 60, {"digest": NOON})
+    assert "from 30000 to 60000" in queue.errors.read_text()
+    assert "other input" in str(queue.cluster.get(digest)["task"])
+
+    deploy(queue, {**OLD, "limit": 5}, DECLARE="never")
+    assert state(queue) == (1, 60, {"digest": NOON})
+    deploy(queue, OLD, DECLARE="always")
+    assert state(queue) == (8, 30, {"digest": NINE, "legacy": NINE})
+    assert queue.cluster.get(digest)["paused"]
+
+
+def test_old_code_changes_nothing_until_the_newer_workers_are_gone(queue):
+    deploy(queue, OLD).terminate()
+    newer = deploy(queue, NEW)
+    queue.request("DELETE", f"/v1/schedules/{queue.name}.legacy")
+    deploy(queue, OLD, SESSION=1)
+    # This outlasts the six sessions after which a rollback applies.
+    queue.until(queue.enqueue("echo", 1, delay_ms=8000), "succeeded")
+    assert state(queue) == (8, 60, {"digest": TEN})
+
+    newer.terminate()
+    wait_until(lambda: state(queue) == (8, 30, {"digest": NINE, "legacy": NINE}), "the rollback")
+    deploy(queue, NEW)
+    assert state(queue) == (8, 60, {"digest": TEN, "legacy": NINE})
+
+
+def test_a_queue_that_was_deleted_gets_its_settings_again(queue):
+    first = deploy(queue, NEW)
+    first.terminate()
+    first.wait()
+    queue.request("DELETE", f"/v1/queues/{queue.name}?force=true")
+    queue.enqueue("echo", 1)
+    deploy(queue, NEW)
+    assert state(queue) == (8, 60, {"digest": TEN})
