@@ -31,7 +31,8 @@ def test_the_values_of_an_operator_stay_until_the_code_changes_them(queue):
     deploy(queue, OLD)
     digest = f"/v1/schedules/{queue.name}.digest"
     queue.request("PUT", f"/v1/queues/{queue.name}", {"max_concurrency": 1})
-    queue.request("PUT", digest, {"cron": NOON, "queue": queue.name, "paused": True})
+    task = queue.cluster.get(digest)["task"]
+    queue.request("PUT", digest, {"cron": NOON, "queue": queue.name, "task": task, "paused": True})
     queue.request("DELETE", f"/v1/schedules/{queue.name}.legacy")
     deploy(queue, OLD)
     assert state(queue) == (1, 30, {"digest": NOON})

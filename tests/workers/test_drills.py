@@ -116,9 +116,11 @@ def test_a_deploy_changes_no_argument_and_kills_no_job(language, tmp_path):
         until_finished(queue, 2_500)
         old[1].kill()
         queue.start_worker(10, VERSION=2, NAME="w1")
+        failures = f"/v1/failures?queue={queue.name}"
+        wait_until(lambda: "no task named" in str(cluster.get(failures)), "a job is declined")
         with frozen_follower(cluster):
             ids += queue.run(producer, "produce", 8_000, 10_000, VERSION=2).split()
-            until_finished(queue, 8_200)
+            until_finished(queue, 9_000)
             new.kill()
             queue.start_worker(10, VERSION=2)
             old[2].terminate()
@@ -130,7 +132,6 @@ def test_a_deploy_changes_no_argument_and_kills_no_job(language, tmp_path):
             tasks = [client.get(f"/v1/tasks/{task}/result").json() for task in ids]
         for user, task in enumerate(tasks):
             assert task["result"] == expected(user)
-        assert any("no task named" in task.get("last_error", "") for task in tasks)
 
 
 @only_pull

@@ -64,7 +64,7 @@ def test_the_wait_for_a_newer_worker_ends(queue):
     queue.start_worker(DEPLOY_WAIT=1)
     task = queue.until(queue.enqueue("added", call(), max_attempts=2), "dead")
     history = queue.cluster.get(f"/v1/tasks/{task['id']}/history")["history"]
-    assert [item["attempt"] for item in history if item["event"] == "nacked"] == [0, 1, 2]
+    assert [item["attempt"] for item in history if "error" in item] == [0, 1, 2]
 
 
 def test_below_format_level_3_an_unknown_job_fails_its_attempt(language, tmp_path):

@@ -188,7 +188,7 @@ def test_a_worker_runs_only_declared_tasks(cluster, name, shop, tmp_path):
         answer = httpx.post(f"{cluster.url(1)}/v1/queues/{name}/tasks", json=body)
         return shop.app.job(answer.json()["id"])
 
-    with worker(tmp_path):
+    with worker(tmp_path, "--deploy-wait=0"):
         with pytest.raises(LookupError, match="has no task named 'os:getcwd'"):
             post("os:getcwd", None).result(30)
         with pytest.raises(TypeError, match="the argument b of add"):

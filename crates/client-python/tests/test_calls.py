@@ -177,16 +177,16 @@ def echo_of(app, kind, name="echo"):
 @pytest.mark.filterwarnings("error::UserWarning")
 def test_values_survive_a_node_as_arguments_results_and_inputs_of_steps():
     with Node() as node:
-        app = App(servers=node.url)
+        app = App()
         tasks = [echo_of(app, kind, f"echo{at}") for at, (kind, _) in enumerate(EXACT)]
         plain = [echo_of(app, kind, f"plain{at}") for at, kind in enumerate([Any, dict])]
         patch = echo_of(app, Patch)
-        with node.worker(app):
-            for task, (_, value) in zip(tasks, EXACT, strict=True):
-                assert seen(task.step(value).then(task).enqueue().result(30)) == seen(value)
-            for task in plain:
-                result = patch.step(Patch()).then(task).enqueue().result(30)
-                assert list(result) == ["kind", "userName", "email", "id"]
+        node.serve(app)
+        for task, (_, value) in zip(tasks, EXACT, strict=True):
+            assert seen(task.step(value).then(task).enqueue().result(30)) == seen(value)
+        for task in plain:
+            result = patch.step(Patch()).then(task).enqueue().result(30)
+            assert list(result) == ["kind", "userName", "email", "id"]
 
 
 @pytest.mark.parametrize(("kind", "value"), LOSSY)

@@ -288,6 +288,6 @@ def test_example_enqueues_only_on_commit(node, tmp_path, monkeypatch):
 
 
 def test_a_new_result_equals_the_stored_one(tasks):
-    result = tasks.add.enqueue(1, 2)
-    assert tasks.add.get_result(result.id) == result
+    result = tasks.echo.enqueue(1, 2)
+    assert tasks.echo.get_result(result.id) == result
     assert result.enqueued_at.tzinfo is timezone.utc

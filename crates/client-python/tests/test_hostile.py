@@ -99,7 +99,7 @@ def test_payloads(cluster, name, shop, tmp_path, mode, policy):
             scheduler.add_worker(name, slots=4)
             scheduler.run_worker(name, until_idle=True)
     else:
-        with worker(tmp_path, "--mode", mode, "--slots", "2", "--drain") as process:
+        with worker(tmp_path, "--mode", mode, "--slots=2", "--drain", "--deploy-wait=0") as process:
             assert process.wait(30) == 0
     assert last.result(0) == "a\u2028b"
     assert finished(cluster, name) == len(SEEDS) + 1

@@ -113,7 +113,7 @@ test("a schema checks the input as the worker gets it, and converts it once", as
   );
   const slow = ferry.task({ name: "slow", input: valibot.objectAsync({ n: positive }), run: ({ n }) => n });
   const nothing = ferry.task({ name: "nothing", input: z.void(), run: (value) => typeof value });
-  serve(context, ferry);
+  serve(context, ferry, { deployWait: 0 });
   assert.deepEqual(await (await pay.enqueue({ at: new Date(0), cents: 2 })).result(), [1970, 200]);
   assert.equal(await (await nothing.enqueue()).result(), "undefined");
   await assert.rejects(

@@ -31,7 +31,7 @@ test("whatever a function throws or returns, its attempt ends once with the reas
     [thrower(""), /^''$/],
     [thrower(Symbol("odd")), /Symbol\(odd\)/],
     [thrower({ status: 502 }), /^\{ status: 502 \}$/],
-    [thrower(Object.create(null)), /null prototype/],
+    [thrower(Object.create(null)), /keys: \[\]/],
     [thrower(revoked()), /Revoked|cannot be described/],
     [thrower(withGetter(new Error(), "message")), /cannot be described/],
     [thrower(withGetter(new Error("plain"), "cause")), /^Error: plain/],
@@ -114,7 +114,7 @@ test("an odd job fails alone, and its text stays text in the log", async (contex
   const endless = await cluster.enqueueJson(ferry, "echo", "1e400");
   const inherited = await cluster.enqueueJson(ferry, "constructor", "1");
   const fine = await echo.enqueue(1);
-  const worker = serve(context, ferry);
+  const worker = serve(context, ferry, { deployWait: 0 });
   for (const job of [unknown, inherited]) await assert.rejects(job.result(), /this worker has no task named/);
   await assert.rejects(endless.result(), /Infinity has no JSON form/);
   assert.equal(await fine.result(), 1);
@@ -177,7 +177,8 @@ for (const slots of [1, 3]) {
     const ferry = cluster.app();
     const jobs = await ferry.task({ name: "block", lease: "2s" }).enqueueMany([1, 2, 3]);
     const source = `
-      ferry.task({ name: "block", run(_, { attempt }) {
+      ferry.task({ name: "block", async run(_, { attempt }) {
+        await new Promise(setImmediate);
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500);
         return attempt;
       } });

@@ -98,13 +98,12 @@ def stop_on_signals(
     steps = iter([(grace, "finishing running tasks; send the signal again to release them")])
     received: SimpleQueue[int | None] = SimpleQueue()
     worker.add_done_callback(lambda _: received.put(None))
-    ignored_until = -math.inf
+    ignored_until: dict[int, float] = {}
 
     def handle(number: int, _: FrameType | None) -> None:
         # A handler can interrupt itself, so it must not log or take locks.
-        nonlocal ignored_until
-        if time.monotonic() >= ignored_until:
-            ignored_until = time.monotonic() + echo
+        if time.monotonic() >= ignored_until.get(number, -math.inf):
+            ignored_until[number] = time.monotonic() + echo
             received.put(number)
 
     previous = {number: signal.signal(number, handle) for number in (signal.SIGTERM, signal.SIGINT)}

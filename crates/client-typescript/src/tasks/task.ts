@@ -76,12 +76,12 @@ export class Task<in Input, out Result> {
   }
 
   /** Enqueues a job. Once the promise is fulfilled, the job is on disk on a majority of nodes. */
-  async enqueue(input: Input, options?: Overrides): Promise<Job<Result>> {
+  async enqueue(input: Input, options?: Options | Overrides): Promise<Job<Result>> {
     return this.step(input, options).enqueue();
   }
 
   /** Enqueues a job for each input, in order. See `ferry.enqueueMany`. */
-  async enqueueMany(inputs: Iterable<Input>, options?: Overrides): Promise<Job<Result>[]> {
+  async enqueueMany(inputs: Iterable<Input>, options?: Options | Overrides): Promise<Job<Result>[]> {
     const { idempotencyKey, ...others } = options ?? {};
     const task = this.options(others);
     return this.ferry.enqueueMany(
@@ -91,12 +91,12 @@ export class Task<in Input, out Result> {
   }
 
   /** Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule. */
-  step(input: Input, options?: Overrides): Step<Result> {
+  step(input: Input, options?: Options | Overrides): Step<Result> {
     return Step.of(options === undefined ? this : this.options(options), input);
   }
 
   /** Returns this task with other options, for the calls that are made through the copy. */
-  options(options: Overrides): Task<Input, Result> {
+  options(options: Options | Overrides): Task<Input, Result> {
     return new Task(this.ferry, this.declaration, merged(this.settings, options));
   }
 

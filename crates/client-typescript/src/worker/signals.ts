@@ -10,15 +10,15 @@ const CLEANUP_MS = 5_000;
 const ECHO_MS = 100;
 
 const workers = new Set<() => void>();
-let receivedAt = -Infinity;
+const receivedAt = new Map<NodeJS.Signals, number>();
 let mustExit = false;
 
 const listener = Object.assign(
   (signal: NodeJS.Signals): void => {
-    if (performance.now() - receivedAt < ECHO_MS) return;
+    if (performance.now() - (receivedAt.get(signal) ?? -Infinity) < ECHO_MS) return;
     const others = process.listeners(signal).filter((other) => !("isOfWorker" in other));
-    if (receivedAt === -Infinity) mustExit = others.length <= observers();
-    receivedAt = performance.now();
+    if (receivedAt.size === 0) mustExit = others.length <= observers();
+    receivedAt.set(signal, performance.now());
     for (const stop of workers) stop();
   },
   { isOfWorker: true },
@@ -43,7 +43,7 @@ export function listen(onSignal: (count: number) => void): () => void {
     // Another copy of this package may still have workers.
     const isLast = process.listeners("SIGTERM").every((other) => !("isOfWorker" in other));
     if (mustExit && isLast) setTimeout(() => process.exit(), CLEANUP_MS).unref();
-    receivedAt = -Infinity;
+    receivedAt.clear();
     mustExit = false;
   };
 }

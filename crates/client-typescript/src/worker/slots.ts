@@ -45,6 +45,8 @@ export interface Parts {
 const SEEN_MAX = 10_000;
 // Time for which an assigned task waits for a slot that an interrupted function still uses.
 const SLOT_WAIT_MS = 1_000;
+// Time after which a function that ignores its signal is reported.
+const WARN_AFTER_MS = 5_000;
 
 export class Slots {
   readonly running: Set<Lease> = new Set();
@@ -185,6 +187,10 @@ export class Slots {
     const reason = lease.attempt.interruption?.message ?? "";
     journal.write("warn", reason);
     journal.lost(lease, reason);
+    setTimeout(() => {
+      if (this.running.has(lease))
+        journal.write("warn", `job ${lease.attempt.task.id} ignores task.signal, and keeps its slot`);
+    }, WARN_AFTER_MS).unref();
     const leftMs = Math.max(lease.receivedAt + lease.limitMs - performance.now(), 0);
     const patienceMs = Math.min(leftMs + hungAfterMs, hungAfterMs * PATIENCE_FACTOR, TIMER_MAX_MS);
     if (this.running.has(lease))
@@ -194,7 +200,7 @@ export class Slots {
 
   #abandon(lease: Lease): void {
     if (this.#isClosed) return;
-    const hang = `job ${lease.attempt.task.id} ignores task.signal, and hangs`;
+    const hang = `job ${lease.attempt.task.id} hangs`;
     const hung = [...this.#interrupted.keys()].filter((each) => !this.running.has(each)).length + 1;
     if (hung < this.#setup.size) {
       this.#parts.journal.write("error", `${hang}; another job takes its slot`);

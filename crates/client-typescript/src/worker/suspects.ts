@@ -2,7 +2,7 @@
  * Keeps a job that crashes its workers from taking other jobs with it.
  *
  * A job that has lost several leases is a suspect. It does not run beside any other job that has lost one.
- * `docs/guides/workers.md` has the rule, which all libraries share.
+ * `docs/guides/deploys.md` has the rule, which all libraries share.
  */
 
 import { performance } from "node:perf_hooks";

@@ -77,7 +77,7 @@ export class Worker {
     this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
     this.#deployWaitMs = limitOf(options.deployWait ?? "1h", "deployWait");
     // A breakpoint looks like a function that hangs.
-    const isDebugged = /--inspect|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
+    const isDebugged = /--inspect(?!-p)|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
     this.#hungAfterMs = limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter");
     this.#declare = options.declare ?? "changes";
     this.#watchdog = new Watchdog(slots);

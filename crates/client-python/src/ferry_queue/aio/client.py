@@ -156,13 +156,14 @@ class Client:
     async def _attempt_combined(self, url: str, request: Request, limit: float) -> Answer:
         """Makes an attempt, if possible together with other writes."""
         if is_combinable(request):
+            sent = self.cluster.api_key.secret
             try:
                 return await self._outboxes[url].attempt(request, limit)
             except SendAlone:
                 pass
             except RequestRejected as error:
                 # The file with the API key is only read again if a whole request is forbidden.
-                if error.code != "forbidden":
+                if error.code != "forbidden" or not self.cluster.api_key.was_replaced(sent):
                     raise
         return await self._attempt(url, request, limit)
 

@@ -1,7 +1,7 @@
 """Keeps a task that crashes its workers from taking other tasks with it.
 
 A task that has lost several leases is a suspect. It does not run beside any other task that has
-lost one. `docs/guides/workers.md` has the rule, which all libraries share.
+lost one. `docs/guides/deploys.md` has the rule, which all libraries share.
 """
 
 from __future__ import annotations

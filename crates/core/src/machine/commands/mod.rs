@@ -5,7 +5,6 @@
 mod api_key;
 mod assign;
 mod change_tasks;
-mod decline;
 mod dequeue;
 mod enqueue;
 mod import;

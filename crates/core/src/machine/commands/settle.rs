@@ -1,3 +1,5 @@
+mod decline;
+
 use std::time::Duration;
 
 use ferry_types::limits::ERROR_BYTES_MAX;
