@@ -61,8 +61,21 @@ def test_old_code_changes_nothing_until_the_newer_workers_are_gone(queue):
 
     newer.terminate()
     wait_until(lambda: state(queue) == (8, 30, {"digest": NINE, "legacy": NINE}), "the rollback")
-    deploy(queue, NEW)
+    straggler = deploy(queue, NEW)
     assert state(queue) == (8, 60, {"digest": TEN, "legacy": NINE})
+    straggler.terminate()
+    wait_until(lambda: state(queue)[1] == 30, "the rollback applies again")
+
+
+def test_old_code_is_recognized_without_declarations_and_with_a_random_payload(queue):
+    deploy(queue, {**OLD, "schedules": {"digest": [NINE, "one"]}})
+    deploy(queue, NEW)
+    deploy(queue, {**OLD, "schedules": {"digest": [NINE, "another"]}})
+    assert state(queue) == (8, 60, {"digest": TEN})
+    queue.request("DELETE", f"/v1/schedules/{queue.name}.digest")
+    for declared in ({}, {**NEW, "schedules": {"digest": [TEN, "a third"]}}):
+        deploy(queue, declared)
+    assert state(queue) == (8, 60, {})
 
 
 def test_a_queue_that_was_deleted_gets_its_settings_again(queue):

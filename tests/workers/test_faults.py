@@ -109,10 +109,12 @@ def test_hung_functions_are_replaced_and_then_end_their_worker(queue):
 
 @event_loops
 def test_a_blocked_worker_gives_up_its_jobs_and_exits(queue, mode):
-    worker = queue.start_worker(HUNG_AFTER=1, MODE=mode)
+    worker = queue.start_worker(HUNG_AFTER=1, GRACE=1, MODE=mode)
     blocker = queue.order("block", "3600", time_limit_ms=2000, max_attempts=1)
     queue.until_printed(f"started {blocker}")
-    others = [queue.order("block", "0", max_attempts=1) for _ in range(3)]
+    # A worker whose own loop is blocked cannot tell which jobs it has received.
+    limits = {} if mode == "asyncio" else AT_MOST_ONCE
+    others = [queue.order("block", "0", **limits) for _ in range(3)]
     assert worker.wait(30) != 0
     assert "gives up" in queue.errors.read_text()
     assert [queue.task(it)["state"] for it in (blocker, *others)] == ["dead"] + ["ready"] * 3
@@ -120,6 +122,7 @@ def test_a_blocked_worker_gives_up_its_jobs_and_exits(queue, mode):
 
 @event_loops
 def test_jobs_that_block_within_their_time_limits_succeed(queue, mode):
+    queue.request("PATCH", f"/v1/queues/{queue.name}", {"rate": {"per_second": 0.01, "burst": 11}})
     tasks = [queue.order("block", "0.4", time_limit_ms=2000, **AT_MOST_ONCE) for _ in range(10)]
     queue.start_worker(slots=10, MODE=mode)
     wait_until(lambda: queue.counts()["dead"] or queue.counts()["succeeded"] == 10, "the end")
@@ -127,8 +130,43 @@ def test_jobs_that_block_within_their_time_limits_succeed(queue, mode):
 
 
 @task_libraries
-def test_an_outcome_gets_through_while_another_job_blocks(queue):
-    quick = queue.order("block", "0", time_limit_ms=3000, **AT_MOST_ONCE)
-    queue.order("block", "4")
+def test_outcomes_get_through_while_another_job_blocks(queue):
+    values = ["中", "large" * 1000]
+    tasks = [queue.enqueue("echo", value) for value in values]
+    queue.order("block", "3600")
     queue.start_worker()
-    assert queue.until(quick, "succeeded")["attempt"] == 1
+    assert [queue.until(task, "succeeded")["result"] for task in tasks] == values
+
+
+@task_libraries
+def test_jobs_start_beside_one_that_computes_in_pieces(queue):
+    queue.start_worker()
+    queue.until_printed(f"started {queue.order('compute', str(queue.gate))}")
+    for task in [queue.order("block", "0", time_limit_ms=1400) for _ in range(5)]:
+        queue.until(task, "succeeded")
+
+
+def test_declined_jobs_use_up_no_rate_and_reach_a_busy_newer_worker(queue):
+    queue.request("PATCH", f"/v1/queues/{queue.name}", {"rate": {"per_second": 0.01, "burst": 12}})
+    queue.start_worker(VERSION=2)
+    queue.until(queue.order_to_wait(), "leased")
+    queue.start_worker(slots=100, NAME=queue.name)
+    wait_until(
+        lambda: f"'worker': '{queue.name}'" in str(queue.cluster.get("/v1/workers")), "ready"
+    )
+    for _ in range(10):
+        queue.enqueue("added", call())
+    wait_until(lambda: queue.counts()["succeeded"] >= 7, "most jobs have run")
+
+
+@only_pull
+def test_a_successor_with_the_same_name_lets_a_stopping_worker_finish(queue):
+    old = queue.start_worker(NAME=queue.name)
+    task = queue.order_to_wait(**AT_MOST_ONCE)
+    queue.until_printed(f"started {task}")
+    old.terminate()
+    wait_until(lambda: queue.cluster.get(f"/v1/workers/{queue.name}")["draining"], "it drains")
+    queue.start_worker(NAME=queue.name)
+    later = queue.until(queue.enqueue("echo", 1, delay_ms=2000), "ready")
+    queue.gate.touch()
+    assert [queue.until(it, "succeeded")["attempt"] for it in (task, later["id"])] == [1, 1]

@@ -1,7 +1,7 @@
 // The program of `conftest.py` in JavaScript.
 
 import { existsSync } from "node:fs";
-import { setTimeout } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 
 const { env } = process;
 const { Ferry, group, NonRetryableError, Snooze } = await import(
@@ -17,6 +17,7 @@ ferry.around(async (task, run) => {
   return run().finally(() => console.log("ended", task.id));
 });
 
+const block = (seconds) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, seconds * 1000);
 const echo = ferry.task({ name: "echo", run: (value) => value });
 
 ferry.task({
@@ -26,7 +27,8 @@ ferry.task({
     if (order.do === "give up") throw new NonRetryableError(order.text);
     if (order.do === "crash") throw order.text;
     if (order.do === "abort") process.exit(1);
-    if (order.do === "block") return Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, order.text * 1000);
+    if (order.do === "block") return block(order.text);
+    while (order.do === "compute" && !existsSync(order.text)) await setImmediate(block(0.08));
     if (order.do === "snooze") throw new Snooze("1h");
     if (order.do === "return too much") return "x".repeat(1 << 20);
     if (order.do === "return too deep") return Array.from({ length: 70 }).reduce((inner) => [inner], 0);

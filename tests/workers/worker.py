@@ -47,6 +47,10 @@ async def obey(task: Context, order):
             os._exit(1)
         case "block":
             return time.sleep(float(text))  # noqa: ASYNC251
+        case "compute":
+            while not Path(text).exists():
+                time.sleep(0.08)  # noqa: ASYNC251
+                await asyncio.sleep(0)
         case "snooze":
             raise Snooze(3600)
         case "return too much":

@@ -2,7 +2,9 @@
 
 import asyncio
 
-from ferry_queue import App
+import pytest
+
+from ferry_queue import App, RequestRejected
 from ferry_queue.aio.client import Client
 from ferry_queue.transport.attempt import Request
 from workers import counts
@@ -15,7 +17,8 @@ def test_a_bulk_enqueue_mixes_queues_merges_equal_keys_and_can_be_repeated(clust
     steps = [task.step(), once.step()] * 750
     ids = [job.id for job in app.enqueue_many(steps, idempotency_key=name)]
     assert [job.id for job in app.enqueue_many(steps, idempotency_key=name)] == ids
-    assert [job.id for job in app.enqueue_many(steps[1000:], idempotency_key=name)] == ids[1000:]
+    with pytest.raises(RequestRejected, match="idempotency_mismatch"):
+        app.enqueue_many(steps[1:], idempotency_key=name)
     assert [counts(cluster, queue)["ready"] for queue in (name, once.queue)] == [750, 1]
     assert len({cluster.get(f"/v1/tasks/{task}")["index"] for task in ids[:4]}) == 1
 

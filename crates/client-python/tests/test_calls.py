@@ -16,7 +16,7 @@ from typing import Annotated, Any, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
 import pytest
-from pydantic import AfterValidator, BaseModel, Field, SecretStr
+from pydantic import AfterValidator, BaseModel, Field, PlainSerializer, SecretStr
 
 from ferry_queue import App, Context, group
 from ferry_queue.testing import Node, capture
@@ -35,7 +35,18 @@ class Patch(BaseModel):
 
 class Closed(BaseModel, extra="forbid"):
     patch: Patch | None = None
-    tags: list[str] = Field(default_factory=list)
+    note: str | None = None
+
+
+class Other(BaseModel, extra="forbid"):
+    reason: str | None = None
+
+
+class Tree(BaseModel):
+    def model_post_init(self, _):
+        self._root = self
+
+    _root: Any
 
 
 @dataclasses.dataclass
@@ -68,9 +79,12 @@ EXACT = [
     (Closed, Closed(patch=Patch())),
     (Row, {"at": NOON.date()}),
     (Row, {}),
+    (Tree, Tree()),
 ]
 LOSSY = [
     (int, "1"),
+    (Closed | Other, Other()),
+    (Annotated[float, PlainSerializer(round)], 0.25),
     (Any, (1, 2)),
     (Any, {1: 2}),
     (dict, {"a": b"hello"}),
@@ -266,3 +280,15 @@ def test_ordinary_signatures_are_accepted():
         assert [job.result() for job in enqueued] == [["load", "session", 1], [None, None]]
     with pytest.raises(TypeError, match="cannot be sent"):
         send.step(client=contextlib.ExitStack())
+
+
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_a_strict_filter_refuses_calls_but_kills_no_finished_job():
+    app = App()
+    pair = app.task(lambda value: (value, value))
+    with capture(app) as jobs:
+        with pytest.raises(UserWarning):
+            pair.enqueue((1,))
+        job = pair.enqueue(1)
+        jobs.run()
+        assert job.result() == [1, 1]

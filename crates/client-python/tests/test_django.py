@@ -36,6 +36,8 @@ def node(tmp_path_factory):
         patch.setenv("LIBRARY_SIGNALS", str(folder))
         patch.syspath_prepend(PROJECT)
         django.setup()
+        # A process can come back to this file, and then has another node.
+        importlib.import_module("ferry_queue.django.backend").configurations.clear()
         yield node
 
 
@@ -291,3 +293,10 @@ def test_a_new_result_equals_the_stored_one(tasks):
     result = tasks.echo.enqueue(1, 2)
     assert tasks.echo.get_result(result.id) == result
     assert result.enqueued_at.tzinfo is timezone.utc
+
+
+@pytest.mark.parametrize("name", ["fail", "decorated"])
+def test_a_call_with_a_new_parameter_waits_for_a_newer_worker(node, tasks, queue, name):
+    result = getattr(tasks, name).using(queue_name=queue).enqueue(added=1)
+    wait_until(lambda: "last_error" in job_of(node, result), "a worker has answered")
+    assert job_of(node, result)["state"] != "dead"

@@ -187,7 +187,7 @@ async def slow():
 
 @both_modes
 def test_sentry_gets_first_failures_and_dead_jobs(project, mode):
-    recipe = (TESTS / "../docs/worker.md").read_text().split("## Sentry")[1].split("```")[1]
+    recipe = (TESTS.parent / "docs" / "worker.md").read_text().split("## Sentry")[1].split("```")[1]
     project.write(SENTRY + recipe.partition("\n")[2])
     file = project.folder / "events"
     file.touch()

@@ -187,7 +187,7 @@ export class Ferry {
     try {
       await this.request("POST", pathOf("queues", queue, "pause"));
     } catch (error) {
-      if (!hasCode(error, "queue_not_found")) throw error;
+      if (!hasCode(error, "queue_not_found") || !this.#names(queue)) throw error;
       await this.request("PUT", `${pathOf("queues", queue)}?if_absent=true`, this.declarations.queues.get(queue) ?? {});
       await this.request("POST", pathOf("queues", queue, "pause"));
     }
@@ -197,7 +197,7 @@ export class Ferry {
     try {
       await this.request("POST", pathOf("queues", queue, "resume"));
     } catch (error) {
-      if (!hasCode(error, "queue_not_found")) throw error;
+      if (!hasCode(error, "queue_not_found") || !this.#names(queue)) throw error;
     }
   }
 
@@ -206,5 +206,13 @@ export class Ferry {
     if (!/^\/[!-~]*$/.test(path))
       throw new TypeError(`the path must be like /v1/queues, and URL-encoded, not ${inspect(path)}`);
     return this.sender.send({ method, path, body: body === undefined ? undefined : encode(body, Infinity) });
+  }
+
+  #names(queue: string): boolean {
+    return (
+      queue === this.queue ||
+      this.declarations.queues.has(queue) ||
+      [...this.tasks.values()].some((task) => task.queue === queue)
+    );
   }
 }

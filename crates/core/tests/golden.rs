@@ -140,7 +140,7 @@ fn check_combinations(golden: &mut Golden) {
         tokens: vec![902],
         payload_token: 903,
         late_token: Some(904),
-        declined_at_ms: None,
+        ..PastLeases::default()
     };
     let mut task = TaskRow { past_leases: Some(Box::new(past)), ..rows().task };
     task.options.has_moved = true;
@@ -167,7 +167,11 @@ fn check_deploys(golden: &mut Golden) {
         let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];
         golden.check((name, Entry { proposals, ..tick().1 }));
     }
-    let past = PastLeases { declined_at_ms: Some(907), ..PastLeases::default() };
+    let past = PastLeases {
+        declined_at_ms: Some(907),
+        declined_token: Some(908),
+        ..PastLeases::default()
+    };
     golden
         .check(("row-task-declined", TaskRow { past_leases: Some(Box::new(past)), ..rows().task }));
 }

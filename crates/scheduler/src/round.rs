@@ -1,3 +1,5 @@
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use crate::score::{Groups, score};
 use crate::{Amounts, Paces, Task, Worker};
 
@@ -44,9 +46,26 @@ impl<'a> Round<'a> {
             }
             return None;
         };
+        Some(self.take(index, task))
+    }
+
+    /// Assigns a task to any worker with capacity, whatever its policy. The seed chooses the worker.
+    pub fn assign_by_lot(&mut self, task: &Task, seed: u64) -> Option<usize> {
+        let fits = |index: &usize| {
+            self.has_capacity(*index, task) && self.workers[*index].is_eligible(task)
+        };
+        let lot =
+            |index: &usize| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, *index));
+        let Some(index) = (0..self.workers.len()).filter(fits).min_by_key(lot) else {
+            return self.assign(task);
+        };
+        Some(self.take(index, task))
+    }
+
+    fn take(&mut self, index: usize, task: &Task) -> usize {
         self.workers[index].take(task);
         self.groups.add_task(&self.workers[index]);
-        Some(index)
+        index
     }
 
     /// Returns true if all slots are in use or reserved.

@@ -66,7 +66,8 @@ pub struct NackRequest {
     pub dead: bool,
     /// Declines a task that this worker cannot run. The attempt does not count until workers have
     /// declined the task for this many milliseconds. Meanwhile, the default backoff grows from a
-    /// second to a minute. Excludes `dead`.
+    /// second to a minute, and rate limits get their tokens back. The maximum means no limit, and
+    /// without `error`, no failure is recorded. Excludes `dead`.
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub decline_ms: Option<u64>,
     /// The last progress and log of the attempt.

@@ -42,8 +42,7 @@ export async function enqueueMany(steps: readonly AnyStep[], key: string = newKe
   const enqueued: Api["EnqueuedTask"][] = [];
   for (const batch of batchesOf(steps)) {
     try {
-      // Counted from the end, so that the key also fits if only the rest is repeated.
-      enqueued.push(...(await enqueueBatch(batch, `${key}/${steps.length - enqueued.length}`)));
+      enqueued.push(...(await enqueueBatch(batch, `${key}/${enqueued.length}`)));
     } catch (failure) {
       const error = failure instanceof OutcomeUnknown ? new OutcomeUnknown(failure.reason, key) : failure;
       throw enqueued.length > 0 ? new PartlyEnqueued(enqueued.length, error as Error) : error;

@@ -168,7 +168,7 @@ export interface Api {
         action: "nack";
         /** @description Makes the task dead at once, without further attempts. Default: `false`. */
         dead?: boolean | null;
-        /** @description Declines a task that this worker cannot run. The attempt does not count until workers have declined the task for this many milliseconds. Meanwhile, the default backoff grows from a second to a minute. Excludes `dead`. */
+        /** @description Declines a task that this worker cannot run. The attempt does not count until workers have declined the task for this many milliseconds. Meanwhile, the default backoff grows from a second to a minute, and rate limits get their tokens back. The maximum means no limit, and without `error`, no failure is recorded. Excludes `dead`. */
         decline_ms?: number | null;
         /** @description The backoff before the next attempt, in milliseconds. By default, calculated from the retry policy. */
         delay_ms?: number | null;

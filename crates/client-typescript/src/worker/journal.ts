@@ -91,6 +91,7 @@ export class Journal {
   }
 
   #declined(lease: Lease, error: string): void {
+    if (!error) return;
     const isDue = performance.now() >= this.#quietUntil;
     if (isDue) this.#quietUntil = performance.now() + DECLINE_INTERVAL_MS;
     this.write(

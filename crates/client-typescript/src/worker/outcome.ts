@@ -12,15 +12,17 @@ export type Outcome =
   | { action: "release"; delayMs: number };
 
 export const RELEASED: Outcome = { action: "release", delayMs: 0 };
-/** Stands for no limit: a year. */
-export const DECLINE_MS_MAX: number = 365 * 86_400_000;
+/** Stands for no limit: ten years. */
+export const DECLINE_MS_MAX: number = 3_650 * 86_400_000;
+/** Unlike a release, this restores the rate limits of the job, and an assigned one goes to any worker. */
+export const UNSTARTED: Outcome = { action: "nack", error: "", dead: false, declineMs: DECLINE_MS_MAX, delayMs: 0 };
 
 // The cluster keeps 4,096 bytes. These limits leave room for the frames and for some causes.
 const MESSAGE_LENGTH_MAX = 600;
 const FRAMES_MAX = 10;
 const CAUSES_MAX = 5;
 const ERROR_LENGTH_MAX = 4_096;
-const SHOWN_FIELDS = ["name", "message", "code", "status", "statusCode", "error", "reason", "type"];
+const SHOWN_FIELDS = ["name", "message", "code", "status", "statusCode", "error", "reason", "detail", "type"];
 // Frames of this package and of the event loop, below those of the function.
 const OWN_FRAME =
   /\b(Attempt\.#?\w+|enter|processing) \(.*(attempt|tracing)\.js:|worker[/\\]attempt\.js:|node:internal\/process\/task_queues/;
@@ -69,7 +71,7 @@ export function bodyOf(outcome: Outcome): string {
       return outcome.result === undefined ? "{}" : withField("{}", "result", outcome.result);
     case "nack":
       return JSON.stringify({
-        error: outcome.error,
+        error: outcome.error || undefined,
         dead: outcome.dead,
         decline_ms: outcome.declineMs,
         delay_ms: outcome.delayMs,

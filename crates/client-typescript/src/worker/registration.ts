@@ -43,7 +43,14 @@ export class Registration {
   async endEarlierSession(signal: AbortSignal): Promise<void> {
     const path = pathOf("workers", this.name);
     try {
-      const { leases } = await this.#cluster.send<Api["WorkerDocument"]>({ method: "GET", path, signal });
+      const read = (): Promise<Api["WorkerDocument"]> => this.#cluster.send({ method: "GET", path, signal });
+      let { leases, draining } = await read();
+      if (leases?.length && draining)
+        this.#journal.write("warn", `waiting until an earlier worker ${this.name} has stopped`);
+      while (leases?.length && draining) {
+        await sleep(RETRY_DELAY_MS, signal);
+        ({ leases, draining } = await read());
+      }
       if (!leases?.length) return;
       await this.#cluster.send({ method: "DELETE", path, signal });
       this.#journal.write("warn", `an earlier worker ${this.name} has lost its jobs: ${leases.length}`);

@@ -25,6 +25,8 @@ const RETRY_DELAY_MS = 500;
 export class Settlements {
   /** The leases with a request of their own. Each still uses a slot. */
   readonly inFlight: Set<Lease> = new Set();
+  /** False if the cluster is too old for declines. */
+  hasDeclines: boolean = true;
   readonly #sender: Sender;
   readonly #journal: Journal;
   readonly #changes: Changes;
@@ -93,7 +95,8 @@ export class Settlements {
       state instanceof RequestRejected &&
       !hasCode(state, "lease_lost")
     ) {
-      outcome = outcome.delayMs ? RELEASED : { ...outcome, declineMs: undefined };
+      this.hasDeclines = hasCode(state, "lease_not_found") || state.problem.state === "cancelled";
+      outcome = outcome.delayMs !== undefined ? RELEASED : { ...outcome, declineMs: undefined };
       state = await this.#store(lease, outcome);
     }
     if (isUnacceptable(state) && lease.attempt.dropProgress()) state = await this.#store(lease, outcome);

@@ -16,7 +16,7 @@ import type { Attempt, LeasedTask } from "./attempt.js";
 import type { Changes } from "./changes.js";
 import type { Journal } from "./journal.js";
 import { Lease } from "./lease.js";
-import { type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "./outcome.js";
+import { type Outcome, ofError, ofRefusal, ofResult, RELEASED, UNSTARTED } from "./outcome.js";
 import type { Settlements } from "./settlements.js";
 import { Suspects } from "./suspects.js";
 import { PATIENCE_FACTOR, startWaitMs } from "./watchdog/shared.js";
@@ -60,6 +60,7 @@ export class Slots {
   #seen = new Set<string>();
   #seenEarlier = new Set<string>();
   #isClosed = false;
+  #startedAt = 0;
 
   constructor(setup: Setup, parts: Parts) {
     this.#setup = setup;
@@ -141,12 +142,14 @@ export class Slots {
   readonly #call = (lease: Lease, scheduledAt: number): void => {
     const { attempt } = lease;
     const end = (outcome: Outcome): void => untraced(() => this.#onEnded(lease, outcome));
-    const isLate = performance.now() - scheduledAt > startWaitMs(lease.limitMs);
+    const now = performance.now();
+    const isLate = now - scheduledAt > startWaitMs(lease.limitMs, this.#startedAt < scheduledAt);
     lease.hasStarted = lease.isHeld && !isLate && !this.#isClosed && this.#setup.watchdog.begin(lease);
     if (!lease.hasStarted) {
-      end(RELEASED);
+      end(this.#isClosed ? RELEASED : UNSTARTED);
       return;
     }
+    this.#startedAt = now;
     const refusal = (): Outcome | undefined =>
       attempt.refusal && ofRefusal(attempt.refusal.error, this.#setup.deployWaitMs);
     // A function that stops because the worker does has neither failed nor succeeded.

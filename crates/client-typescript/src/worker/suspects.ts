@@ -33,6 +33,7 @@ export class Suspects {
 
   /** Declines a job, or waits until it may start. This leaves most of a short lease or time limit. */
   async admit(lease: Lease, maxLostLeases: number): Promise<void> {
+    if (!this.#settlements.hasDeclines) return;
     const lost = lease.attempt.task.lost_leases ?? 0;
     const isSuspect = lost >= LOST_LEASES || (maxLostLeases > 0 && maxLostLeases <= lost + 2);
     for (const [other, isOtherSuspect] of this.#held) {

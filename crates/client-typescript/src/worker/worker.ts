@@ -149,7 +149,7 @@ export class Worker {
         this.#settings.labels = { ...this.#settings.labels, ...(await declaration.start(this.#declare)) };
         await registration.endEarlierSession(signal);
         await registration.register(signal);
-        void declaration.rollBack(this.name, this.#settings.session_ms, signal);
+        void declaration.rollBack(this.#settings.session_ms, signal);
         const { slots, queues } = this.#settings;
         const lines = [
           `worker ${this.name} is ready: ${slots} ${slots === 1 ? "slot" : "slots"}`,

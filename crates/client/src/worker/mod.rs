@@ -45,6 +45,7 @@ use missing_queues::MissingQueues;
 use pull_loop::PullLoop;
 use registered::Registered;
 use registration::Registration;
+use suspects::Suspects;
 
 pub use running_task::RunningTask;
 
@@ -113,6 +114,7 @@ pub struct Worker {
     wait: Duration,
     until_empty: bool,
     missing_queues: Arc<MissingQueues>,
+    suspects: Arc<Suspects>,
     listener: Arc<dyn Fn(Event<'_>) + Send + Sync>,
 }
 
@@ -129,6 +131,7 @@ impl Worker {
             wait: Duration::from_secs(3),
             until_empty: false,
             missing_queues: Arc::default(),
+            suspects: Arc::default(),
             listener: Arc::new(|_| {}),
         }
     }

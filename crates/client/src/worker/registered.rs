@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::assignment_stream::AssignmentStream;
 use super::queue_survey::QueueSurvey;
 use super::registration::{self, Registration};
-use super::suspects::Suspects;
+
 use super::{Event, Outcome, RETRY_PAUSE, RunningTask, Worker, joined};
 use crate::Error;
 
@@ -36,7 +36,6 @@ pub(super) struct Registered<H> {
     /// Contains the next survey of the queues.
     survey: JoinSet<Result<QueueSurvey, Error>>,
     stream: JoinSet<Error>,
-    suspects: Arc<Suspects>,
 }
 
 /// An event that the main loop handles.
@@ -65,7 +64,6 @@ where
             dequeue: JoinSet::new(),
             survey: JoinSet::new(),
             stream: JoinSet::new(),
-            suspects: Arc::default(),
         }
     }
 
@@ -73,6 +71,11 @@ where
     /// running handlers and ends the session.
     pub(super) async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let mut stop = std::pin::pin!(stop);
+        // Until then, the leases under this name belong to another process.
+        tokio::select! {
+            () = &mut stop => return Ok(()),
+            ended = self.end_earlier_session() => ended?,
+        }
         let survey = tokio::select! {
             () = &mut stop => return self.shut_down().await,
             registered = self.register() => registered?,
@@ -119,12 +122,19 @@ where
         }
     }
 
+    async fn end_earlier_session(&self) -> Result<(), Error> {
+        while let Err(error) = self.registration.end_earlier_session(&self.worker.client).await {
+            self.worker.pause_before_retry(error).await?;
+        }
+        Ok(())
+    }
+
     /// Surveys the queues, and registers the worker.
     async fn register(&self) -> Result<QueueSurvey, Error> {
         let client = &self.worker.client;
         loop {
             let registered = match self.worker.survey_queues().await {
-                Ok(survey) => self.registration.start(client).await.map(|()| survey),
+                Ok(survey) => self.registration.register(client).await.map(|()| survey),
                 Err(error) => Err(error),
             };
             match registered {
@@ -137,7 +147,7 @@ where
     /// Stores the result of a survey and schedules the next one.
     fn apply_survey(&mut self, survey: QueueSurvey) {
         self.pull = survey.pull;
-        self.suspects.set_limits(survey.max_lost_leases);
+        self.worker.suspects.set_limits(survey.max_lost_leases);
         let worker = self.worker.clone();
         self.survey.spawn(async move {
             loop {
@@ -187,7 +197,7 @@ where
             return;
         }
         let (worker, handler) = (self.worker.clone(), self.handler.clone());
-        let admission = self.suspects.admit(lease, &task);
+        let admission = self.worker.suspects.admit(lease, &task);
         self.handlers.spawn(async move {
             let settlement = match admission.wait().await {
                 Ok(()) => worker.handle(task, &*handler).await,

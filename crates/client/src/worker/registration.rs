@@ -19,15 +19,19 @@ impl Registration {
         Duration::from_millis(self.settings.session_ms) / 3
     }
 
-    /// Registers the worker for the first time. An earlier process with its name may have started
-    /// the tasks that it holds, so their leases must end.
-    pub(super) async fn start(&self, client: &Client) -> Result<(), Error> {
-        match client.worker(&self.name).await {
-            Ok(earlier) if earlier.load.slots > 0 => self.unregister(client).await?,
-            Ok(_) | Err(Error::Refused(_)) => {}
-            Err(error) => return Err(error),
+    /// Ends the leases of an earlier process with this name, which may have started their tasks.
+    pub(super) async fn end_earlier_session(&self, client: &Client) -> Result<(), Error> {
+        loop {
+            match client.worker(&self.name).await {
+                // It finishes its tasks, or else its session ends.
+                Ok(earlier) if earlier.load.slots > 0 && earlier.draining => {
+                    tokio::time::sleep(super::RETRY_PAUSE).await
+                }
+                Ok(earlier) if earlier.load.slots > 0 => return self.unregister(client).await,
+                Ok(_) | Err(Error::Refused(_)) => return Ok(()),
+                Err(error) => return Err(error),
+            }
         }
-        self.register(client).await
     }
 
     /// Starts a session, or updates the settings of the existing one and ends its drain.

@@ -58,7 +58,10 @@ impl Worker {
                     self.report_settled(&response.settled);
                     return Ok(());
                 }
-                Err(Error::Refused(_)) if remove_decline(&mut settlement.action) => continue,
+                Err(Error::Refused(_)) if remove_decline(&mut settlement.action) => {
+                    self.suspects.turn_off();
+                    continue;
+                }
                 Err(Error::Refused(problem)) if rejects_content(&problem) && !is_replaced => {
                     problem
                 }

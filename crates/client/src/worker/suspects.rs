@@ -28,6 +28,8 @@ pub(super) struct Suspects(Mutex<State>);
 
 #[derive(Default)]
 struct State {
+    /// True if the cluster is too old for declines.
+    is_off: bool,
     /// The setting `max_lost_leases` of each queue.
     limits: BTreeMap<QueueName, u32>,
     /// The unsettled tasks that have lost a lease, with the time of their arrival.
@@ -54,9 +56,13 @@ impl Suspects {
         self.lock().limits = limits;
     }
 
+    pub(super) fn turn_off(&self) {
+        self.lock().is_off = true;
+    }
+
     pub(super) fn admit(self: &Arc<Self>, lease: LeaseId, task: &TaskDocument) -> Admission {
         let mut role = Role::Ordinary;
-        if task.lost_leases > 0 {
+        if task.lost_leases > 0 && !self.lock().is_off {
             let mut state = self.lock();
             role = state.role_of(lease, task);
             state.held.insert(lease, (role, Instant::now()));

@@ -50,8 +50,13 @@ async fn short_connections_are_reported_as_a_name_conflict() {
     run.await.expect("the worker stops");
     assert_eq!(count.load(Ordering::Relaxed), 1);
     assert_eq!(lines(&server, "GET /v1/workers/w/assignments"), 5);
-    let first: Vec<String> = server.seen().into_iter().map(|seen| seen.line).take(3).collect();
-    let expected = ["GET /v1/queues/mail", "PUT /v1/workers/w", "GET /v1/workers/w/assignments"];
+    let first: Vec<String> = server.seen().into_iter().map(|seen| seen.line).take(4).collect();
+    let expected = [
+        "GET /v1/workers/w",
+        "GET /v1/queues/mail",
+        "PUT /v1/workers/w",
+        "GET /v1/workers/w/assignments",
+    ];
     assert_eq!(first, expected, "the worker registers before it opens the stream");
     assert_eq!(lines(&server, "DELETE /v1/workers/w"), 1);
 }

@@ -29,4 +29,7 @@ pub struct PastLeases {
     /// Time of the first decline since the task last failed, was postponed or got new attempts.
     #[prost(uint64, optional, tag = "4")]
     pub declined_at_ms: Option<u64>,
+    /// Token of the last lease that was declined.
+    #[prost(uint64, optional, tag = "5")]
+    pub declined_token: Option<u64>,
 }

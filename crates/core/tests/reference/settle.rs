@@ -150,16 +150,21 @@ impl Reference {
         if nack.dead || first + nack.decline_ms? <= now {
             return None;
         }
-        self.count_failure(id, nack.error.as_deref());
+        if nack.error.is_some() {
+            self.count_failure(id, nack.error.as_deref());
+            self.task_mut(id).row.last_error.clone_from(&nack.error);
+        }
+        self.refund_tokens(id);
         let due = now + nack.delay_ms.unwrap_or(((now - first) / 2).clamp(1_000, 60_000));
         let task = self.task_mut(id);
         task.jitter = 0;
         task.row.attempt -= 1;
-        task.row.last_error.clone_from(&nack.error);
+        task.row.past_leases.get_or_insert_default().declined_token = task.row.token;
         task.row.past_leases.get_or_insert_default().declined_at_ms = Some(first);
         task.row.run_at_ms = (due != task.row.enqueued_at_ms).then_some(due);
         let state = if due == now { StateName::Ready } else { StateName::Retrying };
-        self.change_state(id, EventName::Nacked, state);
+        let event = if nack.error.is_some() { EventName::Nacked } else { EventName::Released };
+        self.change_state(id, event, state);
         Some(state)
     }
 

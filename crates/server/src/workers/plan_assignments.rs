@@ -73,7 +73,12 @@ pub(super) fn plan_assignments(
                 return ScanStep::Assigned;
             }
             let task = task(queue, &policy, &ready);
-            let Some(position) = round.assign(&task) else { return ScanStep::NoWorker };
+            let position = match ready.declined_token {
+                // The policy would choose the worker that has declined it again.
+                Some(token) => round.assign_by_lot(&task, token),
+                None => round.assign(&task),
+            };
+            let Some(position) = position else { return ScanStep::NoWorker };
             let WorkerView { name, session, .. } = views[position];
             let to = Session { worker: name.to_owned(), session };
             bytes += ready.payload_bytes;

@@ -66,7 +66,7 @@ class Journal:
         """Logs an outcome, with the new state of the task or the reason why it is unknown."""
         if state == DECLINED:
             self._declined(lease, outcome)
-        elif outcome.action == "nack":
+        elif "error" in outcome.fields:
             await self._failed(lease, outcome, state)
         elif isinstance(state, FerryError):
             log.warning("cannot settle task %s: %s", title(lease), state)
@@ -81,7 +81,9 @@ class Journal:
         level = logging.DEBUG
         if time.monotonic() >= self._quiet_until:
             level, self._quiet_until = logging.WARNING, time.monotonic() + DECLINE_INTERVAL
-        reason = escape_record(outcome.fields["error"].partition("\n")[0])
+        reason = escape_record(
+            outcome.fields.get("error", "the event loop is blocked").partition("\n")[0]
+        )
         log.log(level, "declined task %s, and its attempt does not count: %s", title(lease), reason)
 
     async def _failed(self, lease: Lease, outcome: Outcome, state: str | FerryError) -> None:

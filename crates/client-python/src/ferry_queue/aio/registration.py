@@ -22,6 +22,8 @@ HEARTBEAT_AFTER = 1 / 3
 SILENCE_MAX = 10.0
 # Interval for reading the `assign` setting of the queues, in seconds.
 SETTINGS_INTERVAL = 30.0
+# Seconds between looks at an earlier worker with the same name that is stopping.
+EARLIER_INTERVAL = 0.5
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -146,7 +148,13 @@ class Registration:
     async def _end_earlier_session(self) -> None:
         """Ends the leases of an earlier process with this name, which may have started them."""
         with contextlib.suppress(RequestRejected):
-            if leases := (await self._client.read("workers", self.name)).document.get("leases"):
+            earlier = (await self._client.read("workers", self.name)).document
+            if earlier.get("leases") and earlier.get("draining"):
+                log.warning("waiting until an earlier worker %s has stopped", self.name)
+            while earlier.get("leases") and earlier.get("draining"):
+                await asyncio.sleep(EARLIER_INTERVAL)
+                earlier = (await self._client.read("workers", self.name)).document
+            if leases := earlier.get("leases"):
                 await self._client.write("DELETE", "workers", self.name)
                 log.warning("an earlier worker %s has lost its tasks: %d", self.name, len(leases))
 

@@ -24,6 +24,8 @@ class Settlements:
     def __init__(self, journal: Journal, on_change: Callable[[], None]) -> None:
         # While this is True, a settlement is repeated until the cluster is reachable again.
         self.keeps_trying = True
+        # False if the cluster is too old for declines.
+        self.has_declines = True
         # Requests in flight. The task of each still uses a slot.
         self.requests: set[asyncio.Task[None]] = set()
         self._journal = journal
@@ -88,7 +90,10 @@ class Settlements:
         state: str | FerryError
         while True:
             try:
-                outcome, state = await lease.settle(outcome)
+                wanted = outcome
+                outcome, state = await lease.settle(wanted)
+                if "decline_ms" in wanted.fields:
+                    self.has_declines = outcome is wanted
             except LeaseLost as error:
                 if outcome.action != "nack":
                     self._journal.lost(lease)

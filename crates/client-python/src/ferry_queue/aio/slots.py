@@ -22,10 +22,10 @@ from ferry_queue.running.outcome import Outcome
 SEEN_MAX = 10_000
 # Time for which a task waits for a slot that an interrupted function still uses, in seconds.
 SLOT_WAIT_MAX = 1.0
-# Part of its time limit that a task may spend waiting in this worker, and bounds in seconds.
+# Part of its time limit that a task may spend waiting in this worker.
 START_SHARE = 0.05
-START_WAIT_MIN = 0.05
-START_WAIT_MAX = 2.0
+# Seconds by which the cluster may notice a time limit before this worker does.
+LIMIT_MARGIN = 0.05
 
 
 class Slots:
@@ -41,15 +41,15 @@ class Slots:
         # True while the queues have more tasks than the worker has slots.
         self.is_busy = False
         self.is_closed = False
-        # True if an interrupted function may have left threads or processes behind.
-        self.has_interrupted = False
+        # True once a stop, or the loss of a lease, has interrupted a function.
+        self.has_interrupted = self.has_lost = False
         # Set when a slot may have become free.
         self.changed = asyncio.Event()
         self.settlements = Settlements(journal, self.changed.set)
         self._runner = runner
         self._journal = journal
         self._registration = registration
-        self._suspects = Suspects(self.settlements)
+        self.suspects = Suspects(self.settlements)
 
     @property
     def free(self) -> int:
@@ -83,7 +83,7 @@ class Slots:
         if (outcome := unreadable_outcome(lease.task)) is not None:
             self.settlements.add(lease, outcome)
         elif lease.task.get("lost_leases") and self._registration is not None:
-            if self._suspects.admit(lease, self._limit(lease, "max_lost_leases")):
+            if self.suspects.admit(lease, self._limit(lease, "max_lost_leases")):
                 self.settlements.track(self._start_or_release(lease))
         elif self._can_start():
             self._start(lease)
@@ -116,7 +116,7 @@ class Slots:
 
     async def _start_or_release(self, lease: Lease) -> None:
         """Starts a task that has to wait. The cluster assigns by leases, not by functions."""
-        await self._suspects.wait(lease)
+        await self.suspects.wait(lease)
         share = START_SHARE if self._limit(lease, "time_limit_ms") else 0.5
         await self.until(self._can_start, min(SLOT_WAIT_MAX, lease.seconds * share))
         if lease.is_held and self._can_start() and not self.is_closed:
@@ -129,7 +129,6 @@ class Slots:
         attempt = self.running[lease] = Attempt(lease.task, lease.report)
         lease.on_lost = partial(self._on_lost, lease, attempt)
         now, limit = time.monotonic(), self._limit(lease, "time_limit_ms") / 1000 or math.inf
-        attempt.start_by = now + min(max(limit * START_SHARE, START_WAIT_MIN), START_WAIT_MAX)
         attempt.ends_at = lease.received_at + limit
         # The cluster enforces the limit too, but it may be unreachable. That of a queue can change.
         timer = None
@@ -139,9 +138,9 @@ class Slots:
         self._runner.start(attempt, partial(self._on_ended, lease, attempt, timer))
 
     def _on_lost(self, lease: Lease, attempt: Attempt) -> None:
-        self.has_interrupted = True
+        self.has_lost = True
         attempt.interrupt()
-        is_overdue = time.monotonic() + START_WAIT_MIN >= attempt.ends_at
+        is_overdue = time.monotonic() + LIMIT_MARGIN >= attempt.ends_at
         self._journal.lost(lease, runs_on=attempt.on_interrupt is None, is_overdue=is_overdue)
         self.changed.set()
 

@@ -33,9 +33,13 @@ class Suspects:
         # True for a suspect.
         self._held: weakref.WeakKeyDictionary[Lease, bool] = weakref.WeakKeyDictionary()
         self._declines: set[asyncio.Task[None]] = set()
+        # The time at which all declined tasks are ready again, with a margin.
+        self.waiting_until = 0.0
 
     def admit(self, lease: Lease, max_lost_leases: int) -> bool:
         """Returns True if a task may run here. Otherwise declines it."""
+        if not self._settlements.has_declines:
+            return True
         lost = lease.task["lost_leases"]
         is_suspect = lost >= LOST_LEASES or 0 < max_lost_leases <= lost + 2
         for other, is_other_suspect in self._held.items():
@@ -58,6 +62,8 @@ class Suspects:
         outcome = Outcome.failed(REASON)
         outcome.fields["decline_ms"] = DECLINE_MS_MAX
         outcome.fields["delay_ms"] = int(min(max(age, BACKOFF_MIN), BACKOFF_MAX) * spread * 1000)
+        due = time.monotonic() + outcome.fields["delay_ms"] / 1000 + BACKOFF_MIN
+        self.waiting_until = max(self.waiting_until, due)
         request = self._settlements.send(lease, outcome)
         self._declines.add(request)
         request.add_done_callback(self._declines.discard)

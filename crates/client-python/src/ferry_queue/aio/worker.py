@@ -191,7 +191,7 @@ class Worker:
         await self.slots.until(lambda: not self._settlements.requests)
         # A later heartbeat would register the worker again.
         await self._stop_heartbeats()
-        if self._registration is not None:
+        if self._registration is not None and not self._registration.is_new:
             # If the cluster is unreachable, the session ends by itself.
             await first_of(self._registration.deregister(), asyncio.sleep(ANSWER_TIME))
 

@@ -6,6 +6,7 @@ A payload never names a class, so a producer cannot make a worker create other o
 from __future__ import annotations
 
 import collections.abc
+import contextlib
 import functools
 import inspect
 import json
@@ -42,7 +43,7 @@ class Converter:
         if type(value) is self._simple:
             return value
         if self.annotation is Any:
-            losses.warn(self._subject, losses.in_json(value))
+            losses.warn(self._subject, losses.in_json(value), is_result)
             return value
         adapter = self._adapter("utf8")
         try:
@@ -53,15 +54,18 @@ class Converter:
         (dumped,) = json.loads(content)
         try:
             arrived = self.load(dumped)
-            if unset.add_notes(checked[0], dumped, arrived):
-                arrived = self.load(dumped)
         except TypeError:
             # NaN and lone surrogates raise ValueError.
             encode_strictly(dumped)
             if self._is_union or not is_result:
                 raise
-            losses.warn(self._subject, losses.Loss("it cannot be converted back"))
+            losses.warn(self._subject, losses.Loss("it cannot be converted back"), is_result)
             return dumped
+        if isinstance(dumped, (dict, list)) and unset.add_notes(checked[0], dumped, arrived):
+            if (noted := self._load_like(arrived, dumped)) is None:
+                (dumped,) = json.loads(content)
+            else:
+                arrived = noted
         arrives = type(arrived if self._is_union else checked[0])
         # Any sequence may arrive as a list.
         if arrives is not list and not isinstance(checked[0], arrives):
@@ -69,12 +73,11 @@ class Converter:
                 f"{self._subject}: this {type(value).__name__} would arrive as {arrives.__name__}, "
                 "because both have the same JSON; remove one of them from the annotation"
             )
-        if loss := losses.between(value, arrived):
-            on_the_way = losses.between(checked[0], arrived)
-            if on_the_way and on_the_way.is_other_value and not is_result:
+        if loss := losses.find(value, arrived):
+            if loss.is_other_value and not is_result and self._drifts(arrived):
                 advice = "a validator or serializer must not change a value that is valid"
-                raise TypeError(f"{self._subject}: {on_the_way}; {advice}")
-            losses.warn(self._subject, loss)
+                raise TypeError(f"{self._subject}: {loss}; {advice}")
+            losses.warn(self._subject, loss, is_result)
         return dumped
 
     def load(self, value: Any) -> Any:
@@ -90,6 +93,22 @@ class Converter:
             return loaded
         except ValueError as error:
             raise self._mismatch(error) from None
+
+    def _load_like(self, expected: Any, dumped: Any) -> Any:
+        """Returns None if a value arrives as something else, such as another member of a union."""
+        with contextlib.suppress(Exception):
+            loaded = self.load(dumped)
+            kinds = (
+                [type(it) for it, _ in unset.models_in(each, dumped)] for each in (expected, loaded)
+            )
+            return loaded if next(kinds) == next(kinds) else None
+        return None
+
+    def _drifts(self, arrived: Any) -> bool:
+        """Returns True if each trip changes a number or a text, and not only the first."""
+        content = self._adapter("utf8").dump_json((arrived,), by_alias=True, round_trip=True)
+        loss = losses.find(arrived, self.load(json.loads(content)[0]))
+        return loss is not None and loss.is_other_value
 
     def _new_adapter(self, bytes_from: Literal["utf8", "base64"]) -> Any:
         # Imported late, because this takes longer than the rest of the package.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import logging
 import sys
 import warnings
 from collections import deque
@@ -31,13 +32,26 @@ class Loss:
         return f"{self.path[1:]}: {self.text}" if self.path else self.text
 
 
-def warn(subject: str, loss: Loss | None) -> None:
+def warn(subject: str, loss: Loss | None, is_result: bool) -> None:
     """Warns of a loss, at the line of the application that has caused it."""
     if loss is not None:
         frame, level = sys._getframe(), 1
         while frame.f_back and frame.f_globals.get("__name__", "").startswith("ferry_queue."):
             frame, level = frame.f_back, level + 1
-        warnings.warn(f"{subject}: {loss}", LossyConversionWarning, stacklevel=level)
+        try:
+            warnings.warn(f"{subject}: {loss}", LossyConversionWarning, stacklevel=level)
+        except LossyConversionWarning as warning:
+            if not is_result:
+                raise
+            logging.getLogger("ferry_queue.worker").warning("%s", warning)
+
+
+def find(sent: Any, arrived: Any) -> Loss | None:
+    """Returns the result of `between`, or None for values that cannot be compared."""
+    try:
+        return between(sent, arrived)
+    except Exception:
+        return None
 
 
 def in_json(value: Any) -> Loss | None:
@@ -76,6 +90,9 @@ def between(sent: Any, arrived: Any) -> Loss | None:
         if sent.keys() != arrived.keys():
             return Loss("dict arrives with other keys")
         return first_of(between(item, arrived[key]) for key, item in sent.items())
+    if isinstance(sent, (set, frozenset)) and sent == arrived:
+        equal = {item: item for item in arrived}
+        return first_of(between(item, equal[item]) for item in sent)
     if is_model(sent):
         return between_models(sent, arrived)
     if dataclasses.is_dataclass(sent):
@@ -97,7 +114,9 @@ def between_models(sent: Any, arrived: Any) -> Loss | None:
         return loss
     if names := sent.model_fields_set ^ arrived.model_fields_set:
         return Loss(f"model_fields_set arrives with a difference in {min(names)}")
-    if between(sent.__pydantic_private__, arrived.__pydantic_private__):
+    # Other private values can be locks, or lead back to this model.
+    private = (sent.__pydantic_private__ or {}).items()
+    if any(type(it) in SCALARS and it != getattr(arrived, name, None) for name, it in private):
         return Loss("private attributes are not sent")
     return None
 

@@ -137,10 +137,10 @@ class Signature:
         positional, named = self._positional, self._named
         last = len(positional) - 1
         return Call(
-            [
+            tuple(
                 (other if at else first)(positional[min(at, last)], value)
                 for at, value in enumerate(call.args)
-            ],
+            ),
             {key: other(named.get(key) or named[None], it) for key, it in call.kwargs.items()},
         )
 

@@ -7,7 +7,6 @@ One more key names those that were not set. Earlier releases ignore it like any 
 from __future__ import annotations
 
 import dataclasses
-import typing
 from collections import deque
 from collections.abc import Iterator
 from typing import Any
@@ -30,8 +29,10 @@ def add_notes(value: Any, dumped: Any, loaded: Any) -> bool:
         fields = type(model).model_fields
         names = [name for name in fields if name not in model.model_fields_set]
         if names and model.model_config.get("extra") in ("forbid", "allow"):
-            # Such a model does not ignore the note, so it leaves the fields out.
-            for name in [name for name in names if has_default(model, name)]:
+            # Such a model does not ignore the note, so it leaves out the fields that are None.
+            for name in [
+                name for name in names if getattr(model, name) is fields[name].default is None
+            ]:
                 document.pop(fields[name].serialization_alias or name, None)
         elif names:
             document[NOTE] = names
@@ -50,16 +51,6 @@ def without_notes(dumped: Any) -> Any:
     if isinstance(dumped, dict):
         return {key: without_notes(item) for key, item in dumped.items() if key != NOTE}
     return list(map(without_notes, dumped)) if isinstance(dumped, list) else dumped
-
-
-def has_default(model: Any, name: str) -> bool:
-    """Returns True if a field gets its value again when it is left out."""
-    field = type(model).model_fields[name]
-    # A union may need a literal to find the model.
-    if typing.get_origin(field.annotation) is typing.Literal:
-        return False
-    is_empty = field.default_factory in (list, dict, set, tuple, frozenset)
-    return bool(getattr(model, name) == (field.default_factory() if is_empty else field.default))
 
 
 def models_in(value: Any, dumped: Any) -> Iterator[tuple[Any, dict[str, Any]]]:

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Container
 from typing import Any
 
 from ferry_queue.aio.client import Client
-from ferry_queue.command.record import Record, digest, digests
+from ferry_queue.command.record import Record, digests, is_among, version_of
 from ferry_queue.errors import FerryError, RequestRejected
 
 Documents = dict[str, dict[str, Any]]
@@ -43,47 +43,51 @@ class Declaration:
         self._home = home
         self._queues = queues
         self._schedules = schedules
-        declared = [{name: it for name, it in queues.items() if it}, schedules]
-        self._is_empty, self._version = not any(declared), digest(declared)
-        self._is_waiting = False
+        self._version = version_of(queues, schedules)
+        self._is_empty = self._version == version_of({}, {})
+        self._is_earlier = False
 
-    async def start(self, mode: str) -> dict[str, str]:
-        """Declares as `--declare` says, and returns the labels for the worker."""
+    async def start(self, mode: str, is_brief: bool) -> dict[str, str]:
+        """Declares as `--declare` says, and returns the labels for the worker.
+
+        A worker that `is_brief` cannot wait for a rollback.
+        """
         if mode == "never":
             return {} if self._is_empty else {LABEL: self._version}
         records = {name: await self._open(name) for name in self._queues}
         home, is_forced = records[self._home], mode == "always"
-        is_earlier = bool(home.newer_than(self._version)) and not is_forced
-        self._is_waiting = is_earlier and self._has_changes(records)
-        if self._is_waiting:
+        self._version = home.identify(self._version)
+        newer = [] if is_forced else home.newer_than(self._version)
+        self._is_earlier = bool(newer) and (not is_brief or await self._has_workers(newer))
+        if self._is_earlier and self._has_changes(records):
             log.warning(
                 "this code has earlier queue settings or schedules than the cluster; they apply "
                 "once no newer worker is left, or at once with --declare always"
             )
-        elif not is_earlier:
+        elif not self._is_earlier:
             await self._apply(records, is_forced=is_forced)
+        if not (self._is_earlier and await self._has_workers(newer)):
             await self._warn_of_other_schedules()
         return {LABEL: self._version} if home.versions else {}
 
-    async def roll_back(self, worker: str, session: float) -> None:
+    async def roll_back(self, session: float) -> None:
         """Applies the declarations of an earlier version once the newer workers are gone."""
         quiet = 0
-        while self._is_waiting:
+        while self._is_earlier:
             await asyncio.sleep(session)
             try:
                 newer = (await self._read(self._home)).newer_than(self._version)
-                versions = {
-                    it["worker"]: it.get("labels", {}).get(LABEL)
-                    async for it in self._list("workers")
-                }
-                is_alone = worker in versions and set(newer).isdisjoint(versions.values())
-                quiet = quiet + 1 if is_alone else 0
-                if newer and quiet >= ROLLBACK_SESSIONS:
+                quiet = quiet + 1 if newer and not await self._has_workers(newer) else 0
+                if quiet >= ROLLBACK_SESSIONS:
+                    quiet = 0
                     await self._apply({name: await self._open(name) for name in self._queues})
-                self._is_waiting = bool(newer)
             except FerryError as error:
                 quiet = 0
                 log.warning("cannot check for newer workers: %s", error)
+
+    async def _has_workers(self, versions: list[str]) -> bool:
+        labels = [it.get("labels", {}).get(LABEL, "") async for it in self._list("workers")]
+        return any(is_among(label, versions, self._version) for label in labels)
 
     def _has_changes(self, records: dict[str, Record]) -> bool:
         home = records[self._home]
@@ -131,6 +135,8 @@ class Declaration:
             changed = {key for key, _ in declared.items() ^ earlier.items()}
         if ("cron" in wanted) != ("cron" in actual) and not changed.isdisjoint(TIMING):
             changed.update(TIMING)
+        if not actual and changed == {"task"} and await self._is_deleted(name):
+            changed.clear()
         if changed:
             sources = {
                 key: actual if actual and key not in changed else wanted for key in SCHEDULE_FIELDS
@@ -149,6 +155,11 @@ class Declaration:
         if actual.get("paused"):
             log.warning("the schedule %s is paused", name)
         return True
+
+    async def _is_deleted(self, name: str) -> bool:
+        """Returns True if the API key could have read a schedule that it has not found."""
+        query = {"queue": self._schedules[name]["queue"], "limit": 1}
+        return await read(self._client, "tasks", query=query) is not None
 
     async def _open(self, name: str) -> Record:
         """Returns the record of a queue, after creating the queue if it does not exist."""

@@ -15,12 +15,22 @@ from typing import NoReturn
 EXIT_TIME = 2.0
 
 
+def exit_within(seconds: float, code: int) -> None:
+    """Makes sure that the process ends, even if Python then waits for a thread."""
+    if not seconds:
+        exit_now(code)
+    if seconds < threading.TIMEOUT_MAX:
+        timer = threading.Timer(seconds, exit_now, [code])
+        timer.daemon = True
+        timer.start()
+
+
 def exit_now(code: int) -> NoReturn:
     """Exits without waiting for threads. On Linux, also kills the programs that tasks started."""
     # Their death would let the functions that wait for them go on.
     signal_descendants("SIGSTOP")
-    threading.Timer(EXIT_TIME, end, [code]).start()
     try:
+        threading.Timer(EXIT_TIME, end, [code]).start()
         atexit._run_exitfuncs()
         sys.stdout.flush()
     finally:

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ferry_queue.command.leftovers import exit_now
+from ferry_queue.command.leftovers import exit_within
 from ferry_queue.command.loading import AppNotFound, load, set_up_log
 from ferry_queue.command.reload import IS_WATCHED, run_and_reload
 from ferry_queue.command.service import Service, Settings, WorkerHung
@@ -65,8 +65,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         log.info("the worker has stopped")
     except (FerryError, ChildFailed, WorkerHung, OSError, ValueError) as error:
         code = fail(error)
-    if service is not None and service.has_leftovers:
-        exit_now(code)
+    if service is not None:
+        exit_within(service.exit_time(), code)
     return code
 
 

@@ -12,6 +12,8 @@ from collections.abc import Mapping
 from typing import Any
 
 VERSIONS_MAX = 20
+# Number of them that differ only in their payloads.
+ALIKE_MAX = 5
 # Number of schedules that are remembered although the code no longer declares them.
 DROPPED_MAX = 100
 RECORD_BYTES_MAX = 64 << 10
@@ -35,6 +37,16 @@ class Record:
         self.versions: list[str] = self._stored.setdefault("versions", [])
         self._read = self._encode()
 
+    def identify(self, version: str) -> str:
+        """Returns the earlier version that differs only in its payloads, or else this one.
+
+        A payload can differ in each process, for example if it contains a set or a time.
+        """
+        start = version.partition("-")[0]
+        if version in self.versions or self._stored.get("current", "").startswith(start):
+            return version
+        return next((it for it in reversed(self.versions) if it.startswith(start)), version)
+
     def newer_than(self, version: str) -> list[str]:
         """Returns the versions that came after one, if one of them was applied last."""
         later = (
@@ -45,7 +57,12 @@ class Record:
     def set_version(self, version: str, schedules: Mapping[str, Any]) -> None:
         """Notes the version of the application that was applied, and the schedules that it has."""
         if version not in self.versions:
-            self.versions[:] = [*self.versions, version][-VERSIONS_MAX:]
+            # Code without declarations came before all others.
+            versions = [*(self.versions or [version_of({}, {})]), version]
+            alike = [it for it in versions if it.startswith(version.partition("-")[0])]
+            self.versions[:] = [it for it in versions if it not in alike[:-ALIKE_MAX]][
+                -VERSIONS_MAX:
+            ]
         self._stored["current"] = version
         dropped = [name for name in self.schedules if name not in schedules]
         self.dropped[:] = dropped[-DROPPED_MAX:]
@@ -64,6 +81,21 @@ class Record:
 
     def _encode(self) -> str:
         return json.dumps(self._stored, separators=(",", ":"))
+
+
+def version_of(queues: Mapping[str, Any], schedules: Mapping[str, Any]) -> str:
+    """Returns the digest of a declaration without its payloads, and that of its schedules."""
+    bare = {name: {**it, "task": {**it["task"], "payload": None}} for name, it in schedules.items()}
+    settings = {name: it for name, it in queues.items() if it}
+    return f"{digest([settings, bare])}-{digest(schedules)}"
+
+
+def is_among(version: str, newer: list[str], own: str) -> bool:
+    """Returns True for a newer version, even if the record has forgotten its payloads."""
+    start = version.partition("-")[0]
+    return version in newer or (
+        not own.startswith(start) and any(it.startswith(start) for it in newer)
+    )
 
 
 def digest(value: Any) -> str:

@@ -7,11 +7,13 @@ import concurrent.futures
 import contextlib
 import dataclasses
 import logging
+import math
 import os
 import secrets
 import socket
 import sys
 import threading
+import time
 from collections.abc import Sequence
 from functools import partial
 
@@ -62,6 +64,7 @@ class Settings:
     session: float = 10.0
     log_level: str = "info"
     drain: bool = False
+    reload: bool = False
     grace: float = 25.0
     deploy_wait: float = 3600.0
     hung_after: float = 10.0
@@ -91,10 +94,15 @@ class Service:
         self.started: concurrent.futures.Future[None] = concurrent.futures.Future()
         self.ended = self._loop.start(self._run())
 
-    @property
-    def has_leftovers(self) -> bool:
-        """True if the work of interrupted functions may go on in this process."""
-        return self._worker.slots.has_interrupted and self._settings.mode != "processes"
+    def exit_time(self) -> float:
+        """Returns the seconds for which the process may wait for its threads after the stop."""
+        slots = self._worker.slots
+        if self._settings.mode == "processes":
+            return math.inf
+        if slots.has_interrupted or slots.running or slots.abandoned:
+            return 0.0
+        # A coroutine that was cancelled long ago may have left a thread behind.
+        return self._settings.grace if slots.has_lost else math.inf
 
     def stop(self, grace: float | None = None) -> None:
         """Makes the worker finish its tasks, and release those that run for `grace` seconds."""
@@ -134,8 +142,8 @@ class Service:
 
         async def prepare() -> None:
             await self._connect()
-            name, session = self._settings.name, self._settings.session
-            helpers.add(asyncio.create_task(self._declaration.roll_back(name, session)))
+            session = self._settings.session
+            helpers.add(asyncio.create_task(self._declaration.roll_back(session)))
             if self._settings.drain:
                 helpers.add(asyncio.create_task(self._stop_when_drained()))
 
@@ -171,7 +179,8 @@ class Service:
         try:
             while not self.started.done():
                 try:
-                    labels = await self._declaration.start(self._settings.declare)
+                    is_brief = self._settings.drain or self._settings.reload
+                    labels = await self._declaration.start(self._settings.declare, is_brief)
                     self._registration.settings["labels"].update(labels)
                     await self._registration.register()
                     self._introduce()
@@ -211,4 +220,4 @@ class Service:
             document = await declare.read(self._client, "queues", queue)
             if document and document["counts"]["ready"] + document["counts"]["leased"]:
                 return False
-        return True
+        return time.monotonic() > self._worker.slots.suspects.waiting_until

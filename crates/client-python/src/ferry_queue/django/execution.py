@@ -42,10 +42,9 @@ class Execution:
 
     def __init__(self, context: Context, alias: str) -> None:
         self._result = task_result(registry.tasks[context.name], alias, context._attempt.task)
-        task = self._result.task
-        with declining(context._attempt):
-            args = [None] * task.takes_context + self._result.args
-            inspect.signature(task.func, follow_wrapped=False).bind(*args, **self._result.kwargs)
+        self._attempt = context._attempt
+        with declining(self._attempt):
+            self._bind(follow_wrapped=False)
         self._sender = type(self._result.task.get_backend())
 
     def run(self) -> Any:
@@ -75,6 +74,21 @@ class Execution:
         first = [TaskContext(task_result=result)] if result.task.takes_context else []
         return result.task.func(*first, *result.args, **result.kwargs)
 
+    def _bind(self, *, follow_wrapped: bool) -> None:
+        result = self._result
+        signature = inspect.signature(result.task.func, follow_wrapped=follow_wrapped)
+        signature.bind(*[None] * result.task.takes_context, *result.args, **result.kwargs)
+
+    def _is_mismatch(self, error: BaseException) -> bool:
+        """Returns True if a decorator has passed on arguments that its function does not take."""
+        name = inspect.unwrap(self._result.task.func).__qualname__
+        if type(error) is TypeError and str(error).startswith(f"{name}()"):
+            try:
+                self._bind(follow_wrapped=True)
+            except TypeError:
+                return True
+        return False
+
     def _start(self) -> None:
         signals.task_started.send_robust(self._sender, task_result=self._result)
 
@@ -84,7 +98,8 @@ class Execution:
         )
 
     def _fail(self, error: BaseException) -> None:
-        if isinstance(error, Snooze):
+        self._attempt.is_declined = self._is_mismatch(error)
+        if isinstance(error, Snooze) or self._attempt.is_declined:
             self._finish(status=TaskResultStatus.READY)
             return
         text = "".join(traceback.format_exception(error))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import math
+import time
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, Protocol
@@ -26,8 +27,8 @@ class Attempt:
         self.has_noticed = False
         # True if this worker cannot call the function.
         self.is_declined = False
-        # Times of `time.monotonic`: the latest start that is fair to the task, and its time limit.
-        self.start_by = self.ends_at = math.inf
+        # Times of `time.monotonic`: when it got a slot, and when its time limit ends.
+        self.queued_at, self.ends_at = time.monotonic(), math.inf
         # Stops the function, if that is possible.
         self.on_interrupt: Callable[[], object] | None = None
 

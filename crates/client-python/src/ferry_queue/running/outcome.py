@@ -11,8 +11,8 @@ from ferry_queue.running.exceptions import format_error, hide_own_frames, messag
 from ferry_queue.transport.documents import encode_strictly, repair
 
 RESULT_BYTES_MAX = 1 << 20
-# Stands for no limit: a year.
-DECLINE_MS_MAX = 365 * 86_400_000
+# Stands for no limit: ten years.
+DECLINE_MS_MAX = 3_650 * 86_400_000
 
 # Returns the error of a task for an exception.
 Describe = Callable[[BaseException], str]
@@ -66,6 +66,11 @@ class Outcome:
     def released(cls, delay: float = 0) -> Outcome:
         """Returns the task to its queue after `delay` seconds; the attempt does not count."""
         return cls("release", {"delay_ms": round(max(delay, 0) * 1000)})
+
+    @classmethod
+    def unstarted(cls) -> Outcome:
+        """Returns a task to its queue. Unlike a release, this restores its rate limits."""
+        return cls("nack", {"decline_ms": DECLINE_MS_MAX, "delay_ms": 0})
 
     def without_decline(self) -> Outcome:
         """Returns the nearest outcome that an older cluster accepts."""

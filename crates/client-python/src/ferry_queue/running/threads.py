@@ -17,6 +17,9 @@ from ferry_queue.threads import BackgroundLoop, DaemonThreads
 
 # Seconds between checks for coroutines that cannot start because their event loop is blocked.
 SWEEP_INTERVAL = 0.05
+# The part of its time limit, and the most seconds, for which a coroutine waits for its start.
+FIRST_WAIT = 0.5, 15.0
+LATER_WAIT = 0.05, 2.0
 
 
 class ThreadRunner:
@@ -36,6 +39,7 @@ class ThreadRunner:
         self._coroutines: dict[asyncio.Task[Any], Attempt] = {}
         # The thread that removes an attempt from here either starts or releases it.
         self._unstarted: dict[Attempt, Callable[[Outcome], None]] = {}
+        self._started_at = 0.0
         self._sweep: asyncio.TimerHandle | None = None
 
     async def open(self, on_more_slots: Callable[[], None]) -> None:
@@ -71,12 +75,21 @@ class ThreadRunner:
 
     def _release_late(self) -> None:
         for attempt in list(self._unstarted):
-            if is_late(attempt) and (done := self._unstarted.pop(attempt, None)):
-                done(Outcome.released())
+            if self._is_late(attempt) and (done := self._unstarted.pop(attempt, None)):
+                done(Outcome.unstarted())
         self._sweep = self._schedule_sweep() if self._unstarted else None
 
     def _claim(self, attempt: Attempt) -> bool:
-        return not is_late(attempt) and self._unstarted.pop(attempt, None) is not None
+        if self._is_late(attempt) or self._unstarted.pop(attempt, None) is None:
+            return False
+        self._started_at = time.monotonic()
+        return True
+
+    def _is_late(self, attempt: Attempt) -> bool:
+        # The first in line has more time, or nothing could start on a loop that is merely slow.
+        share, most = FIRST_WAIT if self._started_at < attempt.queued_at else LATER_WAIT
+        wait = min(max((attempt.ends_at - attempt.queued_at) * share, SWEEP_INTERVAL), most)
+        return attempt.is_interrupted or time.monotonic() - attempt.queued_at > wait
 
     def _call(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
         ended = call(self._handler, attempt)
@@ -102,11 +115,6 @@ class ThreadRunner:
         task = self.coroutine_loop.create_task(coroutine)
         self._coroutines[task] = attempt
         task.add_done_callback(self._coroutines.pop)
-
-
-def is_late(attempt: Attempt) -> bool:
-    """Returns True if a function must no longer be started."""
-    return attempt.is_interrupted or time.monotonic() > attempt.start_by
 
 
 def call(handler: Handler, attempt: Attempt) -> Outcome | Awaitable[Any]:

@@ -33,8 +33,7 @@ def enqueue_all(
     for batch in batches(tasks):
         request = request_for(batch)
         request.headers = headers
-        # Counted from the end, so that the key also fits if only the rest is repeated.
-        request.use_key(f"{key}/{len(tasks) - len(ids)}")
+        request.use_key(f"{key}/{len(ids)}")
         try:
             try:
                 answer = yield request

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from asgiref.sync import sync_to_async
-from django.db import connection
+from django.db import connection, transaction
 from django.dispatch import receiver
 
 from ferry_queue.django.framework import IS_BACKPORT, signals
@@ -84,3 +84,9 @@ def record(sender, task_result, **_):
 def broken_receiver(task_result, **_):
     if task_result.args == ["break the receiver"]:
         raise RuntimeError("broken receiver")
+
+
+@task()
+@transaction.atomic
+def decorated():
+    return 1

@@ -12,7 +12,7 @@ import { decode, encode } from "../../transport/json.js";
 import type { Api } from "../../transport/openapi.js";
 import { type Method, pagesOf, pathOf, type Sender } from "../../transport/request.js";
 import type { Journal } from "../journal.js";
-import { contains, digest, digests, type Fields, QueueRecord } from "./record.js";
+import { contains, digest, digests, type Fields, isAmong, QueueRecord, versionOf } from "./record.js";
 
 type Records = Map<string, QueueRecord>;
 
@@ -31,9 +31,9 @@ export class Declaration {
   readonly #home: string;
   readonly #queues = new Map<string, Fields>();
   readonly #schedules = new Map<string, Fields>();
-  readonly #version: string;
+  #version: string;
   readonly #isEmpty: boolean;
-  #isWaiting = false;
+  #isEarlier = false;
 
   constructor(sender: Sender, journal: Journal, { home, queues, schedules }: Declarations, served: readonly string[]) {
     this.#sender = sender;
@@ -46,9 +46,8 @@ export class Declaration {
     for (const name of [...targets, ...queues.keys(), ...served, ...scheduled]) {
       this.#queues.set(name, decode(encode(queues.get(name) ?? {})) as Fields);
     }
-    const declared = [...this.#queues].filter(([, settings]) => Object.keys(settings).length > 0);
-    this.#version = digest([Object.fromEntries(declared), Object.fromEntries(this.#schedules)]);
-    this.#isEmpty = declared.length + schedules.size === 0;
+    this.#version = versionOf([...this.#queues], [...this.#schedules]);
+    this.#isEmpty = this.#version === versionOf([], []);
     if (!this.#isEmpty && !this.#queues.has(home)) this.#queues.set(home, {});
   }
 
@@ -56,37 +55,48 @@ export class Declaration {
   async start(mode: string): Promise<Api["Labels"]> {
     if (mode === "never") return this.#isEmpty ? {} : { [LABEL]: this.#version };
     const [home, records] = await this.#open();
-    const isEarlier = home.newerThan(this.#version).length > 0 && mode !== "always";
-    this.#isWaiting = isEarlier && this.#hasChanges(home, records);
-    if (this.#isWaiting) {
+    this.#version = home.identify(this.#version);
+    const newer = mode === "always" ? [] : home.newerThan(this.#version);
+    this.#isEarlier = newer.length > 0;
+    if (this.#isEarlier && this.#hasChanges(home, records)) {
       const when = 'once no newer worker is left, or at once with declare: "always"';
       this.#warn(`this code has earlier queue settings or schedules than the cluster; they apply ${when}`);
-    } else if (!isEarlier) {
+    } else if (!this.#isEarlier) {
       await this.#apply(home, records, mode === "always");
-      await this.#warnOfOtherSchedules();
     }
+    if (!(this.#isEarlier && (await this.#hasWorkers(newer)))) await this.#warnOfOtherSchedules();
     return home.stored.versions.length > 0 ? { [LABEL]: this.#version } : {};
   }
 
   /** Applies the declarations of an earlier version once the newer workers are gone. Never throws. */
-  async rollBack(worker: string, sessionMs: number, stopping: AbortSignal): Promise<void> {
+  async rollBack(sessionMs: number, stopping: AbortSignal): Promise<void> {
     let quiet = 0;
-    while (this.#isWaiting) {
+    while (this.#isEarlier) {
       await sleep(sessionMs, stopping);
       try {
         const newer = (await QueueRecord.read(this.#sender, this.#home)).newerThan(this.#version);
-        const all: Api["WorkerDocument"][] = [];
-        for await (const page of pagesOf<Api["WorkerList"]>(this.#sender, pathOf("workers"))) all.push(...page.workers);
-        const hasNewer = all.some(({ labels }) => newer.includes(labels?.[LABEL] ?? ""));
-        quiet = !hasNewer && all.some((each) => each.worker === worker) ? quiet + 1 : 0;
-        if (newer.length > 0 && quiet >= ROLLBACK_SESSIONS) await this.#apply(...(await this.#open()), false);
-        this.#isWaiting = newer.length > 0;
+        quiet = newer.length > 0 && !(await this.#hasWorkers(newer)) ? quiet + 1 : 0;
+        if (quiet < ROLLBACK_SESSIONS) continue;
+        quiet = 0;
+        await this.#apply(...(await this.#open()), false);
       } catch (error) {
         if (stopping.aborted) return;
         quiet = 0;
         this.#warn(`cannot check for newer workers: ${(error as Error).message}`);
       }
     }
+  }
+
+  async #hasWorkers(versions: string[]): Promise<boolean> {
+    for await (const { workers } of pagesOf<Api["WorkerList"]>(this.#sender, pathOf("workers"))) {
+      if (workers.some(({ labels }) => isAmong(labels?.[LABEL] ?? "", versions, this.#version))) return true;
+    }
+    return false;
+  }
+
+  /** Returns true if the API key could have read a schedule that it has not found. */
+  async #isDeleted(schedule: Fields): Promise<boolean> {
+    return (await read(this.#sender, `${pathOf("tasks")}?limit=1&queue=${schedule.queue}`)) !== undefined;
   }
 
   #hasChanges({ stored }: QueueRecord, records: Records): boolean {
@@ -131,6 +141,7 @@ export class Declaration {
     const earlier = isForced || (!actual && stored.dropped.includes(name)) ? undefined : stored.schedules[name];
     const changed = SCHEDULE_FIELDS.filter((key) => !earlier || declared[key] !== earlier[key]);
     if (!wanted.cron !== !actual?.cron && TIMING.some((key) => changed.includes(key))) changed.push(...TIMING);
+    if (!actual && changed.join() === "task" && (await this.#isDeleted(wanted))) changed.pop();
     if (changed.length > 0) {
       const pick = (key: string): [string, unknown] => [key, (actual && !changed.includes(key) ? actual : wanted)[key]];
       const body = Object.fromEntries([...SCHEDULE_FIELDS, "paused"].map(pick));

@@ -23,6 +23,8 @@ interface Stored {
 }
 
 const VERSIONS_MAX = 20;
+// Number of them that differ only in their payloads.
+const ALIKE_MAX = 5;
 // Number of schedules that are remembered although the code no longer declares them.
 const DROPPED_MAX = 100;
 const RECORD_BYTES_MAX = 64 << 10;
@@ -56,6 +58,13 @@ export class QueueRecord {
     }
   }
 
+  /** Returns the earlier version that differs only in its payloads, which may contain a time, or else this one. */
+  identify(version: string): string {
+    const { versions, current = "" } = this.stored;
+    if (versions.includes(version) || areAlike(current, version)) return version;
+    return versions.findLast((each) => areAlike(each, version)) ?? version;
+  }
+
   /** Returns the versions that came after one, if one of them was applied last. */
   newerThan(version: string): string[] {
     const { versions, current = "" } = this.stored;
@@ -66,7 +75,12 @@ export class QueueRecord {
   /** Notes the version of the application that was applied, and the schedules that it has. */
   setVersion(version: string, schedules: ReadonlyMap<string, unknown>): void {
     const { stored } = this;
-    if (!stored.versions.includes(version)) stored.versions = [...stored.versions, version].slice(-VERSIONS_MAX);
+    if (!stored.versions.includes(version)) {
+      // Code without declarations came before all others.
+      const all = [...(stored.versions.length > 0 ? stored.versions : [versionOf([], [])]), version];
+      const surplus = all.filter((each) => areAlike(each, version)).slice(0, -ALIKE_MAX);
+      stored.versions = all.filter((each) => !surplus.includes(each)).slice(-VERSIONS_MAX);
+    }
     stored.current = version;
     const dropped = Object.keys(stored.schedules).filter((name) => !schedules.has(name));
     stored.dropped = dropped.slice(-DROPPED_MAX);
@@ -86,6 +100,18 @@ export class QueueRecord {
   }
 }
 
+/** Returns the digest of a declaration without its payloads, and that of its schedules. */
+export function versionOf(queues: [string, Fields][], schedules: [string, Fields][]): string {
+  const bare = schedules.map(([name, each]) => [name, { ...each, task: { ...(each.task as Fields), payload: null } }]);
+  const settings = queues.filter(([, each]) => Object.keys(each).length > 0);
+  return `${digest([Object.fromEntries(settings), Object.fromEntries(bare)])}-${digest(Object.fromEntries(schedules))}`;
+}
+
+/** Returns true for a newer version, even if the record has forgotten its payloads. */
+export function isAmong(version: string, newer: string[], own: string): boolean {
+  return newer.includes(version) || (!areAlike(own, version) && newer.some((each) => areAlike(each, version)));
+}
+
 /** Returns a short text that changes with a JSON value. */
 export function digest(value: unknown): string {
   return createHash("sha256").update(JSON.stringify(value, sorted)).digest("hex").slice(0, 10);
@@ -99,6 +125,10 @@ export function digests(fields: Fields): Digests {
 export function contains(current: unknown, wanted: unknown): boolean {
   if (!(isObject(current) && isObject(wanted))) return current === wanted;
   return Object.entries(wanted).every(([name, value]) => contains(current[name], value));
+}
+
+function areAlike(one: string, other: string): boolean {
+  return one.split("-")[0] === other.split("-")[0];
 }
 
 function sorted(_name: string, value: unknown): unknown {

@@ -10,8 +10,14 @@ export const TICK = 0;
 export const REVOKED = 1;
 /** The position of the job whose function has just started, or 0. */
 export const STARTING = 2;
-/** Two cells for each started job: its token, and the end of its time limit, which is 0 after its function has ended. */
+/** The first started job. The cells of each begin with its token. */
 export const JOBS = 3;
+/** Within them: the end of its time limit, or 0 after its function has ended. */
+export const END = 1;
+/** The length of the body of a small ack, or 0, and then its bytes. */
+export const ACK_LENGTH = 2;
+export const ACK = 3;
+export const JOB_CELLS = 64;
 
 export const NO_LIMIT: number = Number.MAX_SAFE_INTEGER;
 /** A function that is not known to be past a time limit may only be long, and has this much more time. */
@@ -31,7 +37,10 @@ export type Message = { id: number } & (
   | { kind: "end" }
 );
 
-/** Returns the time that a job with a time limit may spend waiting for its start in a worker. */
-export function startWaitMs(limitMs: number): number {
-  return Math.min(Math.max(limitMs / 20, 50), 2_000);
+/**
+ * Returns the time that a job may spend waiting for its start in a worker. Some job must wait patiently, or none could
+ * start on an event loop that is merely slow.
+ */
+export function startWaitMs(limitMs: number, isPatient = false): number {
+  return Math.max(isPatient ? Math.min(limitMs / 2, 15_000) : Math.min(limitMs / 20, 2_000), 50);
 }

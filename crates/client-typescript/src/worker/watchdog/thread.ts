@@ -1,7 +1,7 @@
 /**
  * The thread of the watchdog. While the event loop of a worker is blocked, it:
  *
- * 1. sends the outcomes of jobs with a time limit, and extends the leases of the other started jobs;
+ * 1. sends the outcomes of ended functions, and extends the leases of running ones;
  * 2. releases the jobs that have not started;
  * 3. ends the process if a function blocks beyond its time limit.
  */
@@ -9,11 +9,26 @@
 import { writeSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import { parentPort } from "node:worker_threads";
+import { RequestRejected } from "../../errors.js";
 import { sleep } from "../../time.js";
 import { Cluster } from "../../transport/cluster.js";
 import type { Api } from "../../transport/openapi.js";
 import { pathOf, type Request } from "../../transport/request.js";
-import { JOBS, type Message, PATIENCE_FACTOR, REVOKED, STARTING, startWaitMs, TICK, type Watch } from "./shared.js";
+import { DECLINE_MS_MAX } from "../outcome.js";
+import {
+  ACK,
+  ACK_LENGTH,
+  END,
+  JOB_CELLS,
+  JOBS,
+  type Message,
+  PATIENCE_FACTOR,
+  REVOKED,
+  STARTING,
+  startWaitMs,
+  TICK,
+  type Watch,
+} from "./shared.js";
 
 const CHECK_MS = 110;
 const BLOCKED_MS = 200;
@@ -23,6 +38,7 @@ const REPORT_AFTER_MS = 5_000;
 // Time after which no released lease can be on its way. A new cluster would have lower tokens.
 const REVOKED_MS = 60_000;
 const LEAVE_MS = 2_000;
+const RELEASED_MAX = 10_000;
 
 const watched = new Map<number, Watched>();
 
@@ -31,6 +47,8 @@ class Watched {
   readonly #watch: Watch;
   readonly #cluster: Cluster;
   readonly #path: string;
+  /** The jobs that were released during a block, each with its tick. */
+  readonly #released = new Map<string, bigint>();
   #tick = 0n;
   #tickedAt = performance.now();
   #blockedAt = 0;
@@ -51,7 +69,10 @@ class Watched {
       for (const token of this.outcomes.keys()) if (!started.has(token)) this.outcomes.delete(token);
     }
     if (blockedMs < BLOCKED_MS) {
-      if (performance.now() - this.#blockedAt > REVOKED_MS) Atomics.store(cells, REVOKED, 0n);
+      if (performance.now() - this.#blockedAt > REVOKED_MS) {
+        Atomics.store(cells, REVOKED, 0n);
+        this.#released.clear();
+      }
       return;
     }
     this.#blockedAt = performance.now();
@@ -68,8 +89,11 @@ class Watched {
     }
   }
 
-  leave(): Promise<unknown> {
-    return this.#cluster.send({ method: "DELETE", path: this.#path, timeoutMs: LEAVE_MS });
+  /** Ends the session. Only the jobs whose functions are running lose their leases. */
+  async leave(): Promise<void> {
+    await this.#cluster.send({ method: "POST", path: `${this.#path}/drain`, timeoutMs: LEAVE_MS });
+    await this.#settle(Infinity);
+    await this.#cluster.send({ method: "DELETE", path: this.#path, timeoutMs: LEAVE_MS });
   }
 
   #blockedMs(): number {
@@ -86,9 +110,9 @@ class Watched {
   #started(): Map<bigint, number> {
     const { cells } = this.#watch;
     const jobs = new Map<bigint, number>();
-    for (let position = JOBS; position < cells.length; position += 2) {
+    for (let position = JOBS; position < cells.length; position += JOB_CELLS) {
       const token = Atomics.load(cells, position);
-      if (token) jobs.set(token, Number(Atomics.load(cells, position + 1)));
+      if (token) jobs.set(token, Number(Atomics.load(cells, position + END)));
     }
     return jobs;
   }
@@ -98,7 +122,7 @@ class Watched {
     const all = [...watched.values()];
     const starting = all.flatMap((each) => {
       const position = Number(Atomics.load(each.#watch.cells, STARTING));
-      return position ? [Number(Atomics.load(each.#watch.cells, position + 1))] : [];
+      return position ? [Number(Atomics.load(each.#watch.cells, position + END))] : [];
     });
     const ends = starting.length > 0 ? starting : all.flatMap((each) => [...each.#started().values()]);
     return ends.filter(Boolean).map((end) => blockedMs - Math.max(end - Number(this.#tick), 0));
@@ -111,31 +135,62 @@ class Watched {
     return overdue.some((ms) => ms > hungAfterMs * PATIENCE_FACTOR);
   }
 
-  async #settle(blockedMs: number): Promise<void> {
-    const requests = [...this.outcomes.values()];
-    this.outcomes.clear();
-    await Promise.allSettled(requests.map((request) => this.#cluster.send(request)));
-    const { leases = [] } = await this.#cluster.send<Api["WorkerDocument"]>({ method: "GET", path: this.#path });
-    // This counts as a heartbeat, and shows the time limits.
-    const extended = await this.#send("extend", leases);
-    let started = this.#started();
-    const late = leases.filter((lease, position) => {
-      const durationMs = Date.parse(extended[position]?.expires_at ?? "") - Date.parse(lease.started_at ?? "");
-      return !started.has(tokenOf(lease)) && blockedMs > startWaitMs(durationMs || 0);
-    });
+  /** Returns the bodies of the small acks by token. */
+  #acks(): Map<bigint, string> {
     const { cells } = this.#watch;
-    for (const token of late.map(tokenOf))
-      if (token > Atomics.load(cells, REVOKED)) Atomics.store(cells, REVOKED, token);
-    started = this.#started();
-    await this.#send(
-      "release",
-      late.filter((lease) => !started.has(tokenOf(lease))),
-    );
+    const acks = new Map<bigint, string>();
+    for (let position = JOBS; position < cells.length; position += JOB_CELLS) {
+      const token = Atomics.load(cells, position);
+      const length = Number(Atomics.load(cells, position + ACK_LENGTH));
+      const body = length && Buffer.from(cells.buffer, 8 * (position + ACK), length).toString();
+      // Another job may have taken the cells meanwhile.
+      if (body && token === Atomics.load(cells, position)) acks.set(token, body);
+    }
+    return acks;
   }
 
-  async #send(action: string, leases: Api["WorkerLease"][]): Promise<Api["SettledItem"][]> {
+  async #settle(blockedMs: number): Promise<void> {
+    const { leases = [] } = await this.#cluster.send<Api["WorkerDocument"]>({ method: "GET", path: this.#path });
+    const acks = this.#acks();
+    const requests = leases.flatMap((lease): Request | [] => {
+      const body = acks.get(tokenOf(lease));
+      return body
+        ? { method: "POST", path: pathOf("leases", lease.lease, "ack"), body }
+        : (this.outcomes.get(tokenOf(lease)) ?? []);
+    });
+    await Promise.allSettled(requests.map((request) => this.#cluster.send(request)));
+    // This counts as a heartbeat, and shows the time limits.
+    const extended = await this.#send({ action: "extend" }, leases);
+    const started = this.#started();
+    const late = leases.filter((lease, position) => {
+      const durationMs = Date.parse(extended[position]?.expires_at ?? "") - Date.parse(lease.started_at ?? "");
+      // If the job was here in an earlier block, the event loop is slow but alive.
+      const isPatient = (this.#released.get(lease.task) ?? this.#tick) !== this.#tick;
+      return !started.has(tokenOf(lease)) && blockedMs > startWaitMs(durationMs || 0, isPatient);
+    });
+    await this.#release(late);
+  }
+
+  async #release(leases: Api["WorkerLease"][]): Promise<void> {
+    const { cells } = this.#watch;
+    if (this.#released.size > RELEASED_MAX) this.#released.clear();
+    for (const lease of leases) {
+      this.#released.set(lease.task, this.#tick);
+      if (tokenOf(lease) > Atomics.load(cells, REVOKED)) Atomics.store(cells, REVOKED, tokenOf(lease));
+    }
+    const started = this.#started();
+    const unstarted = leases.filter((lease) => !started.has(tokenOf(lease)));
+    try {
+      await this.#send({ action: "nack", decline_ms: DECLINE_MS_MAX, delay_ms: 0 }, unstarted);
+    } catch (error) {
+      // An older cluster knows no declines.
+      if (error instanceof RequestRejected) await this.#send({ action: "release" }, unstarted);
+    }
+  }
+
+  async #send(fields: object, leases: Api["WorkerLease"][]): Promise<Api["SettledItem"][]> {
     if (leases.length === 0) return [];
-    const body = JSON.stringify({ settle: leases.map(({ lease }) => ({ action, lease })) });
+    const body = JSON.stringify({ settle: leases.map(({ lease }) => ({ ...fields, lease })) });
     const request: Request = { method: "POST", path: pathOf("leases", "settle"), body };
     return (await this.#cluster.send<{ settled: Api["SettledItem"][] }>(request)).settled;
   }

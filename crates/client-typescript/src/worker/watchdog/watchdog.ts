@@ -1,7 +1,7 @@
 /**
  * Acts for the workers of a process while its event loop is blocked. They share one thread, which `thread.ts` describes.
  *
- * A job costs no message between the threads, unless it has a time limit.
+ * A job costs no message between the threads, unless it fails or has a large result.
  */
 
 import { once } from "node:events";
@@ -13,9 +13,21 @@ import { within } from "../../time.js";
 import { newKey } from "../../transport/request.js";
 import type { Journal } from "../journal.js";
 import type { Lease } from "../lease.js";
-import type { Outcome } from "../outcome.js";
+import { bodyOf, type Outcome } from "../outcome.js";
 import { requestOf } from "../settlements.js";
-import { JOBS, type Message, NO_LIMIT, REVOKED, STARTING, TICK, type Watch } from "./shared.js";
+import {
+  ACK,
+  ACK_LENGTH,
+  END,
+  JOB_CELLS,
+  JOBS,
+  type Message,
+  NO_LIMIT,
+  REVOKED,
+  STARTING,
+  TICK,
+  type Watch,
+} from "./shared.js";
 import { SOURCE } from "./source.js";
 
 const TICK_MS = 100;
@@ -32,12 +44,14 @@ let lastId = 0;
 export class Watchdog {
   readonly #id = ++lastId;
   readonly #cells: BigInt64Array;
+  readonly #bytes: Buffer;
   readonly #free: number[];
   readonly #positions = new Map<Lease, number>();
 
   constructor(slots: number) {
-    this.#free = Array.from({ length: slots * JOBS_PER_SLOT }, (_, job) => JOBS + 2 * job);
-    this.#cells = new BigInt64Array(new SharedArrayBuffer(8 * (JOBS + 2 * this.#free.length)));
+    this.#free = Array.from({ length: slots * JOBS_PER_SLOT }, (_, job) => JOBS + JOB_CELLS * job);
+    this.#cells = new BigInt64Array(new SharedArrayBuffer(8 * (JOBS + JOB_CELLS * this.#free.length)));
+    this.#bytes = Buffer.from(this.#cells.buffer);
   }
 
   /** Watches until the signal is aborted. Without its thread, the worker goes on with a warning. */
@@ -76,7 +90,11 @@ export class Watchdog {
     if (position === undefined) return false;
     const token = BigInt(lease.attempt.context.token);
     this.#positions.set(lease, position);
-    Atomics.store(this.#cells, position + 1, BigInt(Math.min(Math.round(lease.receivedAt + lease.limitMs), NO_LIMIT)));
+    Atomics.store(
+      this.#cells,
+      position + END,
+      BigInt(Math.min(Math.round(lease.receivedAt + lease.limitMs), NO_LIMIT)),
+    );
     // The thread writes and reads in the opposite order, so at least one of the two sees the other.
     Atomics.store(this.#cells, position, token);
     if (token <= Atomics.load(this.#cells, REVOKED)) return false;
@@ -91,14 +109,20 @@ export class Watchdog {
     const position = this.#positions.get(lease);
     if (position === undefined) return undefined;
     this.#positions.delete(lease);
-    Atomics.store(this.#cells, position + 1, 0n);
+    Atomics.store(this.#cells, position + END, 0n);
     const forget = (): void => {
       Atomics.store(this.#cells, position, 0n);
+      Atomics.store(this.#cells, position + ACK_LENGTH, 0n);
       this.#free.push(position);
     };
     if (lease.isHeld) lease.onEnd = forget;
     else forget();
-    if (!lease.isHeld || lease.limitMs === Infinity) return undefined;
+    if (!lease.isHeld) return undefined;
+    const ack = outcome.action === "ack" && lease.attempt.withReport(bodyOf(outcome));
+    if (ack && Buffer.byteLength(ack) <= 8 * (JOB_CELLS - ACK)) {
+      Atomics.store(this.#cells, position + ACK_LENGTH, BigInt(this.#bytes.write(ack, 8 * (position + ACK))));
+      return undefined;
+    }
     // An ack can be repeated without one.
     const key = outcome.action === "ack" ? undefined : newKey();
     post({

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use ferry_types::Timestamp;
 
 use crate::command::Rate;
@@ -47,6 +49,15 @@ impl TokenBucket {
     pub(crate) fn consume(&mut self, rate: Option<&Rate>, now: Timestamp) -> bool {
         let Some(rate) = rate else { return false };
         self.full_at_ns = self.full_at_ns.max(nanos(now)).saturating_add(interval_ns(rate));
+        true
+    }
+
+    /// Returns the part of a consumed token that cannot have grown again within its age, so that
+    /// the limit still holds. Returns false if there is no rate.
+    pub(crate) fn refund(&mut self, rate: Option<&Rate>, age: Duration) -> bool {
+        let Some(rate) = rate else { return false };
+        let rest = Duration::from_nanos(interval_ns(rate)).saturating_sub(age);
+        self.full_at_ns = self.full_at_ns.saturating_sub(rest.as_nanos() as u64);
         true
     }
 

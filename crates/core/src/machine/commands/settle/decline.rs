@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ferry_types::TaskId;
-use ferry_types::limits::ERROR_BYTES_MAX;
+use ferry_types::limits::{DELAY_MAX, ERROR_BYTES_MAX};
 
 use crate::command::Nack;
 use crate::event::EventName;
@@ -32,15 +32,46 @@ impl ApplyContext<'_> {
         let state = if delay_ms == 0 { TaskState::Ready } else { TaskState::Retrying };
         let name = state.name();
         let error = nack.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
-        self.note_failure(id, error);
-        self.change_task(id, EventName::Nacked, |task| {
+        let event = if error.is_some() { EventName::Nacked } else { EventName::Released };
+        let is_limited = Duration::from_millis(limit_ms) < DELAY_MAX;
+        if error.is_some() {
+            self.note_failure(id, error);
+        }
+        self.refund_tokens(id);
+        self.change_task(id, event, |task| {
             task.keep_token();
-            task.change_past_leases(|past| past.declined_at_ms = Some(first_ms));
+            task.change_past_leases(|past| {
+                past.declined_token = past.tokens.last().copied();
+                past.declined_at_ms = past.declined_at_ms.or(is_limited.then_some(first_ms));
+            });
             task.attempt -= 1;
-            task.set_error(error);
+            if error.is_some() {
+                task.set_error(error);
+            }
             task.set_due(now + Duration::from_millis(delay_ms));
             task.set_state(state);
         });
         Some(name)
+    }
+
+    /// Returns the tokens of a lease to its rate limits. Declined tasks could otherwise take them all.
+    fn refund_tokens(&mut self, id: TaskId) {
+        let Some(task) = self.machine.tasks.get(id) else { return };
+        let Some(lease) = task.last_lease() else { return };
+        let age = self.machine.now().saturating_since(lease.started_at);
+        let (limits, queue) = self.machine.queues.limits_and_queue(task.queue);
+        let mut has_rate = queue.bucket.refund(queue.settings.rate.as_ref(), age);
+        if has_rate && self.changes.queues.insert(task.queue) {
+            self.work.add_bytes(queue.settings.footprint());
+        }
+        limits.for_each_applicable(queue.name.as_str(), task, |name, limit| {
+            if limit.bucket.refund(limit.settings.rate.as_ref(), age) {
+                self.changes.limits.insert(name.into());
+                has_rate = true;
+            }
+        });
+        if has_rate {
+            *self.changes.wakeups_by_queue.entry(task.queue).or_default() += 1;
+        }
     }
 }
