@@ -19,6 +19,8 @@ const SETTINGS_INTERVAL_MS = 30_000;
 // Time for each request of a worker that leaves. Without them, its session ends by itself.
 const LEAVE_TIMEOUT_MS = 3_000;
 const RETRY_DELAY_MS = 500;
+// Number of looks at a draining worker without leases, which may be about to delete its name.
+const IDLE_LOOKS_MAX = 10;
 
 export class Registration {
   readonly name: string;
@@ -47,7 +49,8 @@ export class Registration {
       let { leases, draining } = await read();
       if (leases?.length && draining)
         this.#journal.write("warn", `waiting until an earlier worker ${this.name} has stopped`);
-      while (leases?.length && draining) {
+      for (let idleLooks = 0; draining && idleLooks < IDLE_LOOKS_MAX; ) {
+        if (!leases?.length) idleLooks += 1;
         await sleep(RETRY_DELAY_MS, signal);
         ({ leases, draining } = await read());
       }

@@ -6,6 +6,9 @@ use ferry_types::{LeaseId, WorkerName};
 
 use crate::{Client, Error};
 
+/// Number of looks at a draining worker without leases, which may be about to delete its name.
+const IDLE_LOOKS_MAX: u32 = 10;
+
 /// Registers a worker, keeps its session alive and ends it.
 #[derive(Clone, Debug)]
 pub(super) struct Registration {
@@ -21,10 +24,12 @@ impl Registration {
 
     /// Ends the leases of an earlier process with this name, which may have started their tasks.
     pub(super) async fn end_earlier_session(&self, client: &Client) -> Result<(), Error> {
+        let mut idle_looks = 0;
         loop {
             match client.worker(&self.name).await {
                 // It finishes its tasks, or else its session ends.
-                Ok(earlier) if earlier.load.slots > 0 && earlier.draining => {
+                Ok(earlier) if earlier.draining && idle_looks < IDLE_LOOKS_MAX => {
+                    idle_looks += u32::from(earlier.load.slots == 0);
                     tokio::time::sleep(super::RETRY_PAUSE).await
                 }
                 Ok(earlier) if earlier.load.slots > 0 => return self.unregister(client).await,

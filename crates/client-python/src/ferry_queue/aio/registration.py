@@ -24,6 +24,8 @@ SILENCE_MAX = 10.0
 SETTINGS_INTERVAL = 30.0
 # Seconds between looks at an earlier worker with the same name that is stopping.
 EARLIER_INTERVAL = 0.5
+# Number of them after its last lease, because it may be about to delete its name.
+IDLE_LOOKS_MAX = 10
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -151,7 +153,9 @@ class Registration:
             earlier = (await self._client.read("workers", self.name)).document
             if earlier.get("leases") and earlier.get("draining"):
                 log.warning("waiting until an earlier worker %s has stopped", self.name)
-            while earlier.get("leases") and earlier.get("draining"):
+            idle_looks = 0
+            while earlier.get("draining") and idle_looks < IDLE_LOOKS_MAX:
+                idle_looks += not earlier.get("leases")
                 await asyncio.sleep(EARLIER_INTERVAL)
                 earlier = (await self._client.read("workers", self.name)).document
             if leases := earlier.get("leases"):

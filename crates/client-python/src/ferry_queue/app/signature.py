@@ -95,6 +95,7 @@ class Signature:
         parameters = parameters[self.has_context :] if check else ANY_PARAMETERS
         self.parameters = inspect.Signature(parameters)
         self.result = Converter(hints.get("return", Any), f"the result of {name}")
+        self._valid_shape: tuple[int | str, ...] = ()
         # The last positional one also takes further arguments, and the key None further names.
         self._positional: list[Argument] = []
         self._named: dict[str | None, Argument] = {}
@@ -133,7 +134,10 @@ class Signature:
         first: Callable[[Argument, Any], Any],
         other: Callable[[Argument, Any], Any],
     ) -> Call:
-        self.by_name(call)
+        # Binding costs more than the rest of a simple call.
+        if (shape := (len(call.args), *call.kwargs)) != self._valid_shape:
+            self.by_name(call)
+            self._valid_shape = shape
         positional, named = self._positional, self._named
         last = len(positional) - 1
         return Call(
