@@ -1,5 +1,6 @@
 """A deploy changes only the settings and schedules that its code has changed."""
 
+import hashlib
 import json
 
 from cluster import wait_until
@@ -86,3 +87,22 @@ def test_a_queue_that_was_deleted_gets_its_settings_again(queue):
     queue.enqueue("echo", 1)
     deploy(queue, NEW)
     assert state(queue) == (8, 60, {"digest": TEN})
+
+
+def test_a_worker_that_cannot_see_other_workers_does_not_roll_back(queue):
+    key = {"consume": [queue.name], "manage": [queue.name]}
+    key["secret_sha256"] = [hashlib.sha256(queue.name.encode()).hexdigest()]
+    queue.request("PUT", f"/v1/api-keys/{queue.name}", key)
+    deploy(queue, OLD)
+    deploy(queue, NEW)
+    deploy(queue, OLD, SESSION=1, FERRY_API_KEY=queue.name)
+    queue.until(queue.enqueue("echo", 1, delay_ms=8000), "succeeded")
+    assert state(queue)[1] == 60
+
+
+def test_a_schedule_that_was_deleted_while_it_was_declared_stays_deleted(queue):
+    deploy(queue, OLD)
+    queue.request("DELETE", f"/v1/schedules/{queue.name}.legacy")
+    deploy(queue, NEW)
+    deploy(queue, {**OLD, "limit": 9})
+    assert state(queue) == (9, 30, {"digest": NINE})

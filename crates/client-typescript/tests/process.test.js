@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Cluster, startProgram, temporaryFolder } from "./support.js";
+import { Cluster, gate, serve, startProgram, temporaryFolder } from "./support.js";
 
 const cluster = await Cluster.start();
 
@@ -40,4 +40,32 @@ test("twenty workers and waits share a thread and their listeners, without prelo
     await Promise.all(workers.map((worker) => worker.stop()));`;
   const child = startProgram(context, cluster, cluster.app(), source, { NODE_OPTIONS: `--require=${preload}` });
   assert.deepEqual([await child.ended, child.output], [0, "preloaded\nthread\n"]);
+});
+
+test("a blocked successor leaves the job of a stopping worker alone", async (context) => {
+  const ferry = cluster.app();
+  const done = gate();
+  const job = await ferry.task({ name: "slow", run: () => done }).enqueue();
+  const earlier = serve(context, ferry, { name: ferry.queue });
+  const { lease } = await cluster.untilState(job, "leased");
+  await ferry.request("POST", `/v1/workers/${earlier.name}/drain`);
+  const source = `
+    ferry.task({ name: "slow", run() {} });
+    const warn = () => console.log(Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000));
+    await ferry.worker(undefined, { name: ferry.queue, logger: { warn } }).run();`;
+  await startProgram(context, cluster, ferry, source).printed("timed-out");
+  assert.equal((await cluster.task(job)).lease?.id, lease.id);
+  done.open();
+});
+
+test("jobs that block keep their order and their events, also without a retention", async (context) => {
+  const ferry = cluster.app();
+  await ferry.task({ name: "block", timeLimit: "10s" }).enqueueMany([0, 1500, 1, 2, 3, 4]);
+  const source = `
+    ferry.declareQueue(ferry.queue, { resultRetention: 0 });
+    const order = [];
+    ferry.task({ name: "block", run: (ms) => order.push(ms) && Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms) });
+    let count = 0;
+    await ferry.worker(undefined, { slots: 4 }).on("succeeded", () => ++count === 6 && console.log(order.join())).run();`;
+  await startProgram(context, cluster, ferry, source).printed("0,1500,1,2,3,4");
 });

@@ -30,6 +30,8 @@ export class Lease {
   hasStarted: boolean = false;
   /** The time limit of the task or of its queue, or `Infinity`. */
   limitMs: number = Infinity;
+  /** Returns true if the watchdog has stored the outcome. */
+  wasSettledAside: (() => boolean) | undefined;
   /** Called at the end of the extensions. */
   onEnd: (() => void) | undefined;
   readonly #sender: Sender;

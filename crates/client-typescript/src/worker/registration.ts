@@ -28,9 +28,12 @@ export class Registration {
   pullQueues: string[] = [];
   /** The settings of the queues that exist. */
   readonly queues: Map<string, Api["QueueSettings"] | undefined> = new Map();
+  /** Called with the number of each new session. */
+  onSession: (session: number) => void = () => {};
   readonly #cluster: Cluster;
   readonly #settings: Settings;
   readonly #journal: Journal;
+  #session: number | undefined;
   #settingsReadAt = 0;
   #isLeaving = false;
 
@@ -64,12 +67,14 @@ export class Registration {
 
   async register(signal: AbortSignal): Promise<void> {
     await this.#readPolicies(signal);
-    await this.#cluster.send({
+    const { session } = await this.#cluster.send<Api["WorkerDocument"]>({
       method: "PUT",
       path: pathOf("workers", this.name),
       body: encode(this.#settings),
       signal,
     });
+    this.#session = session;
+    this.onSession(session ?? 0);
   }
 
   /** Sends heartbeats until the signal is aborted. Throws if the cluster refuses the worker. */
@@ -121,6 +126,7 @@ export class Registration {
   async drain(knows: (lease: string) => boolean): Promise<void> {
     this.#isLeaving = true;
     try {
+      if (!(await this.#ownsName())) return;
       await this.#sendOnce("POST", pathOf("workers", this.name, "drain"));
       const { leases } = await this.#sendOnce<Api["WorkerDocument"]>("GET", pathOf("workers", this.name));
       const settle = (leases ?? [])
@@ -135,7 +141,13 @@ export class Registration {
 
   /** Ends the session. Tasks that the worker still holds return to their queues. */
   async deregister(): Promise<void> {
-    await this.#sendOnce("DELETE", pathOf("workers", this.name)).catch(() => {});
+    if (await this.#ownsName().catch(() => false))
+      await this.#sendOnce("DELETE", pathOf("workers", this.name)).catch(() => {});
+  }
+
+  /** Returns false if a later process has taken the name, for example while this one was blocked. */
+  async #ownsName(): Promise<boolean> {
+    return (await this.#sendOnce<Api["WorkerDocument"]>("GET", pathOf("workers", this.name))).session === this.#session;
   }
 
   #sendOnce<T>(method: Method, path: string, body?: string): Promise<T> {

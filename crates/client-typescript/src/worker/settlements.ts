@@ -1,5 +1,6 @@
 /** Sends the outcomes of a worker: acks with its next dequeue if it is busy, others at once. */
 
+import { performance } from "node:perf_hooks";
 import { hasCode, RequestRejected } from "../errors.js";
 import { sleep } from "../time.js";
 import { withField } from "../transport/json.js";
@@ -25,8 +26,10 @@ const RETRY_DELAY_MS = 500;
 export class Settlements {
   /** The leases with a request of their own. Each still uses a slot. */
   readonly inFlight: Set<Lease> = new Set();
-  /** False if the cluster is too old for declines. */
-  hasDeclines: boolean = true;
+  /** The last time at which the cluster was too old for a decline. */
+  lackedDeclinesAt: number = -Infinity;
+  /** The number of jobs that are on their way back without having started. */
+  returning: number = 0;
   readonly #sender: Sender;
   readonly #journal: Journal;
   readonly #changes: Changes;
@@ -86,6 +89,7 @@ export class Settlements {
 
   async #send(lease: Lease, wanted: Outcome, key?: string): Promise<void> {
     this.inFlight.add(lease);
+    if (!lease.hasStarted) this.returning += 1;
     let outcome = wanted;
     let state = await this.#store(lease, outcome, key);
     // An older cluster knows no declines.
@@ -95,7 +99,7 @@ export class Settlements {
       state instanceof RequestRejected &&
       !hasCode(state, "lease_lost")
     ) {
-      this.hasDeclines = hasCode(state, "lease_not_found") || state.problem.state === "cancelled";
+      if (state.status !== 404 && state.problem.state !== "cancelled") this.lackedDeclinesAt = performance.now();
       outcome = outcome.delayMs !== undefined ? RELEASED : { ...outcome, declineMs: undefined };
       state = await this.#store(lease, outcome);
     }
@@ -104,6 +108,9 @@ export class Settlements {
       outcome = unstorable(outcome.action === "ack" ? "result" : "outcome", state.problem.detail);
       state = await this.#store(lease, outcome);
     }
+    // Without a retention, the first ack has removed the job.
+    if (hasCode(state, "lease_not_found") && outcome.action === "ack" && lease.wasSettledAside?.()) state = "succeeded";
+    if (!lease.hasStarted) this.returning -= 1;
     lease.end();
     this.#journal.settled(lease, outcome, state);
     this.inFlight.delete(lease);

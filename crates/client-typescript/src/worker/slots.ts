@@ -70,6 +70,8 @@ export class Slots {
 
   /** Acks that wait for the next dequeue do not count, because it settles them first. */
   get free(): number {
+    // Later jobs would overtake them.
+    if (this.#parts.settlements.returning > 0) return 0;
     return this.#setup.size - this.running.size - this.#waiting.size - this.#parts.settlements.inFlight.size;
   }
 

@@ -19,6 +19,8 @@ const START_DELAYS_MAX = 5;
 // Bounds of the backoff of a declined job, which grows with the age of its obstacle.
 const BACKOFF_MIN_MS = 500;
 const BACKOFF_MAX_MS = 15_000;
+// Time after which an old cluster may have been upgraded.
+const OFF_MS = 60_000;
 const REASON = "waits to run apart from other tasks whose workers have died";
 
 /** The jobs of a worker that have lost a lease. */
@@ -33,7 +35,7 @@ export class Suspects {
 
   /** Declines a job, or waits until it may start. This leaves most of a short lease or time limit. */
   async admit(lease: Lease, maxLostLeases: number): Promise<void> {
-    if (!this.#settlements.hasDeclines) return;
+    if (performance.now() - this.#settlements.lackedDeclinesAt < OFF_MS) return;
     const lost = lease.attempt.task.lost_leases ?? 0;
     const isSuspect = lost >= LOST_LEASES || (maxLostLeases > 0 && maxLostLeases <= lost + 2);
     for (const [other, isOtherSuspect] of this.#held) {

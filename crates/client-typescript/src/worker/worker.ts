@@ -124,6 +124,7 @@ export class Worker {
   async #run(): Promise<void> {
     const { cluster } = this.#ferry;
     const registration = new Registration(cluster, this.name, this.#settings, this.#journal);
+    registration.onSession = this.#watchdog.setSession;
     const stopListening = this.#hasSignals
       ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0))
       : undefined;

@@ -21,6 +21,8 @@ const START_DELAYS_MAX: u32 = 5;
 /// Bounds of the backoff of a declined task, which grows with the age of its obstacle.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(15);
+/// Time after which an old cluster may have been upgraded.
+const OFF_TIME: Duration = Duration::from_secs(60);
 const REASON: &str = "waits to run apart from other tasks whose workers have died";
 
 #[derive(Default)]
@@ -28,8 +30,8 @@ pub(super) struct Suspects(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// True if the cluster is too old for declines.
-    is_off: bool,
+    /// The last time at which the cluster was too old for a decline.
+turned_off_at: Option<Instant>,
     /// The setting `max_lost_leases` of each queue.
     limits: BTreeMap<QueueName, u32>,
     /// The unsettled tasks that have lost a lease, with the time of their arrival.
@@ -57,12 +59,12 @@ impl Suspects {
     }
 
     pub(super) fn turn_off(&self) {
-        self.lock().is_off = true;
+        self.lock().turned_off_at = Some(Instant::now());
     }
 
     pub(super) fn admit(self: &Arc<Self>, lease: LeaseId, task: &TaskDocument) -> Admission {
         let mut role = Role::Ordinary;
-        if task.lost_leases > 0 && !self.lock().is_off {
+        if task.lost_leases > 0 && self.lock().turned_off_at.is_none_or(|at| at.elapsed() > OFF_TIME) {
             let mut state = self.lock();
             role = state.role_of(lease, task);
             state.held.insert(lease, (role, Instant::now()));

@@ -51,10 +51,10 @@ impl Tokens {
         }
     }
 
-    fn refund(&mut self, rate: Option<&Rate>, leased_at: u64, now: u64) {
+    fn refund(&mut self, rate: Option<&Rate>,  now: u64) {
         if let Some(rate) = rate {
-            let rest = Self { missing: TOKEN, at: leased_at }.debt_at(rate, now);
-            *self = Self { missing: self.debt_at(rate, now).saturating_sub(rest), at: now };
+            
+            *self = Self { missing: self.debt_at(rate, now).saturating_sub(TOKEN), at: now };
         }
     }
 
@@ -232,12 +232,12 @@ impl Reference {
 
     pub(crate) fn refund_tokens(&mut self, id: u64) {
         let task = self.tasks.iter().find(|task| task.row.id == id).expect("the task is leased");
-        let leased_at = task.row.started_at_ms.expect("the task is leased");
+        
         let tokens = self.order.tokens.entry(task.queue.clone()).or_default();
-        tokens.refund(self.queues[&task.queue].settings.rate.as_ref(), leased_at, self.now);
+        tokens.refund(self.queues[&task.queue].settings.rate.as_ref(), self.now);
         for (limit, tokens) in self.order.limits.values_mut() {
             if matches(&limit.scope, task) {
-                tokens.refund(limit.rate.as_ref(), leased_at, self.now);
+                tokens.refund(limit.rate.as_ref(), self.now);
             }
         }
     }

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import math
+import time
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -24,8 +26,8 @@ class Settlements:
     def __init__(self, journal: Journal, on_change: Callable[[], None]) -> None:
         # While this is True, a settlement is repeated until the cluster is reachable again.
         self.keeps_trying = True
-        # False if the cluster is too old for declines.
-        self.has_declines = True
+        # The last time at which the cluster was too old for a decline.
+        self.lacked_declines_at = -math.inf
         # Requests in flight. The task of each still uses a slot.
         self.requests: set[asyncio.Task[None]] = set()
         self._journal = journal
@@ -92,8 +94,8 @@ class Settlements:
             try:
                 wanted = outcome
                 outcome, state = await lease.settle(wanted)
-                if "decline_ms" in wanted.fields:
-                    self.has_declines = outcome is wanted
+                if "decline_ms" in wanted.fields and outcome is not wanted:
+                    self.lacked_declines_at = time.monotonic()
             except LeaseLost as error:
                 if outcome.action != "nack":
                     self._journal.lost(lease)

@@ -22,6 +22,8 @@ START_DELAYS_MAX = 5
 # Bounds of the backoff of a declined task, which grows with the age of its obstacle, in seconds.
 BACKOFF_MIN = 0.5
 BACKOFF_MAX = 15.0
+# Seconds after which an old cluster may have been upgraded.
+OFF_TIME = 60.0
 REASON = "waits to run apart from other tasks whose workers have died"
 
 
@@ -38,7 +40,7 @@ class Suspects:
 
     def admit(self, lease: Lease, max_lost_leases: int) -> bool:
         """Returns True if a task may run here. Otherwise declines it."""
-        if not self._settlements.has_declines:
+        if time.monotonic() - self._settlements.lacked_declines_at < OFF_TIME:
             return True
         lost = lease.task["lost_leases"]
         is_suspect = lost >= LOST_LEASES or 0 < max_lost_leases <= lost + 2

@@ -95,7 +95,7 @@ class Signature:
         parameters = parameters[self.has_context :] if check else ANY_PARAMETERS
         self.parameters = inspect.Signature(parameters)
         self.result = Converter(hints.get("return", Any), f"the result of {name}")
-        self._valid_shape: tuple[int | str, ...] = ()
+        self._valid_shape: tuple[object, ...] = ()
         # The last positional one also takes further arguments, and the key None further names.
         self._positional: list[Argument] = []
         self._named: dict[str | None, Argument] = {}

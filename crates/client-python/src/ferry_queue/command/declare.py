@@ -86,6 +86,9 @@ class Declaration:
                 log.warning("cannot check for newer workers: %s", error)
 
     async def _has_workers(self, versions: list[str]) -> bool:
+        """Returns True if a worker has one of the versions, or could be hidden from this one."""
+        if not all([await self._may_read(queue) for queue in self._queues]):
+            return True
         labels = [it.get("labels", {}).get(LABEL, "") async for it in self._list("workers")]
         return any(is_among(label, versions, self._version) for label in labels)
 
@@ -106,7 +109,8 @@ class Declaration:
         for name in self._schedules:
             is_complete &= await self._declare_schedule(name, home, is_forced)
         if is_complete and (home.versions or not self._is_empty):
-            home.set_version(self._version, self._schedules)
+            existing = {it["schedule"] async for it in self._list("schedules")}
+            home.set_version(self._version, self._schedules, existing)
         if patch := home.patch():
             await write(self._client, "PATCH", "queues", self._home, patch, is_needed=False)
 
@@ -135,7 +139,7 @@ class Declaration:
             changed = {key for key, _ in declared.items() ^ earlier.items()}
         if ("cron" in wanted) != ("cron" in actual) and not changed.isdisjoint(TIMING):
             changed.update(TIMING)
-        if not actual and changed == {"task"} and await self._is_deleted(name):
+        if not actual and changed == {"task"} and await self._may_read(wanted["queue"]):
             changed.clear()
         if changed:
             sources = {
@@ -156,9 +160,9 @@ class Declaration:
             log.warning("the schedule %s is paused", name)
         return True
 
-    async def _is_deleted(self, name: str) -> bool:
-        """Returns True if the API key could have read a schedule that it has not found."""
-        query = {"queue": self._schedules[name]["queue"], "limit": 1}
+    async def _may_read(self, queue: str) -> bool:
+        """Returns True if the API key sees the schedules and all workers of a queue."""
+        query = {"queue": queue, "limit": 1}
         return await read(self._client, "tasks", query=query) is not None
 
     async def _open(self, name: str) -> Record:

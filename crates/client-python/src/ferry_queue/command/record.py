@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Any
 
 VERSIONS_MAX = 20
@@ -54,7 +54,7 @@ class Record:
         )
         return later if self._stored.get("current") in later else []
 
-    def set_version(self, version: str, schedules: Mapping[str, Any]) -> None:
+    def set_version(self, version: str, schedules: Container[str], existing: set[str]) -> None:
         """Notes the version of the application that was applied, and the schedules that it has."""
         if version not in self.versions:
             # Code without declarations came before all others.
@@ -65,7 +65,9 @@ class Record:
             ]
         self._stored["current"] = version
         dropped = [name for name in self.schedules if name not in schedules]
-        self.dropped[:] = dropped[-DROPPED_MAX:]
+        # One that an operator has deleted before must stay deleted if it is declared again.
+        restorable = existing.union(self.dropped)
+        self.dropped[:] = [name for name in dropped[-DROPPED_MAX:] if name in restorable]
         for name in dropped[:-DROPPED_MAX]:
             del self.schedules[name]
 

@@ -87,16 +87,18 @@ export class Declaration {
     }
   }
 
+  /** Returns true if a worker has one of the versions, or could be hidden from this one. */
   async #hasWorkers(versions: string[]): Promise<boolean> {
+    for (const queue of this.#queues.keys()) if (!(await this.#mayRead(queue))) return true;
     for await (const { workers } of pagesOf<Api["WorkerList"]>(this.#sender, pathOf("workers"))) {
       if (workers.some(({ labels }) => isAmong(labels?.[LABEL] ?? "", versions, this.#version))) return true;
     }
     return false;
   }
 
-  /** Returns true if the API key could have read a schedule that it has not found. */
-  async #isDeleted(schedule: Fields): Promise<boolean> {
-    return (await read(this.#sender, `${pathOf("tasks")}?limit=1&queue=${schedule.queue}`)) !== undefined;
+  /** Returns true if the API key sees the schedules and all workers of a queue. */
+  async #mayRead(queue: unknown): Promise<boolean> {
+    return (await read(this.#sender, `${pathOf("tasks")}?limit=1&queue=${queue}`)) !== undefined;
   }
 
   #hasChanges({ stored }: QueueRecord, records: Records): boolean {
@@ -113,8 +115,10 @@ export class Declaration {
     const done: boolean[] = [];
     for (const [name, record] of records) done.push(await this.#declareQueue(name, record, isForced));
     for (const name of this.#schedules.keys()) done.push(await this.#declareSchedule(name, home, isForced));
-    if (done.every(Boolean) && (home.stored.versions.length > 0 || !this.#isEmpty))
-      home.setVersion(this.#version, this.#schedules);
+    if (done.every(Boolean) && (home.stored.versions.length > 0 || !this.#isEmpty)) {
+      const existing = (await listSchedules(this.#sender)).map(({ schedule }) => schedule);
+      home.setVersion(this.#version, this.#schedules, existing);
+    }
     const patch = home.patch();
     if (patch.declared) await this.#write("PATCH", "queue", this.#home, patch, false);
   }
@@ -141,7 +145,7 @@ export class Declaration {
     const earlier = isForced || (!actual && stored.dropped.includes(name)) ? undefined : stored.schedules[name];
     const changed = SCHEDULE_FIELDS.filter((key) => !earlier || declared[key] !== earlier[key]);
     if (!wanted.cron !== !actual?.cron && TIMING.some((key) => changed.includes(key))) changed.push(...TIMING);
-    if (!actual && changed.join() === "task" && (await this.#isDeleted(wanted))) changed.pop();
+    if (!actual && changed.join() === "task" && (await this.#mayRead(wanted.queue))) changed.pop();
     if (changed.length > 0) {
       const pick = (key: string): [string, unknown] => [key, (actual && !changed.includes(key) ? actual : wanted)[key]];
       const body = Object.fromEntries([...SCHEDULE_FIELDS, "paused"].map(pick));

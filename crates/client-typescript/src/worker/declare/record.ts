@@ -73,7 +73,7 @@ export class QueueRecord {
   }
 
   /** Notes the version of the application that was applied, and the schedules that it has. */
-  setVersion(version: string, schedules: ReadonlyMap<string, unknown>): void {
+  setVersion(version: string, schedules: ReadonlyMap<string, unknown>, existing: string[]): void {
     const { stored } = this;
     if (!stored.versions.includes(version)) {
       // Code without declarations came before all others.
@@ -83,7 +83,9 @@ export class QueueRecord {
     }
     stored.current = version;
     const dropped = Object.keys(stored.schedules).filter((name) => !schedules.has(name));
-    stored.dropped = dropped.slice(-DROPPED_MAX);
+    // One that an operator has deleted before must stay deleted if it is declared again.
+    const restorable = new Set([...existing, ...stored.dropped]);
+    stored.dropped = dropped.slice(-DROPPED_MAX).filter((name) => restorable.has(name));
     for (const name of dropped.slice(0, -DROPPED_MAX)) delete stored.schedules[name];
   }
 

@@ -10,13 +10,17 @@ export const TICK = 0;
 export const REVOKED = 1;
 /** The position of the job whose function has just started, or 0. */
 export const STARTING = 2;
+/** The session of the worker, or 0. Another process with its name can have another one. */
+export const SESSION = 3;
 /** The first started job. The cells of each begin with its token. */
-export const JOBS = 3;
+export const JOBS = 4;
 /** Within them: the end of its time limit, or 0 after its function has ended. */
 export const END = 1;
+/** Its token again, once the thread has stored its outcome. */
+export const SETTLED = 2;
 /** The length of the body of a small ack, or 0, and then its bytes. */
-export const ACK_LENGTH = 2;
-export const ACK = 3;
+export const ACK_LENGTH = 3;
+export const ACK = 4;
 export const JOB_CELLS = 64;
 
 export const NO_LIMIT: number = Number.MAX_SAFE_INTEGER;

@@ -10,7 +10,7 @@ import { writeSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import { parentPort } from "node:worker_threads";
 import { RequestRejected } from "../../errors.js";
-import { sleep } from "../../time.js";
+import { sleep, within } from "../../time.js";
 import { Cluster } from "../../transport/cluster.js";
 import type { Api } from "../../transport/openapi.js";
 import { pathOf, type Request } from "../../transport/request.js";
@@ -24,6 +24,8 @@ import {
   type Message,
   PATIENCE_FACTOR,
   REVOKED,
+  SESSION,
+  SETTLED,
   STARTING,
   startWaitMs,
   TICK,
@@ -37,7 +39,7 @@ const PAUSE_MS = 220;
 const REPORT_AFTER_MS = 5_000;
 // Time after which no released lease can be on its way. A new cluster would have lower tokens.
 const REVOKED_MS = 60_000;
-const LEAVE_MS = 2_000;
+const LEAVE_MS = 10_000;
 const RELEASED_MAX = 10_000;
 
 const watched = new Map<number, Watched>();
@@ -91,9 +93,10 @@ class Watched {
 
   /** Ends the session. Only the jobs whose functions are running lose their leases. */
   async leave(): Promise<void> {
-    await this.#cluster.send({ method: "POST", path: `${this.#path}/drain`, timeoutMs: LEAVE_MS });
+    if (!(await this.#ownLeases())) return;
+    await this.#cluster.send({ method: "POST", path: `${this.#path}/drain` });
     await this.#settle(Infinity);
-    await this.#cluster.send({ method: "DELETE", path: this.#path, timeoutMs: LEAVE_MS });
+    await this.#cluster.send({ method: "DELETE", path: this.#path });
   }
 
   #blockedMs(): number {
@@ -135,30 +138,38 @@ class Watched {
     return overdue.some((ms) => ms > hungAfterMs * PATIENCE_FACTOR);
   }
 
-  /** Returns the bodies of the small acks by token. */
-  #acks(): Map<bigint, string> {
+  /** Returns nothing if the name of the worker belongs to another process. */
+  async #ownLeases(): Promise<Api["WorkerLease"][] | undefined> {
+    const { session, leases = [] } = await this.#cluster.send<Api["WorkerDocument"]>({
+      method: "GET",
+      path: this.#path,
+    });
+    return session && BigInt(session) === Atomics.load(this.#watch.cells, SESSION) ? leases : undefined;
+  }
+
+  async #sendOutcomes(leases: Api["WorkerLease"][]): Promise<void> {
     const { cells } = this.#watch;
-    const acks = new Map<bigint, string>();
+    const ids = new Map(leases.map((lease) => [tokenOf(lease), lease.lease]));
+    const sent: Promise<unknown>[] = [];
     for (let position = JOBS; position < cells.length; position += JOB_CELLS) {
       const token = Atomics.load(cells, position);
+      const id = ids.get(token);
+      if (id === undefined) continue;
       const length = Number(Atomics.load(cells, position + ACK_LENGTH));
-      const body = length && Buffer.from(cells.buffer, 8 * (position + ACK), length).toString();
+      const body = Buffer.from(cells.buffer, 8 * (position + ACK), length).toString();
+      const request: Request | undefined = body
+        ? { method: "POST", path: pathOf("leases", id, "ack"), body }
+        : this.outcomes.get(token);
       // Another job may have taken the cells meanwhile.
-      if (body && token === Atomics.load(cells, position)) acks.set(token, body);
+      if (request && token === Atomics.load(cells, position))
+        sent.push(this.#cluster.send(request).then(() => Atomics.store(cells, position + SETTLED, token)));
     }
-    return acks;
+    await Promise.allSettled(sent);
   }
 
   async #settle(blockedMs: number): Promise<void> {
-    const { leases = [] } = await this.#cluster.send<Api["WorkerDocument"]>({ method: "GET", path: this.#path });
-    const acks = this.#acks();
-    const requests = leases.flatMap((lease): Request | [] => {
-      const body = acks.get(tokenOf(lease));
-      return body
-        ? { method: "POST", path: pathOf("leases", lease.lease, "ack"), body }
-        : (this.outcomes.get(tokenOf(lease)) ?? []);
-    });
-    await Promise.allSettled(requests.map((request) => this.#cluster.send(request)));
+    const leases = (await this.#ownLeases()) ?? [];
+    await this.#sendOutcomes(leases);
     // This counts as a heartbeat, and shows the time limits.
     const extended = await this.#send({ action: "extend" }, leases);
     const started = this.#started();
@@ -211,7 +222,7 @@ function log(line: string): void {
 
 async function giveUp(reason: string): Promise<void> {
   log(`ERROR the worker gives up: ${reason}`);
-  await Promise.allSettled(Array.from(watched.values(), (each) => each.leave()));
+  await within(LEAVE_MS, Promise.allSettled(Array.from(watched.values(), (each) => each.leave())));
   process.kill(process.pid, "SIGKILL");
   // The first process of a container survives its own signals.
   const session = new (await import("node:inspector")).Session();

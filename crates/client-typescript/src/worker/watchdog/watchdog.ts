@@ -24,6 +24,8 @@ import {
   type Message,
   NO_LIMIT,
   REVOKED,
+  SESSION,
+  SETTLED,
   STARTING,
   TICK,
   type Watch,
@@ -84,6 +86,8 @@ export class Watchdog {
     }
   }
 
+  readonly setSession = (session: number): void => void Atomics.store(this.#cells, SESSION, BigInt(session));
+
   /** Notes that a function starts now. Returns false if it must not, because the thread may have released its job. */
   begin(lease: Lease): boolean {
     const position = this.#free.pop();
@@ -118,6 +122,7 @@ export class Watchdog {
     if (lease.isHeld) lease.onEnd = forget;
     else forget();
     if (!lease.isHeld) return undefined;
+    lease.wasSettledAside = () => Atomics.load(this.#cells, position + SETTLED) === BigInt(lease.attempt.context.token);
     const ack = outcome.action === "ack" && lease.attempt.withReport(bodyOf(outcome));
     if (ack && Buffer.byteLength(ack) <= 8 * (JOB_CELLS - ACK)) {
       Atomics.store(this.#cells, position + ACK_LENGTH, BigInt(this.#bytes.write(ack, 8 * (position + ACK))));

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use ferry_types::Timestamp;
 
 use crate::command::Rate;
@@ -52,16 +50,12 @@ impl TokenBucket {
         true
     }
 
-    /// Returns the part of a consumed token that cannot have grown again within its age, so that
-    /// the limit still holds. Returns false if there is no rate.
-    pub(crate) fn refund(&mut self, rate: Option<&Rate>, age: Duration) -> bool {
-        let Some(rate) = rate else { return false };
-        let rest = Duration::from_nanos(interval_ns(rate)).saturating_sub(age);
-        self.full_at_ns = self.full_at_ns.saturating_sub(rest.as_nanos() as u64);
-        true
-    }
+    /// Puts back the token of a task that has not started. Returns false if there is no rate.
+pub(crate) fn refund(&mut self, rate: Option<&Rate>) -> bool {
+let Some(rate) = rate else { return false };
+self.full_at_ns = self.full_at_ns.saturating_sub(interval_ns(rate)); true }
 
-    /// Converts the consumed tokens to a new rate, up to its burst. If a rate is added or removed,
+/// Converts the consumed tokens to a new rate, up to its burst. If a rate is added or removed,
     /// the bucket becomes full.
     pub(crate) fn change_rate(&mut self, old: Option<&Rate>, new: Option<&Rate>, now: Timestamp) {
         let (Some(old), Some(new)) = (old, new) else {

@@ -57,15 +57,13 @@ impl ApplyContext<'_> {
     /// Returns the tokens of a lease to its rate limits. Declined tasks could otherwise take them all.
     fn refund_tokens(&mut self, id: TaskId) {
         let Some(task) = self.machine.tasks.get(id) else { return };
-        let Some(lease) = task.last_lease() else { return };
-        let age = self.machine.now().saturating_since(lease.started_at);
         let (limits, queue) = self.machine.queues.limits_and_queue(task.queue);
-        let mut has_rate = queue.bucket.refund(queue.settings.rate.as_ref(), age);
+        let mut has_rate = queue.bucket.refund(queue.settings.rate.as_ref());
         if has_rate && self.changes.queues.insert(task.queue) {
             self.work.add_bytes(queue.settings.footprint());
         }
         limits.for_each_applicable(queue.name.as_str(), task, |name, limit| {
-            if limit.bucket.refund(limit.settings.rate.as_ref(), age) {
+            if limit.bucket.refund(limit.settings.rate.as_ref()) {
                 self.changes.limits.insert(name.into());
                 has_rate = true;
             }
