@@ -31,7 +31,7 @@ pub(super) struct Suspects(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// The last time at which the cluster was too old for a decline.
-turned_off_at: Option<Instant>,
+    turned_off_at: Option<Instant>,
     /// The setting `max_lost_leases` of each queue.
     limits: BTreeMap<QueueName, u32>,
     /// The unsettled tasks that have lost a lease, with the time of their arrival.
@@ -64,7 +64,9 @@ impl Suspects {
 
     pub(super) fn admit(self: &Arc<Self>, lease: LeaseId, task: &TaskDocument) -> Admission {
         let mut role = Role::Ordinary;
-        if task.lost_leases > 0 && self.lock().turned_off_at.is_none_or(|at| at.elapsed() > OFF_TIME) {
+        if task.lost_leases > 0
+            && self.lock().turned_off_at.is_none_or(|at| at.elapsed() > OFF_TIME)
+        {
             let mut state = self.lock();
             role = state.role_of(lease, task);
             state.held.insert(lease, (role, Instant::now()));

@@ -51,9 +51,8 @@ impl Tokens {
         }
     }
 
-    fn refund(&mut self, rate: Option<&Rate>,  now: u64) {
+    fn refund(&mut self, rate: Option<&Rate>, now: u64) {
         if let Some(rate) = rate {
-            
             *self = Self { missing: self.debt_at(rate, now).saturating_sub(TOKEN), at: now };
         }
     }
@@ -232,7 +231,7 @@ impl Reference {
 
     pub(crate) fn refund_tokens(&mut self, id: u64) {
         let task = self.tasks.iter().find(|task| task.row.id == id).expect("the task is leased");
-        
+
         let tokens = self.order.tokens.entry(task.queue.clone()).or_default();
         tokens.refund(self.queues[&task.queue].settings.rate.as_ref(), self.now);
         for (limit, tokens) in self.order.limits.values_mut() {

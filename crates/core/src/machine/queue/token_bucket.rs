@@ -51,11 +51,13 @@ impl TokenBucket {
     }
 
     /// Puts back the token of a task that has not started. Returns false if there is no rate.
-pub(crate) fn refund(&mut self, rate: Option<&Rate>) -> bool {
-let Some(rate) = rate else { return false };
-self.full_at_ns = self.full_at_ns.saturating_sub(interval_ns(rate)); true }
+    pub(crate) fn refund(&mut self, rate: Option<&Rate>) -> bool {
+        let Some(rate) = rate else { return false };
+        self.full_at_ns = self.full_at_ns.saturating_sub(interval_ns(rate));
+        true
+    }
 
-/// Converts the consumed tokens to a new rate, up to its burst. If a rate is added or removed,
+    /// Converts the consumed tokens to a new rate, up to its burst. If a rate is added or removed,
     /// the bucket becomes full.
     pub(crate) fn change_rate(&mut self, old: Option<&Rate>, new: Option<&Rate>, now: Timestamp) {
         let (Some(old), Some(new)) = (old, new) else {
