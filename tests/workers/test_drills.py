@@ -137,7 +137,8 @@ def test_a_deploy_changes_no_argument_and_kills_no_job(language, tmp_path):
 @only_pull
 @pytest.mark.skipif("FERRY_MEMORY" not in os.environ, reason="takes minutes; set FERRY_MEMORY=1")
 def test_the_memory_of_a_worker_stays_level(queue):
-    worker, sizes = queue.start_worker(10), []
+    # V8 would enlarge its space for new objects throughout the first 60,000 jobs.
+    worker, sizes = queue.start_worker(10, NODE_OPTIONS="--max-semi-space-size=4"), []
     calls = [{"user": -1 if at % 10 == 0 else 1, "rows": 0} for at in range(1_000)]
     tasks = [{"type": "notify", "max_attempts": 1, "payload": {"kwargs": it}} for it in calls]
     for count in range(20_000, 200_001, 20_000):

@@ -87,6 +87,11 @@ impl Example<'_> {
                     .await;
                 self.post("queues/*/purge", json!({"state": "all"})).await;
             }
+            "Declines" => {
+                let nack = json!({"error": "unknown", "decline_ms": HOUR_MS, "delay_ms": HOUR_MS});
+                self.attempt("nack", nack).await;
+            }
+            "Declarations" => self.put("queues/*", json!({"declared": "{}"})).await,
             "ScheduleRuns" => self.run_schedule().await,
             "WorkflowOptions" => self.stall_workflow().await,
             _ => panic!("add an example of the feature {name} to {}", file!()),
