@@ -58,6 +58,7 @@ CHOICES = {
     "session_ms": [600_000],
     "lease_ms ttl_ms time_limit_ms max_delay_ms max_ms min_age_ms max_age_ms slo_ms": DURATIONS,
     "declared": ["record"],
+    "?declared": [True, False],
     "decline_ms delay_ms initial_ms result_retention_ms dead_retention_ms": [0, *DURATIONS],
     "until": ["done", *DURATIONS, 201 * HOUR // 2],
     "every_ms": [HOUR + 60_000],
