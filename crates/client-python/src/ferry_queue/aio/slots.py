@@ -34,7 +34,7 @@ class Slots:
     def __init__(self, runner: Runner, journal: Journal, registration: Registration | None) -> None:
         # The attempts whose functions have not ended.
         self.running: dict[Lease, Attempt] = {}
-        # Those that hang, and no longer use a slot.
+        # The leases of hung functions, which use no slot.
         self.abandoned: set[Lease] = set()
         # The ids of recent leases, as an ordered set.
         self.seen: dict[str, None] = {}

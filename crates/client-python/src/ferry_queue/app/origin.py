@@ -1,4 +1,4 @@
-"""Tells a repeated declaration of a task from another function with the same name."""
+"""Distinguishes a repeated declaration of a task from another function with the same name."""
 
 from __future__ import annotations
 
