@@ -1,6 +1,8 @@
 //! Keeps flushes and compactions within the free space of the disk.
 
-use rocksdb::properties::{BASE_LEVEL, LIVE_SST_FILES_SIZE};
+use std::sync::atomic::Ordering::Relaxed;
+
+use rocksdb::properties::{BASE_LEVEL, LIVE_SST_FILES_SIZE, NUM_RUNNING_COMPACTIONS};
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 
 use super::key::Key;
@@ -49,7 +51,8 @@ impl Tables {
         let mut is_paused =
             self.are_compactions_paused.lock().expect("nothing panics while holding the lock");
         let room = self.room().saturating_sub(COMPACTION_MARGIN_BYTES);
-        let pause = room < self.file_bytes() && room < self.largest_compaction();
+        let pause = room < self.file_bytes()
+            && (self.is_merging.load(Relaxed) || room < self.largest_compaction());
         if std::mem::replace(&mut *is_paused, pause) != pause {
             // Takes effect even if a full disk refuses the file with the options.
             let _ = self.files.set_options(&[("disable_auto_compactions", &pause.to_string())]);
@@ -93,7 +96,7 @@ impl Tables {
             })
         };
         if bytes(inputs) <= room || (room > 0 && live_rows_fit()?) {
-            self.compact(key);
+            self.compact(key, room);
         }
         Ok(())
     }
@@ -110,23 +113,32 @@ impl Tables {
                     && it.start_key <= file.start_key
                     && file.start_key <= it.end_key
             });
-            path.map(|it| with_next_level(it, &files)).fold(new, u64::max) < room
+            // The links of the snapshot keep the input of each level until all are merged.
+            new + path.map(|it| with_next_level(it, &files)).sum::<u64>() < room
         };
         let mut upper = files
             .iter()
             .filter(|it| (1..LAST_LEVEL).contains(&it.level) && it.size >= MERGED_BYTES_MIN);
         if let Some(file) = upper.rfind(fits) {
-            self.compact(file.start_key.as_deref());
+            self.compact(file.start_key.as_deref(), room);
         }
         Ok(())
     }
 
-    /// Moves the files with a key down, level by level.
-    fn compact(&self, key: Option<&[u8]>) {
-        let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::Skip);
+    /// Moves the files with a key down, level by level. Leaves this to the next round if one of
+    /// RocksDB's own compactions takes the room that the caller has counted on.
+    fn compact(&self, key: Option<&[u8]>, room: u64) {
+        self.is_merging.store(true, Relaxed);
+        self.regulate_compactions();
         self.compactions.set_urgent(true);
-        self.files.compact_range_opt(key, key, &options);
+        let running = self.files.property_int_value(NUM_RUNNING_COMPACTIONS).ok().flatten();
+        if running.unwrap_or(0) == 0 && room.saturating_sub(COMPACTION_MARGIN_BYTES) <= self.room()
+        {
+            let mut options = CompactOptions::default();
+            options.set_bottommost_level_compaction(BottommostLevelCompaction::Skip);
+            self.files.compact_range_opt(key, key, &options);
+        }
+        self.is_merging.store(false, Relaxed);
     }
 }
 

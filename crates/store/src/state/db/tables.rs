@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -38,6 +39,8 @@ pub(in crate::state) struct Tables {
     pub(super) flushes: Pacer,
     pub(super) compactions: Pacer,
     pub(super) are_compactions_paused: Mutex<bool>,
+    /// Set during a compaction that Ferry has started.
+    pub(super) is_merging: AtomicBool,
     /// Locked while files are written and added.
     live_parts: Mutex<LiveParts>,
 }
@@ -81,6 +84,7 @@ impl Tables {
             compactions,
             are_compactions_paused,
             live_parts,
+            is_merging: AtomicBool::new(false),
         }
     }
 
