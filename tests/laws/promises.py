@@ -30,7 +30,7 @@ class Promises(Law):
             # An import brings back the owners of keys.
             is_free = self.keys.pop(key, 0) <= history.hours or route.endswith("import")
             self.require(is_free, f"{task} has got a key that is still taken")
-            if until != "done":
+            if until != "done" and "unique_ends" not in task:
                 self.keys[key] = history.hours + until / HOUR
 
     def intervene(self):
@@ -67,7 +67,9 @@ class Progress(Law):
             subject.must("DELETE", f"limits/{limit['limit']}")
         for queue in QUEUES:
             subject.must("PUT", f"queues/{queue}?if_absent=true", {})
-            subject.must("PATCH", f"queues/{queue}", {"rate": None, "assign": "pull"})
+            subject.must(
+                "PATCH", f"queues/{queue}", {"rate": None, "key_rate": None, "assign": "pull"}
+            )
             subject.must("POST", f"queues/{queue}/resume")
         subject.send("PATCH", "/v1/queues/a", {"dead_letter_queue": "failed"})
         for _ in range(6):

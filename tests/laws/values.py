@@ -20,6 +20,7 @@ FREQUENCIES = {
     **dict.fromkeys(["dead_letter_queue", "overlap", "payload", "queue", "until"], (0.6, 0.9)),
     **dict.fromkeys(["error", "force", "max", "max_attempts", "on_conflict"], (0.1, 0.5)),
     **dict.fromkeys(["after", "decline_ms", "depends_on", "max_lost_leases"], (0.1, 0.4)),
+    **dict.fromkeys(["key", "key_rate", "on_failure", "unique_ends"], (0.05, 0.4)),
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {
@@ -30,7 +31,9 @@ CHOICES = {
     "schedule": ["s1", "s2", "s3"],
     "overlap": ["skip", "skip", "allow"],
     "/limit api_key name ref spread": ["one", "two"],
-    "key": ["x", "y"],
+    "key filter.unique ?unique": ["x", "y"],
+    "payload_json": ["null"],
+    "failed.id": ["t1"],
     "type": ["mail", "sms"],
     "locks": [["l"], ["l", "m"]],
     # With the second value, a row is large, and a stored response leaves out its lists.
@@ -154,6 +157,8 @@ class Values:
         for first, second in [*EXCLUSIVE, ("cron", "every_ms"), ("dead", "delay_ms")]:
             if fields.get(first):
                 fields.pop(second, None)
+        if "unique" not in fields:
+            fields.pop("unique_ends", None)
         if "on_conflict" in known and fields.get("max_delay_ms"):
             fields["on_conflict"] = "replace"
         if path == "POST /v1/workflows":

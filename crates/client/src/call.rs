@@ -210,6 +210,10 @@ impl Call {
         if self.is_minimal {
             request = request.header(headers::PREFER, headers::RETURN_MINIMAL);
         }
+        if self.method == Method::GET && !self.wait.is_zero() {
+            request =
+                request.header(headers::PREFER, format!("wait={}", self.wait.as_secs().max(1)));
+        }
         if let Some(parent) = &self.traceparent {
             request = request.header(headers::TRACEPARENT, parent);
         }

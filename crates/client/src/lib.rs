@@ -1,4 +1,5 @@
-//! Rust client for a Ferry cluster, and a worker that runs a handler for each task.
+//! Rust client for a Ferry cluster, a worker that runs a handler for each task, and typed
+//! [`tasks`] on top of both.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -26,6 +27,7 @@
 
 #![warn(missing_docs)]
 
+pub mod tasks;
 pub mod worker;
 
 mod api_key;
@@ -45,6 +47,7 @@ mod streams;
 /// Compiles the examples of the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/guides/clients.md")]
+#[doc = include_str!("../../../docs/guides/rust.md")]
 struct Manual;
 
 pub use api_key::read_api_key;

@@ -41,6 +41,10 @@ fn run(scenario: &Scenario, waiting: u64) {
         backlog.apply(entry);
     }
     for _ in 0..ENTRIES {
+        // Each entry limits further keys, which would soon outnumber a small backlog.
+        if scenario.kind == TaskKind::LimitedKey && waiting <= 1_000 {
+            backlog = Backlog::new(waiting, scenario.kind);
+        }
         let entry = scenario.prepare(&mut backlog);
         counted(&mut backlog, entry);
     }

@@ -2,9 +2,9 @@ use bytes::Bytes;
 use ferry_types::{LogIndex, TaskId};
 
 use crate::row::{
-    ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyTurnRow,
-    LeadersRow, LimitRow, QueueRow, ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow,
-    WorkerRow, WorkflowRow,
+    ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyBucketRow,
+    KeyTurnRow, LeadersRow, LimitRow, QueueRow, ReleasedLockRow, ReportRow, ScheduleRow, TaskRow,
+    WaitRow, WorkerRow, WorkflowRow,
 };
 
 /// A row to write or delete on disk. The changes of an entry contain each row at most once, in its
@@ -22,6 +22,8 @@ pub enum Change {
     PutTask(TaskRow),
     /// Deletes a task with its payload and result.
     DeleteTask(TaskId),
+    /// Deletes a task with its result. Its payload stays for a failure task, until a `DeleteTask`.
+    DeleteTaskButPayload(TaskId),
     /// Writes the payload of a new task.
     PutPayload(TaskId, Bytes),
     /// Writes the result of a task.
@@ -52,6 +54,10 @@ pub enum Change {
     PutKeyTurn(KeyTurnRow),
     /// Deletes the turn of a key by queue number and key.
     DeleteKeyTurn(u32, Box<str>),
+    /// Writes the token bucket of a key.
+    PutKeyBucket(KeyBucketRow),
+    /// Deletes the token bucket of a key by queue number and key.
+    DeleteKeyBucket(u32, Box<str>),
     /// Writes a lock that a later entry must offer to its waiting tasks.
     PutReleasedLock(ReleasedLockRow),
     /// Deletes the row of a released lock by name.
@@ -91,7 +97,7 @@ impl Change {
     pub fn task(&self) -> Option<(TaskId, Option<&TaskRow>)> {
         match self {
             Self::PutTask(row) => Some((TaskId::new(row.id), Some(row))),
-            Self::DeleteTask(id) => Some((*id, None)),
+            Self::DeleteTask(id) | Self::DeleteTaskButPayload(id) => Some((*id, None)),
             Self::PutCounters(_)
             | Self::PutQueue(_)
             | Self::DeleteQueue(_)
@@ -110,6 +116,8 @@ impl Change {
             | Self::DeleteLimit(_)
             | Self::PutKeyTurn(_)
             | Self::DeleteKeyTurn(..)
+            | Self::PutKeyBucket(_)
+            | Self::DeleteKeyBucket(..)
             | Self::PutReleasedLock(_)
             | Self::DeleteReleasedLock(_)
             | Self::PutWorker(_)

@@ -27,8 +27,10 @@ pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey, SigningKey};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
 pub use audit::{Audit, RecordBackup, RecordChange};
 pub use dequeue::Dequeue;
-pub use enqueue::{AttemptLimits, Enqueue, NewTask, OnConflict, Requirements, TaskOptions, Unique};
-pub use import::{DeadLetter, DeadTask, Import, ImportedTask, TaskIdentity};
+pub use enqueue::{
+    AttemptLimits, Enqueue, NewTask, OnConflict, Requirements, TaskOptions, Unique, UniqueEnd,
+};
+pub use import::{DeadLetter, DeadTask, FailedTask, Import, ImportedTask, TaskIdentity};
 pub use limit::{DeleteLimit, LimitScope, LimitSettings, PutLimit, Rate};
 pub use queue::{DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy};
 pub use schedule::{
@@ -39,7 +41,7 @@ pub use sweep::{ChangeTasks, Sweep, TaskAction, TaskFilter};
 pub use task::{Cancel, ChangeTask, Retry, RunNow};
 pub use transact::{LeaseAck, LeaseNack, Operation, Require, Step, Transact};
 pub use worker::{DeleteWorker, DrainWorker, EndSessions, PutWorker, Session, WorkerSettings};
-pub use workflow::{CancelWorkflow, SubmitWorkflow, WorkflowOptions, WorkflowTask};
+pub use workflow::{CancelWorkflow, FailureTask, SubmitWorkflow, WorkflowOptions, WorkflowTask};
 
 /// A log entry: commands, with the time and the table limits that apply to them.
 #[derive(Clone, PartialEq, prost::Message)]

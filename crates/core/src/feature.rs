@@ -2,16 +2,16 @@
 //!
 //! Every change to what an entry may contain or do is a feature, and is used in one of two ways:
 //!
-//! - **New content**, such as a command or a field: [`Command::feature`] names it. The leader
+//! - **New content**, such as a command or a field: [`Command::feature`](crate::Command::feature)
+//!   names it. The leader
 //!   refuses the command until the cluster has reached the level, so it never gets into the log.
 //! - **New behaviour** of existing content: the state machine asks
 //!   [`Machine::has`](crate::Machine::has), and keeps the old behaviour otherwise. Old entries
 //!   therefore produce the same state on every node, whichever binary applies them.
 
-use std::fmt;
+mod of_command;
 
-use crate::Command;
-use crate::command::{Action, Dequeue, ImportedTask, Rate, Settle, Settlement, TaskAction};
+use std::fmt;
 
 /// Content or behaviour that entries have from some format level on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,6 +98,12 @@ pub enum Feature {
     Declines,
     /// A queue keeps a record of what workers have declared.
     Declarations,
+    /// A task or workflow can ask for a failure task.
+    FailureTasks,
+    /// A unique key can end when its task starts or dies, and a filter can select its owner.
+    UniqueEnds,
+    /// A queue can limit the rate of each key.
+    KeyRates,
 }
 
 impl Feature {
@@ -141,7 +147,10 @@ impl Feature {
             | Self::RealAges
             | Self::CrowdedLocks
             | Self::Declines
-            | Self::Declarations => 3,
+            | Self::Declarations
+            | Self::FailureTasks
+            | Self::UniqueEnds
+            | Self::KeyRates => 3,
         }
     }
 }
@@ -188,106 +197,9 @@ impl fmt::Display for Feature {
             Self::CrowdedLocks => "offering a lock to all classes of tasks",
             Self::Declines => "declining a task",
             Self::Declarations => "recording declarations",
+            Self::FailureTasks => "a failure task",
+            Self::UniqueEnds => "ending a unique key early, or selecting by it",
+            Self::KeyRates => "a rate for each key",
         })
-    }
-}
-
-impl Command {
-    /// Returns the feature that the command or one of its fields needs. If there are several,
-    /// returns the one with the highest level.
-    ///
-    /// The list must be complete from level 2 on, which `tests/golden.rs` checks. No cluster writes
-    /// entries below level 1.
-    pub fn feature(&self) -> Option<Feature> {
-        match self {
-            Self::PutApiKey(put) if !put.settings.signing_keys.is_empty() => {
-                Some(Feature::SigningKeys)
-            }
-            Self::PutQueue(put) if put.settings.declared.is_some() => Some(Feature::Declarations),
-            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
-                if items.iter().any(declines) =>
-            {
-                Some(Feature::Declines)
-            }
-            Self::PutQueue(put) if !put.settings.annotations.is_empty() => {
-                Some(Feature::Annotations)
-            }
-            Self::PutQueue(put) if put.settings.dead_letter_queue.is_some() => {
-                Some(Feature::MovedTasks)
-            }
-            Self::PutQueue(put) if put.if_absent => Some(Feature::QueueIfAbsent),
-            Self::ChangeTasks(change) if change.action() == TaskAction::Move => {
-                Some(Feature::MovedTasks)
-            }
-            Self::ChangeTasks(change) if change.force => Some(Feature::ForcedDelete),
-            Self::Dequeue(dequeue) if dequeue.key_batch => Some(Feature::KeyBatches),
-            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
-                if items.iter().any(has_options) =>
-            {
-                Some(Feature::SettlementOptions)
-            }
-            Self::PutApiKey(_) | Self::DeleteApiKey(_) => Some(Feature::ApiKeys),
-            Self::ChangeTask(_) => Some(Feature::TaskChanges),
-            Self::Fire(fire) if fire.only_moves => Some(Feature::TimeOffset),
-            Self::Dequeue(dequeue) if !dequeue.api_key.is_empty() => Some(Feature::WorkerOwners),
-            Self::Import(import) if import.tasks.iter().any(knows_moves) => {
-                Some(Feature::WholeImports)
-            }
-            Self::Import(_) => Some(Feature::Import),
-            // `expected` is a copy of the state, so it has a divisor only with the feature.
-            Self::PutQueue(put) if Rate::has_divisor(put.settings.rate.as_ref()) => {
-                Some(Feature::ExactRates)
-            }
-            Self::PutLimit(put) if Rate::has_divisor(put.settings.rate.as_ref()) => {
-                Some(Feature::ExactRates)
-            }
-            Self::ChangeTasks(change) if change.filter.failure.is_some() => {
-                Some(Feature::FailureFilter)
-            }
-            Self::RecordBackup(_) => Some(Feature::BackupTime),
-            Self::SubmitWorkflow(submit) if submit.options.is_some() => {
-                Some(Feature::WorkflowOptions)
-            }
-            Self::Enqueue(_)
-            | Self::Dequeue(_)
-            | Self::Settle(_)
-            | Self::PutQueue(_)
-            | Self::DeleteQueue(_)
-            | Self::Cancel(_)
-            | Self::Retry(_)
-            | Self::RunNow(_)
-            | Self::PauseQueue(_)
-            | Self::ChangeTasks(_)
-            | Self::Transact(_)
-            | Self::PutLimit(_)
-            | Self::DeleteLimit(_)
-            | Self::PutWorker(_)
-            | Self::DrainWorker(_)
-            | Self::DeleteWorker(_)
-            | Self::EndSessions(_)
-            | Self::Assign(_)
-            | Self::SubmitWorkflow(_)
-            | Self::CancelWorkflow(_)
-            | Self::PutSchedule(_)
-            | Self::DeleteSchedule(_)
-            | Self::Fire(_)
-            | Self::RecordChange(_) => None,
-        }
-    }
-}
-
-const fn knows_moves(imported: &ImportedTask) -> bool {
-    imported.dead_letter.is_some() || imported.task.task.options.follows_moves
-}
-
-fn declines(settlement: &Settlement) -> bool {
-    matches!(&settlement.action, Some(Action::Nack(nack)) if nack.decline_ms.is_some())
-}
-
-fn has_options(settlement: &Settlement) -> bool {
-    match &settlement.action {
-        Some(Action::Ack(ack)) => ack.late,
-        Some(Action::Release(release)) => release.lost,
-        Some(Action::Nack(_) | Action::Extend(_)) | None => false,
     }
 }

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use ferry_types::limits::LARGE_ROW_BYTES;
 
 use crate::Reply;
-use crate::command::{QueueSettings, Requirements, ScheduleSettings, TaskOptions, WorkerSettings};
+use crate::command::{
+    FailedTask, QueueSettings, Requirements, ScheduleSettings, TaskOptions, WorkerSettings,
+};
 use crate::reply::{Done, Enqueued, OperationResult, QueueStatus, WorkerStatus};
 use crate::row::{ReplyKind, TaskRow};
 
@@ -64,7 +66,16 @@ impl TaskRow {
 
     fn footprint(&self) -> u64 {
         let waits = ID * self.waits_for.len() as u64;
-        ROW + self.lists_bytes() + waits + strings(&self.last_error)
+        ROW + self.lists_bytes()
+            + waits
+            + strings(&self.last_error)
+            + self.failed.as_deref().map_or(0, FailedTask::footprint)
+    }
+}
+
+impl FailedTask {
+    pub(crate) fn footprint(&self) -> u64 {
+        strings(self.error.iter().chain(&self.task_type))
     }
 }
 

@@ -175,17 +175,19 @@ impl Machine {
         self.counters.level >= feature.level()
     }
 
-    /// Returns the time of the next deadline of a task or a cached reply. If the last entry left
+    /// Returns the time of the next deadline of a task, a cached reply or a key. If the last entry left
     /// work for the next one (I11), the returned time is not in the future.
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let task = self.tasks.next_deadline().map(|(at, _)| at);
         let reply = self.idempotency.next_expiry();
+        let bucket = self.queues.key_buckets.next_deadline().map(|(at, _)| *at);
         let has_work = self.queues.next_deleted_task().is_some()
             || !self.ended.is_empty()
             || self.tasks.workflows.next_ended().is_some()
             || self.queues.locks.has_released()
-            || !self.queues.updating_keys.is_empty();
-        task.into_iter().chain(reply).chain(has_work.then(|| self.now())).min()
+            || !self.queues.updating_keys.is_empty()
+            || !self.queues.old_key_rates.is_empty();
+        task.into_iter().chain(reply).chain(bucket).chain(has_work.then(|| self.now())).min()
     }
 
     /// Returns true while entries process no deadlines, after [`Machine::reject`].

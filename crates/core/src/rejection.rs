@@ -259,6 +259,9 @@ pub struct WrongState {
     /// Current state of the task.
     #[prost(enumeration = "StateName", tag = "2")]
     pub state: i32,
+    /// True if the only obstacle is a payload that a failure task needs.
+    #[prost(bool, tag = "3")]
+    pub shares_payload: bool,
 }
 
 /// The limit does not exist.

@@ -9,7 +9,9 @@ mod time_offset;
 
 use bytes::Bytes;
 
-use crate::command::{Report, Requirements, TaskOptions, WorkerSettings, WorkflowOptions};
+use crate::command::{
+    FailedTask, Report, Requirements, TaskOptions, WorkerSettings, WorkflowOptions,
+};
 use crate::event::EventName;
 use crate::rejection::StateCounts;
 use crate::reply::Reply;
@@ -20,7 +22,7 @@ pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,
 };
 pub use past::{Moved, PastLeases};
-pub use queue::{KeyTurnRow, LimitRow, OldKeyRules, QueueRow, ReleasedLockRow};
+pub use queue::{KeyBucketRow, KeyTurnRow, LimitRow, OldKeyRules, QueueRow, ReleasedLockRow};
 pub use schedule::{Run, ScheduleRow, Skip, SkipReason};
 pub use time_offset::{OlderOffset, TimeOffset};
 
@@ -216,6 +218,16 @@ pub struct TaskRow {
     /// Set if a lease has ended without an ack. From format level 3.
     #[prost(message, optional, boxed, tag = "38")]
     pub past_leases: Option<Box<PastLeases>>,
+    /// Set if this is a failure task.
+    #[prost(message, optional, boxed, tag = "39")]
+    pub failed: Option<Box<FailedTask>>,
+}
+
+impl TaskRow {
+    /// Returns the other task under whose id the payload is stored, if there is one.
+    pub fn payload_owner(&self) -> Option<u64> {
+        self.failed.as_ref().filter(|failed| failed.shares_payload).map(|failed| failed.task)
+    }
 }
 
 /// The last report of a task's worker. Deleted with the task.

@@ -170,6 +170,8 @@ pub enum Hold {
     Concurrency(u64),
     /// The rate limit of the queue allows the next lease at this time.
     Rate(Timestamp),
+    /// The rate limit of its key allows the next lease at this time.
+    KeyRate(String, Timestamp),
     /// A named limit allows no further lease, or none before this time.
     Limit(String, Option<Timestamp>),
     /// A task with the same key is leased, backs off or comes first.

@@ -123,6 +123,11 @@ fn encodings_have_not_changed() {
     golden.check(("row-task-moved", samples::moves::task()));
     check_combinations(&mut golden);
     check_deploys(&mut golden);
+    samples::endings::commands().for_each(|sample| golden.check(sample));
+    golden.check(("row-task-failed", samples::endings::task()));
+    golden.check(("row-key-bucket", samples::endings::bucket()));
+    let old_key_rates_from = Some("k".into());
+    golden.check(("row-queue-old-key-rates", QueueRow { old_key_rates_from, ..rows().queue }));
     golden.finish();
 }
 
@@ -249,6 +254,7 @@ fn check_recovery(golden: &mut Golden) {
         original_dependencies: vec![TaskIdentity { task: 604, enqueued_at_ms: 605 }],
         dead: Some(DeadTask { attempt: 606, last_error: Some("e".into()) }),
         dead_letter: None,
+        failed: None,
     };
     let import = Import {
         tasks: vec![task],
@@ -280,7 +286,12 @@ fn check_workflow_options(golden: &mut Golden) {
         let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];
         Entry { proposals, ..tick().1 }
     };
-    let options = WorkflowOptions { name: "n".into(), keep_results: true, wait_for_retry: true };
+    let options = WorkflowOptions {
+        name: "n".into(),
+        keep_results: true,
+        wait_for_retry: true,
+        on_failure: None,
+    };
     let options = Some(Box::new(options));
     let submit = SubmitWorkflow { options: options.clone(), ..SubmitWorkflow::default() };
     golden.check(("command-submit-workflow-options", entry(Command::SubmitWorkflow(submit))));

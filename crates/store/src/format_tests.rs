@@ -198,7 +198,9 @@ fn the_format_page_lists_every_keyspace() {
             }
             Keyspace::Wait => drop(coded.insert((tag(keyspace), "u64, u64".into()))),
             Keyspace::Failure => drop(coded.insert((tag(keyspace), "u32, u32".into()))),
-            Keyspace::Lane => drop(coded.insert((tag(keyspace), "u32, text".into()))),
+            Keyspace::Lane | Keyspace::KeyBucket => {
+                coded.insert((tag(keyspace), "u32, text".into()));
+            }
             Keyspace::Task
             | Keyspace::Payload
             | Keyspace::Result

@@ -47,6 +47,10 @@ pub const WORKFLOW_TASKS_MAX: usize = 20_000;
 pub const WORKFLOW_DEPENDENCIES_MAX: usize = 100_000;
 /// Maximum length of the name of a workflow, in bytes.
 pub const WORKFLOW_NAME_BYTES_MAX: usize = 256;
+/// Maximum size of the payload of a workflow's failure task, in bytes.
+pub const FAILURE_PAYLOAD_BYTES_MAX: usize = 4 << 10;
+/// The end of the type of a task's failure task. It counts towards the length of a type.
+pub const FAILURE_SUFFIX: &str = ":failed";
 /// Maximum number of tasks listed in the error about a dependency cycle.
 pub const CYCLE_PATH_MAX: usize = 100;
 /// Maximum length of a unique key, in bytes.

@@ -179,6 +179,8 @@ fn workflows() -> Rows {
         ("Tasks in a workflow", count(WORKFLOW_TASKS_MAX)),
         ("Dependencies in a workflow, over all its tasks", count(WORKFLOW_DEPENDENCIES_MAX)),
         ("`name` of a workflow", bytes(WORKFLOW_NAME_BYTES_MAX)),
+        ("Payload of the failure task of a workflow", bytes(FAILURE_PAYLOAD_BYTES_MAX)),
+        ("`type` of a task with `on_failure`", bytes(LABEL_VALUE_BYTES_MAX - FAILURE_SUFFIX.len())),
         ("`ref` of a task in a workflow", characters(TaskRef::BYTES_MAX)),
         ("Operations in a transaction", count(OPERATIONS_MAX)),
     ]

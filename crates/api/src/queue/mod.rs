@@ -86,6 +86,8 @@ pub struct QueueSettings {
     /// 1, so that they run in order. For fair queues, the default is no limit.
     #[schemars(range(min = 1, max = CONCURRENCY_MAX))]
     pub key_concurrency: Option<u64>,
+    /// The maximum rate at which the tasks of each key are leased. By default, there is no limit.
+    pub key_rate: Option<Rate>,
     /// Makes keys take turns, regardless of the priority and age of their tasks. Tasks without a
     /// key share one turn.
     #[serde(deserialize_with = "json::or_default")]
@@ -127,8 +129,12 @@ impl QueueSettings {
                 InvalidField::check_range(field, limit, 1..=CONCURRENCY_MAX)?;
             }
         }
-        let rate = self.rate.as_ref().map(Rate::frequency).transpose();
-        rate.map_err(|invalid| invalid.within("rate"))?;
+        for (field, rate) in [("rate", self.rate), ("key_rate", self.key_rate)] {
+            rate.as_ref()
+                .map(Rate::frequency)
+                .transpose()
+                .map_err(|invalid| invalid.within(field))?;
+        }
         self.assign.check()?;
         let bytes = self.annotations.iter().map(|(name, value)| name.len() + value.len()).sum();
         InvalidField::check_length(
@@ -182,6 +188,7 @@ impl Default for QueueSettings {
             rate: None,
             exact_rate: false,
             key_concurrency: None,
+            key_rate: None,
             fair: false,
             assign: AssignPolicy::Pull,
             dead_letter_queue: None,

@@ -1,28 +1,25 @@
-//! Fields of a task: as a producer sets them, and as the API returns them.
+//! Fields of a task: as a producer sets and changes them.
 
 use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ferry_types::limits::{
-    ATTEMPTS_MAX, DELAY_MAX, DEPENDENCIES_MAX, KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX, LEASE_MAX,
-    LOCKS_MAX,
+    ATTEMPTS_MAX, DELAY_MAX, DEPENDENCIES_MAX, FAILURE_SUFFIX, KEY_BYTES_MAX,
+    LABEL_VALUE_BYTES_MAX, LEASE_MAX, LOCKS_MAX,
 };
-use ferry_types::{
-    FailureId, LogIndex, Priority, QueueName, TaskId, TaskRef, Timestamp, WorkflowId,
-};
+use ferry_types::{Priority, TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_with::skip_serializing_none;
 
 use crate::json::maps::{Labels, Resources};
-use crate::json::{self, OptionalRfc3339, Rfc3339};
+use crate::json::{self, OptionalRfc3339};
 use crate::problem::invalid_field::millis;
 use crate::task::{check_optional, check_type};
 use crate::{
-    CheckedRetry, Due, FiringDocument, InvalidField, LeaseDocument, OnDependencyFailure, Payload,
-    ReportDocument, RetryPolicy, TaskState, Unique, WaitsFor,
+    CheckedRetry, Due, InvalidField, OnDependencyFailure, Payload, RetryPolicy, Unique, UniqueEnd,
 };
 
 /// A task to enqueue. Only the payload is required: either `payload` or `payload_base64`.
@@ -87,6 +84,8 @@ pub struct NewTask {
     pub locks: Vec<String>,
     /// A key that prevents the task from being enqueued twice.
     pub unique: Option<Unique>,
+    /// The event at which the task gives up its unique key earlier.
+    pub unique_ends: Option<UniqueEnd>,
     /// The tasks that this one waits for.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
     #[schemars(length(max = DEPENDENCIES_MAX))]
@@ -98,6 +97,14 @@ pub struct NewTask {
     )]
     #[schemars(extend("default" = OnDependencyFailure::default()))]
     pub on_dependency_failure: OnDependencyFailure,
+    /// Enqueues a failure task in the same queue when this task dies or expires. It has the same
+    /// payload and labels, the type with `:failed` appended, and the field `failed`.
+    #[serde(
+        default,
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "json::or_default"
+    )]
+    pub on_failure: bool,
     /// The resources that the task uses while it is leased. Only registered workers with enough
     /// free resources get the task. Use few different combinations of `resources` and `selector`:
     /// to find a task for a worker, Ferry checks at most 1,000 of them.
@@ -168,6 +175,16 @@ impl NewTask {
         }
         let unique = self.unique.as_ref().map_or(Ok(()), Unique::check);
         unique.map_err(|invalid| invalid.within("unique"))?;
+        if self.unique_ends.is_some() && self.unique.is_none() {
+            return Err(InvalidField::new("unique_ends", "needs `unique`"));
+        }
+        if self.on_failure {
+            check_optional(
+                "type",
+                self.task_type.as_deref(),
+                LABEL_VALUE_BYTES_MAX - FAILURE_SUFFIX.len(),
+            )?;
+        }
         let dependencies = self.depends_on.len();
         InvalidField::check_length("depends_on", dependencies, DEPENDENCIES_MAX, "items")?;
         let payload = Payload::parse(self.payload.take(), self.payload_base64.take())?;
@@ -230,155 +247,6 @@ impl ChangeTaskRequest {
             priority: priority.map(parse_priority).transpose()?,
             payload: has_payload.then(|| Payload::parse(payload, payload_base64)).transpose()?,
         })
-    }
-}
-
-/// A task. Fields that are not set are left out.
-#[skip_serializing_none]
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct TaskDocument {
-    /// The id, as in `/v1/tasks/{task}`.
-    pub id: TaskId,
-    /// The name of its queue.
-    pub queue: QueueName,
-    /// The current state.
-    pub state: TaskState,
-    /// The priority, from 0 (lowest) to 9 (highest).
-    #[schemars(range(max = 9))]
-    pub priority: u8,
-    /// The number of attempts since the task was enqueued or an operator last retried it. Released
-    /// leases do not count.
-    pub attempt: u32,
-    /// The maximum number of failed attempts, if the producer set one.
-    pub max_attempts: Option<u32>,
-    /// The number of attempts whose lease expired or ended with the session of its worker; left out
-    /// if it is 0. They do not count towards `max_attempts`.
-    #[serde(default, skip_serializing_if = "json::is_zero")]
-    pub lost_leases: u32,
-    /// The maximum number of lost leases, if the producer set one.
-    pub max_lost_leases: Option<u32>,
-    /// The time of the enqueue.
-    #[serde(with = "Rfc3339")]
-    pub enqueued_at: Timestamp,
-    /// The time from which the task may run, including its backoff; left out if it is
-    /// `enqueued_at`.
-    #[serde(default, with = "OptionalRfc3339")]
-    pub run_at: Option<Timestamp>,
-    /// The start of the latest attempt.
-    #[serde(default, with = "OptionalRfc3339")]
-    pub started_at: Option<Timestamp>,
-    /// The start of the first attempt; left out until there is a later one.
-    #[serde(default, with = "OptionalRfc3339")]
-    pub first_started_at: Option<Timestamp>,
-    /// The queue in which the task has died, if it is in the dead-letter queue of that one.
-    pub moved_from: Option<QueueName>,
-    /// The number of its attempts before it came to this dead-letter queue.
-    pub earlier_attempts: Option<u32>,
-    /// The time at which the task ended.
-    #[serde(default, with = "OptionalRfc3339")]
-    pub finished_at: Option<Timestamp>,
-    /// The error of the last failed attempt: the message of a nack, or the reason why its lease
-    /// ended.
-    pub last_error: Option<String>,
-    /// The result that the worker returned with its ack: any JSON value.
-    #[serde(default, deserialize_with = "json::present")]
-    pub result: Option<Box<RawValue>>,
-    /// The last progress and log that a worker has reported.
-    pub report: Option<ReportDocument>,
-    /// The payload, if it is JSON.
-    #[serde(default, deserialize_with = "json::present")]
-    pub payload: Option<Box<RawValue>>,
-    /// The payload in base64, if it is not JSON.
-    #[schemars(extend("contentEncoding" = "base64"))]
-    pub payload_base64: Option<String>,
-    /// The type that the producer gave the task.
-    #[serde(rename = "type")]
-    pub task_type: Option<String>,
-    /// The labels that the producer gave the task.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "Labels")]
-    pub labels: BTreeMap<String, String>,
-    /// The duration of a lease in milliseconds, if the producer set one.
-    pub lease_ms: Option<u64>,
-    /// The maximum duration of an attempt in milliseconds, if the producer set one.
-    pub time_limit_ms: Option<u64>,
-    /// The time to live, in milliseconds, counted from the end of the delay.
-    pub ttl_ms: Option<u64>,
-    /// The backoff after a nack, if the producer set one.
-    pub retry: Option<RetryPolicy>,
-    /// The W3C trace context of the enqueue.
-    pub traceparent: Option<String>,
-    /// The key that the task shares with other tasks of its queue.
-    pub key: Option<String>,
-    /// The locks that the task holds while it is leased.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub locks: Vec<String>,
-    /// The key that prevents the task from being enqueued twice.
-    pub unique: Option<Unique>,
-    /// The tasks that this one depends on, including finished ones.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub depends_on: Vec<TaskId>,
-    /// The reaction to a dependency that does not succeed; left out if it is `cancel`.
-    #[serde(default, skip_serializing_if = "OnDependencyFailure::is_default")]
-    pub on_dependency_failure: OnDependencyFailure,
-    /// The resources that the task uses while it is leased.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "Resources")]
-    pub resources: BTreeMap<String, u64>,
-    /// The labels that a worker must have to run the task.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "Labels")]
-    pub selector: BTreeMap<String, String>,
-    /// The id of the workflow, if the task belongs to one.
-    pub workflow: Option<WorkflowId>,
-    /// The name of the task within its workflow.
-    #[serde(rename = "ref")]
-    pub task_ref: Option<TaskRef>,
-    /// The firing of a schedule that created the task.
-    pub firing: Option<FiringDocument>,
-    /// The current lease. A cancelled task keeps it until its worker has been notified or the lease
-    /// has expired.
-    pub lease: Option<LeaseDocument>,
-    /// The log index of the latest change.
-    pub index: LogIndex,
-    /// True if the task existed already and owns the unique key of the request. Only the response
-    /// to an enqueue has this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub existed: bool,
-    /// The reason why the task is not leased. Only `GET /v1/tasks/{task}` returns it.
-    pub waits_for: Option<WaitsFor>,
-    /// The group of failures of its last error. Only `GET /v1/tasks/{task}` returns it.
-    pub failure: Option<FailureId>,
-}
-
-impl TaskDocument {
-    /// Decodes the payload, or returns `None` if it is JSON or malformed.
-    pub fn payload_bytes(&self) -> Option<Vec<u8>> {
-        BASE64_STANDARD.decode(self.payload_base64.as_ref()?).ok()
-    }
-
-    /// Returns the request that enqueues a task with the same payload and options.
-    pub fn into_new_task(self) -> NewTask {
-        // Without `..Default::default()`, a new option does not compile until it is copied here.
-        NewTask {
-            payload: self.payload,
-            payload_base64: self.payload_base64,
-            priority: Some(self.priority),
-            run_at: self.run_at,
-            delay_ms: None,
-            max_attempts: self.max_attempts,
-            max_lost_leases: self.max_lost_leases,
-            lease_ms: self.lease_ms,
-            time_limit_ms: self.time_limit_ms,
-            ttl_ms: self.ttl_ms,
-            retry: self.retry,
-            task_type: self.task_type,
-            labels: self.labels,
-            key: self.key,
-            locks: self.locks,
-            unique: self.unique,
-            depends_on: self.depends_on,
-            on_dependency_failure: self.on_dependency_failure,
-            resources: self.resources,
-            selector: self.selector,
-        }
     }
 }
 

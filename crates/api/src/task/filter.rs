@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ferry_types::limits::{
     DELAY_MAX, ERROR_BYTES_MAX, KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX,
+    UNIQUE_KEY_BYTES_MAX,
 };
 use ferry_types::values::format_labels;
 use ferry_types::{FailureId, QueueName, TaskId, WorkerName};
@@ -34,6 +35,9 @@ pub struct TaskFilter {
     /// Only tasks with this key.
     #[schemars(length(min = 1, max = KEY_BYTES_MAX))]
     pub key: Option<String>,
+    /// Only the task that owns this unique key. Needs `queue`.
+    #[schemars(length(min = 1, max = UNIQUE_KEY_BYTES_MAX))]
+    pub unique: Option<String>,
     /// Only tasks with all of these labels.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", with = "Labels")]
     pub labels: BTreeMap<String, String>,
@@ -66,6 +70,9 @@ pub struct TasksQuery {
     pub task_type: Option<String>,
     /// Only tasks with this key.
     pub key: Option<String>,
+    /// Only the task that owns this unique key. Needs `queue`.
+    #[schemars(length(min = 1, max = UNIQUE_KEY_BYTES_MAX))]
+    pub unique: Option<String>,
     /// Only tasks with all of these labels: `name=value`, separated by commas. Two commas stand for
     /// a comma within a label.
     pub labels: Option<String>,
@@ -157,6 +164,10 @@ impl TaskFilter {
     pub fn check(&self) -> Result<(), InvalidField> {
         check_type(self.task_type.as_deref())?;
         check_optional("key", self.key.as_deref(), KEY_BYTES_MAX)?;
+        check_optional("unique", self.unique.as_deref(), UNIQUE_KEY_BYTES_MAX)?;
+        if self.unique.is_some() && self.queue.is_none() {
+            return Err(InvalidField::new("unique", "needs `queue`"));
+        }
         Labels::check("labels", &self.labels)?;
         check_optional("error", self.error.as_deref(), ERROR_BYTES_MAX)?;
         for (field, age) in [("min_age_ms", self.min_age_ms), ("max_age_ms", self.max_age_ms)] {
@@ -177,6 +188,7 @@ impl From<TaskFilter> for TasksQuery {
             worker,
             task_type,
             key,
+            unique,
             error,
             failure,
             min_age_ms,
@@ -189,6 +201,7 @@ impl From<TaskFilter> for TasksQuery {
             worker,
             task_type,
             key,
+            unique,
             labels,
             error,
             failure,

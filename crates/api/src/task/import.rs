@@ -10,9 +10,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 
-use super::check_optional;
+use super::{check_optional, check_type};
 use crate::json::Rfc3339;
-use crate::{EnqueuedTask, FiringDocument, InvalidField, NewTask, TaskDocument, WorkflowOptions};
+use crate::{
+    EnqueuedTask, FailedTask, FiringDocument, InvalidField, NewTask, TaskDocument, WorkflowOptions,
+};
 
 /// Maximum length of a trace context, in bytes.
 const TRACEPARENT_BYTES_MAX: usize = 128;
@@ -68,6 +70,8 @@ pub struct ImportedTask {
     pub dead_letter: Option<DeadLetter>,
     /// The firing of a schedule that created the original.
     pub firing: Option<ImportedFiring>,
+    /// Adds the task as a failure task. Ignored in a workflow.
+    pub failed: Option<FailedTask>,
     /// Also adds nothing if the original, or a copy with this option, has moved to another queue.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "crate::json::or_default")]
@@ -173,6 +177,7 @@ impl ImportedTask {
             dead: None,
             dead_letter: None,
             firing: None,
+            failed: None,
             follow_moves: false,
         }
     }
@@ -231,6 +236,8 @@ impl ImportRequest {
             return Err(InvalidField::new("after", format!("must contain indexes of {allowed}")));
         }
         InvalidField::check_length("after", task.dependencies(), max, "dependencies of all kinds")?;
+        let failed_type = task.failed.as_ref().and_then(|failed| failed.task_type.as_deref());
+        check_type(failed_type).map_err(|invalid| invalid.within("failed"))?;
         let traceparent = task.traceparent.as_deref();
         check_optional("traceparent", traceparent, TRACEPARENT_BYTES_MAX)?;
         if traceparent.is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic())) {

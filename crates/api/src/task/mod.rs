@@ -1,6 +1,8 @@
 //! Tasks: the producer's request ([`NewTask`]), the current state ([`TaskDocument`]) and the past
 //! events ([`TaskHistory`]).
 
+mod document;
+mod endings;
 mod enqueue;
 mod error_text;
 mod failures;
@@ -21,6 +23,8 @@ use serde_with::skip_serializing_none;
 use crate::InvalidField;
 use crate::json::Rfc3339;
 
+pub use document::*;
+pub use endings::*;
 pub use enqueue::*;
 pub use error_text::*;
 pub use failures::*;

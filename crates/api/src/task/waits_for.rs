@@ -35,7 +35,7 @@ pub enum WaitReason {
     Paused,
     /// The queue has reached its `max_concurrency`.
     Concurrency,
-    /// The queue has reached its `rate`.
+    /// The queue has reached its `rate`, or the key in `name` its `key_rate`.
     Rate,
     /// A limit of `/v1/limits` is reached.
     Limit,

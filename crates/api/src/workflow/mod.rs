@@ -82,6 +82,8 @@ pub struct WorkflowStatus {
     /// True if the submission had `wait_for_retry`. Left out otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_retry: bool,
+    /// The failure task from the submission.
+    pub on_failure: Option<crate::FailureTask>,
     /// The time of the submission.
     #[serde(with = "Rfc3339")]
     pub submitted_at: Timestamp,

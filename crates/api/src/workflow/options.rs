@@ -5,7 +5,7 @@ use serde_with::skip_serializing_none;
 
 use super::{WorkflowRequest, WorkflowStatus, WorkflowTask};
 use crate::task::check_optional;
-use crate::{InvalidField, json};
+use crate::{FailureTask, InvalidField, json};
 
 /// Tasks that depend on each other. Either all of them are enqueued or none. Together they may have
 /// up to 100,000 dependencies.
@@ -32,6 +32,8 @@ pub struct NewWorkflow {
     #[serde(default, deserialize_with = "json::or_default")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_retry: bool,
+    /// A task to enqueue if the workflow fails.
+    pub on_failure: Option<FailureTask>,
 }
 
 /// The options of a workflow, as in its submission.
@@ -51,6 +53,8 @@ pub struct WorkflowOptions {
     #[serde(default, deserialize_with = "json::or_default")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_retry: bool,
+    /// A task to enqueue if the workflow fails.
+    pub on_failure: Option<FailureTask>,
 }
 
 impl NewWorkflow {
@@ -61,8 +65,11 @@ impl NewWorkflow {
 
     /// Splits the workflow into its tasks and its options. Each part has a method `check`.
     pub fn into_parts(self) -> (WorkflowRequest, WorkflowOptions) {
-        let Self { tasks, name, keep_results, wait_for_retry } = self;
-        (WorkflowRequest { tasks }, WorkflowOptions { name, keep_results, wait_for_retry })
+        let Self { tasks, name, keep_results, wait_for_retry, on_failure } = self;
+        (
+            WorkflowRequest { tasks },
+            WorkflowOptions { name, keep_results, wait_for_retry, on_failure },
+        )
     }
 }
 
@@ -70,8 +77,10 @@ impl WorkflowOptions {
     /// Checks the options.
     ///
     /// # Errors
-    /// The name is empty or too long.
+    /// The first invalid field.
     pub fn check(&self) -> Result<(), InvalidField> {
+        let on_failure = self.on_failure.as_ref().map(FailureTask::check).transpose();
+        on_failure.map_err(|invalid| invalid.within("on_failure"))?;
         check_optional("name", self.name.as_deref(), WORKFLOW_NAME_BYTES_MAX)
     }
 }
@@ -79,7 +88,7 @@ impl WorkflowOptions {
 impl WorkflowStatus {
     /// Returns the options with which the workflow was submitted.
     pub fn options(&self) -> WorkflowOptions {
-        let Self { name, keep_results, wait_for_retry, .. } = self.clone();
-        WorkflowOptions { name, keep_results, wait_for_retry }
+        let Self { name, keep_results, wait_for_retry, on_failure, .. } = self.clone();
+        WorkflowOptions { name, keep_results, wait_for_retry, on_failure }
     }
 }

@@ -75,6 +75,9 @@ pub(crate) struct Filter {
     /// Only tasks with this key
     #[arg(long)]
     key: Option<String>,
+    /// Only the task that owns this unique key
+    #[arg(long, value_name = "KEY", requires = "queue")]
+    unique: Option<String>,
     /// Only tasks with this label; repeatable
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = arguments::label)]
     labels: Vec<(String, String)>,
@@ -235,6 +238,7 @@ impl Filter {
             worker,
             task_type,
             key,
+            unique,
             labels,
             error,
             failure,
@@ -247,6 +251,7 @@ impl Filter {
             worker,
             task_type,
             key,
+            unique,
             labels: labels.into_iter().collect(),
             error,
             failure,

@@ -49,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) keys: Keys,
 }
 
+const DEV_SERVERS: &str = "http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103";
 const USER_AGENT: &str = concat!("ferry-rust/", env!("CARGO_PKG_VERSION"));
 
 /// Configures a [`Client`].
@@ -82,6 +83,25 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
+    /// Reads the variables that all of Ferry's clients use: `FERRY_SERVER` with URLs separated by
+    /// commas, `FERRY_API_KEY` or `FERRY_API_KEY_FILE`, and `FERRY_AUTHORITY`. The default servers
+    /// are those of `ferry dev`.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the API key is malformed.
+    pub fn from_env() -> Result<Self, Error> {
+        let variable = |name| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
+        let servers = variable("FERRY_SERVER").unwrap_or_else(|| DEV_SERVERS.into());
+        let api_key = variable("FERRY_API_KEY").map(|text| text.parse()).transpose();
+        let builder = Self {
+            api_key: api_key.map_err(|rule| Error::Invalid(format!("FERRY_API_KEY: {rule}")))?,
+            api_key_file: variable("FERRY_API_KEY_FILE").map(Into::into),
+            authority: variable("FERRY_AUTHORITY").map(Into::into),
+            ..Self::default()
+        };
+        Ok(builder.servers(servers.split(',').map(str::trim).filter(|url| !url.is_empty())))
+    }
+
     /// Adds the URL of a node. If a node fails, the client tries the next one.
     #[must_use]
     pub fn server(self, url: impl Into<String>) -> Self {
@@ -205,7 +225,7 @@ impl Client {
     }
 
     /// Builds a request that only reads.
-    fn read<T: DeserializeOwned + JsonSchema>(
+    pub(crate) fn read<T: DeserializeOwned + JsonSchema>(
         &self,
         route: Route,
         parameter: Option<&str>,
@@ -225,7 +245,7 @@ impl Client {
     }
 
     /// Builds a write with a JSON body and a new idempotency key.
-    fn write<T: DeserializeOwned + JsonSchema>(
+    pub(crate) fn write<T: DeserializeOwned + JsonSchema>(
         &self,
         route: Route,
         parameter: Option<&str>,
@@ -236,7 +256,11 @@ impl Client {
     }
 
     /// Builds a write without a body, with a new idempotency key.
-    fn act<T: DeserializeOwned + JsonSchema>(&self, route: Route, parameter: &str) -> Request<T> {
+    pub(crate) fn act<T: DeserializeOwned + JsonSchema>(
+        &self,
+        route: Route,
+        parameter: &str,
+    ) -> Request<T> {
         let call = self.call(route, Some(parameter));
         self.request(Call { retry: Retry::with_new_key(), ..call })
     }

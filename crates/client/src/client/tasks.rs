@@ -44,6 +44,12 @@ impl Client {
         self.read(routes::GET_TASK, Some(&task.to_string()), &())
     }
 
+    /// Returns a task once it has finished, or after a wait of up to 60 whole seconds. A dead letter
+    /// counts as dead.
+    pub fn task_result(&self, task: TaskId, wait: Duration) -> Request<TaskDocument> {
+        self.read(routes::GET_TASK_RESULT, Some(&task.to_string()), &()).waiting(wait)
+    }
+
     /// Returns the latest events of a task, oldest first.
     pub fn task_history(&self, task: TaskId) -> Request<TaskHistory> {
         self.read(routes::GET_TASK_HISTORY, Some(&task.to_string()), &())

@@ -40,10 +40,15 @@ impl RunningTask {
         let payload = payload.ok_or_else(|| Error::Invalid("the payload is not JSON".into()))?;
         let Some(call) = self.call(payload) else { return parse(payload) };
         let mut arguments = Vec::new();
-        if let Some(positions) = &call.inputs {
-            arguments.push(array(&self.results(client, positions).await?));
-        } else if let Some(position) = call.input {
-            arguments = self.results(client, &[position]).await?;
+        if let Some(positions) = call.inputs.clone().or(call.input.map(|it| vec![it])) {
+            arguments = match self.results(client, &positions).await {
+                // The handler of a failed step must also run if the earlier results are gone.
+                Err(Error::Refused(_) | Error::Invalid(_)) if self.failed.is_some() => {
+                    vec!["null".into()]
+                }
+                results if call.inputs.is_some() => vec![array(&results?)],
+                results => results?,
+            };
         }
         arguments.extend(call.args.iter().flatten().map(|argument| argument.get().to_owned()));
         if let Some(named) = call.kwargs.filter(|named| !named.is_empty()) {
@@ -62,17 +67,25 @@ impl RunningTask {
         let call: Call = serde_json::from_str(object).ok()?;
         let has_arguments = call.args.is_some() || call.kwargs.is_some();
         let has_source = call.input.is_some() || call.inputs.is_some();
-        (has_arguments && (!has_source || self.workflow.is_some())).then_some(call)
+        (has_arguments && (!has_source || self.workflow.is_some() || self.failed.is_some()))
+            .then_some(call)
     }
 
     /// Returns the JSON of the results of steps. The `ref` of a step begins with its position.
     async fn results(&self, client: &Client, positions: &[usize]) -> Result<Vec<String>, Error> {
         let lease =
             self.lease.as_ref().ok_or_else(|| Error::Invalid("the task has no lease".into()))?;
+        let failed = match self.failed.as_ref().and_then(|failed| failed.id) {
+            Some(step) => client.task(step).await?.workflow,
+            None => None,
+        };
         let mut found = BTreeMap::new();
         let mut query = PageQuery { limit: Some(PAGE_ITEMS), page_token: None };
         loop {
-            let page = client.lease_results(lease.id, &query).await?;
+            let page = match failed {
+                Some(workflow) => client.workflow_results(workflow, &query).await?,
+                None => client.lease_results(lease.id, &query).await?,
+            };
             for item in page.results.into_iter().filter(|item| item.state == TaskState::Succeeded) {
                 let name = item.task_ref.to_string();
                 let position = name.split('-').next().and_then(|start| start.parse::<usize>().ok());

@@ -44,10 +44,11 @@ use crate::{Client, Error};
 use missing_queues::MissingQueues;
 use pull_loop::PullLoop;
 use registered::Registered;
-use registration::Registration;
+pub(crate) use registration::Registration;
 use suspects::Suspects;
 
 pub use running_task::RunningTask;
+pub(crate) use running_task::bounded_millis;
 
 /// Pause after a failed request. The client has already retried the request until its time limit.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -113,6 +114,8 @@ pub struct Worker {
     lease: Option<Duration>,
     wait: Duration,
     until_empty: bool,
+    /// True if each dequeue of a registered worker begins with another queue.
+    takes_turns: bool,
     missing_queues: Arc<MissingQueues>,
     suspects: Arc<Suspects>,
     listener: Arc<dyn Fn(Event<'_>) + Send + Sync>,
@@ -130,6 +133,7 @@ impl Worker {
             lease: None,
             wait: Duration::from_secs(3),
             until_empty: false,
+            takes_turns: false,
             missing_queues: Arc::default(),
             suspects: Arc::default(),
             listener: Arc::new(|_| {}),
@@ -148,7 +152,18 @@ impl Worker {
     #[must_use]
     pub fn registered(self, name: WorkerName, settings: WorkerSettings) -> Self {
         let settings = WorkerSettings { queues: self.queues.clone(), ..settings };
-        Self { registration: Some(Registration { name, settings }), ..self }
+        Self { registration: Some(Registration::new(name, settings)), ..self }
+    }
+
+    /// Returns a worker for other queues, which keeps its suspects apart from those of this one.
+    pub(crate) fn lane(&self, registration: Registration) -> Self {
+        let new = Self::new(self.client.clone(), registration.settings.queues.clone());
+        Self {
+            registration: Some(registration),
+            takes_turns: true,
+            suspects: self.suspects.clone(),
+            ..new
+        }
     }
 
     /// Sets how many handlers run at a time. The default is 1.
@@ -280,7 +295,7 @@ async fn failing_on_panic(work: impl Future<Output = Outcome>) -> Outcome {
 }
 
 /// Returns the result of a spawned future and propagates its panic.
-fn joined<T>(ended: Result<T, JoinError>) -> T {
+pub(crate) fn joined<T>(ended: Result<T, JoinError>) -> T {
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 

@@ -22,6 +22,7 @@ pub(super) struct QueueSurvey {
     /// True if no queue has unfinished tasks.
     pub(super) are_empty: bool,
     pub(super) max_lost_leases: BTreeMap<QueueName, u32>,
+    pub(super) time_limits_ms: BTreeMap<QueueName, u64>,
 }
 
 impl Worker {
@@ -31,8 +32,12 @@ impl Worker {
     /// # Errors
     /// A request fails, or none of the queues exists and the worker stops when they are empty.
     pub(super) async fn survey_queues(&self) -> Result<QueueSurvey, Error> {
-        let mut survey =
-            QueueSurvey { pull: Vec::new(), are_empty: true, max_lost_leases: BTreeMap::new() };
+        let mut survey = QueueSurvey {
+            pull: Vec::new(),
+            are_empty: true,
+            max_lost_leases: BTreeMap::new(),
+            time_limits_ms: BTreeMap::new(),
+        };
         let mut missing = 0;
         for queue in &self.queues {
             let (document, json) = match self.client.queue(queue).send_with_json().await {
@@ -50,6 +55,9 @@ impl Worker {
             let has_unknown_work = document.bytes > 0 && has_unknown_states(&json);
             survey.are_empty &= document.counts.unfinished() == 0 && !has_unknown_work;
             survey.max_lost_leases.insert(queue.clone(), document.settings.max_lost_leases);
+            survey
+                .time_limits_ms
+                .extend(document.settings.time_limit_ms.map(|limit| (queue.clone(), limit)));
             if document.settings.assign == AssignPolicy::Pull {
                 survey.pull.push(queue.clone());
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ferry_api::{Code, DequeueRequest, Settlement, TaskDocument};
 use ferry_types::{LeaseId, QueueName};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::assignment_stream::AssignmentStream;
@@ -36,6 +36,7 @@ pub(super) struct Registered<H> {
     /// Contains the next survey of the queues.
     survey: JoinSet<Result<QueueSurvey, Error>>,
     stream: JoinSet<Error>,
+    slots: watch::Receiver<u32>,
 }
 
 /// An event that the main loop handles.
@@ -56,6 +57,7 @@ where
         Self {
             worker: Arc::new(worker),
             handler: Arc::new(handler),
+            slots: registration.slots.subscribe(),
             registration: Arc::new(registration),
             known: BTreeSet::new(),
             settled: VecDeque::new(),
@@ -108,6 +110,7 @@ where
     ) -> Input {
         tokio::select! {
             () = stop => Input::Stop,
+            Ok(()) = self.slots.changed() => Input::Tasks(Vec::new()),
             Some(task) = assignments.recv() => Input::Tasks(vec![task]),
             Some(dequeued) = self.dequeue.join_next() => match joined(dequeued) {
                 Ok(tasks) => Input::Tasks(tasks),
@@ -147,6 +150,7 @@ where
     /// Stores the result of a survey and schedules the next one.
     fn apply_survey(&mut self, survey: QueueSurvey) {
         self.pull = survey.pull;
+        self.registration.time_limits_ms.send_replace(survey.time_limits_ms);
         self.worker.suspects.set_limits(survey.max_lost_leases);
         let worker = self.worker.clone();
         self.survey.spawn(async move {
@@ -162,11 +166,12 @@ where
 
     /// Sends a dequeue if a queue needs one, a slot is free, and no other dequeue is in progress.
     fn start_dequeue(&mut self) {
-        let slots = usize::try_from(self.registration.settings.slots).unwrap_or(usize::MAX);
+        let slots = usize::try_from(*self.slots.borrow_and_update()).unwrap_or(usize::MAX);
         let free_slots = slots.saturating_sub(self.handlers.len());
         if self.pull.is_empty() || free_slots == 0 || !self.dequeue.is_empty() {
             return;
         }
+        self.pull.rotate_left(self.worker.takes_turns.into());
         let mut request = DequeueRequest {
             queues: self.pull.clone(),
             max: u32::try_from(free_slots).unwrap_or(u32::MAX),

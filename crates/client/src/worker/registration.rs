@@ -1,8 +1,9 @@
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ferry_api::{Action, Code, ReleaseRequest, Settlement, WorkerSettings};
-use ferry_types::{LeaseId, WorkerName};
+use ferry_api::{Action, Code, ReleaseRequest, Settlement, TaskDocument, WorkerSettings};
+use ferry_types::{LeaseId, QueueName, WorkerName};
+use tokio::sync::watch;
 
 use crate::{Client, Error};
 
@@ -11,15 +12,45 @@ const IDLE_LOOKS_MAX: u32 = 10;
 
 /// Registers a worker, keeps its session alive and ends it.
 #[derive(Clone, Debug)]
-pub(super) struct Registration {
+pub(crate) struct Registration {
     pub(super) name: WorkerName,
-    pub(super) settings: WorkerSettings,
+    pub(crate) settings: WorkerSettings,
+    /// Replaces the slots of `settings`, and can change.
+    pub(crate) slots: watch::Sender<u32>,
+    /// The slots that the cluster knows, or 0 before the first registration.
+    pub(crate) known_slots: watch::Sender<u32>,
+    /// The setting `time_limit_ms` of its queues, as of the last survey.
+    pub(super) time_limits_ms: watch::Sender<BTreeMap<QueueName, u64>>,
 }
 
 impl Registration {
+    pub(crate) fn new(name: WorkerName, settings: WorkerSettings) -> Self {
+        Self {
+            name,
+            slots: watch::Sender::new(settings.slots),
+            known_slots: watch::Sender::new(0),
+            time_limits_ms: watch::Sender::default(),
+            settings,
+        }
+    }
+
+    /// Returns the time limit of a task, or else that of its queue.
+    pub(crate) fn time_limit(&self, task: &TaskDocument) -> Duration {
+        let limit =
+            task.time_limit_ms.or_else(|| self.time_limits_ms.borrow().get(&task.queue).copied());
+        limit.map_or(Duration::MAX, Duration::from_millis)
+    }
+
     /// Returns a third of the session's duration.
-    pub(super) fn heartbeat_interval(&self) -> Duration {
+    pub(crate) fn heartbeat_interval(&self) -> Duration {
         Duration::from_millis(self.settings.session_ms) / 3
+    }
+
+    /// Sends a heartbeat, and then a change of the slots, unless that would end a drain.
+    pub(crate) async fn confirm(&self, client: &Client) -> Result<(), Error> {
+        let is_draining = client.heartbeat(&self.name).await?.draining;
+        let has_changed = *self.slots.borrow() != *self.known_slots.borrow();
+        if has_changed && !is_draining { self.register(client).await } else { Ok(()) }
     }
 
     /// Ends the leases of an earlier process with this name, which may have started their tasks.
@@ -41,7 +72,10 @@ impl Registration {
 
     /// Starts a session, or updates the settings of the existing one and ends its drain.
     pub(super) async fn register(&self, client: &Client) -> Result<(), Error> {
-        client.put_worker(&self.name, &self.settings).await.map(drop)
+        let settings = WorkerSettings { slots: *self.slots.borrow(), ..self.settings.clone() };
+        client.put_worker(&self.name, &settings).await?;
+        self.known_slots.send_replace(settings.slots);
+        Ok(())
     }
 
     /// Sends heartbeats until the session has ended.

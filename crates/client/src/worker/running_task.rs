@@ -95,6 +95,6 @@ impl Deref for RunningTask {
     }
 }
 
-pub(super) fn bounded_millis(duration: Duration) -> u64 {
+pub(crate) fn bounded_millis(duration: Duration) -> u64 {
     u64::try_from(duration.min(DELAY_MAX).as_millis()).expect("the limit fits")
 }

@@ -55,7 +55,7 @@ pub(super) struct Admission {
 
 impl Suspects {
     pub(super) fn set_limits(&self, limits: BTreeMap<QueueName, u32>) {
-        self.lock().limits = limits;
+        self.lock().limits.extend(limits);
     }
 
     pub(super) fn turn_off(&self) {

@@ -5,7 +5,8 @@ pub(crate) mod scenario;
 use bytes::Bytes;
 use ferry_core::command::{
     Ack, Action, Assign, AssignPolicy, Assignment, Dequeue, Enqueue, LeastLoaded, NewTask,
-    PutQueue, PutWorker, QueueSettings, Session, Settle, Settlement, TableLimits, WorkerSettings,
+    PutQueue, PutWorker, QueueSettings, Rate, Session, Settle, Settlement, TableLimits,
+    WorkerSettings,
 };
 use ferry_core::reply::{AssignedItem, Lease};
 use ferry_core::{Applied, Command, Entry, Machine, Outcome, Proposal, Reply, ScanStep};
@@ -54,15 +55,29 @@ impl Backlog {
         let assign =
             (kind == TaskKind::Worker).then_some(AssignPolicy::LeastLoaded(LeastLoaded {}));
         let fair = kind == TaskKind::FairKey;
-        let settings = QueueSettings { fair, assign, ..QueueSettings::standard() };
+        let daily = Rate { per_second_milli: 1_000, burst: None, divisor: 86_400 };
+        let key_rate = (kind == TaskKind::LimitedKey).then_some(daily);
+        let settings = QueueSettings { fair, assign, key_rate, ..QueueSettings::standard() };
         backlog.run(Command::PutQueue(Box::new(PutQueue {
             queue: QUEUE.into(),
             settings,
             expected: None,
             if_absent: false,
         })));
+        if kind == TaskKind::LimitedKey {
+            (0..waiting).step_by(100).for_each(|_| backlog.limit_keys(100));
+        }
         backlog.level();
         backlog
+    }
+
+    /// Adds keys that have used their token, with a waiting task each.
+    fn limit_keys(&mut self, keys: usize) {
+        let again = self.enqueue(keys);
+        let leases = self.hold(keys);
+        self.held.clear();
+        self.run(settle(leases.iter().map(|lease| (lease, Action::Ack(Ack::default())))));
+        self.run(again);
     }
 
     /// Applies an entry. Call [`level`](Self::level) first, so that the measurement does not
@@ -168,17 +183,22 @@ impl Backlog {
             priority: Priority::default().get().into(),
             ..NewTask::default()
         };
-        let first = self.entries as usize;
-        let tasks = (first..first + tasks).map(|n| with_kind(task.clone(), self.kind, n % NAMES));
+        let first =
+            self.entries as usize * if self.kind == TaskKind::LimitedKey { NAMES } else { 1 };
+        let tasks = (first..first + tasks).map(|n| with_kind(task.clone(), self.kind, n));
         let tasks = tasks.collect();
         Command::Enqueue(Enqueue { queue: QUEUE.into(), tasks, create_queue: true })
     }
 }
 
-fn with_kind(mut task: NewTask, kind: TaskKind, name: usize) -> NewTask {
+fn with_kind(mut task: NewTask, kind: TaskKind, number: usize) -> NewTask {
+    let name = number % NAMES;
     match kind {
         TaskKind::Plain | TaskKind::Worker => {}
         TaskKind::Key | TaskKind::FairKey => task.options.key = Some(format!("key-{name}")),
+        TaskKind::LimitedKey => {
+            task.options.key = Some(format!("key-{:016x}", number.reverse_bits()))
+        }
         TaskKind::Lock => task.options.locks = vec![format!("lock-{name}")],
     }
     task

@@ -32,10 +32,12 @@ pub(crate) enum TaskKind {
     Lock,
     /// Plain tasks that the leader assigns to registered workers.
     Worker,
+    /// Each waiting task has its own key, whose rate holds it back.
+    LimitedKey,
 }
 
 impl Scenario {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::of("enqueue", COMMANDS, enqueue),
         Self::of("enqueue-keyed", COMMANDS, enqueue_keyed),
         Self::of("enqueue-batch", BATCH_TASKS, enqueue_batch),
@@ -46,6 +48,8 @@ impl Scenario {
         Self::of("dequeue-settle-fair-key", COMMANDS, dequeue_and_settle)
             .with_kind(TaskKind::FairKey),
         Self::of("dequeue-settle-lock", COMMANDS, dequeue_and_settle).with_kind(TaskKind::Lock),
+        Self::of("dequeue-limited-keys", COMMANDS, dequeue_new_keys)
+            .with_kind(TaskKind::LimitedKey),
         Self::of("assign-batch", BATCH_TASKS, assign_batch).with_kind(TaskKind::Worker),
         Self::of("ack", COMMANDS, ack),
         Self::of("nack", COMMANDS, nack),
@@ -94,6 +98,12 @@ fn enqueue_batch(backlog: &mut Backlog) -> Entry {
 
 fn dequeue_alone(backlog: &mut Backlog) -> Entry {
     backlog.entry(vec![dequeue(1, Vec::new()); COMMANDS])
+}
+
+/// Leases tasks of idle keys, which lie between the limited ones.
+fn dequeue_new_keys(backlog: &mut Backlog) -> Entry {
+    backlog.run(backlog.enqueue(COMMANDS));
+    dequeue_alone(backlog)
 }
 
 fn dequeue_batch(backlog: &mut Backlog) -> Entry {

@@ -102,6 +102,9 @@ pub struct TaskOptions {
     /// True if the task has moved before its first lease. No command sets it.
     #[prost(bool, tag = "17")]
     pub has_moved: bool,
+    /// True to enqueue a failure task when the task dies or expires.
+    #[prost(bool, tag = "18")]
+    pub on_failure: bool,
 }
 
 /// Limits of the attempts of a task. If one is missing, that of the queue applies.
@@ -162,6 +165,21 @@ pub struct Unique {
     /// For `Replace`: latest start of the existing task, counted from its enqueue.
     #[prost(uint64, optional, tag = "4")]
     pub max_delay_ms: Option<u64>,
+    /// The event at which the task gives up the key earlier.
+    #[prost(enumeration = "UniqueEnd", tag = "5")]
+    pub ends: i32,
+}
+
+/// An event at which a task gives up its unique key for good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum UniqueEnd {
+    /// Only `until_ms` decides.
+    Unset = 0,
+    /// Its first lease.
+    Start = 1,
+    /// Its death.
+    Death = 2,
 }
 
 /// Reaction of an enqueue to a task that owns the unique key.

@@ -37,6 +37,32 @@ pub struct ImportedTask {
     /// Set if the task has died in another queue. Ignored in a workflow.
     #[prost(message, optional, tag = "5")]
     pub dead_letter: Option<DeadLetter>,
+    /// Set if it is a failure task. Ignored in a workflow.
+    #[prost(message, optional, boxed, tag = "6")]
+    pub failed: Option<Box<FailedTask>>,
+}
+
+/// The task whose end a failure task reports.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FailedTask {
+    /// Its id, or 0 after an import, because ids differ between clusters.
+    #[prost(uint64, tag = "1")]
+    pub task: u64,
+    /// True if it has expired, false if it has died.
+    #[prost(bool, tag = "2")]
+    pub expired: bool,
+    /// Number of its attempts.
+    #[prost(uint32, tag = "3")]
+    pub attempt: u32,
+    /// Its last error.
+    #[prost(string, optional, tag = "4")]
+    pub error: Option<String>,
+    /// Its type.
+    #[prost(string, optional, tag = "5")]
+    pub task_type: Option<String>,
+    /// True if the failure task has no payload row, and reads that of the failed task.
+    #[prost(bool, tag = "6")]
+    pub shares_payload: bool,
 }
 
 /// The past of an imported dead letter.

@@ -79,6 +79,9 @@ pub struct QueueSettings {
     /// The record of what workers have declared. A command without one keeps the stored record.
     #[prost(string, optional, tag = "20")]
     pub declared: Option<String>,
+    /// Maximum rate of new leases for each key.
+    #[prost(message, optional, tag = "21")]
+    pub key_rate: Option<Rate>,
 }
 
 impl QueueSettings {
@@ -108,6 +111,7 @@ impl QueueSettings {
             annotations: BTreeMap::new(),
             dead_letter_queue: None,
             declared: None,
+            key_rate: None,
         }
     }
 }

@@ -121,4 +121,7 @@ pub struct TaskFilter {
     /// Selects only tasks whose queue, type and last error belong to this group of failures.
     #[prost(fixed64, optional, tag = "10")]
     pub failure: Option<u64>,
+    /// Selects only the task of `queue` that owns this unique key.
+    #[prost(string, optional, tag = "11")]
+    pub unique: Option<String>,
 }

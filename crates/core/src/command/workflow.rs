@@ -27,6 +27,20 @@ pub struct WorkflowOptions {
     /// True if its tasks stay blocked while a dependency within the workflow is dead.
     #[prost(bool, tag = "3")]
     pub wait_for_retry: bool,
+    /// The task to enqueue when the first of its tasks dies or expires.
+    #[prost(message, optional, tag = "4")]
+    pub on_failure: Option<FailureTask>,
+}
+
+/// The failure task of a workflow.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FailureTask {
+    /// Type of the task.
+    #[prost(string, tag = "1")]
+    pub task_type: String,
+    /// Its payload, as JSON text.
+    #[prost(string, tag = "2")]
+    pub payload: String,
 }
 
 /// A task of a workflow.

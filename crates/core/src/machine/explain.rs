@@ -82,6 +82,12 @@ impl Machine {
                 if let Admission::NotBefore(until) = admission { Some(until) } else { None };
             return Some(Hold::Limit(name.into(), until));
         }
+        if let Some(key) = task.key()
+            && let Some(bucket) =
+                self.queues.key_buckets.get(task.queue, key).filter(|it| it.is_empty)
+        {
+            return Some(Hold::KeyRate(key.into(), bucket.deadline()));
+        }
         if let Some(hold) = hold_of_key(id, task, queue) {
             return Some(hold);
         }

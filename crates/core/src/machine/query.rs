@@ -149,8 +149,11 @@ impl Machine {
     }
 
     pub(crate) fn task_view(&self, id: TaskId, task: &Task) -> Option<TaskView> {
-        let queue = self.queues.get(task.queue)?.name.clone();
-        Some(TaskView::new(queue, task.to_row_without_history(id)))
+        let queue = self.queues.get(task.queue)?;
+        let mut view = TaskView::new(queue.name.clone(), task.to_row_without_history(id));
+        view.is_last_attempt =
+            view.state == StateName::Leased && task.is_out_of_attempts(&queue.settings);
+        Some(view)
     }
 
     fn queue_view(&self, number: u32) -> Option<QueueView> {

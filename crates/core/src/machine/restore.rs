@@ -9,8 +9,9 @@ use crate::machine::tables::{CachedReply, Leaders, Namespace, Schedule};
 use crate::machine::task::{Task, TaskState};
 use crate::machine::workers::Worker;
 use crate::row::{
-    ApiKeyRow, AuditRow, CountersRow, EndedRow, FailureRow, IdempotencyRow, KeyTurnRow, LeadersRow,
-    LimitRow, QueueRow, ReleasedLockRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    ApiKeyRow, AuditRow, CountersRow, EndedRow, FailureRow, IdempotencyRow, KeyBucketRow,
+    KeyTurnRow, LeadersRow, LimitRow, QueueRow, ReleasedLockRow, ScheduleRow, TaskRow, WaitRow,
+    WorkerRow, WorkflowRow,
 };
 
 /// Restores a state machine from its rows, which may be added in any order.
@@ -24,6 +25,7 @@ pub struct RestoreBuilder {
     leaders: LeadersRow,
     limits: Vec<LimitRow>,
     key_turns: Vec<KeyTurnRow>,
+    key_buckets: Vec<KeyBucketRow>,
     released_locks: Vec<ReleasedLockRow>,
     workers: Vec<WorkerRow>,
     workflows: Vec<WorkflowRow>,
@@ -76,6 +78,10 @@ impl RestoreBuilder {
 
     pub fn key_turn(&mut self, row: KeyTurnRow) {
         self.key_turns.push(row);
+    }
+
+    pub fn key_bucket(&mut self, row: KeyBucketRow) {
+        self.key_buckets.push(row);
     }
 
     pub fn released_lock(&mut self, row: ReleasedLockRow) {
@@ -145,6 +151,7 @@ impl RestoreBuilder {
         queues.into_iter().try_for_each(|row| machine.restore_queue(row))?;
         limits.into_iter().try_for_each(|row| machine.restore_limit(row))?;
         key_turns.into_iter().try_for_each(|row| machine.restore_key_turn(row))?;
+        self.key_buckets.into_iter().for_each(|row| machine.queues.key_buckets.restore(row));
         workers.into_iter().try_for_each(|row| machine.restore_worker(row))?;
         if machine.has(Feature::BoundedWork) {
             machine.queues.bound_lock_classes();
@@ -188,6 +195,7 @@ impl Machine {
         queue.paused = paused;
         queue.bucket = TokenBucket::from_row(full_at_ns);
         (queue.keyless_turn, queue.old_key_rules) = (keyless_turn, row.old_key_rules);
+        self.queues.old_key_rates.extend(row.old_key_rates_from.map(|key| (id, key)));
         let is_new = if deleted {
             self.queues.insert_deleted(id, queue)
         } else {

@@ -58,7 +58,8 @@ impl Machine {
         is_wanted: impl Fn(TaskId, &Task) -> bool,
     ) -> Result<Found, Rejection> {
         let Search { filter, states, after, direction, max, needs_error } = *search;
-        let mut sets = Vec::new();
+        let owner = filter.unique.as_deref().map(|key| self.owner_of(filter.queue.as_deref(), key));
+        let mut sets = Vec::from_iter(&owner);
         if let Some(name) = &filter.queue {
             sets.push(self.tasks_of(name)?);
         }
@@ -160,6 +161,19 @@ impl Machine {
         queues
             .into_iter()
             .filter_map(move |queue| Some(failure_id(queue?, task_type, error.as_ref()?)))
+    }
+
+    /// Returns a set with the task that owns a unique key, if the queue has it.
+    fn owner_of(&self, queue: Option<&str>, key: &str) -> IdSet {
+        let queue = queue.and_then(|name| self.queues.get(self.queues.number(name)?));
+        let owns = |task: &Task| task.unique_until().is_none_or(|until| until > self.now());
+        let mut owner = IdSet::default();
+        if let Some(id) = queue.and_then(|it| it.last_with_unique_key(key))
+            && self.tasks.get(id).is_some_and(owns)
+        {
+            owner.insert(id);
+        }
+        owner
     }
 
     fn tasks_of(&self, queue: &str) -> Result<&IdSet, Rejection> {

@@ -34,6 +34,9 @@ impl fmt::Display for Rejection {
             Self::TaskNotFound(TaskNotFound { task, .. }) => {
                 write!(out, "the task t{task} does not exist")
             }
+            Self::WrongState(wrong) if wrong.shares_payload => {
+                write!(out, "a failure task needs the payload of the task t{}", wrong.task)
+            }
             Self::WrongState(wrong) => {
                 write!(out, "the task t{} is {}", wrong.task, wrong.state())
             }

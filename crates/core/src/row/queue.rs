@@ -1,6 +1,6 @@
 //! Rows of queues, and of the rules that order their tasks.
 
-use crate::command::{LimitSettings, QueueSettings};
+use crate::command::{LimitSettings, QueueSettings, Rate};
 
 /// A queue and its settings. Its tasks refer to it by number.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -30,6 +30,9 @@ pub struct QueueRow {
     /// Set while a change of `fair` or `key_concurrency` has not reached all keys.
     #[prost(message, optional, boxed, tag = "8")]
     pub old_key_rules: Option<Box<OldKeyRules>>,
+    /// Set while a change of `key_rate` has not reached the buckets from this key on.
+    #[prost(string, optional, tag = "9")]
+    pub old_key_rates_from: Option<String>,
 }
 
 /// The settings that some keys of a queue still follow.
@@ -58,6 +61,26 @@ pub struct KeyTurnRow {
     /// The key with the lowest turn is next.
     #[prost(uint64, tag = "3")]
     pub turn: u64,
+}
+
+/// The token bucket of a key. Deleted when it is full again, even if its queue is deleted earlier.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct KeyBucketRow {
+    /// Number of the queue, as in its `QueueRow`.
+    #[prost(uint32, tag = "1")]
+    pub queue: u32,
+    /// Key whose tasks share the bucket.
+    #[prost(string, tag = "2")]
+    pub key: String,
+    /// The rate at which it fills.
+    #[prost(message, required, tag = "3")]
+    pub rate: Rate,
+    /// Time at which it is full again, in nanoseconds since the epoch.
+    #[prost(uint64, tag = "4")]
+    pub full_at_ns: u64,
+    /// True until an entry has noticed that it has a token again.
+    #[prost(bool, tag = "5")]
+    pub is_empty: bool,
 }
 
 /// A lock that was released, but not yet offered to the tasks that wait for it.

@@ -5,7 +5,7 @@ use ferry_types::{
     WorkflowId,
 };
 
-use crate::command::{Requirements, TaskOptions};
+use crate::command::{FailedTask, Requirements, TaskOptions};
 use crate::footprint::{clear_lists, lists_bytes};
 use crate::row::{Moved, TaskRow};
 use crate::state::StateName;
@@ -28,6 +28,9 @@ pub struct TaskView {
     /// Start of the first lease, if there was a later one.
     pub first_started_at: Option<Timestamp>,
     pub moved: Option<Box<Moved>>,
+    pub failed: Option<Box<FailedTask>>,
+    /// True if the task is leased, and dead if this attempt fails.
+    pub is_last_attempt: bool,
     /// Leases with lower tokens had another payload.
     pub payload_token: u64,
     pub finished_at: Option<Timestamp>,
@@ -71,6 +74,8 @@ impl TaskView {
             started_at: row.started_at_ms.map(Timestamp::from_millis),
             first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),
             moved: row.moved,
+            failed: row.failed,
+            is_last_attempt: false,
             payload_token: row.past_leases.map_or(0, |past| past.payload_token),
             finished_at: row.finished_at_ms.map(Timestamp::from_millis),
             last_error: row.last_error,

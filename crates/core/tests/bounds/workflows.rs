@@ -17,7 +17,12 @@ fn submitted(first: usize, last: usize) -> Node {
     let Command::SubmitWorkflow(mut submit) = fan_in("q", plain(first), plain(last)) else {
         panic!("not a workflow");
     };
-    let options = WorkflowOptions { keep_results: true, wait_for_retry: true, name: "n".into() };
+    let options = WorkflowOptions {
+        keep_results: true,
+        wait_for_retry: true,
+        name: "n".into(),
+        on_failure: None,
+    };
     submit.options = Some(Box::new(options));
     let mut node = Node::new();
     node.accept(Command::SubmitWorkflow(submit));

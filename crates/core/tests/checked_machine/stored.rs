@@ -2,9 +2,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ferry_core::row::{
-    ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyTurnRow,
-    LeadersRow, LimitRow, QueueRow, ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow,
-    WorkerRow, WorkflowRow,
+    ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyBucketRow,
+    KeyTurnRow, LeadersRow, LimitRow, QueueRow, ReleasedLockRow, ReportRow, ScheduleRow, TaskRow,
+    WaitRow, WorkerRow, WorkflowRow,
 };
 use ferry_core::{Change, Machine, RestoreBuilder, StateName};
 use ferry_types::TaskId;
@@ -25,6 +25,7 @@ pub(super) struct Stored {
     leaders: Option<LeadersRow>,
     limits: BTreeMap<String, LimitRow>,
     key_turns: BTreeMap<(u32, String), KeyTurnRow>,
+    key_buckets: BTreeMap<(u32, String), KeyBucketRow>,
     released_locks: BTreeMap<String, ReleasedLockRow>,
     workers: BTreeMap<String, WorkerRow>,
     workflows: BTreeMap<TaskId, WorkflowRow>,
@@ -69,6 +70,19 @@ impl Stored {
                 self.payloads.remove(id);
                 self.results.remove(id);
                 id.to_string()
+            }
+            Change::DeleteTaskButPayload(id) => {
+                self.tasks.remove(id);
+                self.results.remove(id);
+                id.to_string()
+            }
+            Change::PutKeyBucket(row) => {
+                self.key_buckets.insert((row.queue, row.key.clone()), reencoded(row));
+                format!("bucket {} of {}", row.key, row.queue)
+            }
+            Change::DeleteKeyBucket(queue, key) => {
+                self.key_buckets.remove(&(*queue, key.to_string()));
+                format!("bucket {key} of {queue}")
             }
             Change::PutPayload(id, payload) => {
                 self.payloads.insert(*id, payload.clone());
@@ -208,6 +222,7 @@ impl Stored {
         self.waits.values().rev().for_each(|row| restoring.wait(*row));
         self.workflows.values().rev().for_each(|row| restoring.workflow(row.clone()));
         self.key_turns.values().rev().for_each(|row| restoring.key_turn(row.clone()));
+        self.key_buckets.values().rev().for_each(|row| restoring.key_bucket(row.clone()));
         self.released_locks.values().rev().for_each(|row| restoring.released_lock(row.clone()));
         self.schedules.values().rev().for_each(|row| restoring.schedule(row.clone()));
         self.api_keys.values().rev().for_each(|row| restoring.api_key(row.clone()));
@@ -227,7 +242,11 @@ impl Stored {
     /// are deleted with their tasks.
     pub(super) fn check_separate_rows(&self) {
         let lengths = |(id, payload): (&TaskId, &Bytes)| (id.get(), payload.len() as u64);
-        let expected = self.tasks.values().map(|row| (row.id, row.payload_bytes));
+        let expected: BTreeSet<_> = self
+            .tasks
+            .values()
+            .map(|row| (row.payload_owner().unwrap_or(row.id), row.payload_bytes))
+            .collect();
         assert!(
             self.payloads.iter().map(lengths).eq(expected),
             "the payloads do not match the tasks"

@@ -141,7 +141,12 @@ fn the_largest_workflows_with_options_die_repeatedly_and_end() {
         let mut submit = fan_in("q0", plain(first), plain(WORKFLOW_TASKS_MAX - first));
         if let Command::SubmitWorkflow(submit) = &mut submit {
             let name = "n".repeat(256);
-            let options = WorkflowOptions { name, keep_results: true, wait_for_retry: true };
+            let options = WorkflowOptions {
+                name,
+                keep_results: true,
+                wait_for_retry: true,
+                on_failure: None,
+            };
             submit.options = Some(Box::new(options));
         }
         let mut records = Records::default();

@@ -1,6 +1,8 @@
 //! Laws that need no reference, on histories that also have imports, large sizes and an upgrade.
 //! The laws about answers, API keys and exports are in `tests/laws` of the repository.
 
+mod options;
+
 use std::collections::BTreeSet;
 
 use ferry_core::command::{
@@ -12,6 +14,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
+use self::options::Options;
 use crate::checked_machine::CheckedMachine;
 use crate::commands::{HOUR_MS, dequeue, leases, proposal, put_worker, set_fair, settle};
 use crate::steps::progress::Progress;
@@ -26,14 +29,15 @@ proptest! {
     fn every_state_loads_and_every_task_ends(
         history in prop::collection::vec(large::step(), 0..=120),
         upgrade_at in 0..20_usize,
+        seed: u64,
     ) {
-        let machine = run(&history, upgrade_at);
+        let machine = run(&history, upgrade_at, Options::new(seed));
         prop_assert_eq!(work_off(machine), 0, "tasks are stuck");
     }
 }
 
 /// The checked machine loads its rows after each entry.
-fn run(history: &[Step], upgrade_at: usize) -> Machine {
+fn run(history: &[Step], upgrade_at: usize, mut options: Options) -> Machine {
     let (mut checked, mut progress) = (CheckedMachine::default(), Progress::default());
     let mut clock = 0_u64;
     for (number, step) in history.iter().enumerate() {
@@ -42,11 +46,16 @@ fn run(history: &[Step], upgrade_at: usize) -> Machine {
         progress.schedules = checked.machine.schedules(None, usize::MAX);
         let mut entry = step.entry(clock, &progress);
         entry.level -= u32::from(number < upgrade_at);
+        if number >= upgrade_at {
+            options.add_to(&mut entry);
+        }
         // A leader refuses the commands of a higher level.
         let level = |command: &Command| command.feature().map(|feature| feature.level());
         let commands = entry.proposals.iter().filter_map(|it| it.command.as_ref());
         if commands.filter_map(level).all(|level| level <= entry.level) {
-            progress.record(&checked.apply(entry), &step.registered_workers());
+            let applied = checked.apply(entry);
+            options.check(&checked.machine, &applied);
+            progress.record(&applied, &step.registered_workers());
         }
     }
     checked.restart();

@@ -204,7 +204,7 @@ impl Reference {
 }
 
 pub(crate) fn wrong_state(id: u64, state: StateName) -> Rejection {
-    Rejection::WrongState(WrongState { task: id, state: state.into() })
+    Rejection::WrongState(WrongState { task: id, state: state.into(), shares_payload: false })
 }
 
 fn changed(queue: String, row: TaskRow) -> Reply {

@@ -2,6 +2,7 @@
 //! fields is noticed.
 
 pub(crate) mod api_keys;
+pub(crate) mod endings;
 mod events;
 pub(crate) mod moves;
 pub(crate) mod order;
@@ -55,6 +56,7 @@ const SETTINGS: QueueSettings = QueueSettings {
     annotations: BTreeMap::new(),
     declared: None,
     dead_letter_queue: None,
+    key_rate: None,
 };
 
 const SWEEP: Sweep = Sweep { after: 121, before: 122, done: 123 };
@@ -300,7 +302,7 @@ pub(crate) fn rejections() -> impl Iterator<Item = (&'static str, Refused)> {
     let sibling = AlreadyExists { task: 0, item: Some(5), sibling: Some(4), ..exists.clone() };
     let refused = Refused { rejection: Some(Rejection::AlreadyExists(exists.clone())) };
     let operation = OperationRefused { operation: 77, refused: Some(Box::new(refused)) };
-    let wrong = WrongState { task: 75, state: StateName::Expired.into() };
+    let wrong = WrongState { task: 75, state: StateName::Expired.into(), shares_payload: false };
     let lost = LeaseLost { task: 67, token: 68, state: StateName::Dead.into(), attempt: 69 };
     let all = [
         ("rejection-queue-not-found", Rejection::QueueNotFound(QueueNotFound { queue: queue() })),

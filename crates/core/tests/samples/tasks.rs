@@ -68,6 +68,7 @@ pub(super) fn relations() -> TaskOptions {
             until_ms: Some(144),
             on_conflict: OnConflict::Replace.into(),
             max_delay_ms: Some(145),
+            ends: 0,
         })),
         depends_on: vec![142, 143],
         run_on_dependency_failure: true,
@@ -103,6 +104,7 @@ pub(super) fn change_many() -> ChangeTasks {
         since_at_most_ms: Some(124),
         since_at_least_ms: Some(127),
         failure: None,
+        unique: None,
     };
     let action = TaskAction::Retry.into();
     ChangeTasks { filter, action, max: Some(125), from: Some(super::SWEEP), force: false, to: None }

@@ -139,7 +139,7 @@ fn unique(key: String, words: &mut Words) -> Unique {
         Some(other) => panic!("unknown reaction to a conflict: {other}"),
     };
     let (until_ms, max_delay_ms) = (words.duration("until"), words.duration("max_delay"));
-    Unique { key, until_ms, on_conflict: on_conflict.into(), max_delay_ms }
+    Unique { key, until_ms, on_conflict: on_conflict.into(), max_delay_ms, ends: 0 }
 }
 
 fn dequeue(words: &mut Words) -> Dequeue {
@@ -211,6 +211,7 @@ fn put(words: &mut Words) -> PutQueue {
         declared: None,
         annotations: std::iter::from_fn(|| words.label()).collect(),
         dead_letter_queue: words.option("dead_letters"),
+        key_rate: None,
     };
     // The queue must have the standard settings, except for this lease duration.
     let expected = words.duration("expected_lease");
@@ -273,6 +274,7 @@ pub(super) fn task_filter(words: &mut Words) -> TaskFilter {
             .map(|id| id.parse().map(FailureId::get).expect("a failure id")),
         since_at_most_ms: words.duration("since_at_most"),
         since_at_least_ms: words.duration("since_at_least"),
+        unique: None,
     }
 }
 

@@ -217,6 +217,7 @@ fn rows(changes: &[Change]) -> Vec<String> {
             Change::DeleteAudit(number) => add("-audit ", *number, String::new()),
             Change::PutKeyTurn(row) => named.push(format!("{} turn {}", row.key, row.turn)),
             Change::DeleteKeyTurn(_, key) => named.push(format!("-{key}")),
+            Change::PutKeyBucket(_) | Change::DeleteKeyBucket(..) => named.push("bucket".into()),
             Change::PutReleasedLock(row) => named.push(format!("released {}", row.lock)),
             Change::DeleteReleasedLock(name) => named.push(format!("-released {name}")),
             Change::PutWorkflow(row) => named.push(format!("workflow w{}", row.first_task)),
@@ -230,7 +231,9 @@ fn rows(changes: &[Change]) -> Vec<String> {
             }
             Change::DeleteQueue(id) => add("-queue ", (*id).into(), String::new()),
             Change::PutTask(row) => add("t", row.id, format!(" {}", row.state())),
-            Change::DeleteTask(id) => add("-t", id.get(), String::new()),
+            Change::DeleteTask(id) | Change::DeleteTaskButPayload(id) => {
+                add("-t", id.get(), String::new())
+            }
             Change::PutPayload(id, _) => add("payload t", id.get(), String::new()),
             Change::PutResult(id, _) => add("result t", id.get(), String::new()),
             Change::PutReport(row) => add("report t", row.task, String::new()),

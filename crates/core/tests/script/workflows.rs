@@ -26,6 +26,7 @@ pub(crate) fn submit(words: &mut Words) -> SubmitWorkflow {
         name: String::new(),
         keep_results: words.flag("keep_results"),
         wait_for_retry: words.flag("wait_for_retry"),
+        on_failure: None,
     };
     let options = (options != WorkflowOptions::default()).then(|| Box::new(options));
     let unique = words.option("unique").map(|key| Box::new(Unique { key, ..Unique::default() }));

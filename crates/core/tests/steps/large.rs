@@ -72,6 +72,7 @@ fn import() -> impl Strategy<Value = Command> {
                     dead,
                     dead_letter,
                     original_dependencies: Vec::new(),
+                    failed: None,
                 }
             };
             let mut tasks: Vec<_> = tasks.into_iter().enumerate().rev().map(imported).collect();

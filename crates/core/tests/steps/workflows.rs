@@ -41,7 +41,12 @@ pub(super) fn submission() -> impl Strategy<Value = SubmitWorkflow> {
         WorkflowTask { task_ref: String::new(), queue, task, after }
     });
     let options = any::<(bool, bool)>().prop_map(|(keep_results, wait_for_retry)| {
-        Box::new(WorkflowOptions { name: "n".into(), keep_results, wait_for_retry })
+        Box::new(WorkflowOptions {
+            name: "n".into(),
+            keep_results,
+            wait_for_retry,
+            on_failure: None,
+        })
     });
     let options = option::weighted(0.7, options);
     let tasks = (vec(task, 1..5), prop::bool::weighted(0.9), any::<bool>(), options);
@@ -86,6 +91,7 @@ pub(super) fn relations() -> impl Strategy<Value = (Option<Unique>, Vec<u64>, bo
             until_ms,
             on_conflict: on_conflict.into(),
             max_delay_ms,
+            ends: 0,
         },
     );
     let depends_on = prop_oneof![4 => Just(Vec::new()), 1 => vec(0..6_u64, 1..3)];

@@ -44,7 +44,7 @@ pub(super) async fn get(
     };
     let not_found = || ScheduleNotFound { schedule: schedule.as_str().into() };
     respond(&services, &request, select, |selected| {
-        let document = selected.map(|selected| selected.into_document(&services));
+        let document = selected.map(|selected| selected.into_document(&services, &request));
         document.ok_or_else(|| Rejection::ScheduleNotFound(not_found()))
     })
     .await
@@ -65,7 +65,8 @@ pub(super) async fn delete(
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let has_details = request.query.flag("details", false)?;
     let render = |selected: Vec<Selected>, next_page_token| {
-        let schedules = selected.into_iter().map(|one| one.into_document(&services)).collect();
+        let schedules =
+            selected.into_iter().map(|one| one.into_document(&services, &request)).collect();
         ScheduleList { schedules, next_page_token }
     };
     let select = |machine: &Machine, grants: &Grants<'_>, after: Option<&str>, max| {
@@ -90,9 +91,12 @@ impl Selected {
         Self { runs: has_details.then(|| machine.schedule_runs(view.name.as_str())), view }
     }
 
-    fn into_document(self, services: &Services) -> ScheduleDocument {
+    fn into_document(self, services: &Services, request: &ApiRequest) -> ScheduleDocument {
         let offset = services.replica.time_offset();
         let mut document = translate::schedule_document(self.view, offset);
+        if request.is_legacy(&services.config.legacy_clients) {
+            (document.task.on_failure, document.task.unique_ends) = (false, None);
+        }
         if let Some(runs) = self.runs {
             let runs = runs.into_iter().map(|run| translate::schedule_run(run, offset));
             document.runs = Some(runs.collect());

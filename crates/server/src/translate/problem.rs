@@ -136,7 +136,11 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
             Problem { field, task: Some(TaskId::new(*task)), ..problem }
         }
         Rejection::WrongState(wrong @ WrongState { task, .. }) => {
-            let problem = with(Code::WrongState, "the operation is not allowed in this state");
+            let advice = match wrong.shares_payload {
+                true => "wait until that task has run, or delete it",
+                false => "the operation is not allowed in this state",
+            };
+            let problem = with(Code::WrongState, advice);
             let state = Some(task_state(wrong.state()));
             Problem { task: Some(TaskId::new(*task)), state, ..problem }
         }
@@ -164,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_rejected_operation_is_named_by_its_index() {
-        let wrong = WrongState { task: 7, state: StateName::Dead.into() };
+        let wrong = WrongState { task: 7, state: StateName::Dead.into(), shares_payload: false };
         let refused = Refused { rejection: Some(Rejection::WrongState(wrong)) };
         let refused = OperationRefused { operation: 2, refused: Some(Box::new(refused)) };
         let problem = problem(&Rejection::OperationRefused(refused));

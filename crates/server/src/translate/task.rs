@@ -6,7 +6,7 @@ use ferry_api::{
     OnDependencyFailure, Payload, ReportDocument, TaskDocument, TaskState, Unique, UniqueUntil,
 };
 use ferry_core::TaskView;
-use ferry_core::command::{self, AttemptLimits, Requirements, TaskOptions};
+use ferry_core::command::{self, AttemptLimits, Requirements, TaskOptions, UniqueEnd};
 use ferry_core::reply::Lease;
 use ferry_core::row::ReportRow;
 use ferry_core::row::TimeOffset;
@@ -42,7 +42,8 @@ pub(crate) fn new_task(
         traceparent,
         key: request.key,
         locks: request.locks,
-        unique: request.unique.map(|key| Box::new(unique(key))),
+        unique: request.unique.map(|key| Box::new(unique(key, request.unique_ends))),
+        on_failure: request.on_failure,
         depends_on: request.depends_on.into_iter().map(TaskId::get).collect(),
         run_on_dependency_failure: request.on_dependency_failure == OnDependencyFailure::Run,
         firing: None,
@@ -118,6 +119,8 @@ pub(super) fn task_definition(task: command::NewTask) -> api::NewTask {
         labels: options.labels,
         key: options.key,
         locks: options.locks,
+        on_failure: options.on_failure,
+        unique_ends: options.unique.as_deref().and_then(unique_end),
         unique: options.unique.map(|unique| unique_document(*unique)),
         depends_on: Vec::new(),
         on_dependency_failure: OnDependencyFailure::default(),
@@ -126,7 +129,7 @@ pub(super) fn task_definition(task: command::NewTask) -> api::NewTask {
     }
 }
 
-fn unique(unique: Unique) -> command::Unique {
+fn unique(unique: Unique, ends: Option<api::UniqueEnd>) -> command::Unique {
     let until_ms = match unique.until {
         UniqueUntil::Done => None,
         UniqueUntil::Millis(millis) => Some(millis),
@@ -137,7 +140,28 @@ fn unique(unique: Unique) -> command::Unique {
         OnConflict::Replace => command::OnConflict::Replace,
     };
     let (on_conflict, max_delay_ms) = (on_conflict.into(), unique.max_delay_ms);
-    command::Unique { key: unique.key, until_ms, on_conflict, max_delay_ms }
+    let ends = match ends {
+        None => UniqueEnd::Unset,
+        Some(api::UniqueEnd::Start) => UniqueEnd::Start,
+        Some(_) => UniqueEnd::Death,
+    };
+    command::Unique { key: unique.key, until_ms, on_conflict, max_delay_ms, ends: ends.into() }
+}
+
+fn unique_end(unique: &command::Unique) -> Option<api::UniqueEnd> {
+    match unique.ends() {
+        UniqueEnd::Unset => None,
+        UniqueEnd::Start => Some(api::UniqueEnd::Start),
+        UniqueEnd::Death => Some(api::UniqueEnd::Death),
+    }
+}
+
+fn failed_document(failed: command::FailedTask) -> api::FailedTask {
+    let mut document = api::FailedTask::default();
+    document.id = (failed.task > 0).then(|| TaskId::new(failed.task));
+    (document.task_type, document.last_error) = (failed.task_type, failed.error);
+    (document.expired, document.attempt) = (failed.expired, failed.attempt);
+    document
 }
 
 fn unique_document(unique: command::Unique) -> Unique {
@@ -200,6 +224,8 @@ pub(crate) fn task_document(
         traceparent: options.traceparent,
         key: options.key,
         locks: options.locks,
+        on_failure: options.on_failure,
+        unique_ends: options.unique.as_deref().and_then(unique_end),
         unique: options.unique.map(|unique| unique_document(*unique)),
         depends_on: options.depends_on.into_iter().map(TaskId::new).collect(),
         on_dependency_failure: match options.run_on_dependency_failure {
@@ -214,6 +240,8 @@ pub(crate) fn task_document(
         lease,
         index: view.index,
         existed: false,
+        failed: view.failed.map(|failed| failed_document(*failed)),
+        last_attempt: view.is_last_attempt,
         waits_for: None,
         failure: None,
     }

@@ -83,6 +83,11 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
                 format!("The rate limit of the queue allows the next task {}.", at(until, now)),
             )
         },
+        Hold::KeyRate(key, until) => {
+            let message =
+                format!("The rate limit of the key {key} allows its next task {}.", at(until, now));
+            WaitsFor { name: Some(key), until: Some(until), ..because(WaitReason::Rate, message) }
+        }
         Hold::Limit(..) if grants.check_route(routes::GET_LIMIT.access).is_err() => {
             because(WaitReason::Limit, "A limit is reached.".into())
         }

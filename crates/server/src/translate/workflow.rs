@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use ferry_api as api;
-use ferry_core::command::WorkflowOptions;
+use ferry_core::command::{FailureTask, WorkflowOptions};
 use ferry_core::reply::WorkflowView;
 use ferry_core::row::TimeOffset;
 use ferry_core::{OutcomeView, WorkflowTaskView};
@@ -11,15 +11,22 @@ use super::{counts, task_state};
 
 /// Returns `None` if all options have their defaults, so that the command needs no feature.
 pub(crate) fn workflow_options(options: api::WorkflowOptions) -> Option<Box<WorkflowOptions>> {
-    let api::WorkflowOptions { name, keep_results, wait_for_retry, .. } = options;
-    let options = WorkflowOptions { name: name.unwrap_or_default(), keep_results, wait_for_retry };
+    let api::WorkflowOptions { name, keep_results, wait_for_retry, on_failure, .. } = options;
+    let on_failure = on_failure
+        .map(|task| FailureTask { task_type: task.task_type, payload: task.payload_json });
+    let options = WorkflowOptions {
+        name: name.unwrap_or_default(),
+        keep_results,
+        wait_for_retry,
+        on_failure,
+    };
     (options != WorkflowOptions::default()).then(|| Box::new(options))
 }
 
 /// Returns the state and the progress of a workflow. Deleted tasks count as finished.
 pub(crate) fn workflow_status(view: &WorkflowView, offset: TimeOffset) -> api::WorkflowStatus {
     let WorkflowView { first_task, tasks, submitted_at_ms, cancelled, counts, removed, .. } = *view;
-    let WorkflowOptions { name, keep_results, wait_for_retry } =
+    let WorkflowOptions { name, keep_results, wait_for_retry, on_failure } =
         view.options.as_deref().cloned().unwrap_or_default();
     let total = u64::from(tasks);
     let state = match (counts.unfinished(), counts.succeeded == total, cancelled) {
@@ -35,6 +42,7 @@ pub(crate) fn workflow_status(view: &WorkflowView, offset: TimeOffset) -> api::W
         stalled: view.stalled,
         keep_results,
         wait_for_retry,
+        on_failure: on_failure.map(|task| api::FailureTask::new(task.task_type, task.payload)),
         submitted_at: offset.real_of_millis(submitted_at_ms),
         progress: api::WorkflowProgress {
             total,

@@ -110,6 +110,7 @@ impl Contents {
             | Keyspace::Audit
             | Keyspace::Failure
             | Keyspace::Report
+            | Keyspace::KeyBucket
             | Keyspace::ReleasedLock => {}
         }
         Some(())

@@ -147,7 +147,9 @@ impl<'a> Source<'a> {
                 && let Ok(task) = TaskRow::decode(value)
                 && contents.queues.get(&task.queue).is_some_and(|queue| is_wanted(&queue.name))
             {
-                wanted.insert(task.id.to_be_bytes());
+                wanted.extend(
+                    [task.id].into_iter().chain(task.payload_owner()).map(u64::to_be_bytes),
+                );
             }
             let is_needed = match keyspace {
                 Some(Keyspace::Payload | Keyspace::Result | Keyspace::Report) => {

@@ -5,10 +5,10 @@ use prost::Message;
 
 use super::db::Memtable;
 use super::keyspace::{
-    APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, audit_key, ended_key,
-    events_key, failure_key, idempotency_key, lane_key, limit_key, payload_key, queue_key,
-    released_lock_key, report_key, result_key, schedule_key, task_key, wait_key, worker_key,
-    workflow_key,
+    APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, audit_key, bucket_key,
+    ended_key, events_key, failure_key, idempotency_key, lane_key, limit_key, payload_key,
+    queue_key, released_lock_key, report_key, result_key, schedule_key, task_key, wait_key,
+    worker_key, workflow_key,
 };
 use crate::row::{LogIdRow, StoredMembershipRow};
 use crate::{LogId, Membership};
@@ -41,6 +41,10 @@ fn add(table: &mut Memtable, change: &Change) {
             table.delete(&payload_key(*id));
             table.delete(&result_key(*id));
         }
+        Change::DeleteTaskButPayload(id) => {
+            table.delete(&task_key(*id));
+            table.delete(&result_key(*id));
+        }
         Change::PutPayload(id, payload) => table.put(&payload_key(*id), copied(payload)),
         Change::PutResult(id, result) => table.put(&result_key(*id), copied(result)),
         Change::PutReport(report) => {
@@ -66,6 +70,8 @@ fn add(table: &mut Memtable, change: &Change) {
         Change::DeleteSchedule(name) => table.delete(&schedule_key(name)),
         Change::PutKeyTurn(lane) => table.put(&lane_key(lane.queue, &lane.key), encoded(lane)),
         Change::DeleteKeyTurn(queue, key) => table.delete(&lane_key(*queue, key)),
+        Change::PutKeyBucket(row) => table.put(&bucket_key(row.queue, &row.key), encoded(row)),
+        Change::DeleteKeyBucket(queue, key) => table.delete(&bucket_key(*queue, key)),
         Change::PutReleasedLock(row) => table.put(&released_lock_key(&row.lock), encoded(row)),
         Change::DeleteReleasedLock(name) => table.delete(&released_lock_key(name)),
         Change::PutWorker(worker) => table.put(&worker_key(&worker.worker), encoded(worker)),

@@ -48,11 +48,13 @@ pub(crate) enum Keyspace {
     Report = 0x14,
     /// Followed by the lock's name.
     ReleasedLock = 0x15,
+    /// Followed by the queue's number and the key that the tasks share.
+    KeyBucket = 0x16,
 }
 
 impl Keyspace {
     /// All types in the order of their tags.
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::Meta,
         Self::Counters,
         Self::Queue,
@@ -74,6 +76,7 @@ impl Keyspace {
         Self::Failure,
         Self::Report,
         Self::ReleasedLock,
+        Self::KeyBucket,
     ];
 
     /// Returns true if each key of this type consists of the tag and eight bytes.
@@ -157,6 +160,11 @@ pub(crate) fn worker_key(name: &str) -> Vec<u8> {
 /// Returns the key of a key group: tag, queue number (u32, big-endian), key.
 pub(crate) fn lane_key(queue: u32, key: &str) -> Vec<u8> {
     [&[Keyspace::Lane as u8], queue.to_be_bytes().as_slice(), key.as_bytes()].concat()
+}
+
+/// Returns the key of a token bucket: tag, queue number (u32, big-endian), key.
+pub(crate) fn bucket_key(queue: u32, key: &str) -> Vec<u8> {
+    [&[Keyspace::KeyBucket as u8], queue.to_be_bytes().as_slice(), key.as_bytes()].concat()
 }
 
 /// Returns the key of a schedule: tag, name.

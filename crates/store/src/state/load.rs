@@ -45,6 +45,7 @@ pub(crate) fn loader(keyspace: Keyspace) -> Option<Loader> {
         Keyspace::Limit => |to, row| Message::decode(row).map(|row| to.limit(row)),
         Keyspace::Lane => |to, row| Message::decode(row).map(|row| to.key_turn(row)),
         Keyspace::Schedule => |to, row| Message::decode(row).map(|row| to.schedule(row)),
+        Keyspace::KeyBucket => |to, row| Message::decode(row).map(|row| to.key_bucket(row)),
         Keyspace::ReleasedLock => |to, row| Message::decode(row).map(|row| to.released_lock(row)),
         Keyspace::Ended => |to, row| Message::decode(row).map(|row| to.ended(row)),
         Keyspace::Worker => |to, row| Message::decode(row).map(|row| to.worker(row)),

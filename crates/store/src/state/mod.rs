@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
-use ferry_core::row::{AuditRow, EventRow, ReportRow};
+use ferry_core::row::{AuditRow, EventRow, ReportRow, TaskRow};
 use ferry_core::{Change, FORMAT_LEVELS, Machine};
 use ferry_types::{LogIndex, TaskId};
 use rocksdb::Direction;
@@ -40,7 +40,9 @@ pub use self::install::InstalledSnapshot;
 pub use self::snapshot::{Snapshot, SnapshotFile, SnapshotMeta, SnapshotReader};
 
 use self::db::Db;
-use self::keyspace::{CORRUPT_KEY, audit_key, events_key, payload_key, report_key, result_key};
+use self::keyspace::{
+    CORRUPT_KEY, audit_key, events_key, payload_key, report_key, result_key, task_key,
+};
 #[cfg(test)]
 pub(crate) use self::snapshot::{FileRow, ManifestRow};
 
@@ -182,12 +184,23 @@ impl State {
     /// # Errors
     /// The database has failed; stop the node.
     pub fn payloads(&self, tasks: &[TaskId]) -> Result<Vec<Option<Bytes>>, StoreError> {
-        self.db().get_all(tasks.iter().map(|id| payload_key(*id)))
+        let db = self.db();
+        let mut payloads = db.get_all(tasks.iter().map(|id| payload_key(*id)))?;
+        // A failure task has the payload of the task that has failed.
+        for (id, payload) in tasks.iter().zip(&mut payloads).filter(|(_, it)| it.is_none()) {
+            let key = task_key(*id);
+            let row = db.get(&key)?.map(|row| db.decode::<TaskRow>(&key, &row)).transpose()?;
+            if let Some(owner) = row.and_then(|row| row.payload_owner()) {
+                *payload = db.get(&payload_key(TaskId::new(owner)))?;
+            }
+        }
+        Ok(payloads)
     }
 
     /// Like [`payloads`](Self::payloads), but returns `None` instead of reading from the disk.
     pub fn payloads_from_memory(&self, tasks: &[TaskId]) -> Option<Vec<Option<Bytes>>> {
-        self.db().get_all_from_memory(tasks.iter().map(|id| payload_key(*id)))
+        let payloads = self.db().get_all_from_memory(tasks.iter().map(|id| payload_key(*id)));
+        payloads.filter(|all| all.iter().all(Option::is_some))
     }
 
     /// Returns the result of a task, if it has one.

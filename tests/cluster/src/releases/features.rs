@@ -92,6 +92,18 @@ impl Example<'_> {
                 self.attempt("nack", nack).await;
             }
             "Declarations" => self.put("queues/*", json!({"declared": "{}"})).await,
+            "FailureTasks" => {
+                client.enqueue(name, json!({"payload": 1, "on_failure": true})).await;
+                self.attempt("nack", json!({"error": "no", "dead": true})).await;
+            }
+            "UniqueEnds" => {
+                let task = json!({"payload": 1, "unique": {"key": "k"}, "unique_ends": "start"});
+                client.enqueue(name, task).await;
+            }
+            "KeyRates" => {
+                self.put("queues/*", json!({"key_rate": {"per_second": 0.001, "burst": 2}})).await;
+                self.lease_batch().await;
+            }
             "ScheduleRuns" => self.run_schedule().await,
             "WorkflowOptions" => self.stall_workflow().await,
             _ => panic!("add an example of the feature {name} to {}", file!()),

@@ -1,7 +1,7 @@
 //! The flags of `ferry enqueue` that describe a task.
 
 use clap::{Args, ValueEnum};
-use ferry_api::{NewTask, OnConflict, OnDependencyFailure, Unique, UniqueUntil};
+use ferry_api::{NewTask, OnConflict, OnDependencyFailure, Unique, UniqueEnd, UniqueUntil};
 use ferry_types::{TaskId, Timestamp};
 
 use crate::arguments;
@@ -58,6 +58,9 @@ pub(super) struct TaskOptions {
     /// Reserve the unique key for this time, such as 30s [default: see --unique]
     #[arg(long, value_name = "DURATION", value_parser = arguments::millis, requires = "unique")]
     unique_ms: Option<u64>,
+    /// Free the unique key earlier, when the task starts or dies
+    #[arg(long, value_name = "EVENT", requires = "unique")]
+    unique_ends: Option<UniqueEndChoice>,
     /// Reject the command if another task owns the unique key, return that task, or replace its
     /// payload, priority and time; a leased or dead task cannot be replaced
     #[arg(long, value_name = "CHOICE", requires = "unique", default_value = "reject")]
@@ -71,6 +74,15 @@ pub(super) struct TaskOptions {
     /// Run the task even if a dependency fails [default: cancel it]
     #[arg(long, requires = "depends_on")]
     run_on_dependency_failure: bool,
+    /// If the task dies or expires, enqueue one with the same payload and the type TYPE:failed
+    #[arg(long)]
+    on_failure: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum UniqueEndChoice {
+    Start,
+    Death,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -106,6 +118,11 @@ impl TaskOptions {
                 };
                 Unique { key, until, on_conflict, max_delay_ms: self.max_delay_ms }
             }),
+            unique_ends: self.unique_ends.map(|event| match event {
+                UniqueEndChoice::Start => UniqueEnd::Start,
+                UniqueEndChoice::Death => UniqueEnd::Death,
+            }),
+            on_failure: self.on_failure,
             depends_on: self.depends_on.clone(),
             on_dependency_failure: match self.run_on_dependency_failure {
                 true => OnDependencyFailure::Run,

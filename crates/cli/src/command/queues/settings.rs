@@ -61,6 +61,12 @@ pub(super) struct Settings {
     /// Maximum number of leased tasks with the same key [default: 1; unlimited in a fair queue]
     #[arg(long, value_name = "N")]
     key_concurrency: Option<u64>,
+    /// Maximum rate at which the tasks of each key are leased, such as 10/s [default: unlimited]
+    #[arg(long, value_name = "RATE", value_parser = arguments::rate)]
+    key_rate: Option<RateLimit>,
+    /// Maximum number of tasks of an idle key that are leased at once [default: one second's worth]
+    #[arg(long, value_name = "N", requires = "key_rate")]
+    key_burst: Option<u64>,
     /// Make the queue fair: keys take turns, regardless of the priority and age of their tasks
     #[arg(
         long,
@@ -104,6 +110,7 @@ impl Settings {
             "rate": self.rate.map(|rate| rate.with_burst(self.burst)),
             "exact_rate": self.rate.and_then(|rate| rate.is_exact.then_some(true)),
             "key_concurrency": self.key_concurrency,
+            "key_rate": self.key_rate.map(|rate| rate.with_burst(self.key_burst)),
             "fair": self.fair,
             "assign": self.assign,
             "dead_letter_queue": self.dead_letter_queue,
@@ -161,6 +168,7 @@ pub(super) fn reset(changes: &mut Value, name: &str) {
     match field.strip_prefix("retry_") {
         Some(inner) => changes["retry"][inner] = Value::Null,
         None if field == "burst" => changes["rate"]["burst"] = Value::Null,
+        None if field == "key_burst" => changes["key_rate"]["burst"] = Value::Null,
         None => changes[field] = Value::Null,
     }
 }

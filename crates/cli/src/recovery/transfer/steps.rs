@@ -116,6 +116,7 @@ impl<'a> Steps<'a> {
         let mut imported = ImportedTask::new(queue, original, NewTask::default());
         imported.task_ref = task.task_ref.take();
         imported.traceparent = task.traceparent.take();
+        imported.failed = task.failed.take();
         if task.state == TaskState::Dead {
             let dead = imported.dead.insert(DeadTask::default());
             (dead.attempt, dead.last_error) = (task.attempt, task.last_error.take());

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ferry_types::TaskId;
 
 use crate::machine::Machine;
-use crate::machine::queue::ScopePart;
+use crate::machine::queue::{KeyBucket, ScopePart};
 use crate::machine::tables::Failure;
 use crate::machine::task::TaskState;
 use crate::row::{AuditRow, CountersRow, EndedRow, ReportRow};
@@ -38,6 +38,8 @@ pub(crate) struct ChangeSet {
     pub(crate) failures: BTreeSet<(u32, u32)>,
     /// By queue number and key.
     pub(crate) key_turns: BTreeSet<(u32, Box<str>)>,
+    /// By queue number and key, or `None` if the bucket was removed.
+    pub(crate) key_buckets: BTreeMap<(u32, Box<str>), Option<KeyBucket>>,
     pub(crate) workers: BTreeSet<Box<str>>,
     /// Names of workers that were removed, or that may now get tasks that they could not get
     /// before.
@@ -156,7 +158,11 @@ impl ChangeSet {
         for id in self.tasks {
             let Some(task) = machine.tasks.get(id) else {
                 deleted.push(id);
-                changes.push(Change::DeleteTask(id));
+                changes.push(if machine.tasks.shares_payload(id) {
+                    Change::DeleteTaskButPayload(id)
+                } else {
+                    Change::DeleteTask(id)
+                });
                 continue;
             };
             // Ready tasks rarely change without becoming ready in this entry, and an unnecessary
@@ -176,7 +182,8 @@ impl ChangeSet {
             self.payloads.sort_by_key(|(id, _)| *id);
             self.payloads.dedup_by_key(|(id, _)| *id);
         }
-        let payloads = self.payloads.into_iter().filter(exists);
+        let payloads =
+            self.payloads.into_iter().filter(|it| exists(it) || machine.tasks.shares_payload(it.0));
         changes.extend(payloads.map(|(id, payload)| Change::PutPayload(id, payload)));
         let results = self.results.into_iter().filter(exists);
         changes.extend(results.map(|(id, result)| Change::PutResult(id, result)));
@@ -208,6 +215,10 @@ impl ChangeSet {
                 Some(row) => Change::PutKeyTurn(row),
                 None => Change::DeleteKeyTurn(queue, key),
             }
+        }));
+        changes.extend(self.key_buckets.into_iter().map(|((queue, key), bucket)| match bucket {
+            Some(bucket) => Change::PutKeyBucket(bucket.to_row(queue, key.into())),
+            None => Change::DeleteKeyBucket(queue, key),
         }));
         changes.extend(self.workers.into_iter().map(
             |name| match machine.queues.workers.row(&name) {

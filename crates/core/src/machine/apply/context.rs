@@ -67,6 +67,7 @@ impl<'a> ApplyContext<'a> {
             self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::resolve_next_dependent);
             self.begin_retentions();
             self.update_all_keys();
+            self.update_key_rates();
             self.evict();
         }
         self.offer_released_locks();
@@ -194,6 +195,10 @@ impl<'a> ApplyContext<'a> {
         self.note_finished_dependency(id, has_failed(&task));
         self.note_capacity(ended_session);
         self.changes.tasks.push(id);
+        // The last reader of a payload deletes it.
+        self.changes
+            .tasks
+            .extend(task.payload_owner().filter(|owner| self.machine.tasks.get(*owner).is_none()));
         if task.has_report {
             self.changes.reports.push((id, None));
         }

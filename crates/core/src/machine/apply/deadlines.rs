@@ -27,6 +27,12 @@ impl ApplyContext<'_> {
         let now = self.machine.now();
         let task = self.machine.tasks.next_deadline().filter(|(at, _)| *at <= now);
         let reply = self.machine.idempotency.next_expiry().filter(|at| *at <= now);
+        if let Some((at, (queue, key))) = self.machine.queues.key_buckets.next_deadline()
+            && *at <= task.map_or(now, |(at, _)| at).min(reply.unwrap_or(now))
+        {
+            self.refresh_bucket(*queue, &key.clone());
+            return true;
+        }
         match (task, reply) {
             (Some((at, id)), other) if other.is_none_or(|other| at <= other) => {
                 self.process_task_deadline(id);

@@ -7,7 +7,7 @@ use ferry_types::{LeaseToken, TaskId, Timestamp};
 
 use super::context::ApplyContext;
 use super::work::TASK_STEPS;
-use crate::command::QueueSettings;
+use crate::command::{QueueSettings, UniqueEnd};
 use crate::event::EventName;
 use crate::machine::stats::Count;
 use crate::machine::tables::Failure;
@@ -72,6 +72,10 @@ impl ApplyContext<'_> {
     /// is kept at least as long as it owns its unique key.
     pub(crate) fn kept_until(&self, id: TaskId) -> Timestamp {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
+        // The payload of the failed task cannot change while a failure task shares it.
+        if task.payload_owner().is_some() {
+            return self.machine.now();
+        }
         let retention = Duration::from_millis(self.settings(task.queue).result_retention_ms);
         let kept_until = self.machine.now() + retention;
         task.unique_until().map_or(kept_until, |until| until.max(kept_until))
@@ -87,6 +91,9 @@ impl ApplyContext<'_> {
     ) {
         let (finished_at, kept_until) = (self.machine.now(), self.kept_until(id));
         self.change_task(id, event, |task| task.set_state(state(finished_at, kept_until)));
+        if event == EventName::Expired {
+            self.enqueue_failure_tasks(id);
+        }
         let is_kept = || self.machine.tasks.get(id).is_some_and(Task::is_kept_for_workflow);
         if kept_until <= finished_at && !is_kept() {
             self.remove_task(id);
@@ -150,12 +157,13 @@ impl ApplyContext<'_> {
     /// reason.
     pub(crate) fn mark_dead(&mut self, id: TaskId, event: EventName, note: impl FnOnce(&mut Task)) {
         let is_kept = self.set_dead(id, event, note);
+        self.enqueue_failure_tasks(id);
         if !self.move_to_dead_letter_queue(id) && !is_kept {
             self.remove_task(id);
         }
     }
 
-    /// Like [`mark_dead`](Self::mark_dead), but never moves the task.
+    /// Like [`mark_dead`](Self::mark_dead), but neither moves the task nor enqueues a failure task.
     pub(crate) fn mark_dead_in_place(
         &mut self,
         id: TaskId,
@@ -179,6 +187,7 @@ impl ApplyContext<'_> {
         });
         self.change_task(id, event, |task| {
             note(task);
+            task.end_unique_key_at(UniqueEnd::Death);
             task.set_state(TaskState::Dead { finished_at, kept_until });
         });
         kept_until.is_none_or(|kept_until| kept_until > finished_at)

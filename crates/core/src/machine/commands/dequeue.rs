@@ -5,7 +5,7 @@ use ferry_types::limits::{
 };
 use ferry_types::{LeaseToken, TaskId};
 
-use crate::command::{Dequeue, QueueSettings};
+use crate::command::{Dequeue, QueueSettings, UniqueEnd};
 use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::queue::Admission;
@@ -79,7 +79,13 @@ impl ApplyContext<'_> {
         let queue = machine.queues.get(leased.queue)?;
         let QueueSettings { key_concurrency, fair, .. } = queue.settings;
         let key = leased.key().filter(|_| key_concurrency.map_or(!fair, |max| max == 1))?;
-        let id = queue.ready_index.key_groups.get(key)?.ready.first()?;
+        let id = queue
+            .ready_index
+            .key_groups
+            .get(key)
+            .filter(|group| !group.is_limited)?
+            .ready
+            .first()?;
         let task = machine.tasks.get(id)?;
         let (limits, name) = (&machine.queues.limits, queue.name.as_str());
         self.work.add(ITEM_STEPS * (1 + limits.examined(name, task)));
@@ -139,6 +145,7 @@ impl ApplyContext<'_> {
         let length_ms = lease_ms.unwrap_or(task.lease_ms(settings));
         let has_limits = !self.machine.queues.limits.is_empty();
         let uses_budget = settings.rate.is_some() || settings.fair || has_limits;
+        let has_key_rate = settings.key_rate.is_some();
         let started_at = self.machine.now();
         let limit_ms = task.time_limit_ms(settings).unwrap_or(u64::MAX);
         let expires_at = started_at + Duration::from_millis(length_ms.min(limit_ms));
@@ -156,7 +163,11 @@ impl ApplyContext<'_> {
                 keeps_first,
             );
             (task.attempt, task.has_namesake) = (attempt, has_namesake);
+            task.end_unique_key_at(UniqueEnd::Start);
         });
+        if has_key_rate {
+            self.change_key_tokens(id, |tokens, rate| tokens.consume(rate, started_at));
+        }
         self.count_lease(&sample, worker);
         reply::Lease {
             task: id.get(),

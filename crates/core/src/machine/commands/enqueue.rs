@@ -173,7 +173,10 @@ impl ApplyContext<'_> {
         match unique.on_conflict() {
             OnConflict::Reject => false,
             OnConflict::Return => true,
-            OnConflict::Replace => self.machine.tasks.get(owner).is_some_and(waits_here),
+            OnConflict::Replace => {
+                self.machine.tasks.get(owner).is_some_and(waits_here)
+                    && !self.machine.tasks.shares_payload(owner)
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use ferry_types::limits::ERROR_BYTES_MAX;
 
 use super::workflow::require_acyclic;
 use crate::command::{
-    DeadLetter, DeadTask, Enqueue, Import, ImportedTask, SubmitWorkflow, TaskIdentity,
+    DeadLetter, DeadTask, Enqueue, FailedTask, Import, ImportedTask, SubmitWorkflow, TaskIdentity,
     WorkflowOptions, WorkflowTask,
 };
 use crate::event::EventName;
@@ -76,9 +76,10 @@ impl ApplyContext<'_> {
             if substitute.is_none() {
                 let earlier = imported.task.after.iter().filter_map(|at| ids.get(*at as usize));
                 let earlier = earlier.copied().collect();
-                let letter = imported.dead_letter.take();
+                let (letter, failed) = (imported.dead_letter.take(), imported.failed.take());
                 let (WorkflowTask { queue, task, .. }, dead) = self.resolved(imported, earlier);
                 self.enqueue(Enqueue { queue, tasks: vec![task], create_queue }, false)?;
+                failed.into_iter().for_each(|failed| self.import_failure(id, *failed));
                 letter.into_iter().for_each(|letter| self.import_dead_letter(id, letter));
                 dead.into_iter().for_each(|dead| self.import_death(id, &dead));
             }
@@ -167,6 +168,16 @@ impl ApplyContext<'_> {
         depends_on.extend(originals.map(|(id, _)| id).chain(others).map(TaskId::get));
         depends_on.retain(|id| self.machine.known_task(TaskId::new(*id)).is_some());
         (task, dead)
+    }
+
+    /// Makes a new task a failure task, unless a failed dependency has cancelled it.
+    fn import_failure(&mut self, id: TaskId, failed: FailedTask) {
+        if self.machine.tasks.get(id).is_some_and(Task::is_unfinished) {
+            let error =
+                failed.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX).into());
+            let failed = FailedTask { task: 0, error, shares_payload: false, ..failed };
+            self.machine.tasks.change(id, &mut self.machine.queues, |task| task.set_failed(failed));
+        }
     }
 
     /// Records where a new task has died, unless a failed dependency has cancelled it.

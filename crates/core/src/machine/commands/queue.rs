@@ -174,6 +174,9 @@ impl ApplyContext<'_> {
         if changes_key_rules(&old, &settings) {
             self.change_key_rules(number, &old);
         }
+        if settings.key_rate != old.key_rate {
+            self.change_key_rate(number);
+        }
         self.machine.queues.update_assigning(number);
         if changes_selection(&old, &settings) {
             self.wake_queue(number);

@@ -120,6 +120,14 @@ impl ApplyContext<'_> {
         if !task.is_waiting() {
             return Err(wrong_state(id, task.state().name()));
         }
+        if command.payload.is_some() && self.machine.tasks.shares_payload(id) {
+            let state = task.state().name().into();
+            return Err(Rejection::WrongState(WrongState {
+                task: id.get(),
+                state,
+                shares_payload: true,
+            }));
+        }
         let bytes = command.payload.as_ref().map_or(old_bytes, |payload| payload.len() as u64);
         self.require_capacity(queue, 0, bytes.saturating_sub(old_bytes))?;
         self.replace_fields(command);
@@ -192,5 +200,5 @@ impl ApplyContext<'_> {
 }
 
 pub(crate) fn wrong_state(id: TaskId, state: StateName) -> Rejection {
-    Rejection::WrongState(WrongState { task: id.get(), state: state.into() })
+    Rejection::WrongState(WrongState { task: id.get(), state: state.into(), shares_payload: false })
 }

@@ -13,6 +13,8 @@ pub(crate) struct KeyGroup {
     pub(crate) ready: IdSet,
     pub(crate) leased: BTreeSet<TaskId>,
     pub(crate) backing_off: u64,
+    /// True while the token bucket of the key is empty.
+    pub(crate) is_limited: bool,
     /// Position among the keys of a fair queue; the lowest turn is next.
     pub(crate) turn: Option<u64>,
     /// The task that competes for a lease, if the key may have one more.
@@ -120,6 +122,6 @@ impl KeyGroup {
             Some(1) => self.leased.is_empty() && self.backing_off == 0,
             Some(max) => (self.leased.len() as u64) < max,
         };
-        self.ready.first().filter(|_| has_capacity)
+        self.ready.first().filter(|_| has_capacity && !self.is_limited)
     }
 }

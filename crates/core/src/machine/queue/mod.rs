@@ -15,6 +15,7 @@
 //! The indexes depend only on the current tasks, settings, limits and turns, not on the order of
 //! changes. Tests rebuild them from scratch and compare.
 
+mod key_buckets;
 mod key_group;
 mod limits;
 mod lock;
@@ -36,6 +37,7 @@ use crate::row::OldKeyRules;
 use key_group::KeyRule;
 use ready_index::ReadyIndex;
 
+pub(crate) use key_buckets::KeyBucket;
 pub(crate) use key_group::GroupUpdate;
 pub(crate) use limits::{Admission, Limit, ScopePart};
 pub(crate) use queues::Queues;

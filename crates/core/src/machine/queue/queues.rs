@@ -4,6 +4,7 @@ use std::ops::Bound;
 use ferry_types::{QueueName, TaskId};
 
 use super::Queue;
+use super::key_buckets::KeyBuckets;
 use super::limits::Limits;
 use super::locks::{Locks, Waiter};
 use crate::machine::task::Task;
@@ -24,6 +25,9 @@ pub(crate) struct Queues {
     pub(crate) updating_keys: BTreeSet<u32>,
     /// Number of tasks to which the current entry has offered all their locks, by queue.
     pub(crate) unlocked: BTreeMap<u32, u64>,
+    /// Active queues in which buckets may have an old `key_rate`, with the first such key.
+    pub(crate) old_key_rates: BTreeMap<u32, String>,
+    pub(crate) key_buckets: KeyBuckets,
     pub(crate) locks: Locks,
     pub(crate) limits: Limits,
     pub(crate) workers: Workers,
@@ -199,6 +203,7 @@ impl Queues {
             full_at_ns: queue.bucket.to_row(),
             keyless_turn: queue.keyless_turn,
             old_key_rules: queue.old_key_rules.clone(),
+            old_key_rates_from: self.old_key_rates.get(&number).cloned(),
         })
     }
 
@@ -218,6 +223,8 @@ impl Queues {
             assigning: BTreeSet::new(),
             updating_keys: self.updating_keys.clone(),
             unlocked: BTreeMap::new(),
+            old_key_rates: self.old_key_rates.clone(),
+            key_buckets: self.key_buckets.clone(),
             locks: self.locks.without_tasks(),
             limits: self.limits.without_tasks(),
             workers: self.workers.without_tasks(),
@@ -248,6 +255,7 @@ impl Queues {
             self.numbers.remove(&queue.name);
             self.assigning.remove(&number);
             self.updating_keys.remove(&number);
+            self.old_key_rates.remove(&number);
             if queue.first_task().is_some() {
                 self.deleted.insert(number, queue);
             }

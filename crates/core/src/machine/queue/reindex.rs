@@ -142,10 +142,15 @@ impl Queues {
         table: &TaskPages,
     ) -> GroupUpdate {
         let Some(key) = task.key() else { return GroupUpdate::default() };
+        // The first task of a group tells it the state of the bucket.
+        let bucket =
+            (before == DispatchState::Inactive).then(|| self.key_buckets.get(task.queue, key));
+        let is_limited = bucket.flatten().is_some_and(|bucket| bucket.is_empty);
         let queue = self.any_mut(task.queue);
         let rule = queue.key_rule(key);
         let (change, is_empty, needs_turn) = queue.ready_index.change_group(key, |group| {
             group.move_task(id, before, after);
+            group.is_limited |= is_limited;
             (group.update_head(rule, table), group.is_empty(), group.needs_turn())
         });
         if is_empty {

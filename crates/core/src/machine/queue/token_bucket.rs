@@ -27,10 +27,17 @@ impl TokenBucket {
 
     /// Returns the time of the next allowed lease, or `None` if one is allowed now.
     pub(crate) fn not_before(self, rate: Option<&Rate>, now: Timestamp) -> Option<Timestamp> {
-        let rate = rate?;
+        Some(self.next_at(rate?)).filter(|at| *at > now)
+    }
+
+    /// Returns the time from which it has a token.
+    pub(crate) fn next_at(self, rate: &Rate) -> Timestamp {
         let slack_ns = interval_ns(rate).saturating_mul(rate.most_at_once() - 1);
-        let at_ms = self.full_at_ns.saturating_sub(slack_ns).div_ceil(NANOS_PER_MILLI);
-        Some(Timestamp::from_millis(at_ms)).filter(|at| *at > now)
+        Timestamp::from_millis(self.full_at_ns.saturating_sub(slack_ns).div_ceil(NANOS_PER_MILLI))
+    }
+
+    pub(crate) const fn full_at(self) -> Timestamp {
+        Timestamp::from_millis(self.full_at_ns.div_ceil(NANOS_PER_MILLI))
     }
 
     /// Returns the number of leases allowed now.

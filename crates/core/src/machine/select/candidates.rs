@@ -77,6 +77,12 @@ impl<'a> CandidateScan<'a> {
         let next = group.and_then(|group| group.next_head_after(rule, after, *assigned_by_key));
         let task = next.and_then(|id| Some((id, machine.tasks.get(id)?)));
         let Some((id, task)) = task.filter(|(_, task)| task.locks().is_empty()) else { return };
+        let bucket = machine.queues.key_buckets.get(task.queue, key).map(|bucket| bucket.tokens);
+        if bucket.unwrap_or_default().available(queue.settings.key_rate.as_ref(), now)
+            <= *assigned_by_key
+        {
+            return;
+        }
         let (rank_by, rank) = match queue.settings.fair {
             true => (RankBy::Turn, Rank::by_turn(turn, id)),
             false => (RankBy::Priority, Rank::by_priority(task.priority, id)),

@@ -20,6 +20,8 @@ pub(crate) struct Tasks {
     indexes: TaskIndexes,
     attributes: AttributeIndex,
     pub(crate) copies: Copies,
+    /// Pairs of a task, which may have been removed, and a failure task that reads its payload.
+    shared_payloads: BTreeSet<(TaskId, TaskId)>,
     requirements: RequirementsPool,
     pub(crate) workflows: Workflows,
     /// Updated by the callers, because most changes of a task leave its many pairs as they are.
@@ -60,6 +62,14 @@ impl Tasks {
         self.indexes.kept_for_workflows.range(first..).next().copied()
     }
 
+    /// Returns true if the task is a failure task without a payload of its own, or lends its payload to one.
+    pub(crate) fn shares_payload(&self, id: TaskId) -> bool {
+        let readers = (id, TaskId::new(0))..=(id, TaskId::new(u64::MAX));
+        !self.shared_payloads.is_empty()
+            && (self.shared_payloads.range(readers).next().is_some()
+                || self.get(id).and_then(Task::payload_owner).is_some())
+    }
+
     pub(crate) const fn table(&self) -> &TaskPages {
         &self.table
     }
@@ -80,6 +90,9 @@ impl Tasks {
         self.indexes.insert(id, &task);
         self.attributes.insert(id, &task);
         self.copies.insert(id, &task);
+        if let Some(owner) = task.payload_owner() {
+            self.shared_payloads.insert((owner, id));
+        }
         let session = queues.workers.session_of(&task);
         queues.workers.move_lease((id, &task), None, session);
         self.workflows.count_task(&task);
@@ -155,6 +168,9 @@ impl Tasks {
         self.indexes.remove(id, &task);
         self.attributes.remove(id, &task);
         self.copies.remove(id, &task);
+        if let Some(owner) = task.payload_owner() {
+            self.shared_payloads.remove(&(owner, id));
+        }
         self.workflows.uncount_task(&task);
         self.requirements.remove(&task);
         queues.remove(id, &task);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::TaskId;
 
-use crate::command::WorkflowOptions;
+use crate::command::{FailureTask, WorkflowOptions};
 use crate::machine::queue::count_of;
 use crate::machine::task::Task;
 use crate::rejection::StateCounts;
@@ -91,6 +91,13 @@ impl Workflows {
 
     pub(crate) fn has_dead_task(&self, first: TaskId) -> bool {
         self.all.get(&first).is_some_and(|workflow| workflow.counts.dead > 0)
+    }
+
+    /// Returns the failure task of a workflow if exactly one of its tasks is dead or has expired.
+    pub(crate) fn due_failure_task(&self, first: TaskId) -> Option<&FailureTask> {
+        let Workflow { row, counts, .. } = self.all.get(&first)?;
+        let failed = counts.dead + counts.expired + row.gone.dead + row.gone.expired;
+        row.options.as_ref()?.on_failure.as_ref().filter(|_| failed == 1 && !row.cancelled)
     }
 
     fn options(&self, first: TaskId) -> Option<&WorkflowOptions> {

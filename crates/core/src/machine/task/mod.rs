@@ -87,7 +87,7 @@ impl Task {
         let active = ActiveOptions {
             ttl_ends_at: options.ttl_ms.map(|ttl| PackedTime::new(due.max(now) + millis(ttl))),
             requirements: new.requirements.map(Arc::new),
-            relations: TaskRelations { waits_for, membership: None }.boxed(),
+            relations: TaskRelations { waits_for, membership: None, failed: None }.boxed(),
             options,
         };
         Self {

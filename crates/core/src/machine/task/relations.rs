@@ -11,13 +11,15 @@ use ferry_types::{TaskId, Timestamp};
 use super::Task;
 use super::options::ActiveOptions;
 use super::state::TaskState;
-use crate::command::Unique;
+use crate::command::{FailedTask, Unique, UniqueEnd};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TaskRelations {
     /// Dependencies that have not finished.
     pub(crate) waits_for: BTreeSet<TaskId>,
     pub(crate) membership: Option<WorkflowMembership>,
+    /// Set for a failure task.
+    pub(crate) failed: Option<Box<FailedTask>>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -123,14 +125,39 @@ impl Task {
     pub(crate) fn end_waits(&mut self) -> BTreeSet<TaskId> {
         let options = self.details.as_mut().and_then(|details| details.options.as_mut());
         match options.and_then(|options| options.relations.as_deref_mut()) {
-            Some(TaskRelations { waits_for, membership: Some(_) }) => std::mem::take(waits_for),
-            Some(TaskRelations { waits_for, membership: None }) => waits_for.clone(),
+            Some(TaskRelations { waits_for, membership: Some(_), .. }) => std::mem::take(waits_for),
+            Some(TaskRelations { waits_for, membership: None, .. }) => waits_for.clone(),
             None => BTreeSet::new(),
         }
     }
 
     pub(crate) fn relations(&self) -> Option<&TaskRelations> {
         self.active_options().and_then(|active| active.relations.as_deref())
+    }
+
+    pub(crate) fn failed(&self) -> Option<&FailedTask> {
+        self.relations()?.failed.as_deref()
+    }
+
+    pub(crate) fn set_failed(&mut self, failed: FailedTask) {
+        let options = self.details_mut().options.get_or_insert_default();
+        options.relations.get_or_insert_default().failed = Some(Box::new(failed));
+    }
+
+    /// Returns the other task under whose id the payload is stored, if there is one.
+    pub(crate) fn payload_owner(&self) -> Option<TaskId> {
+        self.failed().filter(|failed| failed.shares_payload).map(|failed| TaskId::new(failed.task))
+    }
+
+    /// Gives up the unique key if it ends at this event.
+    pub(crate) fn end_unique_key_at(&mut self, event: UniqueEnd) {
+        if self
+            .options()
+            .and_then(|it| it.unique.as_ref())
+            .is_some_and(|unique| unique.ends() == event)
+        {
+            self.give_up_unique_key();
+        }
     }
 
     /// Returns the unique key if the task may still own it, without checking the time.

@@ -55,6 +55,7 @@ impl Task {
             row.ttl_ends_at_ms = active.ttl_ends_at.map(|end| end.get().as_millis());
         }
         if let Some(relations) = self.relations() {
+            row.failed.clone_from(&relations.failed);
             match &relations.membership {
                 Some(WorkflowMembership { workflow, task_ref, retention }) => {
                     row.workflow = Some(workflow.get());
@@ -96,6 +97,7 @@ impl Task {
             (false, None) => Retention::FromFinish,
         };
         let relations = TaskRelations {
+            failed: row.failed,
             waits_for: row.waits_for.into_iter().map(TaskId::new).collect(),
             membership: row.workflow.map(|workflow| WorkflowMembership {
                 workflow: TaskId::new(workflow),

@@ -5,7 +5,7 @@ use std::iter::Sum;
 use std::ops::{AddAssign, SubAssign};
 
 use super::Task;
-use crate::command::NewTask;
+use crate::command::{FailedTask, NewTask};
 use crate::footprint::lists_bytes;
 
 /// Bytes of one or more tasks.
@@ -54,7 +54,9 @@ impl Task {
     pub(crate) fn footprint(&self) -> u64 {
         let Some(details) = &self.details else { return 0 };
         let error = details.last_lease.as_ref().and_then(|last| last.error()).map_or(0, str::len);
-        self.lists_bytes() + (details.history.bytes() + error) as u64
+        self.lists_bytes()
+            + (details.history.bytes() + error) as u64
+            + self.failed().map_or(0, FailedTask::footprint)
     }
 
     /// Returns the memory of the labels, locks, dependencies and requirements.

@@ -29,6 +29,7 @@ impl KnownSettings {
         if let Self::Legacy = self {
             queue.settings.dead_letter_queue = None;
             queue.settings.annotations.clear();
+            queue.settings.key_rate = None;
         }
         queue
     }
@@ -74,6 +75,7 @@ pub(super) async fn put(
 
 fn with_hidden(wanted: &QueueSettings, current: &QueueSettings) -> QueueSettings {
     let mut settings = wanted.clone();
+    settings.key_rate = settings.key_rate.or(current.key_rate);
     if settings.dead_letter_queue.is_none() {
         settings.dead_letter_queue.clone_from(&current.dead_letter_queue);
     }

@@ -41,6 +41,10 @@ pub(in crate::routes) async fn post(
         return Ok(applied.no_content());
     }
     let task = find()?.ok_or_else(|| ApiError::task_not_found(id).at(applied.index))?;
-    let rejection = Rejection::WrongState(WrongState { task: id.get(), state: task.state.into() });
+    let rejection = Rejection::WrongState(WrongState {
+        task: id.get(),
+        state: task.state.into(),
+        shares_payload: false,
+    });
     Err(ApiError::rejected(&rejection, applied.index).into())
 }

@@ -1,7 +1,7 @@
 use axum::response::Response;
 use ferry_api::{EnqueuedTask, ImportRequest, ImportResponse};
 use ferry_core::command::{
-    DeadLetter, DeadTask, Firing, Import, ImportedTask, TaskIdentity, WorkflowTask,
+    DeadLetter, DeadTask, FailedTask, Firing, Import, ImportedTask, TaskIdentity, WorkflowTask,
 };
 use hyper::StatusCode;
 
@@ -67,6 +67,15 @@ fn imported(
     Ok(ImportedTask {
         task,
         original: identity(imported.original),
+        failed: imported.failed.map(|failed| {
+            Box::new(FailedTask {
+                expired: failed.expired,
+                attempt: failed.attempt,
+                error: failed.last_error,
+                task_type: failed.task_type,
+                ..FailedTask::default()
+            })
+        }),
         original_dependencies: imported.original_dependencies.into_iter().map(identity).collect(),
         dead_letter: imported.dead_letter.map(|letter| DeadLetter {
             from: letter.moved_from.into(),

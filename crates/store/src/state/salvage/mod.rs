@@ -81,7 +81,7 @@ pub(crate) fn copy(from_group: &Path, to_group: &Path) -> Result<Unreadable, Sto
             let key = key_of(keyspace, id);
             match copy.from.get(&key) {
                 Ok(value) => value.map_or(Ok(()), |value| copy.row(&key, &value))?,
-                // Each task has a payload.
+                // Each task has a payload, except failure tasks, whose loss thus goes unlisted.
                 Err(_) if matches!(copy.from.get(&payload_key(id)), Ok(None)) => {}
                 Err(_) => unreadable.rows_of_tasks.push((keyspace, id)),
             }
@@ -160,6 +160,7 @@ impl Unreadable {
             }
         }
         db.flush()?;
+        losses.tasks.extend(references::remove_tasks_without_payload(&db)?);
         references::fail_dependencies(&db, references::repair(&db)?)?;
         losses.affects_log = self.affects_log();
         let reports =

@@ -10,7 +10,7 @@ use prost::Message;
 
 use crate::StoreError;
 use crate::state::db::Db;
-use crate::state::keyspace::{Keyspace, ended_key, queue_key};
+use crate::state::keyspace::{Keyspace, ended_key, payload_key, queue_key};
 use crate::state::load;
 
 /// Returns the missing tasks that others wait for.
@@ -59,6 +59,18 @@ pub(super) fn repair(db: &Db) -> Result<BTreeSet<u64>, StoreError> {
     })?;
     db.flush()?;
     Ok(&dependencies - &tasks)
+}
+
+/// Removes and returns the failure tasks whose shared payload is lost.
+pub(super) fn remove_tasks_without_payload(db: &Db) -> Result<Vec<TaskId>, StoreError> {
+    let mut removed = Vec::new();
+    retain(db, Keyspace::Task, |task: &mut TaskRow| {
+        let payload = task.payload_owner().map(|owner| db.get(&payload_key(TaskId::new(owner))));
+        let is_lost = matches!(payload, Some(Ok(None)));
+        removed.extend(is_lost.then(|| TaskId::new(task.id)));
+        !is_lost
+    })?;
+    db.flush().map(|()| removed)
 }
 
 /// Makes tasks count as failed for those that wait for them, as if they had been purged.

@@ -8,6 +8,7 @@ use ferry_types::limits::{DELAY_MAX, ERROR_BYTES_MAX};
 use crate::command::Nack;
 use crate::event::EventName;
 use crate::machine::apply::ApplyContext;
+use crate::machine::queue::TokenBucket;
 use crate::machine::task::{TaskState, truncated};
 use crate::state::StateName;
 
@@ -56,6 +57,7 @@ impl ApplyContext<'_> {
 
     /// Returns the tokens of a lease to its rate limits. Declined tasks could otherwise take them all.
     fn refund_tokens(&mut self, id: TaskId) {
+        self.change_key_tokens(id, TokenBucket::refund);
         let Some(task) = self.machine.tasks.get(id) else { return };
         let (limits, queue) = self.machine.queues.limits_and_queue(task.queue);
         let mut has_rate = queue.bucket.refund(queue.settings.rate.as_ref());

@@ -1,0 +1,189 @@
+//! Tests of an application without a server.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use ferry_api::{FailedTask, FailureTask, NewTask, OnDependencyFailure, TaskDocument, TaskState};
+use ferry_types::limits::FAILURE_SUFFIX;
+use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::context::Ending;
+use super::definition::call_alone;
+use super::errors::invalid;
+use super::plan::Plan;
+use super::{App, AppBuilder, Context, Task, TaskError, lock};
+use crate::worker::RunningTask;
+use crate::{Client, Error, client};
+
+/// The jobs of a test. It knows no delays, retries, priorities, unique keys or limits.
+#[derive(Debug)]
+pub struct Capture {
+    app: App,
+    records: Arc<Records>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    tasks: Mutex<BTreeMap<TaskId, TaskDocument>>,
+    workflow_handlers: Mutex<BTreeMap<WorkflowId, FailureTask>>,
+}
+
+impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
+    /// Creates an application that records its jobs, and sends nothing.
+    ///
+    /// # Errors
+    /// See [`build`](Self::build).
+    pub fn capture(self) -> Result<(App, Capture), Error> {
+        let (unused, records) = (
+            Client::builder().server("http://captured.invalid").build()?,
+            Arc::<Records>::default(),
+        );
+        let app = App { records: Some(records.clone()), ..self.client(unused).build()? };
+        Ok((app.clone(), Capture { app, records }))
+    }
+}
+
+impl Capture {
+    /// Returns all jobs with their options, in the order of their enqueue.
+    pub fn jobs(&self) -> Vec<TaskDocument> {
+        lock(&self.records.tasks).values().cloned().collect()
+    }
+
+    /// Returns the inputs of the jobs of a task.
+    ///
+    /// # Errors
+    /// An input does not fit, for example because it is the result of a step that has not run.
+    pub fn inputs<I: DeserializeOwned, O>(&self, task: Task<I, O>) -> serde_json::Result<Vec<I>> {
+        let jobs =
+            self.jobs().into_iter().filter(|job| job.task_type.as_deref() == Some(&task.name));
+        jobs.map(|job| serde_json::from_str(self.records.input_of(&job).get())).collect()
+    }
+
+    /// Runs the jobs that have not run, one at a time and in order, including those that they enqueue.
+    ///
+    /// # Errors
+    /// The first error of a function. Its job is dead, and the next call runs its failure handlers.
+    pub async fn run(&self) -> Result<(), TaskError> {
+        while let Some(job) = self.records.start_next() {
+            let (id, input) = (job.id, self.records.input_of(&job).into());
+            let task =
+                Context { task: RunningTask::new(job), app: self.app.clone(), input, state: () };
+            let declared = &self.app.declared;
+            let ending = match declared.function(task.name()) {
+                Ok(function) => {
+                    declared.within_hooks(&task, Box::pin(call_alone(function, task.clone()))).await
+                }
+                Err(error) => Err(error),
+            };
+            self.records.finish(id, ending.clone());
+            ending?;
+        }
+        Ok(())
+    }
+}
+
+impl Records {
+    /// Returns the id of the last task.
+    pub(super) fn add(&self, plan: Plan) -> TaskId {
+        let mut tasks = lock(&self.tasks);
+        let first = tasks.len() + 1;
+        let id = |position: usize| TaskId::new((first + position) as u64);
+        let workflow = plan.is_workflow.then(|| WorkflowId::new(id(0)));
+        lock(&self.workflow_handlers).extend(workflow.zip(plan.on_failure));
+        for planned in plan.tasks {
+            let job = insert(&mut tasks, &planned.queue, planned.task);
+            job.workflow = workflow;
+            job.depends_on.splice(..0, planned.earlier.into_iter().map(id));
+        }
+        TaskId::new(tasks.len() as u64)
+    }
+
+    pub(super) fn get(&self, id: TaskId) -> Result<TaskDocument, Error> {
+        lock(&self.tasks)
+            .get(&id)
+            .cloned()
+            .ok_or_else(|| invalid(&id.to_string(), "no such job was captured"))
+    }
+
+    fn start_next(&self) -> Option<TaskDocument> {
+        let mut tasks = lock(&self.tasks);
+        let has_succeeded = |id| tasks.get(id).is_none_or(|it| it.state == TaskState::Succeeded);
+        let mut ready = tasks.values().filter(|job| job.state == TaskState::Ready);
+        let id = ready
+            .find(|job| {
+                job.on_dependency_failure == OnDependencyFailure::Run
+                    || job.depends_on.iter().all(has_succeeded)
+            })?
+            .id;
+        let job = tasks.get_mut(&id)?;
+        (job.state, job.attempt, job.last_attempt) = (TaskState::Leased, 1, true);
+        Some(job.clone())
+    }
+
+    fn finish(&self, id: TaskId, ending: Ending) {
+        let mut tasks = lock(&self.tasks);
+        let Some(job) = tasks.get_mut(&id) else { return };
+        match ending {
+            Ok(result) => return (job.state, job.result) = (TaskState::Succeeded, Some(result)),
+            Err(error) => (job.state, job.last_error) = (TaskState::Dead, Some(error.text)),
+        }
+        let (job, mut failed) = (job.clone(), FailedTask::default());
+        (failed.id, failed.task_type, failed.attempt, failed.last_error) =
+            (Some(id), job.task_type.clone(), 1, job.last_error);
+        let own = job
+            .task_type
+            .filter(|_| job.on_failure)
+            .map(|name| (name + FAILURE_SUFFIX, job.payload));
+        let of_workflow = job.workflow.and_then(|it| lock(&self.workflow_handlers).remove(&it));
+        for (name, payload) in own.into_iter().chain(
+            of_workflow.map(|it| (it.task_type, RawValue::from_string(it.payload_json).ok())),
+        ) {
+            let task = NewTask {
+                task_type: Some(name),
+                payload,
+                depends_on: job.depends_on.clone(),
+                on_dependency_failure: OnDependencyFailure::Run,
+                ..NewTask::default()
+            };
+            insert(&mut tasks, &job.queue, task).failed = Some(failed.clone());
+        }
+    }
+
+    /// Reads the payloads that steps have. The sources of a job are its first dependencies.
+    fn input_of(&self, job: &TaskDocument) -> Box<RawValue> {
+        let payload = job.payload.clone().unwrap_or_default();
+        let call: BTreeMap<&str, &RawValue> =
+            serde_json::from_str(payload.get()).unwrap_or_default();
+        let list = |name| serde_json::from_str::<Vec<Box<RawValue>>>(call.get(name)?.get()).ok();
+        let mut results = job.depends_on.iter().map(|id| self.get(*id).ok()?.result);
+        match (list("args"), list("inputs")) {
+            (None, _) => payload.clone(),
+            (_, Some(sources)) => client::json(&results.take(sources.len()).collect::<Vec<_>>()),
+            (Some(mut own), None) => own.pop().or_else(|| results.next()?).unwrap_or_default(),
+        }
+    }
+}
+
+fn insert<'a>(
+    tasks: &'a mut BTreeMap<TaskId, TaskDocument>,
+    queue: &QueueName,
+    mut task: NewTask,
+) -> &'a mut TaskDocument {
+    let (id, payload, start) =
+        (TaskId::new(tasks.len() as u64 + 1), task.payload.take(), Timestamp::default());
+    task.run_at = task.run_at.or(task.delay_ms.map(Timestamp::from_millis));
+    let lease = json!({"id": format!("l{0}.{0}", id.get()), "token": id.get(), "attempt": 1, "expires_at": start.to_string()});
+    let mut fields = json!({
+        "id": id, "queue": queue, "state": "ready", "priority": 4, "attempt": 0,
+        "enqueued_at": start.to_string(), "index": 1, "lease": lease,
+    });
+    if let (Value::Object(fields), Value::Object(options)) = (&mut fields, json!(task)) {
+        fields.extend(options);
+    }
+    let job =
+        serde_json::from_str(&fields.to_string()).expect("a document has the options of a task");
+    tasks.entry(id).or_insert(TaskDocument { payload, ..job })
+}

@@ -1,0 +1,84 @@
+//! The attempt that a function runs in.
+
+use std::ops::Deref;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use ferry_api::FailedTask;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use super::{App, TaskError};
+use crate::worker::RunningTask;
+
+pub(super) type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+pub(super) type Ending = Result<Box<RawValue>, TaskError>;
+
+/// The rest of an attempt, which a [hook](super::AppBuilder::around) awaits. It ends with the JSON of
+/// the result.
+pub type Run = Pin<Box<dyn Future<Output = Result<Box<RawValue>, TaskError>> + Send>>;
+
+/// The running attempt, with the state of the application. It also has the fields of its job, such as
+/// `id` and `attempt`, and the methods `progress` and `log`.
+#[derive(Clone, Debug)]
+pub struct Context<S = ()> {
+    pub(super) task: RunningTask,
+    pub(super) app: App,
+    pub(super) input: Arc<RawValue>,
+    pub(super) state: S,
+}
+
+impl<S> Context<S> {
+    /// Returns the state that all functions share.
+    pub const fn state(&self) -> &S {
+        &self.state
+    }
+
+    /// Returns the application, for example to enqueue more jobs.
+    pub const fn app(&self) -> &App {
+        &self.app
+    }
+
+    /// Returns the name of the task.
+    pub fn name(&self) -> &str {
+        self.task_type.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the JSON of the input.
+    pub fn input(&self) -> &RawValue {
+        &self.input
+    }
+
+    /// Returns true if the job is dead when this attempt fails.
+    pub fn is_last_attempt(&self) -> bool {
+        // Older nodes lack the field.
+        let failures = self.attempt.saturating_sub(self.lost_leases);
+        self.last_attempt || self.max_attempts.is_some_and(|limit| (1..=failures).contains(&limit))
+    }
+
+    /// Returns the job that has died or expired, if this one handles its failure.
+    pub fn failure(&self) -> Option<&FailedTask> {
+        self.failed.as_ref()
+    }
+
+    /// Returns the arguments of a function.
+    pub(super) fn arguments<T, I: DeserializeOwned>(
+        self,
+        state: T,
+    ) -> Result<(Context<T>, I), TaskError> {
+        let parsed = serde_json::from_str(self.input.get());
+        let parsed = parsed.map_err(|error| {
+            TaskError::decline(format!("the input of {} is invalid: {error}", self.name()))
+        })?;
+        let Self { task, app, input, .. } = self;
+        Ok((Context { task, app, input, state }, parsed))
+    }
+}
+
+impl<S> Deref for Context<S> {
+    type Target = RunningTask;
+
+    fn deref(&self) -> &RunningTask {
+        &self.task
+    }
+}

@@ -1,0 +1,147 @@
+//! Enqueued calls, whose results any process can fetch.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use ferry_api::{Code, PageQuery, TaskDocument, TaskState};
+use ferry_types::limits::PAGE_MAX;
+use ferry_types::{TaskId, WorkflowId};
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use super::errors::invalid;
+use super::{App, JobError};
+use crate::Error;
+
+/// Time between looks at a workflow that may stall.
+const SHORT_WAIT: Duration = Duration::from_secs(1);
+const LONG_WAIT: Duration = Duration::from_secs(10);
+
+/// An enqueued call with the result `O`. Its methods fail as the requests of a client do, also once
+/// the cluster no longer keeps the job.
+#[derive(Clone, Debug)]
+pub struct Job<O = ()> {
+    app: App,
+    id: TaskId,
+    result: PhantomData<fn() -> O>,
+}
+
+impl App {
+    /// Returns the job with an id, whichever process has enqueued it.
+    pub fn job<O>(&self, id: TaskId) -> Job<O> {
+        Job { app: self.clone(), id, result: PhantomData }
+    }
+}
+
+impl<O> Job<O> {
+    /// Returns the id, which is the same in all attempts.
+    pub const fn id(&self) -> TaskId {
+        self.id
+    }
+
+    /// Waits until the job has finished, through all its retries. To give up earlier, drop the future.
+    pub async fn result(&self) -> Result<O, JobError>
+    where
+        O: DeserializeOwned,
+    {
+        let task =
+            if self.app.records.is_some() { self.status().await? } else { self.end().await? };
+        if task.state != TaskState::Succeeded {
+            return Err(JobError::Failed(Box::new(task)));
+        }
+        let result = serde_json::from_str(task.result.as_deref().map_or("null", RawValue::get));
+        Ok(result.map_err(|error| invalid(&format!("the result of job {}", self.id), error))?)
+    }
+
+    /// Returns the state, the progress and the result without waiting.
+    pub async fn status(&self) -> Result<TaskDocument, Error> {
+        match &self.app.records {
+            Some(records) => records.get(self.id),
+            None => self.app.client.task_result(self.id, Duration::ZERO).await,
+        }
+    }
+
+    /// Cancels the job, even if it is running, and the rest of its workflow. Returns false if it has
+    /// finished.
+    pub async fn cancel(&self) -> Result<bool, Error> {
+        let (client, task) = (self.app.client()?, self.status().await?);
+        match task.workflow {
+            _ if is_finished(&task) => Ok(false),
+            Some(workflow) => was_allowed(client.cancel_workflow(workflow).await),
+            None => was_allowed(client.cancel(self.id).await),
+        }
+    }
+
+    /// Runs the job again if it is dead, or else the dead steps of its workflow. Returns false if
+    /// nothing was dead.
+    pub async fn retry(&self) -> Result<bool, Error> {
+        let (client, task) = (self.app.client()?, self.status().await?);
+        let dead = match task.workflow.filter(|_| task.state != TaskState::Dead) {
+            Some(workflow) => self.dead_steps(workflow).await?,
+            None => vec![self.id],
+        };
+        let mut was_dead = false;
+        for id in dead {
+            was_dead |= was_allowed(client.retry(id).await)?;
+        }
+        Ok(was_dead)
+    }
+
+    /// Returns the finished job, or the dead step that stalls its workflow.
+    async fn end(&self) -> Result<TaskDocument, Error> {
+        let (client, mut wait) = (&self.app.client, SHORT_WAIT);
+        loop {
+            let pause = tokio::time::sleep(SHORT_WAIT);
+            let task = match client.task_result(self.id, wait).await {
+                Err(Error::Refused(problem)) if problem.code == Code::TooManyWaiters => {
+                    self.status().await?
+                }
+                task => task?,
+            };
+            if is_finished(&task) {
+                return Ok(task);
+            }
+            let workflow = task.workflow.filter(|_| task.state == TaskState::Blocked);
+            if let Some(workflow) = workflow
+                && client
+                    .workflow(workflow, &PageQuery { limit: Some(1), page_token: None })
+                    .await?
+                    .status
+                    .stalled
+                && let Some(dead) = self.dead_steps(workflow).await?.first()
+                && let step @ TaskDocument { state: TaskState::Dead, .. } =
+                    client.task(*dead).await?
+            {
+                return Ok(step);
+            }
+            wait = if workflow.is_some() { SHORT_WAIT } else { LONG_WAIT };
+            pause.await;
+        }
+    }
+
+    async fn dead_steps(&self, workflow: WorkflowId) -> Result<Vec<TaskId>, Error> {
+        let (mut dead, mut query) =
+            (Vec::new(), PageQuery { limit: Some(PAGE_MAX), page_token: None });
+        loop {
+            let page = self.app.client.workflow(workflow, &query).await?;
+            dead.extend(
+                page.graph.tasks.iter().filter(|it| it.state == TaskState::Dead).map(|it| it.id),
+            );
+            query.page_token = page.next_page_token;
+            if query.page_token.is_none() {
+                return Ok(dead);
+            }
+        }
+    }
+}
+
+const fn is_finished(task: &TaskDocument) -> bool {
+    task.finished_at.is_some()
+}
+
+fn was_allowed<T>(written: Result<T, Error>) -> Result<bool, Error> {
+    match written {
+        Err(Error::Refused(problem)) if problem.code == Code::WrongState => Ok(false),
+        other => other.map(|_| true),
+    }
+}

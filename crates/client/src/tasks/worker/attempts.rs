@@ -1,0 +1,109 @@
+//! Calls the function of a leased task, and decides how its lease is settled.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferry_api::{AckRequest, NackRequest};
+use serde_json::value::RawValue;
+use tokio::sync::watch;
+use tracing::Instrument;
+
+use super::Worker;
+use super::batches::Collector;
+use super::journal::Journal;
+use super::service::{Phase, reached};
+use crate::tasks::context::Ending;
+use crate::tasks::definition::{DeclaredTask, call_alone};
+use crate::tasks::errors::Decision;
+use crate::tasks::{App, Context, Run, TaskError};
+use crate::worker::{Outcome, Registration, RunningTask, bounded_millis};
+
+pub(super) struct Attempts {
+    app: App,
+    journal: Arc<Journal>,
+    collectors: BTreeMap<String, Arc<Collector>>,
+    deploy_wait: Duration,
+    lane: Registration,
+    phase: watch::Receiver<Phase>,
+}
+
+impl Attempts {
+    pub(super) fn new(
+        worker: &Worker,
+        journal: Arc<Journal>,
+        lane: &Registration,
+        phase: watch::Receiver<Phase>,
+    ) -> Self {
+        let collector = |(name, task): (&String, &DeclaredTask)| {
+            let collector = Collector::new(
+                task.function.clone()?,
+                task.batch?,
+                lane.slots.subscribe(),
+                phase.clone(),
+            );
+            Some((name.clone(), Arc::new(collector)))
+        };
+        let collectors = worker.app.declared.tasks.iter().filter_map(collector).collect();
+        Self {
+            app: worker.app.clone(),
+            journal,
+            collectors,
+            deploy_wait: worker.deploy_wait,
+            lane: lane.clone(),
+            phase,
+        }
+    }
+
+    pub(super) async fn run(self: Arc<Self>, task: RunningTask) -> Outcome {
+        self.journal.begin(&task, self.lane.time_limit(&task));
+        let span = tracing::info_span!("job", id = %task.id, name = task.task_type, queue = %task.queue, attempt = task.attempt, traceparent = task.traceparent);
+        // The cluster enforces the limit too, but it may be unreachable. That of a queue can change.
+        let limit = task.time_limit_ms.map_or(Duration::MAX, Duration::from_millis);
+        let ending = tokio::select! {
+            biased;
+            ending = tokio::time::timeout(limit, self.call(&task).instrument(span)) => ending,
+            () = reached(self.phase.clone(), Phase::GraceOver) => return Outcome::Released,
+        };
+        match ending.unwrap_or_else(|_| Err(TaskError::new("time limit exceeded"))) {
+            Ok(result) => Outcome::Done(AckRequest {
+                result: Some(result).filter(|it| it.get() != "null"),
+                ..AckRequest::default()
+            }),
+            Err(error) => self.outcome(&task, error),
+        }
+    }
+
+    async fn call(&self, task: &RunningTask) -> Ending {
+        let function = self.app.declared.function(task.task_type.as_deref().unwrap_or_default())?;
+        let input: Box<RawValue> =
+            task.input(&self.app.client).await.map_err(TaskError::decline)?;
+        let task =
+            Context { task: task.clone(), app: self.app.clone(), input: input.into(), state: () };
+        // A repeated job runs alone, because it may be bad.
+        let run: Run = match self.collectors.get(task.name()).filter(|_| task.attempt == 1) {
+            Some(collector) => {
+                Box::pin(collector.clone().run(task.clone(), self.lane.time_limit(&task)))
+            }
+            None => Box::pin(call_alone(function, task.clone())),
+        };
+        self.app.declared.within_hooks(&task, run).await
+    }
+
+    fn outcome(&self, task: &RunningTask, TaskError { text, decision }: TaskError) -> Outcome {
+        let delay_ms = match decision {
+            Decision::Snooze(delay) => return task.snooze(delay),
+            Decision::Decline if !self.deploy_wait.is_zero() => {
+                return task.decline(text, self.deploy_wait);
+            }
+            Decision::RetryAfter(delay) => Some(bounded_millis(delay)),
+            Decision::Retry | Decision::Dead | Decision::Decline => None,
+        };
+        Outcome::Failed(NackRequest {
+            error: Some(text),
+            delay_ms,
+            dead: decision == Decision::Dead,
+            ..NackRequest::default()
+        })
+    }
+}

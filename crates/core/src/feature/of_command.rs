@@ -1,0 +1,147 @@
+//! The feature that each command needs.
+
+use super::Feature;
+use crate::Command;
+use crate::command::{
+    Action, Dequeue, ImportedTask, NewTask, Rate, Settle, Settlement, Step, TaskAction, UniqueEnd,
+    WorkflowOptions,
+};
+
+impl Command {
+    /// Returns the feature that the command or one of its fields needs. If there are several,
+    /// returns the one with the highest level.
+    ///
+    /// The list must be complete from level 2 on, which `tests/golden.rs` checks. No cluster writes
+    /// entries below level 1.
+    pub fn feature(&self) -> Option<Feature> {
+        self.feature_of_tasks().or_else(|| self.own_feature())
+    }
+
+    /// Returns the feature that the options of new tasks and workflows need.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few commands add tasks")]
+    fn feature_of_tasks(&self) -> Option<Feature> {
+        let of_workflow = |options: Option<&WorkflowOptions>| {
+            options?.on_failure.as_ref().map(|_| Feature::FailureTasks)
+        };
+        match self {
+            Self::Enqueue(enqueue) => enqueue.tasks.iter().find_map(of_task),
+            Self::PutSchedule(put) => of_task(&put.settings.task),
+            Self::Transact(all) => {
+                all.operations.iter().find_map(|operation| match &operation.step {
+                    Some(Step::Enqueue(enqueue)) => enqueue.tasks.iter().find_map(of_task),
+                    _ => None,
+                })
+            }
+            Self::SubmitWorkflow(submit) => of_workflow(submit.options.as_deref())
+                .or_else(|| submit.tasks.iter().find_map(|it| of_task(&it.task))),
+            Self::Import(import) if import.tasks.iter().any(|it| it.failed.is_some()) => {
+                Some(Feature::FailureTasks)
+            }
+            Self::Import(import) => of_workflow(import.workflow_options.as_deref())
+                .or_else(|| import.tasks.iter().find_map(|it| of_task(&it.task.task))),
+            _ => None,
+        }
+    }
+
+    fn own_feature(&self) -> Option<Feature> {
+        match self {
+            Self::PutQueue(put) if put.settings.key_rate.is_some() => Some(Feature::KeyRates),
+            Self::ChangeTasks(change) if change.filter.unique.is_some() => {
+                Some(Feature::UniqueEnds)
+            }
+            Self::PutApiKey(put) if !put.settings.signing_keys.is_empty() => {
+                Some(Feature::SigningKeys)
+            }
+            Self::PutQueue(put) if put.settings.declared.is_some() => Some(Feature::Declarations),
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().any(declines) =>
+            {
+                Some(Feature::Declines)
+            }
+            Self::PutQueue(put) if !put.settings.annotations.is_empty() => {
+                Some(Feature::Annotations)
+            }
+            Self::PutQueue(put) if put.settings.dead_letter_queue.is_some() => {
+                Some(Feature::MovedTasks)
+            }
+            Self::PutQueue(put) if put.if_absent => Some(Feature::QueueIfAbsent),
+            Self::ChangeTasks(change) if change.action() == TaskAction::Move => {
+                Some(Feature::MovedTasks)
+            }
+            Self::ChangeTasks(change) if change.force => Some(Feature::ForcedDelete),
+            Self::Dequeue(dequeue) if dequeue.key_batch => Some(Feature::KeyBatches),
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().any(has_options) =>
+            {
+                Some(Feature::SettlementOptions)
+            }
+            Self::PutApiKey(_) | Self::DeleteApiKey(_) => Some(Feature::ApiKeys),
+            Self::ChangeTask(_) => Some(Feature::TaskChanges),
+            Self::Fire(fire) if fire.only_moves => Some(Feature::TimeOffset),
+            Self::Dequeue(dequeue) if !dequeue.api_key.is_empty() => Some(Feature::WorkerOwners),
+            Self::Import(import) if import.tasks.iter().any(knows_moves) => {
+                Some(Feature::WholeImports)
+            }
+            Self::Import(_) => Some(Feature::Import),
+            // `expected` is a copy of the state, so it has a divisor only with the feature.
+            Self::PutQueue(put) if Rate::has_divisor(put.settings.rate.as_ref()) => {
+                Some(Feature::ExactRates)
+            }
+            Self::PutLimit(put) if Rate::has_divisor(put.settings.rate.as_ref()) => {
+                Some(Feature::ExactRates)
+            }
+            Self::ChangeTasks(change) if change.filter.failure.is_some() => {
+                Some(Feature::FailureFilter)
+            }
+            Self::RecordBackup(_) => Some(Feature::BackupTime),
+            Self::SubmitWorkflow(submit) if submit.options.is_some() => {
+                Some(Feature::WorkflowOptions)
+            }
+            Self::Enqueue(_)
+            | Self::Dequeue(_)
+            | Self::Settle(_)
+            | Self::PutQueue(_)
+            | Self::DeleteQueue(_)
+            | Self::Cancel(_)
+            | Self::Retry(_)
+            | Self::RunNow(_)
+            | Self::PauseQueue(_)
+            | Self::ChangeTasks(_)
+            | Self::Transact(_)
+            | Self::PutLimit(_)
+            | Self::DeleteLimit(_)
+            | Self::PutWorker(_)
+            | Self::DrainWorker(_)
+            | Self::DeleteWorker(_)
+            | Self::EndSessions(_)
+            | Self::Assign(_)
+            | Self::SubmitWorkflow(_)
+            | Self::CancelWorkflow(_)
+            | Self::PutSchedule(_)
+            | Self::DeleteSchedule(_)
+            | Self::Fire(_)
+            | Self::RecordChange(_) => None,
+        }
+    }
+}
+
+fn of_task(NewTask { options, .. }: &NewTask) -> Option<Feature> {
+    let ends = options.unique.as_ref().is_some_and(|unique| unique.ends() != UniqueEnd::Unset);
+    options.on_failure.then_some(Feature::FailureTasks).or(ends.then_some(Feature::UniqueEnds))
+}
+
+const fn knows_moves(imported: &ImportedTask) -> bool {
+    imported.dead_letter.is_some() || imported.task.task.options.follows_moves
+}
+
+fn declines(settlement: &Settlement) -> bool {
+    matches!(&settlement.action, Some(Action::Nack(nack)) if nack.decline_ms.is_some())
+}
+
+fn has_options(settlement: &Settlement) -> bool {
+    match &settlement.action {
+        Some(Action::Ack(ack)) => ack.late,
+        Some(Action::Release(release)) => release.lost,
+        Some(Action::Nack(_) | Action::Extend(_)) | None => false,
+    }
+}

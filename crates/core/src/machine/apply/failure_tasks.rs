@@ -1,0 +1,87 @@
+//! Enqueues failure tasks, in the entry in which a task dies or expires.
+//!
+//! The failure task of a task reads that task's payload row, which stays until both are removed.
+//! A copy would let small entries fill the disk, and `apply` cannot read payloads anyway.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ferry_types::TaskId;
+use ferry_types::limits::FAILURE_SUFFIX;
+
+use super::context::ApplyContext;
+use super::events::task_event;
+use crate::command::{AttemptLimits, FailedTask, NewTask, QueueSettings, TaskOptions};
+use crate::event::EventName;
+use crate::machine::stats::Count;
+use crate::machine::task::Task;
+
+impl ApplyContext<'_> {
+    /// Enqueues the failure tasks of a task that has just died or expired, and of its workflow.
+    pub(super) fn enqueue_failure_tasks(&mut self, id: TaskId) {
+        let Some(task) = self.machine.known_task(id) else { return };
+        // A dead letter has had its failure task in its old queue.
+        let has_own = task.options().is_some_and(|it| it.on_failure) && task.died_in().is_none();
+        let own =
+            has_own.then(|| format!("{}{FAILURE_SUFFIX}", task.task_type().unwrap_or_default()));
+        let workflows = &self.machine.tasks.workflows;
+        let of_workflow =
+            task.workflow().and_then(|first| workflows.due_failure_task(first)).cloned();
+        if let Some(task_type) = own {
+            self.enqueue_failure_task(id, task_type, None);
+        }
+        if let Some(task) = of_workflow {
+            self.enqueue_failure_task(id, task.task_type, Some(task.payload.into()));
+        }
+    }
+
+    /// Without a payload, the new task shares that of the failed one. It needs no room in the queue,
+    /// and takes neither its time to live nor its numbers of attempts.
+    fn enqueue_failure_task(
+        &mut self,
+        failed_id: TaskId,
+        task_type: String,
+        payload: Option<Bytes>,
+    ) {
+        let Some(failed) = self.machine.tasks.get(failed_id) else { return };
+        let (queue, standard) = (failed.queue, QueueSettings::standard());
+        let options = TaskOptions {
+            task_type: Some(task_type),
+            max_attempts: Some(standard.max_attempts),
+            attempt_limits: AttemptLimits::new(Some(standard.max_lost_leases), None),
+            labels: failed.options().map(|it| it.labels.clone()).unwrap_or_default(),
+            traceparent: failed.options().and_then(|it| it.traceparent.clone()),
+            ..TaskOptions::default()
+        };
+        let new = NewTask {
+            payload: payload.clone().unwrap_or_default(),
+            priority: u32::MAX,
+            options,
+            ..NewTask::default()
+        };
+        let mut task = Task::new(queue, new, BTreeSet::new(), self.machine.now(), self.index);
+        task.set_failed(FailedTask {
+            task: failed_id.get(),
+            expired: !failed.is_dead(),
+            attempt: failed.attempt,
+            error: failed.last_error().map(Into::into),
+            task_type: failed.task_type().map(Into::into),
+            shares_payload: payload.is_none(),
+        });
+        let id = self.machine.next_task();
+        match payload {
+            Some(payload) => {
+                self.work.add_bytes(payload.len() as u64);
+                self.changes.payloads.push((id, payload));
+            }
+            None => {
+                (task.payload_bytes, task.payload_is_bytes) =
+                    (failed.payload_bytes, failed.payload_is_bytes)
+            }
+        }
+        self.machine.counters.next_task += 1;
+        self.record_event(task_event(id, EventName::Enqueued, &task));
+        self.insert_task(id, task);
+        self.count(queue, Count::Enqueued { tasks: 1, ready: 1 });
+    }
+}
