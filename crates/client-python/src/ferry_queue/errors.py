@@ -79,6 +79,14 @@ class Snooze(Picklable):
         super().__init__(f"run again in {self.seconds} seconds")
 
 
+class RetryAfter(Picklable):
+    """Fails an attempt, and sets the wait before the next. Raise it `from` the error to store."""
+
+    def __init__(self, seconds: float | timedelta) -> None:
+        self.seconds = seconds.total_seconds() if isinstance(seconds, timedelta) else float(seconds)
+        super().__init__(f"retry in {self.seconds:g} seconds")
+
+
 class LossyConversionWarning(UserWarning):
     """An argument or a result does not arrive exactly as it is, for example a tuple as a list."""
 

@@ -85,6 +85,8 @@ class TaskOptions:
     """Time after the enqueue for which the task owns `unique`, instead of until it has finished."""
     on_dependency_failure: str | None = None
     """`cancel` (default) or `run`: the reaction to a dependency that does not succeed."""
+    unique_ends: str | None = None
+    """`start` or `death`: the event at which the task gives up `unique` earlier."""
 
     def fields(self) -> dict[str, Any]:
         """Returns the options as fields of the HTTP API."""
@@ -101,6 +103,8 @@ class TaskOptions:
             fields["unique"] = {"key": self.unique, **unique}
         elif unique:
             raise ValueError("`on_conflict`, `max_delay` and `unique_for` need `unique`")
+        else:
+            del fields["unique_ends"]
         if self.depends_on is not None:
             fields["depends_on"] = [getattr(task, "task_id", task) for task in self.depends_on]
         retry = fields.pop("retry")

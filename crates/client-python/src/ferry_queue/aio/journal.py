@@ -6,12 +6,13 @@ import asyncio
 import contextlib
 import logging
 import time
+from collections.abc import Callable
 from typing import Any
 
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.lease import DECLINED, Lease
 from ferry_queue.aio.queue_state import WAITING
-from ferry_queue.errors import FerryError
+from ferry_queue.errors import FerryError, LeaseLost
 from ferry_queue.escape import escape_record
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.sketch import exception_from
@@ -35,11 +36,14 @@ class Journal:
         # The `max_attempts` of queues, each with the time at which it was read.
         self._limits: dict[str, tuple[int, float]] = {}
         self._quiet_until = 0.0
+        # Gets the name of each event, with its lease, its error and its result.
+        self.on_event: Callable[[Any, Lease, str | None, bytes], None] = lambda *_: None
         # Requests that ask if the loss of a lease has made its task dead.
         self.inquiries: set[asyncio.Task[None]] = set()
 
-    def succeeded(self, lease: Lease) -> None:
+    def succeeded(self, lease: Lease, outcome: Outcome) -> None:
         """Logs an ack."""
+        self.on_event("succeeded", lease, None, outcome.result)
         if log.isEnabledFor(self._success_level):
             seconds = time.monotonic() - lease.received_at
             log.log(self._success_level, "task %s succeeded in %.3f s", title(lease), seconds)
@@ -48,6 +52,9 @@ class Journal:
         """Logs an attempt whose outcome is discarded."""
         note = "; its function cannot be stopped, and keeps its slot" * runs_on
         log.warning("task %s %s%s", title(lease), lease.loss, note)
+        self._inquire(lease, is_overdue)
+
+    def _inquire(self, lease: Lease, is_overdue: bool) -> None:
         inquiry = asyncio.ensure_future(self._report_death(lease, is_overdue))
         self.inquiries.add(inquiry)
         inquiry.add_done_callback(self.inquiries.discard)
@@ -55,15 +62,26 @@ class Journal:
     async def _report_death(self, lease: Lease, is_overdue: bool) -> None:
         state = await lease.state_after_loss()
         if is_overdue and state in ("leased", *WAITING):
+            state = "failed"
             # A dead letter is ready again, in another queue.
             limit = await self._max_attempts(lease.task)
             if limit and lease.task["attempt"] - lease.task.get("lost_leases", 0) >= limit:
                 state = "dead"
         if state == "dead":
             log.error(f"{template(lease)} is dead: it %s", lease.task["id"], lease.loss)
+        self.on_event(state if state in ("dead", "failed") else "lost", lease, lease.loss, b"")
 
     async def settled(self, lease: Lease, outcome: Outcome, state: str | FerryError) -> None:
         """Logs an outcome, with the new state of the task or the reason why it is unknown."""
+        error = outcome.fields.get("error")
+        if isinstance(state, LeaseLost):
+            self._inquire(lease, False)
+        elif isinstance(state, FerryError):
+            self.on_event("lost", lease, error or str(state), b"")
+        elif state == DECLINED or outcome.action == "release":
+            self.on_event("released", lease, error, b"")
+        elif outcome.action == "nack":
+            self.on_event("dead" if state == "dead" else "failed", lease, error, b"")
         if state == DECLINED:
             self._declined(lease, outcome)
         elif "error" in outcome.fields:
@@ -71,7 +89,7 @@ class Journal:
         elif isinstance(state, FerryError):
             log.warning("cannot settle task %s: %s", title(lease), state)
         elif outcome.action == "ack":
-            self.succeeded(lease)
+            self.succeeded(lease, outcome)
         elif delay := outcome.fields["delay_ms"]:
             log.info("task %s runs again in %s seconds", title(lease), delay / 1000)
         else:

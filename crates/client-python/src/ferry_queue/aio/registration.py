@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 import time
 from collections.abc import Callable, Container
 from functools import partial
@@ -45,6 +46,8 @@ class Registration:
         self.name = name
         self.settings = settings
         self._is_leaving = False
+        # The last time at which the cluster has confirmed the session, and the slots that it knows.
+        self._confirmed_at, self._known_slots = -math.inf, settings.get("slots")
         # False once the leases under this name belong to this process.
         self.is_new = True
         # The settings of the queues that exist.
@@ -58,7 +61,14 @@ class Registration:
         if self.is_new:
             await self._end_earlier_session()
             self.is_new = False
-        await self._client.write("PUT", "workers", self.name, body=self.settings)
+        settings = self.settings.copy()
+        await self._client.write("PUT", "workers", self.name, body=settings)
+        self._confirmed_at, self._known_slots = time.monotonic(), settings.get("slots")
+
+    @property
+    def has_session(self) -> bool:
+        """True if the cluster has answered within the duration of a session."""
+        return bool(time.monotonic() - self._confirmed_at < self.settings["session_ms"] / 1000)
 
     def limit_of(self, task: dict[str, Any], name: str) -> int:
         """Returns a limit of a task, or else that of its queue; 0 if there is none."""
@@ -106,6 +116,12 @@ class Registration:
             try:
                 answer = await self._client.post("workers", self.name, "heartbeat")
                 is_drained = (answer.document or {}).get("draining", False)
+                self._confirmed_at = time.monotonic()
+                # A registration would end a drain.
+                if self.settings.get("slots") != self._known_slots and not (
+                    is_drained or self._is_leaving
+                ):
+                    await self.register()
                 if is_drained != was_drained and not self._is_leaving:
                     was_drained = is_drained
                     step = "is drained, and gets no new tasks" if is_drained else "was resumed"

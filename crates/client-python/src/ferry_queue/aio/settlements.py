@@ -60,7 +60,7 @@ class Settlements:
             padded = itertools.chain(results, itertools.repeat({}))
             for (lease, outcome, _), result in zip(taken, padded, strict=False):
                 if result.get("status") == 200:
-                    self._journal.succeeded(lease)
+                    self._journal.succeeded(lease, outcome)
                 else:
                     self.add(lease, outcome)
 

@@ -127,6 +127,13 @@ class Slots:
 
     def _start(self, lease: Lease) -> None:
         attempt = self.running[lease] = Attempt(lease.task, lease.report)
+        # Older nodes do not say this, and newer ones leave it out while it is false.
+        if (
+            0
+            < lease.task.get("max_attempts", 0)
+            <= lease.task["attempt"] - lease.task.get("lost_leases", 0)
+        ):
+            lease.task["last_attempt"] = True
         lease.on_lost = partial(self._on_lost, lease, attempt)
         now, limit = time.monotonic(), self._limit(lease, "time_limit_ms") / 1000 or math.inf
         attempt.ends_at = lease.received_at + limit

@@ -38,6 +38,10 @@ class Suspects:
         # The time at which all declined tasks are ready again, with a margin.
         self.waiting_until = 0.0
 
+    def join(self, other: Suspects) -> None:
+        """Shares the tasks of another worker in this process, which a crash would end too."""
+        self._held, self._declines = other._held, other._declines
+
     def admit(self, lease: Lease, max_lost_leases: int) -> bool:
         """Returns True if a task may run here. Otherwise declines it."""
         if time.monotonic() - self._settlements.lacked_declines_at < OFF_TIME:

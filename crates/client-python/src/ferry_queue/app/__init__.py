@@ -1,8 +1,10 @@
 """Applications: declared functions, their jobs and their workflows."""
 
 from ferry_queue.app.app import App
-from ferry_queue.app.context import Context
+from ferry_queue.app.context import Context, Failure
+from ferry_queue.app.hooks import JobEvent, RunningWorker
 from ferry_queue.app.job import GroupJob, Job, JobStatus
+from ferry_queue.app.jobs import Jobs
 from ferry_queue.app.options import Options, QueueOptions, ScheduleOptions
 from ferry_queue.app.steps import Group, Step, group
 from ferry_queue.app.task import TaskFunction
@@ -10,12 +12,16 @@ from ferry_queue.app.task import TaskFunction
 __all__ = [
     "App",
     "Context",
+    "Failure",
     "Group",
     "GroupJob",
     "Job",
+    "JobEvent",
     "JobStatus",
+    "Jobs",
     "Options",
     "QueueOptions",
+    "RunningWorker",
     "ScheduleOptions",
     "Step",
     "TaskFunction",

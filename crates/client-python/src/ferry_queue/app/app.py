@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import importlib
+import inspect
 import json
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from functools import partial
 from os import PathLike
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
+from ferry_queue.app.batch import BatchDecorator, batch_of, for_one_item
 from ferry_queue.app.context import Context
+from ferry_queue.app.hooks import EventName, Hooks, JobEvent, RunningWorker
 from ferry_queue.app.job import Job
+from ferry_queue.app.jobs import JobFilter, Jobs
 from ferry_queue.app.options import (
     Options,
     QueueOptions,
     ScheduleOptions,
+    check_values,
     queue_fields,
     schedule_fields,
     task_fields,
@@ -23,8 +28,9 @@ from ferry_queue.app.options import (
 from ferry_queue.app.origin import Origin
 from ferry_queue.app.producer import Producer
 from ferry_queue.app.steps import Step, group, safe_name
-from ferry_queue.app.task import Decorator, TaskFunction
+from ferry_queue.app.task import Decorator, RetryOn, TaskFunction, predicate_of
 from ferry_queue.options import Duration
+from ferry_queue.running.batches import Batch
 from ferry_queue.transport.cluster import Cluster, Operation
 
 if TYPE_CHECKING:
@@ -32,6 +38,9 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 Hook = TypeVar("Hook", bound=Callable[[Context], AbstractContextManager[Any]])
+ProcessHook = TypeVar("ProcessHook", bound=Callable[[], AbstractContextManager[Any]])
+WorkerHook = TypeVar("WorkerHook", bound=Callable[[RunningWorker], AbstractContextManager[Any]])
+Listener = TypeVar("Listener", bound=Callable[[JobEvent], object])
 
 
 class App:
@@ -50,6 +59,7 @@ class App:
         api_key: str | None = None,
         authority: str | PathLike[str] | None = None,
         timeout: float = 30.0,
+        module_names: bool = False,
     ) -> None:
         """Creates an application without tasks.
 
@@ -63,6 +73,7 @@ class App:
             authority: PEM file with the authority that signs the certificates of the nodes.
                 Default: `FERRY_AUTHORITY`, or the authorities of the system.
             timeout: Seconds for which a call tries to reach the cluster.
+            module_names: Names each task with its module, as in `shop.tasks.welcome`.
         """
         self.queue = queue
         self.tasks: dict[str, TaskFunction[Any, Any]] = {}
@@ -72,11 +83,15 @@ class App:
         self._include = [include] if isinstance(include, str) else list(include)
         self._defaults: Options = defaults or {}
         task_fields(self._defaults)
+        check_values(self._defaults)
+        self._module_names = module_names
         self._origins: dict[str, Origin] = {}
         self._queues: dict[str, dict[str, Any]] = {}
         # Each with its step, which is made when the annotations of the function can be read.
         self._schedules: dict[str, tuple[dict[str, Any], Callable[[], Step[Any]]]] = {}
-        self._hooks: list[Callable[[Context], AbstractContextManager[Any]]] = []
+        self._hooks = Hooks()
+        # The given name of each schedule, which may be longer.
+        self._schedule_names: dict[str, str] = {}
         connect = partial(Cluster, servers, api_key=api_key, authority=authority, timeout=timeout)
         self._producer = Producer(self.tasks, connect)
 
@@ -92,6 +107,27 @@ class App:
             return task
 
         return Decorator(declare)
+
+    def batch(
+        self,
+        *,
+        size: int,
+        wait: Duration = 1.0,
+        name: str | None = None,
+        retry_on: RetryOn | None = None,
+        **options: Unpack[Options],
+    ) -> BatchDecorator:
+        """Declares a function that takes up to `size` items, each of which is enqueued as a job.
+
+        It returns None, or a result or an exception for each item. No job waits longer than `wait`.
+        """
+
+        def declare(function: Any) -> TaskFunction[Any, Any]:
+            return self._declare(
+                function, name, True, retry_on, batch_of(function, size, wait), **options
+            )
+
+        return declare
 
     def schedule(
         self, name: str, when: str | Duration, step: Step[Any], **settings: Unpack[ScheduleOptions]
@@ -111,8 +147,45 @@ class App:
 
     def around(self, hook: Hook) -> Hook:
         """Runs each attempt inside the context manager that `hook` returns. Is a decorator."""
-        self._hooks.append(hook)
+        self._hooks.of_attempt.append(hook)
         return hook
+
+    def around_process(self, hook: ProcessHook) -> ProcessHook:
+        """Runs each process that calls functions inside a context manager. Is a decorator."""
+        self._hooks.of_process.append(hook)
+        return hook
+
+    def around_worker(self, hook: WorkerHook) -> WorkerHook:
+        """Runs the main process of a worker inside a context manager. Is a decorator."""
+        self._hooks.of_worker.append(hook)
+        return hook
+
+    def on(self, *events: EventName) -> Callable[[Listener], Listener]:
+        """Returns a decorator for a function that workers call after the end of an attempt."""
+        if not events or not set(events) <= set(get_args(EventName)):
+            raise ValueError(f"on() needs some of the events {', '.join(get_args(EventName))}")
+
+        def declare(listener: Listener) -> Listener:
+            if inspect.iscoroutinefunction(listener):
+                raise TypeError("a listener runs in a thread, and must be an ordinary function")
+            for event in events:
+                self._hooks.listeners.setdefault(event, []).append(listener)
+            return listener
+
+        return declare
+
+    def named(self, name: str) -> TaskFunction[..., Any]:
+        """Returns the task with a name. If another program declares it, nothing is checked."""
+
+        def elsewhere(*args: Any, **kwargs: Any) -> Any:
+            raise LookupError(f"this process has no task named {name!r}")
+
+        return self.tasks.get(name) or TaskFunction(self, elsewhere, name, self._defaults, False)
+
+    def jobs(self, **conditions: Unpack[JobFilter]) -> Jobs:
+        """Selects jobs. The default queue is that of the task `name`, or of the application."""
+        queue = self.named(conditions["name"]).queue if "name" in conditions else self.queue
+        return Jobs(self._producer, {"queue": queue, **conditions})
 
     def job(self, job_id: str) -> Job[Any]:
         """Returns the job with an id, whichever process has enqueued it."""
@@ -149,13 +222,15 @@ class App:
         function: Callable[..., Any],
         name: str | None = None,
         check: bool = True,
+        retry_on: RetryOn | None = None,
+        _batch: Batch | None = None,
         **options: Any,
     ) -> TaskFunction[Any, Any]:
         if isinstance(function, TaskFunction):
             raise TypeError(f"{function.name} is a task already: put @app.task below @app.cron")
         if not callable(function):
             raise TypeError(f"expected a function, not {function!r}; options need their names")
-        name = name or function.__name__
+        name = name or f"{function.__module__}." * self._module_names + function.__name__
         earlier, origin = self.tasks.get(name), Origin(function)
         if earlier is not None and not origin.repeats(self._origins.get(name, origin)):
             raise ValueError(
@@ -164,23 +239,32 @@ class App:
                 "and use functools.wraps in decorators"
             )
         self._origins[name] = origin
-        task = self.tasks[name] = TaskFunction[Any, Any](
-            self, function, name, self._defaults, check
-        ).options(**options)
+        if _batch is not None:
+            function = for_one_item(function, _batch)
+        task = TaskFunction[Any, Any](self, function, name, self._defaults, check).options(
+            **options
+        )
+        check_values(options)
+        task.batch, task._retry_on = _batch, None if retry_on is None else predicate_of(retry_on)
+        self.tasks[name] = task
         return task
 
     def _add_schedule(
         self, name: str, settings: dict[str, Any], step: Callable[[], Step[Any]]
     ) -> None:
         full_name = safe_name(f"{self.queue}.{name}")
-        if self._schedules.get(full_name, (settings,))[0] != settings:
+        has_namesake = self._schedule_names.setdefault(full_name, name) != name
+        if has_namesake or self._schedules.get(full_name, (settings,))[0] != settings:
             raise ValueError(f"there is a schedule {name} already: name this one with app.schedule")
         self._schedules[full_name] = settings, step
 
-    def _load(self) -> None:
-        """Imports the included modules. Raises TypeError if a task or a schedule cannot work."""
+    def _import_tasks(self) -> None:
         for module in self._include:
             importlib.import_module(module)
+
+    def _load(self) -> None:
+        """Imports the included modules. Raises TypeError if a task or a schedule cannot work."""
+        self._import_tasks()
         for task in self.tasks.values():
             task.signature()
         self._schedule_documents()

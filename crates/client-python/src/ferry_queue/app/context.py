@@ -2,22 +2,42 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+import dataclasses
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timezone
 from typing import Any
 
+from ferry_queue.errors import TaskFailed
 from ferry_queue.running.attempt import Attempt
+from ferry_queue.running.exceptions import decode_error
 from ferry_queue.running.report import Report, checked_progress
+
+# The end of the name of a task's failure handler.
+FAILED = ":failed"
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Failure:
+    """The job that has died or expired."""
+
+    id: str | None
+    """None if an import has brought the failure from another cluster."""
+    name: str
+    expired: bool
+    attempt: int
+    error: BaseException
+    """The exception of its last attempt, or TaskFailed after a crash, time limit or expiry."""
 
 
 class Context:
     """The running attempt. A task gets it if its first parameter is annotated with this class."""
 
-    def __init__(self, attempt: Attempt) -> None:
-        task = attempt.task
+    def __init__(self, attempt: Attempt, task: dict[str, Any] | None = None) -> None:
+        task = self._task = task or attempt.task
         self._attempt = attempt
         self.id: str = task["id"]
         """The id of the job, which is the same in all attempts."""
-        self.name: str = task["type"]
+        self.name: str = task.get("type", "")
         """The name of the task."""
         self.queue: str = task["queue"]
         self.attempt: int = task["attempt"]
@@ -25,6 +45,13 @@ class Context:
         self.token: int = task["lease"]["token"]
         """The fencing token: every later attempt, at any task, has a larger one."""
         self.labels: dict[str, str] = task.get("labels", {})
+        self.is_last_attempt: bool = task.get("last_attempt", False)
+        """True if the job is dead when this attempt fails."""
+        self.args: Sequence[Any] = ()
+        """The positional arguments of the function."""
+        self.kwargs: Mapping[str, Any] = {}
+        self.result: Any = None
+        """The result of the function, for a hook after its `yield`."""
 
     @classmethod
     def without_worker(cls, name: str, queue: str) -> Context:
@@ -45,8 +72,33 @@ class Context:
     @property
     def scheduled_for(self) -> datetime | None:
         """The time of the firing, if a schedule has enqueued the job."""
-        firing = self._attempt.task.get("firing")
+        firing = self._task.get("firing")
         return None if firing is None else parse_time(firing["at"])
+
+    @property
+    def enqueued_at(self) -> datetime:
+        """The time of the enqueue, or the present for a direct call."""
+        text = self._task.get("enqueued_at")
+        return parse_time(text) if text else datetime.now(timezone.utc)
+
+    @property
+    def failure(self) -> Failure:
+        """The job whose failure this one handles. Raises LookupError outside a failure handler."""
+        if (failed := self._task.get("failed")) is None:
+            raise LookupError(f"{self.name} was not enqueued as a failure handler")
+        subject = failed.get("id", failed.get("type", ""))
+        error = (
+            TaskFailed(f"task {subject} is expired")
+            if failed["expired"]
+            else decode_error({**failed, "id": subject, "state": "dead"})
+        )
+        return Failure(
+            id=failed.get("id"),
+            name=failed.get("type", ""),
+            expired=failed["expired"],
+            attempt=failed["attempt"],
+            error=error,
+        )
 
     def progress(self, progress: Any) -> None:
         """Reports the progress: any JSON value of up to 1 KiB. `Job.status` returns it."""

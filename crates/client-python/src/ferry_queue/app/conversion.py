@@ -74,6 +74,8 @@ class Converter:
                 "because both have the same JSON; remove one of them from the annotation"
             )
         if loss := losses.find(value, arrived):
+            if loss.is_refused and not is_result:
+                raise TypeError(f"{self._subject}: {loss}; use a field in place of an InitVar")
             if loss.is_other_value and not is_result and self._drifts(arrived):
                 advice = "a validator or serializer must not change a value that is valid"
                 raise TypeError(f"{self._subject}: {loss}; {advice}")
@@ -105,7 +107,7 @@ class Converter:
         return None
 
     def _drifts(self, arrived: Any) -> bool:
-        """Returns True if each trip changes a number or a text, and not only the first."""
+        """Returns True if each trip changes a value, and not only the first."""
         content = self._adapter("utf8").dump_json((arrived,), by_alias=True, round_trip=True)
         loss = losses.find(arrived, self.load(json.loads(content)[0]))
         return loss is not None and loss.is_other_value

@@ -4,13 +4,22 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 
 def has_django() -> bool:
     """Returns True if the application has set up Django."""
     return "django.db" in sys.modules and bool(sys.modules["django.conf"].settings.configured)
+
+
+def on_commit(call: Callable[[], object], using: str | None) -> None:
+    """Calls a function after the current transaction, or at once if there is none."""
+    if not has_django():
+        raise RuntimeError("enqueue_on_commit needs Django, with its settings")
+    from django.db import transaction
+
+    transaction.on_commit(call, using)
 
 
 @contextlib.contextmanager

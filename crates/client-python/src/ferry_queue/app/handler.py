@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import itertools
 from collections.abc import Awaitable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from ferry_queue.aio.functions import Arguments
 from ferry_queue.app import databases, tracing
+from ferry_queue.app.batch import then
 from ferry_queue.app.context import Context
 from ferry_queue.app.results import select
-from ferry_queue.app.signature import Call
-from ferry_queue.errors import NonRetryableError
+from ferry_queue.app.signature import MISSING
+from ferry_queue.errors import NonRetryableError, RequestRejected
 from ferry_queue.running.attempt import Attempt, current, declining, decode_payload
+from ferry_queue.running.batches import MEMBERS
 from ferry_queue.running.outcome import DECLINE_MS_MAX, Outcome, unusable_result
 from ferry_queue.transport.documents import result_of
 
@@ -36,15 +40,19 @@ class AppHandler:
     def is_async(self, task: dict[str, Any]) -> bool:
         """Returns True for a coroutine function, unless the results of other steps must be read."""
         declared = self._app.tasks.get(task.get("type", ""))
-        return declared is not None and declared.is_async and not has_inputs(task)
+        return (
+            declared is not None
+            and declared.is_async
+            and not has_inputs(task)
+            and declared.batch is None
+        )
 
     def call(self, attempt: Attempt) -> Any:
         """Calls the function of a task, within the hooks of the application."""
         task, has_orm = attempt.task, self._deploy_wait is not None and databases.has_django()
         with declining(attempt):
             declared = self._find(task)
-            args, kwargs = self._arguments(task, declared)
-            bound = declared.signature().load(args, kwargs, has_input=has_inputs(task))
+            bound = [self._bind(attempt, each, declared) for each in task.get(MEMBERS, (task,))]
         pending = None
         if declared.is_async:
             pending = self._call_async(attempt, declared, bound)
@@ -62,6 +70,16 @@ class AppHandler:
 
     def succeeded(self, task: dict[str, Any], result: Any) -> Outcome:
         """Returns the outcome for a result."""
+        if MEMBERS in task:
+            # A hook that suppresses an exception leaves no results.
+            pairs = zip(task[MEMBERS], result or itertools.repeat(None), strict=False)
+            parts = [
+                (self.failed if isinstance(it, BaseException) else self.succeeded)(each, it)
+                for each, it in pairs
+            ]
+            return Outcome(
+                "batch", {"parts": [(it.action, it.fields, it.result.decode()) for it in parts]}
+            )
         try:
             converter = self._find(task).signature().result
             return Outcome.of_result(converter.dump(result, is_result=True))
@@ -74,7 +92,20 @@ class AppHandler:
         is_retried = outcome.action == "nack" and not outcome.fields["dead"]
         if is_retried and self._deploy_wait and attempt is not None and attempt.is_declined:
             outcome.fields["decline_ms"] = int(min(self._deploy_wait * 1000, DECLINE_MS_MAX))
+        elif (
+            is_retried and "delay_ms" not in outcome.fields and task.get("type") in self._app.tasks
+        ):
+            outcome.fields["dead"] = not self._find(task).is_retried(error)
         return outcome
+
+    def _bind(
+        self, attempt: Attempt, task: dict[str, Any], declared: TaskFunction[Any, Any]
+    ) -> Context:
+        context, (args, kwargs) = Context(attempt, task), self._arguments(task, declared)
+        context.args, context.kwargs = declared.signature().load(
+            args, kwargs, has_input=has_inputs(task)
+        )
+        return context
 
     def _find(self, task: dict[str, Any]) -> TaskFunction[Any, Any]:
         name = task.get("type", "")
@@ -86,7 +117,7 @@ class AppHandler:
         return self._app.tasks[name]
 
     async def _call_async(
-        self, attempt: Attempt, declared: TaskFunction[Any, Any], bound: Call
+        self, attempt: Attempt, declared: TaskFunction[Any, Any], bound: list[Context]
     ) -> Any:
         with contextlib.ExitStack() as hooks:
             return await self._enter(hooks, attempt, declared, bound)
@@ -96,20 +127,30 @@ class AppHandler:
         hooks: contextlib.ExitStack[Any],
         attempt: Attempt,
         declared: TaskFunction[Any, Any],
-        bound: Call,
+        bound: list[Context],
     ) -> Any:
-        context = Context(attempt)
+        context = bound[0]
         hooks.enter_context(tracing.processing(attempt.task))
-        for hook in self._app._hooks:
+        for hook in self._app._hooks.of_attempt:
             hooks.enter_context(hook(context))
-        first = (context,) * declared.signature().has_context
-        return declared.function(*first, *bound.args, **bound.kwargs)
+        if declared.batch is not None and len(bound) > 1:
+            result = declared.batch.function(
+                bound, [it.args[0] if it.args else it.kwargs["item"] for it in bound]
+            )
+        else:
+            first = (context,) * declared.signature().has_context
+            result = declared.function(*first, *context.args, **context.kwargs)
+        return (
+            then(result, partial(with_result, context)) if self._app._hooks.of_attempt else result
+        )
 
     def _arguments(self, task: dict[str, Any], declared: TaskFunction[Any, Any]) -> tuple[Any, Any]:
         payload = decode_payload(task)
         if has_inputs(task):
             is_group = "inputs" in payload
             results = self._inputs(task, payload["inputs"] if is_group else [payload["input"]])
+            if "failed" in task:
+                return [first_or_missing(results, is_group), *payload["args"]], payload["kwargs"]
             return [results if is_group else next(results), *payload["args"]], payload["kwargs"]
         parameters = declared.signature().parameters.parameters.values()
         if payload is None and not any(map(is_required, parameters)):
@@ -119,7 +160,12 @@ class AppHandler:
 
     def _inputs(self, task: dict[str, Any], positions: list[int]) -> Iterator[Any]:
         """Yields the results of steps. One that has failed is None if the task runs anyway."""
-        items = self._app._producer.results("leases", task["lease"]["id"])
+        producer = self._app._producer
+        if "failed" in task:
+            task = producer.run(producer.document(task["failed"].get("id", "")))
+            items = producer.results("workflows", task["workflow"])
+        else:
+            items = producer.results("leases", task["lease"]["id"])
         for position, item in zip(positions, select(items, positions, position_of), strict=True):
             if item is not None and item["state"] == "succeeded":
                 yield result_of(item)
@@ -127,6 +173,20 @@ class AppHandler:
                 yield None
             else:
                 raise NonRetryableError(f"the result of step {position} has been deleted")
+
+
+def with_result(context: Context, result: Any) -> Any:
+    """Shows a result to the hooks."""
+    context.result = result
+    return result
+
+
+def first_or_missing(results: Iterator[Any], is_group: bool) -> Any:
+    """Returns the input of a failed step. Its handler must also run if that is gone."""
+    try:
+        return iter(list(results)) if is_group else next(results)
+    except (RequestRejected, NonRetryableError):
+        return MISSING
 
 
 async def finish(pending: Awaitable[Any], hooks: contextlib.ExitStack[Any]) -> Any:
@@ -139,7 +199,11 @@ def has_inputs(task: dict[str, Any]) -> bool:
     """Returns True for a step that receives the results of other steps."""
     payload = task.get("payload")
     forms = ({"args", "kwargs", "input"}, {"args", "kwargs", "inputs"})
-    return "workflow" in task and isinstance(payload, dict) and payload.keys() in forms
+    return (
+        ("workflow" in task or "failed" in task)
+        and isinstance(payload, dict)
+        and payload.keys() in forms
+    )
 
 
 def position_of(item: dict[str, Any]) -> int:

@@ -8,12 +8,13 @@ OPTIONS = {
     "expires": "use ttl",
     "bind": "annotate the first parameter with Context",
     "max_retries": "use retry=Retry(attempts=...), which also counts the first attempt",
-    "autoretry_for": "every exception is retried, except NonRetryableError",
+    "autoretry_for": "use retry_on in @app.task",
     "acks_late": "acks are always late",
     "rate_limit": "use app.declare_queue(name, rate=...)",
 }
 ATTRIBUTES = {
     "delay": "use enqueue(...)",
+    "delay_on_commit": "use enqueue_on_commit(...)",
     "apply_async": "use options(...).enqueue(...)",
     "s": "use step(...)",
     "si": "use step(...).after(...)",

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import operator
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from ferry_queue.aio.functions import Arguments
 from ferry_queue.aio.queue_state import is_finished
 from ferry_queue.app.context import parse_time
 from ferry_queue.app.hints import no_attribute
@@ -16,6 +17,7 @@ from ferry_queue.app.results import select
 from ferry_queue.app.unset import without_notes
 from ferry_queue.errors import TaskCancelled
 from ferry_queue.options import Duration
+from ferry_queue.running.attempt import decode_payload
 from ferry_queue.running.exceptions import decode_error
 from ferry_queue.transport.cluster import Operation
 from ferry_queue.transport.documents import result_of
@@ -50,6 +52,10 @@ class JobStatus(Generic[R]):
     enqueued_at: datetime
     started_at: datetime | None
     finished_at: datetime | None
+    queue: str = ""
+    args: Sequence[Any] = dataclasses.field(default=(), hash=False)
+    """The positional arguments, as JSON values."""
+    kwargs: Mapping[str, Any] = dataclasses.field(default_factory=dict, hash=False)
 
 
 class Job(Generic[R]):
@@ -137,12 +143,19 @@ class Job(Generic[R]):
 
     def _status(self) -> Operation[JobStatus[R]]:
         document = yield from self._producer.document(self.id)
-        has_succeeded = document["state"] == "succeeded"
-        dead_step = yield from self._producer.stalling_step(document)
+        return self._status_of(document, (yield from self._producer.stalling_step(document)))
+
+    def _status_of(
+        self, document: dict[str, Any], dead_step: dict[str, Any] | None = None
+    ) -> JobStatus[R]:
+        has_succeeded, (args, kwargs) = document["state"] == "succeeded", arguments_in(document)
         error = None if has_succeeded else (dead_step or document).get("last_error")
         started_at, finished_at = document.get("started_at"), document.get("finished_at")
         return JobStatus(
             id=self.id,
+            queue=document["queue"],
+            args=args,
+            kwargs=kwargs,
             name=document.get("type", ""),
             state="stalled" if dead_step else document["state"],
             finished=is_finished(document),
@@ -155,6 +168,15 @@ class Job(Generic[R]):
             started_at=started_at and parse_time(started_at),
             finished_at=finished_at and parse_time(finished_at),
         )
+
+
+def arguments_in(task: dict[str, Any]) -> tuple[Sequence[Any], Mapping[str, Any]]:
+    """Returns the arguments of a job as JSON values, without the results of earlier steps."""
+    payload = without_notes(decode_payload(task))
+    if "workflow" in task and isinstance(payload, dict) and {"args", "kwargs"} < payload.keys():
+        payload = {"args": payload["args"], "kwargs": payload["kwargs"]}
+    arguments = Arguments.from_payload(payload)
+    return tuple(arguments.args), arguments.kwargs
 
 
 class GroupJob(Generic[R]):

@@ -3,13 +3,35 @@
 from __future__ import annotations
 
 import difflib
+import math
 import re
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Literal, TypedDict
 
 from ferry_queue.app import hints
 from ferry_queue.options import Duration, Retry, TaskOptions, given, milliseconds
+
+RANGES: dict[str, tuple[float, float]] = {
+    "priority": (0, 9),
+    "lease": (0.001, 43_200),
+    "retry.multiplier": (1.0, 100),
+    "retry.jitter": (0.0, 1),
+    **dict.fromkeys(["max_attempts", "max_lost_leases", "retry.attempts"], (0, 1_000_000)),
+    **dict.fromkeys(["ttl", "time_limit", "unique_for", "max_delay"], (0.001, math.inf)),
+    **dict.fromkeys(["delay", "jitter", "retry.delay", "retry.max_delay"], (0.0, math.inf)),
+    **dict.fromkeys(["result_retention", "dead_retention"], (0.0, math.inf)),
+    **dict.fromkeys(["rate", "key_rate"], (1e-9, math.inf)),
+    **dict.fromkeys(["burst", "key_burst", "max_concurrency", "key_concurrency"], (1, math.inf)),
+    **dict.fromkeys(["max_tasks", "max_bytes"], (1, math.inf)),
+}
+CHOICES = {
+    "on_conflict": ("reject", "return", "replace"),
+    "on_dependency_failure": ("cancel", "run"),
+    "unique_ends": ("start", "death"),
+    "catch_up": ("none", "latest", "all"),
+    "overlap": ("allow", "skip"),
+}
 
 
 class Options(TypedDict, total=False):
@@ -29,6 +51,8 @@ class Options(TypedDict, total=False):
     key: str | None
     unique: str | None
     unique_for: Duration | None
+    unique_ends: Literal["start", "death"] | None
+    on_failure: bool | None
     on_conflict: Literal["reject", "return", "replace"] | None
     max_delay: Duration | None
     labels: dict[str, str] | None
@@ -40,7 +64,7 @@ class Options(TypedDict, total=False):
 
 
 class QueueOptions(TypedDict, total=False):
-    """Settings of a queue, as in the HTTP API. `rate` is in tasks per second."""
+    """Settings of a queue, as in the HTTP API. Rates are in tasks per second."""
 
     retry: Retry
     max_lost_leases: int
@@ -53,6 +77,8 @@ class QueueOptions(TypedDict, total=False):
     rate: float
     burst: int
     key_concurrency: int
+    key_rate: float
+    key_burst: int
     fair: bool
     max_tasks: int
     max_bytes: int
@@ -75,17 +101,25 @@ def task_fields(options: Options) -> dict[str, Any]:
     if key is not None and not re.fullmatch("[!-~]{1,255}", key):
         raise ValueError(f"an idempotency key must be 1 to 255 visible ASCII characters: {key!r}")
     own: dict[str, Any] = {**options}
-    for name in ("queue", "idempotency_key"):
+    for name in ("queue", "idempotency_key", "on_failure"):
         own.pop(name, None)
-    return TaskOptions(**own).fields()
+    if not isinstance(options.get("on_failure"), bool | None):
+        raise TypeError(
+            "on_failure must be True or False; declare a handler with @your_task.on_failure"
+        )
+    return {**TaskOptions(**own).fields(), **given(on_failure=options.get("on_failure"))}
 
 
 def queue_fields(options: QueueOptions) -> dict[str, Any]:
     """Returns the settings of a queue."""
     check_names(options, QueueOptions)
+    check_values(options)
     fields = with_milliseconds(options, "lease time_limit ttl result_retention dead_retention")
-    if rate := given(per_second=fields.pop("rate", None), burst=fields.pop("burst", None)):
-        fields["rate"] = rate
+    for rate, burst in (("rate", "burst"), ("key_rate", "key_burst")):
+        if burst in fields and rate not in fields and fields[burst] is not None:
+            raise ValueError(f"{burst} needs {rate}")
+        if limit := given(per_second=fields.pop(rate, None), burst=fields.pop(burst, None)):
+            fields[rate] = limit
     retry: Retry = fields.pop("retry", Retry())
     return {**fields, **retry.fields()}
 
@@ -93,6 +127,7 @@ def queue_fields(options: QueueOptions) -> dict[str, Any]:
 def schedule_fields(when: str | Duration, options: ScheduleOptions) -> dict[str, Any]:
     """Returns the settings of a schedule, without its queue and its task."""
     check_names(options, ScheduleOptions)
+    check_values(options)
     timing = {"cron": when} if isinstance(when, str) else {"every_ms": milliseconds(when)}
     return {**timing, **with_milliseconds(options, "jitter")}
 
@@ -103,6 +138,33 @@ def with_milliseconds(options: Mapping[str, Any], durations: str) -> dict[str, A
     for name in fields.keys() & durations.split():
         fields[f"{name}_ms"] = milliseconds(fields.pop(name))
     return fields
+
+
+def check_values(options: Mapping[str, Any]) -> None:
+    """Raises ValueError for a declared value that the cluster would reject at its first use."""
+    for name, value in given(**options).items():
+        if name in RANGES:
+            check_number(
+                name,
+                value.total_seconds() if isinstance(value, timedelta) else value,
+                *RANGES[name],
+            )
+        elif name in CHOICES and value not in CHOICES[name]:
+            raise ValueError(f"{name} must be one of {', '.join(CHOICES[name])}, not {value!r}")
+        elif name == "queue" and value and not re.fullmatch(r"[A-Za-z0-9._-]{1,80}", value):
+            raise ValueError(
+                f"a queue name has 1 to 80 of the characters A-Z a-z 0-9 . _ -: {value!r}"
+            )
+        elif isinstance(value, Retry):
+            check_values({f"retry.{part}": it for part, it in vars(value).items()})
+
+
+def check_number(name: str, value: Any, low: float, high: float) -> None:
+    """Raises ValueError for a value out of range. If `low` is an int, it must be a whole number."""
+    is_whole = isinstance(low, int)
+    if not (isinstance(value, (int, float)) and low <= value <= high) or (is_whole and value % 1):
+        limits = f"from {low:g} to {high:,}" if high < math.inf else f"of at least {low:g}"
+        raise ValueError(f"{name} must be a {'whole ' * is_whole}number {limits}, not {value!r}")
 
 
 def check_names(options: Mapping[str, Any], kind: Any) -> None:

@@ -88,7 +88,7 @@ class Producer:
 
     def submit(self, plan: Plan) -> Operation[tuple[str, list[str]]]:
         """Submits a workflow. Returns its id, and those of the tasks of its last steps."""
-        head = encode({"name": plan.name, "keep_results": True, "wait_for_retry": True})
+        head = encode(plan.options)
         body = b'%s,"tasks":[%s]}' % (head[:-1], b",".join(plan.tasks()))
         request = Request.write("POST", "workflows", body=body)
         request.use_key(plan.idempotency_key)
@@ -171,6 +171,16 @@ class Producer:
         for each in dead:
             was_dead |= yield from unless_wrong_state(Request.write("POST", "tasks", each, "retry"))
         return was_dead
+
+    def request(self, request: Request) -> Operation[dict[str, Any]]:
+        """Sends a request about many jobs. A queue that does not exist yet has none."""
+        try:
+            document: dict[str, Any] = (yield request).document
+        except RequestRejected as error:
+            if error.code != "queue_not_found":
+                raise
+            return {}
+        return document
 
     def _state_of(self, workflow: str) -> Operation[str]:
         answer = yield Request.read("workflows", workflow, query={"limit": 1})

@@ -20,6 +20,8 @@ ANY_PARAMETERS = [
 ]
 # Stands for the results that a step of a workflow receives.
 INPUT = object()
+# Stands for them in a failure handler that cannot read them.
+MISSING = object()
 
 
 class Call(NamedTuple):
@@ -66,6 +68,8 @@ class Argument:
 
     def load_input(self, value: Any) -> Any:
         """Converts the result of a step, or an iterator over those of a group."""
+        if value is MISSING:
+            return None
         if isinstance(value, collections.abc.Iterator):
             if self._item is not None:
                 convert = without_notes if self._item.annotation is Any else self._item.load

@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
+from ferry_queue.app.context import FAILED
+from ferry_queue.app.databases import on_commit
 from ferry_queue.app.job import GroupJob, Job
 from ferry_queue.app.signature import INPUT
 from ferry_queue.transport.cluster import Operation
@@ -80,16 +82,29 @@ class Step(Generic[R]):
         step._after += tuple(member for each in earlier for member in members(each))
         return step
 
-    def enqueue(self, *, name: str | None = None) -> Job[R]:
+    def enqueue(self, *, name: str | None = None, on_failure: Step[Any] | None = None) -> Job[R]:
         """Enqueues this step and those that it waits for, all or none, and returns its job.
 
-        `name` names the workflow; the default is the name of this task.
+        `name` names the workflow; the default is the name of this task. `on_failure` runs when its
+        first step dies or expires.
         """
-        return self.task.app._producer.run(self._enqueue(name))
+        return self.task.app._producer.run(self._enqueue(name, on_failure))
 
-    async def aenqueue(self, *, name: str | None = None) -> Job[R]:
+    async def aenqueue(
+        self, *, name: str | None = None, on_failure: Step[Any] | None = None
+    ) -> Job[R]:
         """Enqueues like `enqueue`, from asyncio."""
-        return await self.task.app._producer.arun(self._enqueue(name))
+        return await self.task.app._producer.arun(self._enqueue(name, on_failure))
+
+    def enqueue_on_commit(
+        self,
+        *,
+        name: str | None = None,
+        on_failure: Step[Any] | None = None,
+        using: str | None = None,
+    ) -> None:
+        """Enqueues once the transaction of Django's database `using` has been committed."""
+        on_commit(lambda: self.enqueue(name=name, on_failure=on_failure), using)
 
     @property
     def dependencies(self) -> tuple[Step[Any], ...]:
@@ -98,7 +113,10 @@ class Step(Generic[R]):
 
     def encode(self, payload: bytes | None = None, **fields: Any) -> bytes:
         """Returns the JSON of a new task, with more fields."""
-        head = encode_strictly({"type": self.task.name, **self.task.fields, **fields})
+        fields = {"type": self.task.name, **self.task.fields, **fields}
+        if self.task.name + FAILED in self.task.app.tasks:
+            fields.setdefault("on_failure", True)
+        head = encode_strictly(fields)
         return b'%s,"payload":%s}' % (head[:-1], payload or self._payload)
 
     def encode_in(self, position: int, positions: Mapping[int, int], refs: Sequence[str]) -> bytes:
@@ -119,14 +137,14 @@ class Step(Generic[R]):
             payload, ref=refs[position], queue=self.task.queue, depends_on=depends_on
         )
 
-    def _enqueue(self, name: str | None) -> Operation[Job[R]]:
+    def _enqueue(self, name: str | None, on_failure: Step[Any] | None) -> Operation[Job[R]]:
         producer = self.task.app._producer
-        if self._source is None and not self._after and name is None:
+        if self._source is None and not self._after and name is None and on_failure is None:
             document = yield from producer.enqueue(self)
             job = Job(producer, document["id"], self.task)
             job._enqueued_at = document.get("enqueued_at")
             return job
-        _, (task_id,) = yield from producer.submit(Plan([self], name))
+        _, (task_id,) = yield from producer.submit(Plan([self], name, on_failure))
         return Job(producer, task_id, self.task)
 
 
@@ -155,22 +173,36 @@ class Group(Generic[R]):
         """Returns a step that calls a task with the results of the group, and more arguments."""
         return Step(checked(task), args, kwargs, self)
 
-    def enqueue(self, *, name: str | None = None) -> GroupJob[R]:
+    def enqueue(
+        self, *, name: str | None = None, on_failure: Step[Any] | None = None
+    ) -> GroupJob[R]:
         """Enqueues the steps and those that they wait for, all or none, as a workflow."""
-        return self._first().task.app._producer.run(self._enqueue(name))
+        return self._first().task.app._producer.run(self._enqueue(name, on_failure))
 
-    async def aenqueue(self, *, name: str | None = None) -> GroupJob[R]:
+    async def aenqueue(
+        self, *, name: str | None = None, on_failure: Step[Any] | None = None
+    ) -> GroupJob[R]:
         """Enqueues like `enqueue`, from asyncio."""
-        return await self._first().task.app._producer.arun(self._enqueue(name))
+        return await self._first().task.app._producer.arun(self._enqueue(name, on_failure))
+
+    def enqueue_on_commit(
+        self,
+        *,
+        name: str | None = None,
+        on_failure: Step[Any] | None = None,
+        using: str | None = None,
+    ) -> None:
+        """Enqueues once the transaction of Django's database `using` has been committed."""
+        on_commit(lambda: self.enqueue(name=name, on_failure=on_failure), using)
 
     def _first(self) -> Step[R]:
         if not self.steps:
             raise ValueError("an empty group cannot be enqueued without a step after it")
         return self.steps[0]
 
-    def _enqueue(self, name: str | None) -> Operation[GroupJob[R]]:
+    def _enqueue(self, name: str | None, on_failure: Step[Any] | None) -> Operation[GroupJob[R]]:
         producer = self._first().task.app._producer
-        workflow, ids = yield from producer.submit(Plan(self.steps, name))
+        workflow, ids = yield from producer.submit(Plan(self.steps, name, on_failure))
         jobs = [Job(producer, id_, step.task) for id_, step in zip(ids, self.steps, strict=True)]
         return GroupJob(producer, workflow, jobs)
 
@@ -185,8 +217,24 @@ def group(*steps: Step[R] | Iterable[Step[R]]) -> Group[R]:
 class Plan:
     """The steps of a workflow, each after those that it waits for."""
 
-    def __init__(self, last: Sequence[Step[Any]], name: str | None) -> None:
+    def __init__(
+        self, last: Sequence[Step[Any]], name: str | None, on_failure: Step[Any] | None
+    ) -> None:
         self.name = name or last[-1].task.name
+        self.options: dict[str, Any] = {
+            "name": self.name,
+            "keep_results": True,
+            "wait_for_retry": True,
+        }
+        if on_failure is not None:
+            if not isinstance(on_failure, Step) or on_failure.dependencies:
+                raise TypeError(
+                    f"on_failure must be one step, such as undo.step(1), not {on_failure!r}"
+                )
+            self.options["on_failure"] = {
+                "type": on_failure.task.name,
+                "payload_json": on_failure._payload.decode(),
+            }
         self.idempotency_key = last[-1].task.settings.get("idempotency_key")
         self.steps: list[Step[Any]] = []
         self._positions: dict[int, int] = {}

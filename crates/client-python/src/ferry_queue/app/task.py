@@ -5,15 +5,17 @@ from __future__ import annotations
 import copy
 import functools
 import inspect
-from collections.abc import Callable, Coroutine
+import logging
+from collections.abc import Callable, Collection, Coroutine
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ferry_queue.app.context import Context
+from ferry_queue.app.context import FAILED, Context
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.job import Job
 from ferry_queue.app.options import Options, task_fields
 from ferry_queue.app.signature import Signature
 from ferry_queue.app.steps import Step
+from ferry_queue.running.batches import Batch
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -22,6 +24,9 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 R = TypeVar("R")
+Function = TypeVar("Function", bound=Callable[..., Any])
+# Classes of exceptions, or a function that accepts some.
+RetryOn = type[BaseException] | Collection[type[BaseException]] | Callable[[BaseException], bool]
 
 
 class TaskFunction(Generic[P, R]):
@@ -40,6 +45,9 @@ class TaskFunction(Generic[P, R]):
         self.function = function
         self.name = name
         self.is_async = inspect.iscoroutinefunction(function)
+        self.batch: Batch | None = None
+        self._check = check
+        self._retry_on: Callable[[BaseException], bool] | None = None
         # Read at first use, when the module has defined the classes that annotations name.
         self.signature = functools.cache(lambda: Signature(name, function, check=check))
         self._set_options(options)
@@ -81,6 +89,28 @@ class TaskFunction(Generic[P, R]):
         """Enqueues a call like `enqueue`, from asyncio."""
         return await self.step(*args, **kwargs).aenqueue()
 
+    def enqueue_on_commit(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Checks the arguments now, and enqueues once Django's transaction has been committed."""
+        self.step(*args, **kwargs).enqueue_on_commit()
+
+    def on_failure(self, handler: Function) -> Function:
+        """Declares the function that runs after a job of this task has died or expired.
+
+        It gets the same arguments. With a first parameter for its Context, it can read `failure`.
+        """
+        self.app._declare(handler, self.name + FAILED, self._check, queue=self.queue)
+        return handler
+
+    def is_retried(self, error: BaseException) -> bool:
+        """Returns False if `retry_on` excludes an exception."""
+        try:
+            return self._retry_on is None or bool(self._retry_on(error))
+        except BaseException:
+            logging.getLogger("ferry_queue.worker").exception(
+                "retry_on of %s has raised", self.name
+            )
+            return True
+
     def step(self, /, *args: P.args, **kwargs: P.kwargs) -> Step[R]:
         """Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule."""
         return Step(self, args, kwargs)
@@ -89,6 +119,22 @@ class TaskFunction(Generic[P, R]):
         self.settings = options
         self.queue = options.get("queue") or self.app.queue
         self.fields = task_fields(options)
+
+
+def predicate_of(retry_on: Any) -> Callable[[BaseException], bool]:
+    """Returns the function for the option `retry_on`."""
+    if (
+        callable(retry_on)
+        and not isinstance(retry_on, type)
+        and not inspect.iscoroutinefunction(retry_on)
+    ):
+        return lambda error: retry_on(error)
+    kinds = tuple(retry_on) if isinstance(retry_on, Collection) else (retry_on,)
+    if not all(isinstance(it, type) and issubclass(it, BaseException) for it in kinds):
+        raise TypeError(
+            f"retry_on must be classes of exceptions, or an ordinary function, not {retry_on!r}"
+        )
+    return lambda error: isinstance(error, kinds)
 
 
 class AsyncTaskFunction(TaskFunction[P, R]):
@@ -119,12 +165,19 @@ class Decorator:
     def __call__(self, function: Callable[P, R], /) -> TaskFunction[P, R]: ...
     @overload
     def __call__(
-        self, /, *, name: str | None = None, check: bool = True, **options: Unpack[Options]
+        self,
+        /,
+        *,
+        name: str | None = None,
+        check: bool = True,
+        retry_on: RetryOn | None = None,
+        **options: Unpack[Options],
     ) -> Decorator: ...
     def __call__(self, function: Any = None, /, **options: Any) -> Any:
         """Declares a function. Its name is `name`, by default that of the function.
 
         With `check=False`, its signature is ignored, and arguments must be JSON values.
+        With `retry_on`, other exceptions make the job dead at once.
         """
         if function is None:
             return Decorator(functools.partial(self._declare, **options))

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Container
 from typing import Any
 
 from ferry_queue.aio.client import Client
-from ferry_queue.command.record import Record, digests, is_among, version_of
+from ferry_queue.command.record import Record, digests, flattened, is_among, nested, version_of
 from ferry_queue.errors import FerryError, RequestRejected
 
 Documents = dict[str, dict[str, Any]]
@@ -46,6 +46,9 @@ class Declaration:
         self._version = version_of(queues, schedules)
         self._is_empty = self._version == version_of({}, {})
         self._is_earlier = False
+        self._has_successors = False
+        # True to delete the schedules that only earlier versions declare.
+        self.prunes = False
 
     async def start(self, mode: str, is_brief: bool) -> dict[str, str]:
         """Declares as `--declare` says, and returns the labels for the worker.
@@ -68,12 +71,13 @@ class Declaration:
             await self._apply(records, is_forced=is_forced)
         if not (self._is_earlier and await self._has_workers(newer)):
             await self._warn_of_other_schedules()
+        self._has_successors = self._version in home.versions[:-1]
         return {LABEL: self._version} if home.versions else {}
 
     async def roll_back(self, session: float) -> None:
         """Applies the declarations of an earlier version once the newer workers are gone."""
         quiet = 0
-        while self._is_earlier:
+        while self._has_successors:
             await asyncio.sleep(session)
             try:
                 newer = (await self._read(self._home)).newer_than(self._version)
@@ -108,46 +112,62 @@ class Declaration:
             is_complete &= await self._declare_queue(name, record, is_forced)
         for name in self._schedules:
             is_complete &= await self._declare_schedule(name, home, is_forced)
+        existing: set[str] = set()
         if is_complete and (home.versions or not self._is_empty):
             existing = {it["schedule"] async for it in self._list("schedules")}
             home.set_version(self._version, self._schedules, existing)
         if patch := home.patch():
             await write(self._client, "PATCH", "queues", self._home, patch, is_needed=False)
+        # Only now does the record say that a rollback must restore them.
+        for name in sorted(existing.intersection(home.dropped)) if self.prunes else ():
+            if await write(self._client, "DELETE", "schedules", name, None):
+                log.info("deleted the schedule %s, which the code no longer declares", name)
 
     async def _declare_queue(self, name: str, record: Record, is_forced: bool) -> bool:
-        wanted, declared = self._queues[name], digests(self._queues[name])
-        different = [key for key in wanted if not contains(record.actual.get(key), wanted[key])]
+        wanted, declared = flattened(self._queues[name]), digests(self._queues[name])
+        actual = flattened(record.actual)
+        different = [key for key in wanted if not contains(actual.get(key), wanted[key])]
         changed = [
             key for key in different if is_forced or declared[key] != record.settings.get(key)
         ]
         record.settings.update(declared)
-        body = {**{key: wanted[key] for key in changed}, **record.patch()}
+        body = {**nested({key: wanted[key] for key in changed}), **record.patch()}
+        # A part cannot stand alone if an operator has removed the whole.
+        body.update(
+            {
+                key: it
+                for key, it in self._queues[name].items()
+                if key in body.keys() - record.actual.keys()
+            }
+        )
         if not record.exists or (
             body and not await write(self._client, "PATCH", "queues", name, body, bool(changed))
         ):
             return not changed
-        report(f"the queue {name}", record.actual, wanted, changed)
+        report(f"the queue {name}", actual, wanted, changed)
         return True
 
     async def _declare_schedule(self, name: str, home: Record, is_forced: bool) -> bool:
-        wanted, declared = self._schedules[name], digests(self._schedules[name])
-        actual = await read(self._client, "schedules", name) or {}
+        wanted, declared = flattened(self._schedules[name]), digests(self._schedules[name])
+        stored = await read(self._client, "schedules", name) or {}
+        actual = flattened({key: stored[key] for key in SCHEDULE_FIELDS if key in stored})
         earlier = home.schedules.get(name)
         if earlier is None or is_forced or (not actual and name in home.dropped):
-            changed = set(SCHEDULE_FIELDS) - {"paused"}
+            changed = {*wanted, *actual} - {"paused"}
         else:
             changed = {key for key, _ in declared.items() ^ earlier.items()}
+        if not actual and changed.isdisjoint(TIMING) and await self._may_read(wanted["queue"]):
+            changed.clear()
         if ("cron" in wanted) != ("cron" in actual) and not changed.isdisjoint(TIMING):
             changed.update(TIMING)
-        if not actual and changed == {"task"} and await self._may_read(wanted["queue"]):
-            changed.clear()
         if changed:
             sources = {
-                key: actual if actual and key not in changed else wanted for key in SCHEDULE_FIELDS
+                key: actual if actual and key not in changed else wanted
+                for key in (*wanted, *actual)
             }
             body = {key: source[key] for key, source in sources.items() if key in source}
             is_needed = not contains(actual, body)
-            if not await write(self._client, "PUT", "schedules", name, body, is_needed):
+            if not await write(self._client, "PUT", "schedules", name, nested(body), is_needed):
                 return not is_needed
             home.schedules[name] = declared
         if actual:
@@ -200,10 +220,12 @@ def report(
     subject: str, actual: dict[str, Any], wanted: dict[str, Any], changed: Container[str]
 ) -> None:
     """Logs the values that the code has changed, and those that an operator has."""
-    # A task has arguments, which may be secret.
-    for key in sorted(wanted.keys() - {"task"}):
+    for key in sorted(wanted):
         if not contains(actual.get(key), wanted[key]):
             old, new = json.dumps(actual.get(key)), json.dumps(wanted[key])
+            # Arguments may be secret.
+            if key.startswith("task.payload"):
+                old, new = "one value", "another"
             if key in changed:
                 log.info("changed %s of %s from %s to %s", key, subject, old, new)
             else:
@@ -230,6 +252,8 @@ async def write(
     try:
         await client.write(method, kind, name, body=body)
     except RequestRejected as error:
+        if error.code == "schedule_not_found":
+            return False
         if error.code != "forbidden":
             detail = error.problem.get("detail", error.code)
             raise DeclarationRejected(f"cannot declare {subject}: {detail}") from None

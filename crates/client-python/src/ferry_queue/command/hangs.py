@@ -7,6 +7,7 @@ slots, or if one blocks the event loop of all coroutines.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import threading
 import time
@@ -15,9 +16,15 @@ from collections.abc import Callable
 from ferry_queue.aio.journal import title
 from ferry_queue.aio.lease import Lease
 from ferry_queue.aio.slots import Slots
+from ferry_queue.errors import FerryError
+from ferry_queue.running.attempt import Attempt
 from ferry_queue.running.threads import ThreadRunner
+from ferry_queue.transport.attempt import Request
+from ferry_queue.transport.cluster import Cluster
 
 CHECK_INTERVAL = 0.25
+# Seconds for which the event loop must be blocked, and that are left of a time limit.
+SPARE_TIME = 0.6
 # A function that was interrupted before any time limit may only be long, and has more time.
 PATIENCE_FACTOR = 60
 
@@ -27,7 +34,11 @@ log = logging.getLogger("ferry_queue.worker")
 class Hangs:
     """The watch over the slots of a worker. It has a thread, because any loop can be blocked."""
 
-    def __init__(self, slots: Slots, runner: ThreadRunner, hung_after: float) -> None:
+    def __init__(
+        self, slots: Slots, runner: ThreadRunner, hung_after: float, cluster: Cluster
+    ) -> None:
+        self._cluster = cluster
+        self._spared: set[Lease] = set()
         self._slots = slots
         self._runner = runner
         self._hung_after = hung_after
@@ -43,15 +54,42 @@ class Hangs:
                 self._runner.coroutine_loop.call_soon_threadsafe(self._note_life)
             except RuntimeError:
                 return
+            self._spare_neighbours()
             is_blocked = time.monotonic() - self._alive_at > max(self._hung_after, 1.0)
             for lease in self._hung():
                 attempt = self._slots.running.get(lease)
                 if is_blocked and attempt is not None and attempt.on_interrupt is not None:
-                    if self._runner.occupant() in (attempt, None):
+                    if attempt in (self._blockers() or [attempt]):
                         reason = f"task {title(lease)} blocks the event loop, and cannot be stopped"
                         return fail(reason, self._runner.coroutine_loop is self._loop)
                 elif not lease.is_held:
                     self._loop.call_soon_threadsafe(self._replace, lease, fail)
+
+    def _blockers(self) -> list[Attempt]:
+        occupant = self._runner.occupant()
+        return [] if occupant is None else [occupant, *occupant.members]
+
+    def _spare_neighbours(self) -> None:
+        """Gives up the coroutines that another one blocks, before their attempts fail."""
+        now, running = time.monotonic(), self._slots.running.copy()
+        self._spared.intersection_update(running)
+        if now - self._alive_at < SPARE_TIME or not (blockers := self._blockers()):
+            return
+        due = [
+            lease
+            for lease, attempt in running.items()
+            if attempt.on_interrupt
+            and attempt not in blockers
+            and lease not in self._spared
+            and attempt.ends_at - now < SPARE_TIME
+        ]
+        if due:
+            self._spared.update(due)
+            settle = [{"lease": lease.id, "action": "release", "lost": True} for lease in due]
+            with contextlib.suppress(FerryError):
+                self._cluster.send(
+                    Request.write("POST", "leases", "settle", body={"settle": settle}), 0
+                )
 
     def _note_life(self) -> None:
         self._alive_at = time.monotonic()

@@ -7,19 +7,21 @@ import dataclasses
 import logging
 import math
 import os
+import re
 import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from ferry_queue.app.batch import SLOTS_MAX
 from ferry_queue.command.leftovers import exit_within
 from ferry_queue.command.loading import AppNotFound, load, set_up_log
 from ferry_queue.command.reload import IS_WATCHED, run_and_reload
-from ferry_queue.command.service import Service, Settings, WorkerHung
+from ferry_queue.command.service import Service, WorkerHung
+from ferry_queue.command.settings import Settings
 from ferry_queue.errors import FerryError
 from ferry_queue.running.processes import ChildFailed
 from ferry_queue.shutdown import stop_on_signals
 
-SLOTS_MAX = 1_000
 # Seconds that running tasks have to finish with `--reload`.
 RELOAD_GRACE = 1.0
 # Seconds in which a second signal is taken for a copy of the first.
@@ -47,6 +49,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs the command, and returns its exit code."""
     arguments = sys.argv[1:] if arguments is None else arguments
     options = parser().parse_args(arguments)
+    if (options.max_jobs or options.max_memory) and options.mode != "processes":
+        parser().error("--max-jobs and --max-memory need --mode processes")
     if options.reload and not os.environ.pop(IS_WATCHED, None):
         set_up_log(options.log_level)
         run_and_reload([sys.executable, "-m", "ferry_queue", *arguments])
@@ -60,7 +64,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     service, settings, code = None, settings_from(options), 0
     try:
         service = Service(app, settings)
-        stop_on_signals(service.ended, service.stop, settings.grace, SIGNAL_ECHO)
+        with service.hooks:
+            stop_on_signals(service.ended, service.stop, settings.grace, SIGNAL_ECHO)
         service.ended.result()
         log.info("the worker has stopped")
     except (FerryError, ChildFailed, WorkerHung, OSError, ValueError) as error:
@@ -81,7 +86,11 @@ def settings_from(options: argparse.Namespace) -> Settings:
     cores = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
     slots = options.slots or {"threads": 10, "asyncio": 100, "processes": cores}[options.mode]
     given = {**vars(options), "slots": slots}
-    given.update(resources=dict(options.resources), labels=dict(options.labels))
+    given.update(
+        resources=dict(options.resources),
+        labels=dict(options.labels),
+        queue_slots=dict(options.queue_slots),
+    )
     names = (field.name for field in dataclasses.fields(Settings))
     return Settings(**{name: given[name] for name in names if given[name] is not None})
 
@@ -118,6 +127,32 @@ def parser() -> argparse.ArgumentParser:
         type=lambda text: text.split(","),
         metavar="NAME",
         help="serve only this queue; can be repeated (default: all of the application)",
+    )
+    add(
+        "--queue-slots",
+        action="append",
+        default=[],
+        type=pair(number(int, 1, SLOTS_MAX), "NAME=N"),
+        metavar="NAME=N",
+        help="give a queue slots of its own; can be repeated",
+    )
+    add(
+        "--max-jobs",
+        type=number(int, 1, math.inf),
+        metavar="N",
+        help="replace a process after this number of jobs",
+    )
+    add(
+        "--max-memory",
+        type=size,
+        metavar="SIZE",
+        help="replace a process that is larger after a job, such as 500MB",
+    )
+    add("--health", type=address, metavar="HOST:PORT", help="serve /livez and /readyz")
+    add(
+        "--prune-schedules",
+        action="store_true",
+        help="delete the schedules that the code no longer declares",
     )
     add("--reload", action="store_true", help="restart when a Python file in this folder changes")
     add("--drain", action="store_true", help="stop when no task is ready or running")
@@ -166,6 +201,22 @@ def number(kind: Callable[[str], float], low: float, high: float) -> Callable[[s
         raise argparse.ArgumentTypeError(f"must be a number {limits}, not {text!r}")
 
     return parse
+
+
+def size(text: str) -> float:
+    """Parses a number of bytes. It needs a unit, because Celery's option is in kilobytes."""
+    found = re.fullmatch(r"(\d+(?:\.\d+)?) ?([kmg])(i?)b?", text.lower())
+    if not found or not float(found[1]):
+        raise argparse.ArgumentTypeError(f"must be a size such as 500MB or 1GiB, not {text!r}")
+    return float(found[1]) * math.pow(1024 if found[3] else 1000, " kmg".index(found[2]))
+
+
+def address(text: str) -> tuple[str, int]:
+    """Parses a host with a port."""
+    host, _, port = text.rpartition(":")
+    if not (host and port.isdecimal() and int(port) < 1 << 16):
+        raise argparse.ArgumentTypeError(f"must be like 0.0.0.0:8080, not {text!r}")
+    return host.strip("[]"), int(port)
 
 
 def pair(kind: Callable[[str], Any], form: str) -> Callable[[str], tuple[str, Any]]:

@@ -17,6 +17,7 @@ ALIKE_MAX = 5
 # Number of schedules that are remembered although the code no longer declares them.
 DROPPED_MAX = 100
 RECORD_BYTES_MAX = 64 << 10
+COMPOUND = ("task", "rate", "key_rate", "retry")
 
 
 class Record:
@@ -108,4 +109,21 @@ def digest(value: Any) -> str:
 
 def digests(fields: Mapping[str, Any]) -> dict[str, str]:
     """Returns the digest of each field."""
-    return {name: digest(value) for name, value in fields.items()}
+    return {name: digest(value) for name, value in flattened(fields).items()}
+
+
+def flattened(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Gives the parts of some fields their own names, such as `rate.burst`."""
+    flat = {name: value for name, value in fields.items() if name not in COMPOUND}
+    for name in COMPOUND:
+        flat.update({f"{name}.{part}": it for part, it in (fields.get(name) or {}).items()})
+    return flat
+
+
+def nested(flat: Mapping[str, Any]) -> dict[str, Any]:
+    """Reverses `flattened`."""
+    fields: dict[str, Any] = {}
+    for path, value in flat.items():
+        name, _, part = path.partition(".")
+        fields[name] = {**fields.get(name, {}), part: value} if part else value
+    return fields

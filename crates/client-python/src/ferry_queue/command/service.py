@@ -8,29 +8,24 @@ import contextlib
 import dataclasses
 import logging
 import math
-import os
-import secrets
-import socket
-import sys
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from ferry_queue.aio.client import Client
-from ferry_queue.aio.consumer import Consumer
-from ferry_queue.aio.journal import Journal
-from ferry_queue.aio.registration import Registration
-from ferry_queue.aio.worker import RETRY_DELAY, Worker, cancel_all
+from ferry_queue.aio.worker import RETRY_DELAY, cancel_all
 from ferry_queue.app import App
-from ferry_queue.app.handler import AppHandler
-from ferry_queue.app.steps import safe_name
-from ferry_queue.command import declare
+from ferry_queue.app.batch import SLOTS_MAX
+from ferry_queue.app.hooks import entered
+from ferry_queue.app.options import check_number
+from ferry_queue.command import declare, health, lanes
 from ferry_queue.command.hangs import Hangs
+from ferry_queue.command.lanes import Lane
 from ferry_queue.command.leftovers import exit_now
+from ferry_queue.command.listeners import Listeners
+from ferry_queue.command.settings import Settings
 from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown
-from ferry_queue.running.attempt import Runner
-from ferry_queue.running.processes import ProcessRunner
 from ferry_queue.running.threads import ThreadRunner
 from ferry_queue.threads import BackgroundLoop
 from ferry_queue.transport.attempt import Request
@@ -41,34 +36,6 @@ PATIENCE = 2.0
 DRAIN_INTERVAL = 0.1
 
 log = logging.getLogger("ferry_queue.worker")
-
-
-def new_name() -> str:
-    """Returns a name that no other worker has, even in a container with the same process id."""
-    return safe_name(f"{socket.gethostname()[:60]}-{os.getpid()}-{secrets.token_hex(2)}")
-
-
-@dataclasses.dataclass
-class Settings:
-    """The options of the command."""
-
-    # The application as `module:attribute`, which child processes import.
-    path: str = ""
-    mode: str = "threads"
-    slots: int = 10
-    # The default is all queues of the application.
-    queues: Sequence[str] = ()
-    name: str = dataclasses.field(default_factory=new_name)
-    resources: dict[str, int] = dataclasses.field(default_factory=dict)
-    labels: dict[str, str] = dataclasses.field(default_factory=dict)
-    session: float = 10.0
-    log_level: str = "info"
-    drain: bool = False
-    reload: bool = False
-    grace: float = 25.0
-    deploy_wait: float = 3600.0
-    hung_after: float = 10.0
-    declare: str = "changes"
 
 
 class WorkerHung(Exception):
@@ -87,77 +54,121 @@ class Service:
         self._declaration = declare.Declaration(
             self._client, app.queue, queues, app._schedule_documents()
         )
-        self._failure: WorkerHung | None = None
+        self._declaration.prunes = settings.prune_schedules
+        self._plan = lanes.plan(app, settings, self._queues)
+        self._failure: BaseException | None = None
+        self._is_stopping = False
         self._loop = BackgroundLoop.shared()
-        self._worker = self._loop.run(self._create())
+        self._background = (
+            BackgroundLoop("ferry-coroutines") if settings.mode == "threads" else None
+        )
+        self._lanes = self._loop.run(self._create())
+        self._probe: asyncio.Server | None = None
         # Done once the queues and schedules exist, and the worker is registered.
         self.started: concurrent.futures.Future[None] = concurrent.futures.Future()
+        # Leaves the hooks of the application. Its owner must close it after the end.
+        self.hooks = entered(
+            [
+                *(partial(hook, self) for hook in app._hooks.of_worker),
+                *(app._hooks.of_process if settings.mode != "processes" else ()),
+            ]
+        )
         self.ended = self._loop.start(self._run())
+
+    @property
+    def is_ready(self) -> bool:
+        """True while the worker reaches the cluster, and is not stopping."""
+        return not self._is_stopping and all(
+            it.registration.has_session for it in self._lanes.values()
+        )
+
+    def set_slots(self, slots: int, queue: str | None = None) -> None:
+        """Changes the slots of a queue that has its own, or else the shared ones."""
+        check_number("slots", slots, 1, SLOTS_MAX)
+        if queue not in self._lanes:
+            raise ValueError(
+                f"the queue {queue} has no slots of its own; name it in --queue-slots"
+                if queue
+                else "each queue has its own slots; name one"
+            )
+        self._loop.loop.call_soon_threadsafe(self._lanes[queue].resize, int(slots))
 
     def exit_time(self) -> float:
         """Returns the seconds for which the process may wait for its threads after the stop."""
-        slots = self._worker.slots
+        all_slots = [lane.worker.slots for lane in self._lanes.values()]
         if self._settings.mode == "processes":
             return math.inf
-        if slots.has_interrupted or slots.running or slots.abandoned:
+        if any(it.has_interrupted or it.running or it.abandoned for it in all_slots):
             return 0.0
         # A coroutine that was cancelled long ago may have left a thread behind.
-        return self._settings.grace if slots.has_lost else math.inf
+        return self._settings.grace if any(it.has_lost for it in all_slots) else math.inf
 
     def stop(self, grace: float | None = None) -> None:
         """Makes the worker finish its tasks, and release those that run for `grace` seconds."""
-        self._loop.loop.call_soon_threadsafe(self._worker.stop, grace)
+        self._is_stopping = True
+        for lane in self._lanes.values():
+            self._loop.loop.call_soon_threadsafe(lane.stop, grace)
 
-    async def _create(self) -> Worker:
-        settings, client = self._settings, self._client
-        registered = {
-            "queues": self._queues,
-            "slots": settings.slots,
-            "resources": settings.resources,
-            "labels": dict(settings.labels),
-            "session_ms": int(settings.session * 1000),
-        }
-        self._registration = Registration(client, settings.name, registered, takes_turns=True)
-        consumer = Consumer(client, settings.name, None, is_watched=True)
-        journal = Journal(client, logging.INFO)
-        self._runner = self._new_runner()
-        return Worker(consumer, self._runner, journal, self._queues, self._registration)
-
-    def _new_runner(self) -> Runner:
-        settings = self._settings
-        if settings.mode == "processes":
-            child = [sys.executable, "-m", "ferry_queue.command.child"]
-            child += [settings.path, settings.log_level, str(settings.deploy_wait)]
-            return ProcessRunner(child, settings.slots)
-        own_loop = settings.mode == "threads"
-        handler = AppHandler(self._app, settings.deploy_wait)
-        return ThreadRunner(handler, settings.slots, own_loop=own_loop)
+    async def _create(self) -> dict[str | None, Lane]:
+        created: dict[str | None, Lane] = {}
+        for key, (queues, slots) in self._plan.items():
+            name = lanes.name_of(self._settings.name, key)
+            settings = dataclasses.replace(self._settings, name=name, queues=queues, slots=slots)
+            lane = created[key] = Lane(self._app, self._client, settings, self._background)
+            lane.worker.slots.suspects.join(next(iter(created.values())).worker.slots.suspects)
+        return created
 
     async def _run(self) -> None:
         helpers: set[asyncio.Task[None]] = set()
-        ended = threading.Event()
-        if isinstance(self._runner, ThreadRunner):
-            watch = Hangs(self._worker.slots, self._runner, self._settings.hung_after).watch
-            threading.Thread(None, watch, "ferry-hangs", (ended, self._fail), daemon=True).start()
+        unopened, connected = set(self._lanes.values()), asyncio.Event()
 
-        async def prepare() -> None:
-            await self._connect()
-            session = self._settings.session
-            helpers.add(asyncio.create_task(self._declaration.roll_back(session)))
-            if self._settings.drain:
-                helpers.add(asyncio.create_task(self._stop_when_drained()))
+        async def prepare(lane: Lane) -> None:
+            # A session would expire while the processes of another lane start.
+            unopened.remove(lane)
+            if not unopened:
+                await self._connect()
+                connected.set()
+                helpers.add(
+                    asyncio.create_task(self._declaration.roll_back(self._settings.session))
+                )
+                if self._settings.drain:
+                    helpers.add(asyncio.create_task(self._stop_when_drained()))
+            await connected.wait()
 
         try:
-            await self._worker.run(prepare)
+            if self._settings.health is not None:
+                self._probe = await health.serve(self._settings.health, lambda: self.is_ready)
+            await asyncio.gather(
+                *(self._serve(it, partial(prepare, it)) for it in self._lanes.values())
+            )
+            if self._failure is not None:
+                raise self._failure
             for helper in helpers:
                 if helper.done():
                     helper.result()
-            if self._failure is not None:
-                raise self._failure
         finally:
-            ended.set()
+            for part in (self._probe, self._background):
+                if part is not None:
+                    part.close()
             await cancel_all(helpers)
             await self._client.aclose()
+
+    async def _serve(self, lane: Lane, prepare: Callable[[], Awaitable[None]]) -> None:
+        """Runs a lane. Its failure stops the others."""
+        slots, ended = lane.worker.slots, threading.Event()
+        if isinstance(lane.caller, ThreadRunner):
+            watch = Hangs(slots, lane.caller, self._settings.hung_after, self._client.cluster).watch
+            threading.Thread(None, watch, "ferry-hangs", (ended, self._fail), daemon=True).start()
+        listeners = Listeners(self._app._hooks, slots.settlements)
+        lane.journal.on_event = listeners.emit
+        try:
+            await lane.worker.run(prepare)
+        except Exception as error:
+            self._failure = self._failure or error
+            self.stop(self._settings.grace)
+        finally:
+            ended.set()
+            listeners.threads.shutdown()
 
     def _fail(self, reason: str, is_blocked: bool) -> None:
         """Ends a hung worker with an error, so that its supervisor starts another."""
@@ -165,9 +176,10 @@ class Service:
         self._failure = WorkerHung(f"{reason}; --mode processes can stop any function")
         if is_blocked:
             with contextlib.suppress(FerryError):
-                self._client.cluster.send(
-                    Request.write("DELETE", "workers", self._settings.name), 0
-                )
+                for lane in self._lanes.values():
+                    self._client.cluster.send(
+                        Request.write("DELETE", "workers", lane.registration.name), 0
+                    )
             exit_now(1)
         self.stop(self._settings.grace)
 
@@ -181,8 +193,9 @@ class Service:
                 try:
                     is_brief = self._settings.drain or self._settings.reload
                     labels = await self._declaration.start(self._settings.declare, is_brief)
-                    self._registration.settings["labels"].update(labels)
-                    await self._registration.register()
+                    for lane in self._lanes.values():
+                        lane.registration.settings["labels"].update(labels)
+                        await lane.registration.register()
                     self._introduce()
                     self.started.set_result(None)
                 except (ClusterUnavailable, OutcomeUnknown) as error:
@@ -194,7 +207,10 @@ class Service:
     def _introduce(self) -> None:
         settings = self._settings
         servers = ", ".join(self._client.servers.urls)
-        slots = f"{settings.slots} slot{'s' * (settings.slots != 1)}"
+        slots = ", ".join(
+            f"{count} slot{'s' * (count != 1)}" + (f" for {key}" if key else "")
+            for key, (_, count) in self._plan.items()
+        )
         lines = [f"worker {settings.name} is ready: {slots}, {settings.mode}"]
         lines.append(f"  cluster   {servers}")
         for queue in self._queues:
@@ -205,6 +221,8 @@ class Service:
             if "cron" in schedule:
                 when = f"{schedule['cron']} ({schedule.get('timezone', 'UTC')})"
             lines.append(f"  schedule  {name}: {when}")
+        for listener in self._probe.sockets if self._probe else ():
+            lines.append(f"  health    port {listener.getsockname()[1]}")
         log.info("%s", "\n".join(lines))
 
     async def _stop_when_drained(self) -> None:
@@ -213,11 +231,13 @@ class Service:
             while not (await self._is_drained() and await self._is_drained()):  # noqa: ASYNC110
                 await asyncio.sleep(DRAIN_INTERVAL)
         finally:
-            self._worker.stop()
+            self.stop()
 
     async def _is_drained(self) -> bool:
         for queue in self._queues:
             document = await declare.read(self._client, "queues", queue)
             if document and document["counts"]["ready"] + document["counts"]["leased"]:
                 return False
-        return time.monotonic() > self._worker.slots.suspects.waiting_until
+        return all(
+            time.monotonic() > it.worker.slots.suspects.waiting_until for it in self._lanes.values()
+        )

@@ -1,4 +1,4 @@
-"""A backend for Django's Tasks framework: `"BACKEND": "ferry_queue.django.FerryBackend"`.
+"""`DjangoApp` for a Django project, and `FerryBackend` for Django's Tasks framework.
 
 Each backend in the setting `TASKS` has an `App`, in which every Django task is a task named after
 its module and function. `ferry-worker ferry_queue.django` runs the `App` of the default backend,
@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from ferry_queue.django.backend import FerryBackend
+    from ferry_queue.django.project import DjangoApp
 
-__all__ = ["FerryBackend"]
+__all__ = ["DjangoApp", "FerryBackend"]
 
 
 def __getattr__(name: str) -> Any:
@@ -21,6 +22,10 @@ def __getattr__(name: str) -> Any:
         from ferry_queue.django.backend import FerryBackend
 
         return FerryBackend
+    if name == "DjangoApp":
+        from ferry_queue.django.project import DjangoApp
+
+        return DjangoApp
     if name == "app" or name.startswith("app_"):
         from ferry_queue.django.worker import load_app
 

@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-import os
-
-import django
 from django import db
-from django.apps import apps
-from django.conf import ENVIRONMENT_VARIABLE, settings
 from django.core.exceptions import ImproperlyConfigured
 
 from ferry_queue.app import App
 from ferry_queue.command.loading import AppNotFound
+from ferry_queue.django.project import set_up
 
 
 def load_app(alias: str) -> App:
     """Returns the `App` of a backend, with all tasks of the project."""
-    if not (settings.configured or os.environ.get(ENVIRONMENT_VARIABLE)):
-        raise AppNotFound(f"set {ENVIRONMENT_VARIABLE} to your settings, such as mysite.settings")
     try:
-        if not apps.ready:
-            django.setup()
+        set_up()
         return declare_tasks(alias)
     except AttributeError as error:
         # The command would take it for a module without an `App`, and hide the traceback.

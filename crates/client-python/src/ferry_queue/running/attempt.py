@@ -29,6 +29,8 @@ class Attempt:
         self.is_declined = False
         # Times of `time.monotonic`: when it got a slot, and when its time limit ends.
         self.queued_at, self.ends_at = time.monotonic(), math.inf
+        # The attempts for which this one runs a batch.
+        self.members: list[Attempt] = []
         # Stops the function, if that is possible.
         self.on_interrupt: Callable[[], object] | None = None
 
@@ -71,10 +73,19 @@ class Handler(Protocol):
 class Runner(Protocol):
     """Runs attempts at the same time, for a worker on an event loop."""
 
-    # The number of attempts that can run at the moment.
-    slots: int
     # Seconds that an interrupted function may need to end, if it can be stopped at all.
     stop_time: float
+
+    @property
+    def slots(self) -> int:
+        """The number of attempts that can run at the moment."""
+
+    @property
+    def has_room(self) -> bool:
+        """True if `start` may be called."""
+
+    def resize(self, slots: int) -> None:
+        """Changes the number of slots. Running functions go on."""
 
     async def open(self, on_more_slots: Callable[[], None]) -> None:
         """Prepares the slots."""

@@ -8,10 +8,12 @@ import contextvars
 import fcntl
 import json
 import os
+import resource
 import signal
 import socket
 import sys
 import threading
+from pathlib import Path
 from typing import Any
 
 from ferry_queue.running import forks
@@ -61,7 +63,7 @@ def end_with_parent(lifeline: int) -> None:
     forks.handlers[signal.SIGTERM] = signal.SIG_DFL
 
 
-def serve(handler: Handler, descriptor: int) -> None:
+def serve(handler: Handler, descriptor: int, *, reports_memory: bool = False) -> None:
     """Runs the tasks that the parent sends, until one of them is interrupted."""
     parent, process = Parent(descriptor), os.getpid()
     loop = asyncio.new_event_loop()
@@ -77,7 +79,17 @@ def serve(handler: Handler, descriptor: int) -> None:
             os._exit(1)
         # The frames of the exception refer to the outcome, and would keep their variables.
         outcome.sketch, outcome.error = sketch_of(outcome.error), None
-        parent.send({**vars(outcome), "result": outcome.result.decode()})
+        memory = resident_bytes() if reports_memory else 0
+        parent.send({**vars(outcome), "result": outcome.result.decode(), "memory": memory})
+
+
+def resident_bytes() -> int:
+    """Returns the memory of this process. Outside Linux, returns its peak."""
+    with contextlib.suppress(OSError):
+        return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (
+        1 if sys.platform == "darwin" else 1024
+    )
 
 
 def run(handler: Handler, attempt: Attempt, loop: asyncio.AbstractEventLoop) -> Outcome:

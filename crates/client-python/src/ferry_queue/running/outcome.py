@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from ferry_queue.errors import NonRetryableError, Snooze
+from ferry_queue.errors import NonRetryableError, RetryAfter, Snooze
 from ferry_queue.running.exceptions import format_error, hide_own_frames, message_of
 from ferry_queue.transport.documents import encode_strictly, repair
 
@@ -22,7 +23,7 @@ Describe = Callable[[BaseException], str]
 class Outcome:
     """The end of an attempt, as the HTTP API expects it."""
 
-    # `ack`, `nack` or `release`.
+    # `ack`, `nack` or `release`; or `batch`, with an outcome for each job in the field `parts`.
     action: str
     fields: dict[str, Any] = field(default_factory=dict)
     # The JSON of the result, if there is one.
@@ -54,6 +55,15 @@ class Outcome:
                 return cls.released(error.seconds)  # type: ignore[attr-defined]
             except Exception:
                 error, retry = ValueError(f"Snooze needs seconds: {message_of(error)}"), False
+        if retry and issubclass(type(error), RetryAfter):
+            cause = error if error.__cause__ is None else error.__cause__
+            fields: dict[str, Any] = {"error": describe(cause), "dead": False}
+            # Without a usable number, the backoff applies.
+            with contextlib.suppress(Exception):
+                fields["delay_ms"] = round(
+                    min(max(vars(error)["seconds"], 0) * 1000, DECLINE_MS_MAX)
+                )
+            return cls("nack", fields, error=cause)
         is_final = not retry or issubclass(type(error), NonRetryableError)
         return cls("nack", {"error": describe(error), "dead": is_final}, error=error)
 

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import json
 import logging
+import math
 import os
 import signal
 import socket
@@ -22,7 +23,7 @@ from ferry_queue.transport.documents import repair
 
 # Seconds between the request to stop a function and SIGKILL.
 KILL_AFTER = 2.0
-# Seconds that an idle child has to exit when the worker stops.
+# Seconds that an idle child has to exit.
 EXIT_TIME = 5.0
 # Seconds until another child is started after one has failed to start.
 RESTART_DELAY = 1.0
@@ -40,6 +41,8 @@ class Child(asyncio.Protocol):
 
     def __init__(self, on_idle: Callable[[Child], None]) -> None:
         self.is_ready = False
+        # The number of its calls so far, and its resident memory after the last one.
+        self.calls = self.memory = 0
         keeper = asyncio.current_task()
         assert keeper is not None
         # The asyncio task that waits for the process.
@@ -87,6 +90,7 @@ class Child(asyncio.Protocol):
     def dismiss(self) -> None:
         """Closes the connection, which makes the idle child exit."""
         self._transport.close()
+        asyncio.get_running_loop().call_later(EXIT_TIME, self._kill_if_running)
 
     def data_received(self, data: bytes) -> None:
         """Called by the event loop."""
@@ -117,6 +121,7 @@ class Child(asyncio.Protocol):
         else:
             outcome = Outcome(message["action"], message["fields"], message["result"].encode())
             outcome.sketch = message.get("sketch")
+            self.calls, self.memory = self.calls + 1, int(message["memory"])
             self._on_idle(self)
             self._finish(outcome)
 
@@ -144,24 +149,46 @@ class ProcessRunner:
 
     stop_time = KILL_AFTER + 0.5
 
-    def __init__(self, command: Sequence[str], slots: int) -> None:
+    def __init__(
+        self,
+        command: Sequence[str],
+        slots: int,
+        max_jobs: float = math.inf,
+        max_memory: float = math.inf,
+    ) -> None:
         """`command` calls `child.serve` with two more arguments."""
         # The number of children that are ready for tasks, whether idle or busy.
         self.slots = 0
         self._command = command
         self._size = slots
+        self._max_jobs, self._max_memory = max_jobs, max_memory
         self._ready: set[Child] = set()
         self._idle: list[Child] = []
         self._is_closed = False
-        self._keepers: list[asyncio.Task[None]] = []
+        self._keepers: set[asyncio.Task[None]] = set()
+        # The keepers of children that were dismissed and have not ended yet.
+        self._leaving: set[asyncio.Task[None]] = set()
         self._opened = asyncio.get_running_loop().create_future()
         self._on_more_slots: Callable[[], None] = lambda: None
 
     async def open(self, on_more_slots: Callable[[], None]) -> None:
         """Starts the children. Raises ChildFailed if one of them cannot start."""
         self._on_more_slots = on_more_slots
-        self._keepers = [asyncio.create_task(self._keep_child()) for _ in range(self._size)]
+        self.resize(self._size)
         await self._opened
+
+    @property
+    def has_room(self) -> bool:
+        """True if a child is idle."""
+        return bool(self._idle)
+
+    def resize(self, slots: int) -> None:
+        """Starts children, or dismisses those that are idle or become so."""
+        self._size = slots
+        while len(self._keepers) < slots and not self._is_closed:
+            self._keepers.add(asyncio.create_task(self._keep_child()))
+        while len(self._ready) > slots and self._idle:
+            self._retire(self._idle[-1])
 
     def start(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
         """Starts an attempt. Calls `done` once, when its function or its process has ended."""
@@ -170,11 +197,10 @@ class ProcessRunner:
     async def aclose(self) -> None:
         """Lets idle children exit, so that their `atexit` functions run, and kills the rest."""
         self._is_closed = True
-        leaving = [child.keeper for child in self._idle]
-        for child in self._idle:
-            child.dismiss()
-        if leaving:
-            await asyncio.wait(leaving, timeout=EXIT_TIME)
+        for child in list(self._idle):
+            self._retire(child)
+        if self._leaving:
+            await asyncio.wait(self._leaving, timeout=EXIT_TIME)
         for keeper in self._keepers:
             keeper.cancel()
         await asyncio.gather(*self._keepers, return_exceptions=True)
@@ -186,6 +212,10 @@ class ProcessRunner:
                 ending = await child.run(self._command, self._on_exit)
             except OSError as error:
                 ending = f"could not be started: {repair(str(error))}"
+            self._leaving.discard(child.keeper)
+            if len(self._keepers) > self._size:
+                self._keepers.discard(child.keeper)
+                return
             if child.is_ready:
                 continue
             if not self._opened.done():
@@ -194,12 +224,25 @@ class ProcessRunner:
             log.error("a new process for tasks %s", ending)
             await asyncio.sleep(RESTART_DELAY)
 
+    def _retire(self, child: Child) -> None:
+        self._on_exit(child)
+        self._leaving.add(child.keeper)
+        child.dismiss()
+
     def _on_idle(self, child: Child) -> None:
+        if is_large := child.memory > self._max_memory:
+            log.info("replacing a process that has grown to %d MB", child.memory // 10**6)
+        if (
+            is_large
+            or child.calls >= self._max_jobs
+            or len(self._ready) + (child not in self._ready) > self._size
+        ):
+            return self._retire(child)
         self._idle.append(child)
         if child not in self._ready:
             self._ready.add(child)
             self.slots = len(self._ready)
-            if self.slots == self._size and not self._opened.done():
+            if self.slots >= self._size and not self._opened.done():
                 self._opened.set_result(None)
             self._on_more_slots()
 

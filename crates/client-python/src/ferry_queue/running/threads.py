@@ -22,21 +22,26 @@ FIRST_WAIT = 0.5, 15.0
 LATER_WAIT = 0.05, 2.0
 
 
+# Of all runners. Event loops keep only weak references to their tasks.
+coroutines: dict[asyncio.Task[Any], Attempt] = {}
+
+
 class ThreadRunner:
     """A runner within the process. It cancels coroutines, but cannot stop other functions."""
 
     stop_time = 0.2
+    has_room = True
 
-    def __init__(self, handler: Handler, slots: int, *, own_loop: bool = False) -> None:
-        """With `own_loop`, a coroutine that blocks cannot keep the worker from extending leases."""
+    def __init__(
+        self, handler: Handler, slots: int, *, background: BackgroundLoop | None = None
+    ) -> None:
+        """Coroutines that block `background` cannot keep the worker from extending leases."""
         self.slots = slots
         self._handler = handler
         self._loop = asyncio.get_running_loop()
-        self._background = BackgroundLoop("ferry-coroutines") if own_loop else None
+        self._background = background
         self.coroutine_loop = self._background.loop if self._background else self._loop
         self._threads = DaemonThreads("ferry-task")
-        # Event loops keep only weak references to their tasks.
-        self._coroutines: dict[asyncio.Task[Any], Attempt] = {}
         # The thread that removes an attempt from here either starts or releases it.
         self._unstarted: dict[Attempt, Callable[[Outcome], None]] = {}
         self._started_at = 0.0
@@ -59,16 +64,18 @@ class ThreadRunner:
         else:
             context.run(self._move_to_loop, attempt, None, done)
 
+    def resize(self, slots: int) -> None:
+        """Changes the number of slots."""
+        self.slots = slots
+
     def occupant(self) -> Attempt | None:
         """Returns the attempt whose coroutine is executing at this moment. Is thread-safe."""
         task = asyncio.current_task(self.coroutine_loop)
-        return None if task is None else self._coroutines.get(task)
+        return None if task is None else coroutines.get(task)
 
     async def aclose(self) -> None:
         """Ends the threads once they are idle."""
         self._threads.shutdown()
-        if self._background is not None:
-            self._background.close()
 
     def _schedule_sweep(self) -> asyncio.TimerHandle:
         return self._loop.call_later(SWEEP_INTERVAL, self._release_late)
@@ -113,8 +120,8 @@ class ThreadRunner:
         deliver = partial(self._deliver, done)
         coroutine = complete(self._handler, attempt, pending, deliver, self._claim)
         task = self.coroutine_loop.create_task(coroutine)
-        self._coroutines[task] = attempt
-        task.add_done_callback(self._coroutines.pop)
+        coroutines[task] = attempt
+        task.add_done_callback(coroutines.pop)
 
 
 def call(handler: Handler, attempt: Attempt) -> Outcome | Awaitable[Any]:

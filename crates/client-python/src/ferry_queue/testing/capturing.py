@@ -18,6 +18,7 @@ from datetime import datetime, timezone
 from typing import Any, TypeVar
 
 from ferry_queue.app import App, Step
+from ferry_queue.app.context import FAILED
 from ferry_queue.app.handler import AppHandler
 from ferry_queue.app.producer import Producer
 from ferry_queue.app.steps import Plan
@@ -26,6 +27,7 @@ from ferry_queue.options import Duration
 from ferry_queue.running.attempt import Attempt, current
 from ferry_queue.running.exceptions import format_error
 from ferry_queue.running.report import Report
+from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.cluster import Cluster, Operation
 
 T = TypeVar("T")
@@ -42,12 +44,13 @@ class Captured(list[Step[Any]]):
         self._handler = AppHandler(app)
         self._tasks: dict[str, dict[str, Any]] = {}
         self._waiting: deque[dict[str, Any]] = deque()
+        self._workflow_handlers: dict[str, dict[str, str] | None] = {}
 
     def run(self) -> None:
         """Runs the jobs that have not run yet, and those that they enqueue, in order.
 
         Functions run in this thread, so they see the test's transaction and mocks. An exception of
-        a function is raised here.
+        a function is raised here; the next call runs its failure handlers.
         """
         app, recorder = self._app, Recorder(self._app, self)
         # Also after the block, so that no job of a test reaches a cluster.
@@ -62,20 +65,39 @@ class Captured(list[Step[Any]]):
         raise RuntimeError(f"{JOBS_MAX:,} jobs have run, and they still enqueue more")
 
     def _add(self, step: Step[Any], encoded: bytes, **fields: Any) -> dict[str, Any]:
+        self.append(step)
+        return self._store({"queue": step.task.queue, **json.loads(encoded), **fields})
+
+    def _add_failure_tasks(self, task: dict[str, Any]) -> None:
+        failed = {name: task[name] for name in ("id", "type", "attempt", "last_error")}
+        calls = [(task["type"] + FAILED, task["payload"])] if task.get("on_failure") else []
+        if handler := self._workflow_handlers.pop(task.get("workflow", ""), None):
+            calls.append((handler["type"], json.loads(handler["payload_json"])))
+        for name, payload in calls:
+            self._store(
+                {
+                    "queue": task["queue"],
+                    "type": name,
+                    "payload": payload,
+                    "failed": {**failed, "expired": False},
+                }
+            )
+            # It has the highest priority.
+            self._waiting.rotate()
+
+    def _store(self, task: dict[str, Any]) -> dict[str, Any]:
         number = len(self._tasks) + 1
-        task: dict[str, Any] = {"queue": step.task.queue, **json.loads(encoded), **fields}
         task.update(id=f"captured-{number}", state="ready", attempt=0)
         task["lease"] = {"id": task["id"], "token": number}
         task["enqueued_at"] = datetime.now(timezone.utc).isoformat()
         self._tasks[task["id"]] = task
         self._waiting.append(task)
-        self.append(step)
         return task
 
     def _run(self, task: dict[str, Any]) -> None:
         attempt = Attempt(task, Report())
         current.set(attempt)
-        task.update(attempt=1, state="dead")
+        task.update(attempt=1, last_attempt=True, state="dead")
         try:
             result = self._handler.call(attempt)
             if inspect.isawaitable(result):
@@ -85,6 +107,7 @@ class Captured(list[Step[Any]]):
                 raise outcome.error
         except BaseException as error:
             task["last_error"] = format_error(error)
+            self._add_failure_tasks(task)
             raise
         finally:
             task.update(attempt.report.fields())
@@ -109,6 +132,7 @@ class Recorder(Producer):
     def submit(self, plan: Plan) -> Operation[tuple[str, list[str]]]:
         """Records the steps of a workflow."""
         workflow = f"captured-workflow-{len(self._captured._tasks) + 1}"
+        self._captured._workflow_handlers[workflow] = plan.options.get("on_failure")
         steps = zip(plan.steps, plan.tasks(), strict=True)
         tasks = [self._captured._add(step, task, workflow=workflow) for step, task in steps]
         return done((workflow, [tasks[position]["id"] for position in plan.last]))
@@ -136,6 +160,10 @@ class Recorder(Producer):
         tasks = self._captured._tasks
         workflow = tasks[path[1]]["workflow"] if path[0] == "leases" else path[1]
         return iter([task for task in tasks.values() if task.get("workflow") == workflow])
+
+    def request(self, request: Request) -> Operation[dict[str, Any]]:
+        """Raises RuntimeError."""
+        raise RuntimeError("a capture cannot select jobs: test this with `ferry_node`")
 
     def cancel(self, task_id: str) -> Operation[bool]:
         """Raises RuntimeError."""

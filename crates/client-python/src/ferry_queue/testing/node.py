@@ -20,7 +20,8 @@ from pathlib import Path
 
 from ferry_queue.app import App
 from ferry_queue.app.producer import Producer
-from ferry_queue.command.service import Service, Settings
+from ferry_queue.command.service import Service
+from ferry_queue.command.settings import Settings
 from ferry_queue.transport.cluster import Cluster
 
 # Below the range that the kernel uses for outgoing connections.
@@ -85,6 +86,7 @@ class Node:
         # A test has no newer worker, no operator and no supervisor.
         settings = Settings(slots=slots, deploy_wait=0, declare="always", hung_after=math.inf)
         service = Service(app, settings)
+        self._cleanup.enter_context(service.hooks)
         self._cleanup.callback(concurrent.futures.wait, [service.ended], TIMEOUT)
         self._cleanup.callback(service.stop, 0)
         events = [service.started, service.ended]

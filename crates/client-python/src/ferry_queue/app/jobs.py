@@ -1,0 +1,120 @@
+"""The jobs that match a filter."""
+
+from __future__ import annotations
+
+import builtins
+from typing import TYPE_CHECKING, Any, TypedDict
+
+from ferry_queue.app.job import Job, JobStatus
+from ferry_queue.app.options import check_names
+from ferry_queue.app.results import PAGE_ITEMS
+from ferry_queue.transport.attempt import Request
+from ferry_queue.transport.cluster import Operation
+
+if TYPE_CHECKING:
+    from ferry_queue.app.producer import Producer
+
+
+class JobFilter(TypedDict, total=False):
+    """A job must match all fields. `error` is a part of its last error."""
+
+    queue: str
+    name: str
+    state: str
+    unique: str
+    key: str
+    labels: dict[str, str]
+    error: str
+
+
+class Jobs:
+    """Some jobs of a queue. Each method asks the cluster anew."""
+
+    def __init__(self, producer: Producer, conditions: JobFilter) -> None:
+        check_names(conditions, JobFilter)
+        for name, value in conditions.items():
+            # The cluster would ignore it, and change all jobs.
+            if not value:
+                raise ValueError(f"{name} must not be {value!r}; leave it out to select any")
+        self._producer = producer
+        self._filter: dict[str, Any] = {
+            "type" if name == "name" else name: it for name, it in conditions.items()
+        }
+
+    def list(self, limit: int = 100) -> builtins.list[JobStatus[Any]]:
+        """Returns up to `limit` jobs, oldest first."""
+        return self._producer.run(self._list(limit))
+
+    async def alist(self, limit: int = 100) -> builtins.list[JobStatus[Any]]:
+        """See `list`."""
+        return await self._producer.arun(self._list(limit))
+
+    def first(self) -> Job[Any] | None:
+        """Returns the oldest job, if there is one."""
+        return self._producer.run(self._first())
+
+    async def afirst(self) -> Job[Any] | None:
+        """See `first`."""
+        return await self._producer.arun(self._first())
+
+    def retry(self) -> int:
+        """Retries the dead jobs, as far as their queue has room. Returns their number."""
+        return self._producer.run(self._change("retry"))
+
+    async def aretry(self) -> int:
+        """See `retry`."""
+        return await self._producer.arun(self._change("retry"))
+
+    def run_now(self) -> int:
+        """Ends the delays and backoffs of the jobs. Returns their number."""
+        return self._producer.run(self._change("run_now"))
+
+    async def arun_now(self) -> int:
+        """See `run_now`."""
+        return await self._producer.arun(self._change("run_now"))
+
+    def cancel(self) -> int:
+        """Cancels the unfinished jobs, even running ones. Returns their number."""
+        return self._producer.run(self._change("cancel"))
+
+    async def acancel(self) -> int:
+        """See `cancel`."""
+        return await self._producer.arun(self._change("cancel"))
+
+    def purge(self) -> int:
+        """Deletes the jobs, except running ones. Returns their number."""
+        return self._producer.run(self._change("delete"))
+
+    async def apurge(self) -> int:
+        """See `purge`."""
+        return await self._producer.arun(self._change("delete"))
+
+    def _list(self, limit: int) -> Operation[builtins.list[JobStatus[Any]]]:
+        return [
+            Job(self._producer, it["id"])._status_of(it)
+            for it in (yield from self._documents(limit))
+        ]
+
+    def _first(self) -> Operation[Job[Any] | None]:
+        found = yield from self._documents(1)
+        return Job(self._producer, found[0]["id"]) if found else None
+
+    def _documents(self, limit: int) -> Operation[builtins.list[dict[str, Any]]]:
+        query = self._filter.copy()
+        if labels := query.get("labels"):
+            query["labels"] = ",".join(
+                f"{name}={it}".replace(",", ",,") for name, it in labels.items()
+            )
+        found: builtins.list[dict[str, Any]] = []
+        while len(found) < limit and query.get("page_token", True):
+            query["limit"] = min(limit - len(found), PAGE_ITEMS)
+            page = yield from self._producer.request(Request.read("tasks", query=query))
+            found += page.get("tasks", ())
+            query["page_token"] = page.get("next_page_token")
+        return found
+
+    def _change(self, action: str) -> Operation[int]:
+        request = Request.write(
+            "POST", "tasks", "change", body={"action": action, "filter": self._filter}
+        )
+        return int((yield from self._producer.request(request)).get("changed", 0))

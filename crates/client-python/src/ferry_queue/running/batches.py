@@ -1,0 +1,147 @@
+"""Collects attempts into batches. `docs/guides/jobs.md` has the rules of all libraries."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, NamedTuple
+
+from ferry_queue.running.attempt import Attempt, Runner
+from ferry_queue.running.outcome import Outcome
+from ferry_queue.running.report import Report
+
+# The field of a task with all tasks of its batch.
+MEMBERS = "ferry.batch"
+
+Members = dict[Attempt, Callable[[Outcome], None]]
+
+
+class Batch(NamedTuple):
+    """A function for many jobs, with their largest number and their longest wait in seconds."""
+
+    function: Callable[..., Any]
+    size: int
+    wait: float
+
+
+class BatchRunner:
+    """A runner in front of another one, to which it passes each batch as one attempt."""
+
+    has_room = True
+
+    def __init__(self, inner: Runner, batches: Mapping[str, Batch], slots: int, share: int) -> None:
+        """`batches` are by the name of a task. `share` jobs need one slot of `inner`."""
+        self.stop_time = inner.stop_time
+        self._inner = inner
+        self._batches = batches
+        self._size, self._share = slots, share
+        self._filling: dict[str, tuple[Members, asyncio.TimerHandle]] = {}
+        self._due: deque[Members] = deque()
+        self._running = 0
+
+    @property
+    def slots(self) -> int:
+        """The number of jobs that can be collected or run at the moment."""
+        return min(self._size, self._inner.slots * self._share)
+
+    async def open(self, on_more_slots: Callable[[], None]) -> None:
+        """Opens the other runner."""
+
+        def on_more() -> None:
+            self._start_due()
+            on_more_slots()
+
+        await self._inner.open(on_more)
+
+    def resize(self, slots: int) -> None:
+        """Changes the number of jobs."""
+        self._size = slots
+        self._inner.resize(math.ceil(slots / self._share))
+
+    def start(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
+        """Adds an attempt to its batch. A repeated one runs alone, because it may be bad."""
+        name = attempt.task.get("type", "")
+        batch = self._batches.get(name)
+        if batch is None and self._share == 1 and self._inner.has_room:
+            self._inner.start(attempt, partial(self._on_other_ended, done))
+        elif batch is None or attempt.task["attempt"] > 1:
+            self._due.append({attempt: done})
+            self._start_due()
+        else:
+            if name not in self._filling:
+                wait = min(batch.wait, (attempt.ends_at - attempt.queued_at) / 2)
+                self._filling[name] = (
+                    {},
+                    asyncio.get_running_loop().call_later(wait, self._close, name),
+                )
+            members, _ = self._filling[name]
+            members[attempt] = done
+            if len(members) >= min(batch.size, self._size):
+                self._close(name)
+
+    def flush(self) -> None:
+        """Starts all batches that wait for more jobs."""
+        for name in list(self._filling):
+            self._close(name)
+
+    async def aclose(self) -> None:
+        """Closes the other runner."""
+        for _, timer in self._filling.values():
+            timer.cancel()
+        self._due.clear()
+        await self._inner.aclose()
+
+    def _close(self, name: str) -> None:
+        members, timer = self._filling.pop(name)
+        timer.cancel()
+        self._due.append(members)
+        self._start_due()
+
+    def _start_due(self) -> None:
+        while self._due and self._running < self._inner.slots and self._inner.has_room:
+            members = self._due.popleft()
+            for attempt in [it for it in members if it.is_interrupted]:
+                members.pop(attempt)(Outcome.released())
+            if members:
+                whole = joined(list(members))
+                self._running += 1
+                self._inner.start(whole, partial(self._on_ended, members))
+
+    def _on_other_ended(self, done: Callable[[Outcome], None], outcome: Outcome) -> None:
+        done(outcome)
+        self._start_due()
+
+    def _on_ended(self, members: Members, outcome: Outcome) -> None:
+        self._running -= 1
+        for attempt in members:
+            attempt.on_interrupt = None
+        if outcome.action == "batch":
+            for done, (action, fields, result) in zip(
+                members.values(), outcome.fields["parts"], strict=True
+            ):
+                done(Outcome(action, fields, result.encode()))
+        elif len(members) == 1 or "delay_ms" in outcome.fields:
+            for done in members.values():
+                done(outcome)
+        else:
+            self._due.extendleft({attempt: members[attempt]} for attempt in reversed(members))
+        self._start_due()
+
+
+def joined(members: list[Attempt]) -> Attempt:
+    """Returns the attempt of a batch. It is interrupted once all its members are."""
+    first, is_alone = members[0], len(members) == 1
+    task = first.task if is_alone else {**first.task, MEMBERS: [it.task for it in members]}
+    whole = Attempt(task, first.report if is_alone else Report())
+    whole.members = members
+
+    def interrupt() -> None:
+        if all(member.is_interrupted for member in reversed(members)):
+            whole.interrupt()
+
+    for member in members:
+        member.on_interrupt = interrupt
+    return whole
