@@ -2,7 +2,7 @@
 
 import { RequestRejected } from "./errors.js";
 import type { Ferry } from "./ferry.js";
-import { callOf, inputOf } from "./tasks/payload.js";
+import { failureTypeOf, withFailureHandlers } from "./tasks/definitions.js"; import { callOf, inputOf } from "./tasks/payload.js";
 import type { Context, Declaration } from "./tasks/task.js";
 import { decode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
@@ -32,7 +32,7 @@ export class Capture {
   /** All jobs, in the order of their enqueue. */
   readonly jobs: CapturedJob[] = [];
   readonly #ferry: Ferry;
-  readonly #tasks = new Map<string, LeasedTask>();
+  readonly #tasks = new Map<string, LeasedTask>(); readonly #workflowHandlers = new Map<unknown, Api["FailureTask"]>();
 
   /** @internal */
   constructor(ferry: Ferry) {
@@ -43,11 +43,11 @@ export class Capture {
   /**
    * Runs the jobs that have not run, one at a time and in order, including those that they enqueue.
    *
-   * If a function throws, its job is dead, and the error is thrown at once. `replacements` has other functions for
-   * tasks, by name, such as for those of another program.
+   * If a function throws, its job is dead, and the error is thrown at once; the next call runs its failure handlers.
+   * `replacements` has other functions for tasks, by name, such as for those of another program.
    */
   async run(replacements: Record<string, (input: never, task: Context) => unknown> = {}): Promise<void> {
-    const declared = new Map(Array.from(this.#ferry.tasks, ([name, task]) => [name, task.declaration]));
+    const declared = withFailureHandlers([...this.#ferry.tasks.values()]);
     for (const [name, run] of Object.entries(replacements)) {
       const declaration = declared.get(name);
       if (declaration === undefined) throw new TypeError(`there is no task named ${name} to replace`);
@@ -76,7 +76,7 @@ export class Capture {
       if (outcome.action === "ack" && outcome.result) task.result = decode(outcome.result);
       task.state = "succeeded";
     } catch (error) {
-      Object.assign(task, { state: "dead", last_error: String(error) });
+      Object.assign(task, { state: "dead", last_error: String(error) }); this.#addFailureTasks(task);
       throw error;
     } finally {
       Object.assign(task, decode(attempt.withReport("{}")), { finished_at: new Date().toISOString() });
@@ -98,7 +98,7 @@ export class Capture {
         return { results: operations.map(({ enqueue: { queue, ...sent } }) => this.#add(queue, sent)) };
       }
       case "POST workflows":
-        return this.#addWorkflow((decode(body) as { tasks: Api["WorkflowTask"][] }).tasks);
+        return this.#addWorkflow(decode(body) as Api["WorkflowRequest"]);
       case "GET tasks result":
         if (task === undefined) throw new RequestRejected({ status: 404, code: "task_not_found" });
         if (waitMs && task.state === "ready") throw new Error(`job ${id} has not run: call run() of the capture first`);
@@ -117,7 +117,7 @@ export class Capture {
     }
   }
 
-  #add(queue: string, sent: Api["NewTask"], inWorkflow: Partial<LeasedTask> = {}): Api["EnqueuedTask"] {
+  #add(queue: string, sent: Api["NewTask"], more: Partial<LeasedTask> = {}): Api["EnqueuedTask"] {
     const token = this.jobs.length + 1;
     const id = `t${token}`;
     const now = new Date().toISOString();
@@ -130,7 +130,7 @@ export class Capture {
       attempt: 0,
       enqueued_at: now,
       lease,
-      ...inWorkflow,
+      ...more,
     } as LeasedTask;
     const { type, payload: _payload, payload_base64: _bytes, ...fields } = sent;
     this.#tasks.set(id, task);
@@ -138,9 +138,17 @@ export class Capture {
     return { id };
   }
 
-  #addWorkflow(steps: Api["WorkflowTask"][]): Api["SubmittedWorkflow"] {
+  #addFailureTasks({ id, queue, type, attempt, last_error, payload, payload_base64, on_failure, workflow }: LeasedTask): void {
+const failed = { id, type, attempt, last_error, expired: false };
+if (on_failure) this.#add(queue, { type: failureTypeOf(type ?? ""), payload, payload_base64 }, { failed });
+const handler = this.#workflowHandlers.get(workflow);
+if (handler) this.#add(queue, { type: handler.type, payload: decode(handler.payload_json) }, { failed });
+this.#workflowHandlers.delete(workflow);
+}
+
+#addWorkflow({ tasks: steps, on_failure }: Api["WorkflowRequest"]): Api["SubmittedWorkflow"] {
     const workflow = `w${this.jobs.length + 1}`;
-    const ids = new Map<string, string>();
+    const ids = new Map<string, string>(); if (on_failure) this.#workflowHandlers.set(workflow, on_failure);
     for (const { queue, ref, ...sent } of steps) {
       const depends_on = sent.depends_on?.map((each) => ids.get(each) ?? each);
       ids.set(ref, this.#add(queue, { ...sent, depends_on }, { workflow, ref }).id);

@@ -28,13 +28,13 @@ export function payloadOf(input: unknown, spread: boolean): string {
 }
 
 /** Returns the call in a task. Any other payload is its only argument. */
-export function callOf(task: Pick<Api["TaskDocument"], "payload" | "payload_base64" | "workflow">): Call {
+export function callOf(task: Pick<Api["TaskDocument"], "payload" | "payload_base64" | "workflow" | "failed">): Call {
   const { payload } = task;
   if (task.payload_base64 != null) return { args: [Buffer.from(task.payload_base64, "base64")], kwargs: {} };
   if (hasCallFields(payload)) {
     const { args = [], kwargs = {}, input, inputs } = payload;
     const hasSource = input !== undefined || inputs !== undefined;
-    const isStep = task.workflow != null && (typeof input === "number" || Array.isArray(inputs));
+    const isStep = (task.workflow ?? task.failed) != null && (typeof input === "number" || Array.isArray(inputs));
     if (Array.isArray(args) && isObject(kwargs) && hasSource === isStep) return { ...payload, args, kwargs };
   }
   return { args: [payload], kwargs: {} };

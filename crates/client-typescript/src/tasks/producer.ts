@@ -4,7 +4,7 @@ import { OutcomeUnknown, PartlyEnqueued } from "../errors.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { newKey, pathOf, type Request } from "../transport/request.js";
-import { taskFields } from "./options.js";
+
 import type { Step, WorkflowOptions } from "./steps.js";
 import type { AnyTask } from "./task.js";
 import { sending } from "./tracing.js";
@@ -17,7 +17,7 @@ type Batch = { task: AnyTask; item: string }[];
 const BATCH_TASKS_MAX = 1_000;
 const BATCH_BYTES_MAX = 2 << 20;
 const WORKFLOW_BYTES_MAX = 4 << 20;
-const NAME_LENGTH_MAX = 80;
+export const NAME_LENGTH_MAX = 80;
 
 /** Enqueues a step that waits for no other. */
 export async function enqueue(step: AnyStep): Promise<Api["EnqueuedTask"]> {
@@ -65,7 +65,10 @@ export async function submit(
     await step.check();
     items.push(encodeInWorkflow(step, positions));
   }
-  const head = encode({ name: options.name ?? task.name, keep_results: true, wait_for_retry: true });
+  const { onFailure } = options;
+await onFailure?.check();
+const on_failure = onFailure && { type: onFailure.task.name, payload_json: onFailure.payload };
+const head = encode({ name: options.name ?? task.name, keep_results: true, wait_for_retry: true, on_failure });
   const body = withField(head, "tasks", `[${items.join(",")}]`);
   const bytes = Buffer.byteLength(body);
   // A node would close the connection, which leaves the outcome unknown.
@@ -144,9 +147,9 @@ function encodeInWorkflow(step: AnyStep, positions: ReadonlyMap<AnyStep, number>
   const { task, source } = step;
   // Workers read the position of a result from its `ref`.
   const refOf = (each: AnyStep): string => safeName(`${positions.get(each)}-${each.task.name}`);
-  const own = taskFields(task.settings);
+  const own = task.newTask();
   const depends_on = [...new Set([...(own.depends_on ?? []), ...step.dependencies.map(refOf)])];
-  const fields: Api["WorkflowTask"] = { type: task.name, ...own, ref: refOf(step), queue: task.queue, depends_on };
+  const fields: Api["WorkflowTask"] = { ...own, ref: refOf(step), queue: task.queue, depends_on };
   if (source === undefined) return step.encode(encode(fields));
   const payload =
     "steps" in source

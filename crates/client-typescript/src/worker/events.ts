@@ -1,6 +1,6 @@
 /** The events of a worker. Each follows the answer of the cluster, so it says what was stored. */
 
-import type { Context } from "../tasks/task.js";
+import type { JobContext } from "../tasks/task.js";
 
 /** @internal */
 export const EVENT_NAMES: readonly JobEventName[] = ["succeeded", "failed", "dead", "released", "lost"];
@@ -12,7 +12,11 @@ export const EVENT_NAMES: readonly JobEventName[] = ["succeeded", "failed", "dea
 export type JobEventName = "succeeded" | "failed" | "dead" | "released" | "lost";
 
 export interface JobEvent {
-  readonly task: Context;
+  readonly name: JobEventName; readonly task: JobContext;
+/** The stored result. */
+readonly result: unknown;
+/** The time since the worker has received the job. */
+readonly durationMs: number;
   /** The error with its stack trace, or the reason of an interruption. */
   readonly error: string | undefined;
 }

@@ -1,7 +1,7 @@
 /** The log and the events of a worker. */
 
 import { performance } from "node:perf_hooks";
-import type { Api } from "../transport/openapi.js";
+import { decode } from "../transport/json.js"; import type { Api } from "../transport/openapi.js";
 import type { JobEvent, JobEventName } from "./events.js";
 import type { Lease } from "./lease.js";
 import { describe, type Outcome } from "./outcome.js";
@@ -61,7 +61,7 @@ export class Journal {
     } else if (outcome.action === "ack") {
       if (this.#logger.debug)
         this.write("debug", `${titleOf(lease)} succeeded in ${Math.round(performance.now() - lease.receivedAt)} ms`);
-      this.#emit("succeeded", lease);
+      this.#emit("succeeded", lease, undefined, outcome.result);
     } else if (outcome.action === "release") {
       const when = outcome.delayMs > 0 ? `runs again in ${outcome.delayMs / 1000} s` : "is back in its queue";
       this.write(lease.hasStarted ? "info" : "debug", `${titleOf(lease)} ${when}`);
@@ -75,7 +75,7 @@ export class Journal {
 
   /** Asks the cluster what has become of a job whose lease is lost, and reports that. */
   lost(lease: Lease, reason: string): void {
-    const isOverdue = performance.now() + 50 >= lease.receivedAt + lease.limitMs;
+    const isOverdue = performance.now() + 50 >= lease.receivedAt + lease.attempt.limitMs;
     const report = (state: string | undefined): void => {
       const hasFailed = isOverdue && ["ready", "retrying", "leased"].includes(state ?? "");
       // A dead letter is ready again, in another queue.
@@ -107,10 +107,10 @@ export class Journal {
     this.#emit(isDead ? "dead" : "failed", lease, error);
   }
 
-  #emit(name: JobEventName, lease: Lease, error?: string): void {
+  #emit(name: JobEventName, lease: Lease, error?: string, json?: string): void {
     for (const listener of this.listeners.get(name) ?? []) {
       this.inContext(() => {
-        const called = Promise.resolve({ task: lease.attempt.context, error }).then(listener);
+        const [result, durationMs] = [json && decode(json), performance.now() - lease.receivedAt]; const called = Promise.resolve({ name, task: lease.attempt.context, error, result, durationMs }).then(listener);
         this.#track(
           called.catch((failure) => this.write("error", `a listener for ${name} has thrown: ${describe(failure)}`)),
         );

@@ -1,7 +1,7 @@
 /** Decides how a lease is settled, whatever its function has returned or thrown. Nothing here throws. */
 
 import { inspect, types } from "node:util";
-import { NonRetryableError, Snooze } from "../errors.js";
+import { NonRetryableError, RetryAfter, Snooze } from "../errors.js";
 import { warnOfLoss } from "../tasks/losses.js";
 import { encode, withField } from "../transport/json.js";
 
@@ -43,10 +43,12 @@ export function ofResult(result: unknown, task: string): Outcome {
   }
 }
 
-export function ofError(error: unknown): Outcome {
+export function ofError(error: unknown, isRetried?: (error: unknown) => boolean): Outcome {
   try {
     if (error instanceof Snooze) return { action: "release", delayMs: Number(error.delayMs) };
-    return { action: "nack", error: describe(error), dead: error instanceof NonRetryableError };
+    if (error instanceof RetryAfter) return { action: "nack", error: describe(error.cause ?? error), dead: false, delayMs: Math.min(Number(error.delayMs), DECLINE_MS_MAX) };
+const dead = error instanceof NonRetryableError || isRetried?.(error) === false;
+return { action: "nack", error: describe(error), dead };
   } catch {
     return { action: "nack", error: describe(error), dead: false };
   }

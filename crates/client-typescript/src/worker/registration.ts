@@ -10,7 +10,7 @@ import { type Method, pathOf } from "../transport/request.js";
 import type { LeasedTask } from "./attempt.js";
 import type { Journal } from "./journal.js";
 
-export type Settings = Api["WorkerSettings"] & { queues: string[]; session_ms: number };
+export type Settings = Api["WorkerSettings"] & { slots: number; queues: string[]; session_ms: number };
 
 // Fraction of the session after which a heartbeat is sent.
 const HEARTBEAT_AFTER = 1 / 3;
@@ -36,6 +36,8 @@ export class Registration {
   #session: number | undefined;
   #settingsReadAt = 0;
   #isLeaving = false;
+/** The last time at which the cluster has confirmed the session, and the slots that it knows. */
+#confirmedAt = -Infinity; #knownSlots = 0;
 
   constructor(cluster: Cluster, name: string, settings: Settings, journal: Journal) {
     this.name = name;
@@ -44,7 +46,10 @@ export class Registration {
     this.#journal = journal;
   }
 
-  /** Ends the leases of an earlier process with this name, which may have started their jobs. */
+  /** True if the cluster has answered within the duration of a session. */
+get hasSession(): boolean { return performance.now() - this.#confirmedAt < this.#settings.session_ms; }
+
+/** Ends the leases of an earlier process with this name, which may have started their jobs. */
   async endEarlierSession(signal: AbortSignal): Promise<void> {
     const path = pathOf("workers", this.name);
     try {
@@ -67,13 +72,13 @@ export class Registration {
 
   async register(signal: AbortSignal): Promise<void> {
     await this.#readPolicies(signal);
-    const { session } = await this.#cluster.send<Api["WorkerDocument"]>({
+    const { slots } = this.#settings; const { session } = await this.#cluster.send<Api["WorkerDocument"]>({
       method: "PUT",
       path: pathOf("workers", this.name),
       body: encode(this.#settings),
       signal,
     });
-    this.#session = session;
+    this.#session = session; this.#knownSlots = slots; this.#confirmedAt = performance.now();
     this.onSession(session ?? 0);
   }
 
@@ -96,7 +101,9 @@ export class Registration {
             `worker ${this.name} ${draining ? "is drained, and gets no new jobs" : "was resumed"}`,
           );
         }
-        wasDrained = draining;
+        wasDrained = draining; this.#confirmedAt = performance.now();
+// A registration would end a drain.
+if (this.#settings.slots !== this.#knownSlots && !draining && !this.#isLeaving) await this.register(signal);
         if (performance.now() - this.#settingsReadAt > SETTINGS_INTERVAL_MS) await this.#readPolicies(signal);
       } catch (error) {
         if (hasCode(error, "worker_not_found") && !this.#isLeaving) {

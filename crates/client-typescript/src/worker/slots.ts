@@ -8,7 +8,7 @@
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { FerryError, Interrupted } from "../errors.js";
-import { TIMER_MAX_MS } from "../time.js";
+import type { Declaration } from "../tasks/task.js"; import { TIMER_MAX_MS } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
@@ -23,11 +23,11 @@ import { PATIENCE_FACTOR, startWaitMs } from "./watchdog/shared.js";
 import type { Watchdog } from "./watchdog/watchdog.js";
 
 export interface Setup {
-  size: number;
+  settings: { readonly slots: number };
   deployWaitMs: number;
   hungAfterMs: number;
   queues: ReadonlyMap<string, Api["QueueSettings"] | undefined>;
-  watchdog: Watchdog;
+  watchdog: Watchdog; tasks: ReadonlyMap<string, Declaration>;
   run: (attempt: Attempt) => Promise<unknown>;
   /** Calls a function in the context in which the application has started the worker. */
   inContext: (call: () => void) => void;
@@ -72,7 +72,7 @@ export class Slots {
   get free(): number {
     // Later jobs would overtake them.
     if (this.#parts.settlements.returning > 0) return 0;
-    return this.#setup.size - this.running.size - this.#waiting.size - this.#parts.settlements.inFlight.size;
+    return this.#setup.settings.slots - this.running.size - this.#waiting.size - this.#parts.settlements.inFlight.size;
   }
 
   get holdsLeases(): boolean {
@@ -94,15 +94,15 @@ export class Slots {
     const lease = new Lease(this.#parts.sender, task, this.#onLost);
     const queue = this.#setup.queues.get(task.queue);
     lease.attempt.attemptsOfQueue = queue?.max_attempts ?? undefined;
-    lease.limitMs = task.time_limit_ms ?? queue?.time_limit_ms ?? Infinity;
+    lease.attempt.limitMs = task.time_limit_ms ?? queue?.time_limit_ms ?? Infinity;
     if (this.#isClosed) this.#release(lease);
-    else if (this.running.size < this.#setup.size) this.#start(lease);
+    else if (this.running.size < this.#setup.settings.slots) this.#start(lease);
     else
       this.#waiting.set(
         lease,
         setTimeout(
           () => this.#release(lease),
-          Math.min(SLOT_WAIT_MS, lease.durationMs / 2, startWaitMs(lease.limitMs)),
+          Math.min(SLOT_WAIT_MS, lease.durationMs / 2, startWaitMs(lease.attempt.limitMs)),
         ),
       );
   }
@@ -145,7 +145,7 @@ export class Slots {
     const { attempt } = lease;
     const end = (outcome: Outcome): void => untraced(() => this.#onEnded(lease, outcome));
     const now = performance.now();
-    const isLate = now - scheduledAt > startWaitMs(lease.limitMs, this.#startedAt < scheduledAt);
+    const isLate = now - scheduledAt > startWaitMs(lease.attempt.limitMs, this.#startedAt < scheduledAt);
     lease.hasStarted = lease.isHeld && !isLate && !this.#isClosed && this.#setup.watchdog.begin(lease);
     if (!lease.hasStarted) {
       end(this.#isClosed ? RELEASED : UNSTARTED);
@@ -163,7 +163,7 @@ export class Slots {
             ? RELEASED
             : attempt.refusal
               ? ofRefusal(error, this.#setup.deployWaitMs)
-              : ofError(error),
+              : ofError(error, this.#setup.tasks.get(attempt.context.name)?.isRetried),
         ),
     );
   };
@@ -179,7 +179,7 @@ export class Slots {
   #free(lease: Lease): void {
     this.running.delete(lease);
     for (const next of this.#waiting.keys()) {
-      if (this.running.size >= this.#setup.size) break;
+      if (this.running.size >= this.#setup.settings.slots) break;
       this.#stopWaiting(next);
       if (next.isHeld) this.#start(next);
     }
@@ -196,7 +196,7 @@ export class Slots {
       if (this.running.has(lease))
         journal.write("warn", `job ${lease.attempt.task.id} ignores task.signal, and keeps its slot`);
     }, WARN_AFTER_MS).unref();
-    const leftMs = Math.max(lease.receivedAt + lease.limitMs - performance.now(), 0);
+    const leftMs = Math.max(lease.receivedAt + lease.attempt.limitMs - performance.now(), 0);
     const patienceMs = Math.min(leftMs + hungAfterMs, hungAfterMs * PATIENCE_FACTOR, TIMER_MAX_MS);
     if (this.running.has(lease))
       this.#interrupted.set(lease, setTimeout(() => this.#abandon(lease), patienceMs).unref());
@@ -207,7 +207,7 @@ export class Slots {
     if (this.#isClosed) return;
     const hang = `job ${lease.attempt.task.id} hangs`;
     const hung = [...this.#interrupted.keys()].filter((each) => !this.running.has(each)).length + 1;
-    if (hung < this.#setup.size) {
+    if (hung < this.#setup.settings.slots) {
       this.#parts.journal.write("error", `${hang}; another job takes its slot`);
       this.#free(lease);
     } else {

@@ -23,11 +23,12 @@ const BACKOFF_MAX_MS = 15_000;
 const OFF_MS = 60_000;
 const REASON = "waits to run apart from other tasks whose workers have died";
 
-/** The jobs of a worker that have lost a lease. */
+/** The jobs that have lost a lease, with true for a suspect. A crash ends all workers of a process. */
+const held = new Map<Lease, boolean>();
+
 export class Suspects {
   readonly #settlements: Settlements;
-  /** True for a suspect. */
-  readonly #held = new Map<Lease, boolean>();
+  
 
   constructor(settlements: Settlements) {
     this.#settlements = settlements;
@@ -38,11 +39,11 @@ export class Suspects {
     if (performance.now() - this.#settlements.lackedDeclinesAt < OFF_MS) return;
     const lost = lease.attempt.task.lost_leases ?? 0;
     const isSuspect = lost >= LOST_LEASES || (maxLostLeases > 0 && maxLostLeases <= lost + 2);
-    for (const [other, isOtherSuspect] of this.#held) {
-      if (!other.isHeld) this.#held.delete(other);
+    for (const [other, isOtherSuspect] of held) {
+      if (!other.isHeld) held.delete(other);
       else if (isSuspect || isOtherSuspect) return this.#decline(lease, performance.now() - other.receivedAt);
     }
-    this.#held.set(lease, isSuspect);
+    held.set(lease, isSuspect);
     for (let delays = 0; isSuspect && delays < START_DELAYS_MAX; delays++) {
       await sleep(Math.min(START_DELAY_MS, lease.durationMs / 25));
       if (![...this.#settlements.inFlight].some((other) => other.attempt.task.lost_leases)) return;

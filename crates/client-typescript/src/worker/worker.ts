@@ -7,86 +7,100 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { randomBytes } from "node:crypto";
-import { once, setMaxListeners } from "node:events";
+import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
-import { ClusterUnavailable, OutcomeUnknown } from "../errors.js";
+import { ClusterUnavailable, FerryError, OutcomeUnknown } from "../errors.js";
 import type { Ferry } from "../ferry.js";
+import { checkInteger, SLOTS_MAX } from "../tasks/checks.js";
+import { withFailureHandlers } from "../tasks/definitions.js";
 import { checkNames } from "../tasks/options.js";
 import { safeName } from "../tasks/producer.js";
 import type { AnyTask } from "../tasks/task.js";
 import { milliseconds, sleep, within } from "../time.js";
 import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
-import { Changes } from "./changes.js";
 import { Declaration } from "./declare/declaration.js";
-import { Dequeues } from "./dequeues.js";
 import { EVENT_NAMES, type JobEvent, type JobEventName } from "./events.js";
+import { type Address, addressOf, serveHealth } from "./health.js";
 import { Journal } from "./journal.js";
+import { Lane, laneName, planLanes, RELEASE_MS, type Shared } from "./lane.js";
 import { checkOptions, limitOf, type WorkerOptions } from "./options.js";
-import { Registration, type Settings } from "./registration.js";
-import { Settlements } from "./settlements.js";
+import type { Settings } from "./registration.js";
 import { listen } from "./signals.js";
-import { type Parts, Slots } from "./slots.js";
-import { Watchdog } from "./watchdog/watchdog.js";
 
 // Time after which a worker that cannot reach the cluster says so.
 const PATIENCE_MS = 2_000;
 const RETRY_DELAY_MS = 500;
-// Times after the grace period: for the functions to end, and for releasing their tasks.
-const INTERRUPT_MS = 1_000;
-const RELEASE_MS = 3_000;
 
 /** `ferry.worker` creates a worker. */
 export class Worker {
   readonly name: string;
-  readonly #ferry: Ferry;
-  readonly #tasks: ReadonlyMap<string, AnyTask["declaration"]>;
-  readonly #settings: Settings;
+  readonly #options: WorkerOptions;
+  readonly #shared: Shared;
+  /** Of each lane, by its queue. */
+  readonly #settings = new Map<string | undefined, Settings>();
+  readonly #sessionMs: number;
   readonly #graceMs: number;
-  readonly #deployWaitMs: number;
-  readonly #hungAfterMs: number;
-  readonly #declare: string;
-  readonly #watchdog: Watchdog;
-  readonly #hasSignals: boolean;
+  readonly #health: Address | undefined;
   readonly #journal: Journal;
   readonly #stopping = new AbortController();
   readonly #graceOver = new AbortController();
   readonly #closed = new AbortController();
+  #onStart: () => void = () => {};
+  readonly #started = new Promise<void>((resolve) => { this.#onStart = resolve; });
+  #lanes: Lane[] = [];
+  #failure: unknown;
   #ended: Promise<void> | undefined;
 
-  /** @internal */
+/** @internal */
   constructor(ferry: Ferry, tasks: readonly AnyTask[], options: WorkerOptions) {
     checkOptions(options);
-    const { slots = 10, resources, labels } = options;
+    const { resources, labels } = options;
     if (!Array.isArray(tasks) || tasks.length === 0 || !tasks.every((task) => task?.declaration?.run)) {
       throw new TypeError(
         "a worker needs an array of tasks that have run, as in ferry.worker([welcome], { slots: 16 })",
       );
     }
-    const queues = [...new Set<string>(options.queues ?? tasks.map((task) => task.queue))];
+    
     this.name = options.name ?? safeName(`${hostname().slice(0, 60)}-${process.pid}-${randomBytes(2).toString("hex")}`);
-    this.#ferry = ferry;
-    this.#tasks = new Map(tasks.map((task) => [task.name, task.declaration]));
-    this.#settings = {
-      queues,
-      slots,
-      resources,
-      labels,
-      session_ms: milliseconds(options.session ?? "10s", "session"),
-    };
-    this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
-    this.#deployWaitMs = limitOf(options.deployWait ?? "1h", "deployWait");
-    // A breakpoint looks like a function that hangs.
-    const isDebugged = /--inspect(?!-p)|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
-    this.#hungAfterMs = limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter");
-    this.#declare = options.declare ?? "changes";
-    this.#watchdog = new Watchdog(slots);
-    this.#hasSignals = options.signals ?? true;
-    this.#journal = new Journal(options.logger);
-    setMaxListeners(0, this.#stopping.signal, this.#closed.signal);
-  }
+    this.#options = { ...options };
+this.#sessionMs = milliseconds(options.session ?? "10s", "session");
+for (const [queue, lane] of planLanes(tasks, options)) this.#settings.set(queue, { ...lane, resources, labels, session_ms: this.#sessionMs });
+this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
+this.#health = options.health === undefined ? undefined : addressOf(options.health);
+this.#journal = new Journal(options.logger);
+// A breakpoint looks like a function that hangs.
+const isDebugged = /--inspect(?!-p)|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
+this.#shared = {
+ferry, tasks: withFailureHandlers(tasks), journal: this.#journal,
+deployWaitMs: limitOf(options.deployWait ?? "1h", "deployWait"),
+hungAfterMs: limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter"),
+stopping: this.#stopping.signal, graceOver: this.#graceOver.signal,
+fail: (error) => { this.#failure ??= error; this.#beginStop(this.#graceMs); },
+};
+setMaxListeners(0, this.#stopping.signal, this.#graceOver.signal, this.#closed.signal);
+}
 
-  /**
+/** True while the worker reaches the cluster, and is not stopping. */
+get isReady(): boolean {
+return !this.#stopping.signal.aborted && this.#lanes.length > 0 && this.#lanes.every((lane) => lane.registration.hasSession);
+}
+
+/** After `run`, waits until the worker has declared its queues and schedules, and is registered. */
+async started(): Promise<void> {
+if (await Promise.race([this.#started, this.#ended?.then(() => true) ?? true])) throw new FerryError(`the worker ${this.name} is not running`);
+}
+
+/** Changes the slots of a queue that has its own, or else the shared ones. Running jobs go on. */
+setSlots(slots: number, queue?: string): void {
+checkInteger("slots", slots, 1, SLOTS_MAX);
+const settings = this.#settings.get(queue);
+if (settings === undefined) throw new TypeError(queue ? `the queue ${queue} has no slots of its own; name it in queueSlots` : "each queue has its own slots; name one");
+settings.slots = slots;
+for (const lane of this.#lanes) lane.changes.notify();
+}
+
+/**
    * Runs jobs until the worker has stopped. It waits for a cluster that is unreachable, however long that takes.
    *
    * Throws if the cluster refuses the worker, for example because of its API key, or if too many functions hang.
@@ -122,110 +136,63 @@ export class Worker {
   }
 
   async #run(): Promise<void> {
-    const { cluster } = this.#ferry;
-    const registration = new Registration(cluster, this.name, this.#settings, this.#journal);
-    registration.onSession = this.#watchdog.setSession;
-    const stopListening = this.#hasSignals
-      ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0))
-      : undefined;
-    try {
-      const watch = { name: this.name, connection: this.#ferry.connection, hungAfterMs: this.#hungAfterMs };
-      await this.#watchdog.start(watch, this.#journal, this.#closed.signal);
-      if (await this.#connect(cluster, registration)) await this.#serve(cluster, registration);
-    } finally {
-      this.#closed.abort();
-      stopListening?.();
-    }
-  }
-
-  /** Returns false if the worker was stopped before it has reached the cluster. */
-  async #connect(cluster: Sender, registration: Registration): Promise<boolean> {
-    const { signal } = this.#stopping;
-    const { declarations } = this.#ferry;
-    for (let timeoutMs = PATIENCE_MS; !signal.aborted; timeoutMs = Infinity) {
-      try {
-        const sender: Sender = { send: (request) => cluster.send({ ...request, signal, timeoutMs }) };
-        for (const { step } of declarations.schedules.values()) await step.check();
-        const declaration = new Declaration(sender, this.#journal, declarations, this.#settings.queues);
-        this.#settings.labels = { ...this.#settings.labels, ...(await declaration.start(this.#declare)) };
-        await registration.endEarlierSession(signal);
-        await registration.register(signal);
-        void declaration.rollBack(this.#settings.session_ms, signal);
-        const { slots, queues } = this.#settings;
-        const lines = [
-          `worker ${this.name} is ready: ${slots} ${slots === 1 ? "slot" : "slots"}`,
-          `cluster    ${this.#ferry.cluster.urls.join(", ")}`,
-          `queues     ${queues.join(", ")}`,
-          `tasks      ${[...this.#tasks.keys()].join(", ")}`,
-        ];
-        if (declarations.schedules.size > 0) lines.push(`schedules  ${[...declarations.schedules.keys()].join(", ")}`);
-        this.#journal.write("info", lines.join("\n"));
-        return true;
-      } catch (error) {
-        if (signal.aborted) break;
-        if (!(error instanceof ClusterUnavailable || error instanceof OutcomeUnknown)) throw error;
-        this.#journal.write("warn", `waiting for the cluster: ${error.message}`);
-        await sleep(RETRY_DELAY_MS, signal);
-      }
-    }
-    return false;
-  }
-
-  async #serve(sender: Sender, registration: Registration): Promise<void> {
-    const stopping = this.#stopping.signal;
-    const changes = new Changes();
-    const settlements = new Settlements(sender, this.#journal, changes, this.#closed.signal);
-    const parts: Parts = { sender, journal: this.#journal, changes, settlements };
-    let refusal: unknown;
-    const stopOn = (error: unknown): void => {
-      refusal ??= error;
-      this.#beginStop(this.#graceMs);
-    };
-    const slots = new Slots(
-      {
-        size: this.#settings.slots ?? 1,
-        deployWaitMs: this.#deployWaitMs,
-        hungAfterMs: this.#hungAfterMs,
-        queues: registration.queues,
-        watchdog: this.#watchdog,
-        run: (attempt) => attempt.run(this.#ferry, this.#tasks),
-        inContext: this.#journal.inContext,
-        fail: stopOn,
-      },
-      parts,
-    );
-    const dequeues = new Dequeues(registration, slots, parts).run(stopping).catch(stopOn);
-    // Both keep the session alive until the last job has ended.
-    registration.keepAlive(this.#closed.signal).catch(stopOn);
-    registration.receiveAssignments(this.#closed.signal, (task) => slots.receive(task)).catch(stopOn);
-
-    await aborted(stopping);
-    slots.close();
-    changes.notify();
-    if (slots.holdsLeases)
-      this.#journal.write("info", `worker ${this.name} is stopping; running jobs: ${slots.running.size}`);
-    const settled = (async () => {
-      await dequeues;
-      await registration.drain((lease) => slots.knows(lease));
-      await changes.until(() => !slots.holdsLeases && settlements.inFlight.size === 0);
-    })();
-    await Promise.race([settled, aborted(this.#graceOver.signal)]);
-    slots.interruptAll();
-    await within(
-      INTERRUPT_MS,
-      changes.until(() => slots.running.size === 0),
-    );
-    slots.releaseAll();
-    await within(RELEASE_MS, settled);
-    this.#closed.abort();
-    for (const lease of settlements.inFlight) lease.end();
-    await registration.deregister();
-    await within(RELEASE_MS, this.#journal.idle());
-    this.#journal.write("info", `worker ${this.name} has stopped`);
-    if (refusal) throw refusal;
-  }
+this.#lanes = Array.from(this.#settings, ([queue, settings]) => new Lane(laneName(this.name, queue), settings, this.#shared));
+const stopListening = (this.#options.signals ?? true) ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0)) : undefined;
+try {
+const port = this.#health && (await serveHealth(this.#health, () => this.isReady, this.#closed.signal));
+for (const lane of this.#lanes) await lane.watch(this.#closed.signal);
+if (!(await this.#connect())) return;
+this.#introduce(port);
+this.#onStart();
+await Promise.all(this.#lanes.map((lane) => lane.serve()));
+await within(RELEASE_MS, this.#journal.idle());
+this.#journal.write("info", `worker ${this.name} has stopped`);
+if (this.#failure) throw this.#failure;
+} finally {
+this.#closed.abort();
+stopListening?.();
+}
 }
 
-async function aborted(signal: AbortSignal): Promise<void> {
-  if (!signal.aborted) await once(signal, "abort");
+/** Returns false if the worker was stopped before it has reached the cluster. */
+async #connect(): Promise<boolean> {
+const { signal } = this.#stopping;
+const { cluster, declarations } = this.#shared.ferry;
+for (let timeoutMs = PATIENCE_MS; !signal.aborted; timeoutMs = Infinity) {
+try {
+const sender: Sender = { send: (request) => cluster.send({ ...request, signal, timeoutMs }) };
+for (const { step } of declarations.schedules.values()) await step.check();
+const declaration = new Declaration(sender, this.#journal, declarations, this.#queues());
+declaration.prunes = this.#options.pruneSchedules === true;
+const labels = await declaration.start(this.#options.declare ?? "changes");
+for (const settings of this.#settings.values()) settings.labels = { ...settings.labels, ...labels };
+await Promise.all(this.#lanes.map(({ registration }) => registration.endEarlierSession(signal)));
+await Promise.all(this.#lanes.map(({ registration }) => registration.register(signal)));
+void declaration.rollBack(this.#sessionMs, signal);
+return true;
+} catch (error) {
+if (signal.aborted) break;
+if (!(error instanceof ClusterUnavailable || error instanceof OutcomeUnknown)) throw error;
+this.#journal.write("warn", `waiting for the cluster: ${error.message}`);
+await sleep(RETRY_DELAY_MS, signal);
+}
+}
+return false;
+}
+
+#queues(): string[] { return [...this.#settings.values()].flatMap(({ queues }) => queues); }
+
+#introduce(healthPort: number | undefined): void {
+const { cluster, declarations } = this.#shared.ferry;
+const counts = Array.from(this.#settings, ([queue, { slots }]) => `${slots} ${slots === 1 ? "slot" : "slots"}${queue ? ` for ${queue}` : ""}`);
+const lines = [
+`worker ${this.name} is ready: ${counts.join(", ")}`,
+`cluster    ${cluster.urls.join(", ")}`,
+`queues     ${this.#queues().join(", ")}`,
+`tasks      ${[...this.#shared.tasks.keys()].join(", ")}`,
+];
+if (declarations.schedules.size > 0) lines.push(`schedules  ${[...declarations.schedules.keys()].join(", ")}`);
+if (healthPort) lines.push(`health     port ${healthPort}`);
+this.#journal.write("info", lines.join("\n"));
+}
 }

@@ -28,6 +28,7 @@ const ALIKE_MAX = 5;
 // Number of schedules that are remembered although the code no longer declares them.
 const DROPPED_MAX = 100;
 const RECORD_BYTES_MAX = 64 << 10;
+const COMPOUND = ["task", "rate", "key_rate", "retry"];
 
 /** A queue as it is, with the digests of the values that were last declared for it. */
 export class QueueRecord {
@@ -120,7 +121,22 @@ export function digest(value: unknown): string {
 }
 
 export function digests(fields: Fields): Digests {
-  return Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, digest(value)]));
+  return Object.fromEntries(Object.entries(flattened(fields)).map(([name, value]) => [name, digest(value)])); }
+
+/** Gives the parts of some fields their own names, such as `rate.burst`. */
+export function flattened(fields: Fields): Fields {
+const parts = ([name, value]: [string, unknown]): [string, unknown][] => COMPOUND.includes(name) ? Object.entries(value ?? {}).map(([part, each]) => [`${name}.${part}`, each]) : [[name, value]];
+return Object.fromEntries(Object.entries(fields).flatMap(parts));
+}
+
+/** Reverses `flattened`. */
+export function nested(flat: [string, unknown][]): Fields {
+const fields: Fields = {};
+for (const [path, value] of flat) {
+const [name = "", part] = path.split(".");
+fields[name] = part ? { ...(fields[name] as Fields), [part]: value } : value;
+}
+return fields;
 }
 
 /** Returns true if a document has all the wanted values, and perhaps more fields. */

@@ -12,8 +12,10 @@ export const REVOKED = 1;
 export const STARTING = 2;
 /** The session of the worker, or 0. Another process with its name can have another one. */
 export const SESSION = 3;
+/** The end of the cells that jobs have used. The memory beyond it is never touched. */
+export const USED = 4;
 /** The first started job. The cells of each begin with its token. */
-export const JOBS = 4;
+export const JOBS = 5;
 /** Within them: the end of its time limit, or 0 after its function has ended. */
 export const END = 1;
 /** Its token again, once the thread has stored its outcome. */

@@ -2,7 +2,7 @@
  * The thread of the watchdog. While the event loop of a worker is blocked, it:
  *
  * 1. sends the outcomes of ended functions, and extends the leases of running ones;
- * 2. releases the jobs that have not started;
+ * 2. releases the jobs that have not started, and those whose time limits the block would use up;
  * 3. ends the process if a function blocks beyond its time limit.
  */
 
@@ -28,8 +28,7 @@ import {
   SETTLED,
   STARTING,
   startWaitMs,
-  TICK,
-  type Watch,
+  TICK, USED, type Watch,
 } from "./shared.js";
 
 const CHECK_MS = 110;
@@ -39,6 +38,8 @@ const PAUSE_MS = 220;
 const REPORT_AFTER_MS = 5_000;
 // Time after which no released lease can be on its way. A new cluster would have lower tokens.
 const REVOKED_MS = 60_000;
+// Time for which the event loop must be blocked, and half of what is left of a time limit.
+const SPARE_MS = 500;
 const LEAVE_MS = 10_000;
 const RELEASED_MAX = 10_000;
 
@@ -113,7 +114,7 @@ class Watched {
   #started(): Map<bigint, number> {
     const { cells } = this.#watch;
     const jobs = new Map<bigint, number>();
-    for (let position = JOBS; position < cells.length; position += JOB_CELLS) {
+    for (let position = JOBS; position < Atomics.load(cells, USED); position += JOB_CELLS) {
       const token = Atomics.load(cells, position);
       if (token) jobs.set(token, Number(Atomics.load(cells, position + END)));
     }
@@ -151,7 +152,7 @@ class Watched {
     const { cells } = this.#watch;
     const ids = new Map(leases.map((lease) => [tokenOf(lease), lease.lease]));
     const sent: Promise<unknown>[] = [];
-    for (let position = JOBS; position < cells.length; position += JOB_CELLS) {
+    for (let position = JOBS; position < Atomics.load(cells, USED); position += JOB_CELLS) {
       const token = Atomics.load(cells, position);
       const id = ids.get(token);
       if (id === undefined) continue;
@@ -180,7 +181,18 @@ class Watched {
       return !started.has(tokenOf(lease)) && blockedMs > startWaitMs(durationMs || 0, isPatient);
     });
     await this.#release(late);
-  }
+await this.#spare(leases, blockedMs);
+}
+
+/** Gives up the jobs that another one is known to block, before their attempts fail. */
+async #spare(leases: Api["WorkerLease"][], blockedMs: number): Promise<void> {
+const blocker = [...watched.values()].map((each) => each.#watch.cells).find((it) => Atomics.load(it, STARTING));
+if (blocker === undefined || blockedMs < SPARE_MS) return;
+const ends = this.#started();
+ends.delete(Atomics.load(blocker, Number(Atomics.load(blocker, STARTING))));
+const isDue = (lease: Api["WorkerLease"]): boolean => (ends.get(tokenOf(lease)) || Infinity) < Number(this.#tick) + blockedMs + 2 * SPARE_MS;
+await this.#send({ action: "release", lost: true }, leases.filter(isDue));
+}
 
   async #release(leases: Api["WorkerLease"][]): Promise<void> {
     const { cells } = this.#watch;

@@ -13,6 +13,7 @@ import { within } from "../../time.js";
 import { newKey } from "../../transport/request.js";
 import type { Journal } from "../journal.js";
 import type { Lease } from "../lease.js";
+import { SLOTS_MAX } from "../../tasks/checks.js";
 import { bodyOf, type Outcome } from "../outcome.js";
 import { requestOf } from "../settlements.js";
 import {
@@ -27,8 +28,7 @@ import {
   SESSION,
   SETTLED,
   STARTING,
-  TICK,
-  type Watch,
+  TICK, USED, type Watch,
 } from "./shared.js";
 import { SOURCE } from "./source.js";
 
@@ -45,18 +45,12 @@ let lastId = 0;
 
 export class Watchdog {
   readonly #id = ++lastId;
-  readonly #cells: BigInt64Array;
-  readonly #bytes: Buffer;
-  readonly #free: number[];
-  readonly #positions = new Map<Lease, number>();
+  readonly #cells = new BigInt64Array(new SharedArrayBuffer(8 * (JOBS + JOB_CELLS * JOBS_PER_SLOT * SLOTS_MAX)));
+readonly #bytes = Buffer.from(this.#cells.buffer);
+readonly #free: number[] = [];
+readonly #positions = new Map<Lease, number>();
 
-  constructor(slots: number) {
-    this.#free = Array.from({ length: slots * JOBS_PER_SLOT }, (_, job) => JOBS + JOB_CELLS * job);
-    this.#cells = new BigInt64Array(new SharedArrayBuffer(8 * (JOBS + JOB_CELLS * this.#free.length)));
-    this.#bytes = Buffer.from(this.#cells.buffer);
-  }
-
-  /** Watches until the signal is aborted. Without its thread, the worker goes on with a warning. */
+/** Watches until the signal is aborted. Without its thread, the worker goes on with a warning. */
   async start(watch: Omit<Watch, "cells" | "environment">, journal: Journal, closed: AbortSignal): Promise<void> {
     const timer = setInterval(() => {
       const now = Math.round(performance.now());
@@ -90,14 +84,14 @@ export class Watchdog {
 
   /** Notes that a function starts now. Returns false if it must not, because the thread may have released its job. */
   begin(lease: Lease): boolean {
-    const position = this.#free.pop();
+    const position = this.#free.pop() ?? this.#unusedPosition();
     if (position === undefined) return false;
     const token = BigInt(lease.attempt.context.token);
     this.#positions.set(lease, position);
     Atomics.store(
       this.#cells,
       position + END,
-      BigInt(Math.min(Math.round(lease.receivedAt + lease.limitMs), NO_LIMIT)),
+      BigInt(Math.min(Math.round(lease.receivedAt + lease.attempt.limitMs), NO_LIMIT)),
     );
     // The thread writes and reads in the opposite order, so at least one of the two sees the other.
     Atomics.store(this.#cells, position, token);
@@ -139,7 +133,14 @@ export class Watchdog {
     return key;
   }
 
-  readonly #hasYielded = (): void => void Atomics.store(this.#cells, STARTING, 0n);
+  #unusedPosition(): number | undefined {
+const position = Number(Atomics.load(this.#cells, USED)) || JOBS;
+if (position === this.#cells.length) return undefined;
+Atomics.store(this.#cells, USED, BigInt(position + JOB_CELLS));
+return position;
+}
+
+readonly #hasYielded = (): void => void Atomics.store(this.#cells, STARTING, 0n);
 }
 
 function startThread(): NonNullable<typeof shared> {
