@@ -106,13 +106,13 @@ export class Snooze extends Error {
 
 /** Throw this error to fail an attempt, and to set the wait before the next. Its `cause` is stored as the error. */
 export class RetryAfter extends Error {
-readonly delayMs: number;
+  readonly delayMs: number;
 
-constructor(delay: Duration, options?: { cause?: unknown }) {
-const delayMs = Math.max(milliseconds(delay, "the delay of RetryAfter"), 0);
-super(`retry in ${delayMs} ms`, options);
-this.delayMs = delayMs;
-}
+  constructor(delay: Duration, options?: { cause?: unknown }) {
+    const delayMs = Math.max(milliseconds(delay, "the delay of RetryAfter"), 0);
+    super(`retry in ${delayMs} ms`, options);
+    this.delayMs = delayMs;
+  }
 }
 
 /** The `reason` of `task.signal`. */
@@ -139,7 +139,8 @@ for (const [name, kind] of Object.entries({
   InvalidInput,
   NonRetryableError,
   Snooze,
-  Interrupted, RetryAfter,
+  Interrupted,
+  RetryAfter,
 })) {
   Object.defineProperty(kind.prototype, "name", { value: name, writable: true, configurable: true });
   // An application can contain several copies of this package.

@@ -2,8 +2,12 @@
 
 import { inspect } from "node:util";
 import { hasCode } from "./errors.js";
+import { runAlone } from "./tasks/batch.js";
+import { checkInteger, checkValues, SLOTS_MAX } from "./tasks/checks.js";
 import { type Declarations, listSchedules, read, Schedule } from "./tasks/declarations.js";
-import { runAlone } from "./tasks/batch.js"; import { checkInteger, checkValues, SLOTS_MAX } from "./tasks/checks.js"; import { type AnyDefinition, split } from "./tasks/definitions.js"; import { type JobFilter, Jobs } from "./tasks/jobs.js"; import { milliseconds } from "./time.js"; import { Job } from "./tasks/job.js";
+import { type AnyDefinition, split } from "./tasks/definitions.js";
+import { Job } from "./tasks/job.js";
+import { type JobFilter, Jobs } from "./tasks/jobs.js";
 import {
   checkNames,
   merged,
@@ -16,7 +20,15 @@ import {
 import { enqueueMany, safeName } from "./tasks/producer.js";
 import type { Schema, Stored } from "./tasks/schema.js";
 import { checkedSteps, type Step } from "./tasks/steps.js";
-import { type AnyTask, type BatchDefinition, type FailureHandler, type JobContext, type Definition, Task } from "./tasks/task.js";
+import {
+  type AnyTask,
+  type BatchDefinition,
+  type Definition,
+  type FailureHandler,
+  type JobContext,
+  Task,
+} from "./tasks/task.js";
+import { milliseconds } from "./time.js";
 import { Cluster, type ConnectionOptions } from "./transport/cluster.js";
 import { encode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
@@ -44,7 +56,8 @@ const NO_JOBS: Api["StateCounts"] = {
 };
 
 type ItemOf<Outcomes> = Outcomes extends readonly (infer Item)[] ? Stored<ValueOf<Awaited<Item>>> : undefined;
-type ValueOf<Item> = Item extends PromiseFulfilledResult<infer Value> ? Value : Exclude<Item, Error | PromiseRejectedResult>;
+type ValueOf<Item> =
+  Item extends PromiseFulfilledResult<infer Value> ? Value : Exclude<Item, Error | PromiseRejectedResult>;
 type ResultOf<Each> = Each extends Step<infer Result> ? Result : never;
 
 /** Runs around each attempt. It must call `run`, and return its result. */
@@ -95,48 +108,68 @@ export class Ferry {
     definition: { input?: undefined } & Definition<Input, Result>,
   ): Task<Input, Stored<Awaited<Result>>>;
   task(definition: AnyDefinition): AnyTask {
-const [declaration, options] = split(definition);
-if (this.tasks.has(declaration.name)) throw new TypeError(`there is a task named ${declaration.name} already`);
-const task = new Task(this, declaration, merged(this.#defaults, options));
-checkValues(task.settings);
-this.tasks.set(task.name, task);
-return task;
-}
+    const [declaration, options] = split(definition);
+    if (this.tasks.has(declaration.name)) throw new TypeError(`there is a task named ${declaration.name} already`);
+    const task = new Task(this, declaration, merged(this.#defaults, options));
+    checkValues(task.settings);
+    this.tasks.set(task.name, task);
+    return task;
+  }
 
-/** Declares a task whose function takes the inputs of many jobs at once. */
-batch<Input, Parsed, Result>(definition: { input: Schema<Input, Parsed> } & BatchDefinition<NoInfer<Parsed>, Result>): Task<Input, ItemOf<Awaited<Result>>>;
-batch<Input, Result>(definition: { input?: undefined } & BatchDefinition<Input, Result>): Task<Input, ItemOf<Awaited<Result>>>;
-batch({ size, wait = "1s", run, ...others }: { input?: Schema | undefined } & BatchDefinition<unknown, unknown>): AnyTask {
-checkInteger("size", size, 1, SLOTS_MAX);
-checkValues({ wait });
-if (typeof run !== "function") throw new TypeError(`run of ${others.name} must be a function, not ${inspect(run)}`);
-const batch = { size, waitMs: milliseconds(wait, "wait"), run };
-const task = this.task<unknown>({ ...(others as Definition<unknown, unknown>), run: (input, job) => runAlone(batch, input, job) });
-task.declaration.batch = batch;
-return task;
-}
+  /** Declares a task whose function takes the inputs of many jobs at once. */
+  batch<Input, Parsed, Result>(
+    definition: { input: Schema<Input, Parsed> } & BatchDefinition<NoInfer<Parsed>, Result>,
+  ): Task<Input, ItemOf<Awaited<Result>>>;
+  batch<Input, Result>(
+    definition: { input?: undefined } & BatchDefinition<Input, Result>,
+  ): Task<Input, ItemOf<Awaited<Result>>>;
+  batch({
+    size,
+    wait = "1s",
+    run,
+    ...others
+  }: { input?: Schema | undefined } & BatchDefinition<unknown, unknown>): AnyTask {
+    checkInteger("size", size, 1, SLOTS_MAX);
+    checkValues({ wait });
+    if (typeof run !== "function") throw new TypeError(`run of ${others.name} must be a function, not ${inspect(run)}`);
+    const batch = { size, waitMs: milliseconds(wait, "wait"), run };
+    const task = this.task<unknown>({
+      ...(others as Definition<unknown, unknown>),
+      run: (input, job) => runAlone(batch, input, job),
+    });
+    task.declaration.batch = batch;
+    return task;
+  }
 
-/** Gives a declared task its functions, for example methods of a service. Workers that exist keep their tasks. */
-implement<Input, Result, Parsed = Input>(task: Task<Input, Result>, functions: { run: (input: Parsed, task: JobContext) => unknown; onFailure?: FailureHandler<Parsed> }): void {
-checkNames(functions, ["run", "onFailure"]);
-const { declaration } = task;
-if (declaration.batch) throw new TypeError(`${task.name} takes batches, and has its function`);
-if (Boolean(functions.onFailure) !== Boolean(declaration.onFailure)) throw new TypeError(`${task.name} needs both onFailure: true where it is declared and the function here, or neither`);
-const [{ run, onFailure }] = split({ name: task.name, spread: declaration.spread, ...functions } as AnyDefinition);
-Object.assign(declaration, { run, onFailure });
-}
+  /** Gives a declared task its functions, for example methods of a service. Workers that exist keep their tasks. */
+  implement<Input, Result, Parsed = Input>(
+    task: Task<Input, Result>,
+    functions: { run: (input: Parsed, task: JobContext) => unknown; onFailure?: FailureHandler<Parsed> },
+  ): void {
+    checkNames(functions, ["run", "onFailure"]);
+    const { declaration } = task;
+    if (declaration.batch) throw new TypeError(`${task.name} takes batches, and has its function`);
+    if (typeof functions.run !== "function")
+      throw new TypeError(`run of ${task.name} must be a function, not ${inspect(functions.run)}`);
+    if (Boolean(functions.onFailure) !== Boolean(declaration.onFailure))
+      throw new TypeError(
+        `${task.name} needs both onFailure: true where it is declared and the function here, or neither`,
+      );
+    const [{ run, onFailure }] = split({ name: task.name, spread: declaration.spread, ...functions } as AnyDefinition);
+    Object.assign(declaration, { run, onFailure });
+  }
 
-/** Returns the task with a name. If another program declares it, nothing is checked. */
-named(name: string): Task<unknown, unknown> {
-return (this.tasks.get(name) as Task<unknown, unknown>) ?? new Task(this, split({ name })[0], this.#defaults);
-}
+  /** Returns the task with a name. If another program declares it, nothing is checked. */
+  named(name: string): Task<unknown, unknown> {
+    return (this.tasks.get(name) as Task<unknown, unknown>) ?? new Task(this, split({ name })[0], this.#defaults);
+  }
 
-/** Selects jobs, to list or change them. */
-jobs(filter: JobFilter = {}): Jobs {
-return new Jobs(this, filter);
-}
+  /** Selects jobs, to list or change them. */
+  jobs(filter: JobFilter = {}): Jobs {
+    return new Jobs(this, filter);
+  }
 
-/** Returns a worker for some tasks, by default for all that have a function. Its `run` starts it. */
+  /** Returns a worker for some tasks, by default for all that have a function. Its `run` starts it. */
   worker(tasks?: readonly AnyTask[], options: WorkerOptions = {}): Worker {
     return new Worker(this, tasks ?? [...this.tasks.values()].filter((task) => task.declaration.run), options);
   }
@@ -169,14 +202,18 @@ return new Jobs(this, filter);
 
   /** Makes workers give a queue these settings when they start. Other settings stay as they are. */
   declareQueue(name: string, settings: QueueOptions): void {
-    const fields = queueFields(settings); checkValues(settings); this.declarations.queues.set(name, fields);
+    const fields = queueFields(settings);
+    checkValues(settings);
+    this.declarations.queues.set(name, fields);
   }
 
   /** Makes workers create a schedule when they start. It is named `QUEUE.NAME`, after the queue of the application. */
   schedule(name: string, step: Step<unknown>, options: ScheduleOptions): void {
     const fullName = safeName(`${this.queue}.${name}`);
     if (this.declarations.schedules.has(fullName)) throw new TypeError(`there is a schedule named ${fullName} already`);
-    const schedule = new Schedule(step, options); checkValues(options); this.declarations.schedules.set(fullName, schedule);
+    const schedule = new Schedule(step, options);
+    checkValues(options);
+    this.declarations.schedules.set(fullName, schedule);
   }
 
   /** Creates or replaces a schedule now, with exactly this name. */
@@ -223,10 +260,10 @@ return new Jobs(this, filter);
   }
 
   async isPaused(queue: string = this.queue): Promise<boolean> {
-return (await read<Api["QueueDocument"]>(this.sender, pathOf("queues", queue)))?.paused ?? false;
-}
+    return (await read<Api["QueueDocument"]>(this.sender, pathOf("queues", queue)))?.paused ?? false;
+  }
 
-async resume(queue: string = this.queue): Promise<void> {
+  async resume(queue: string = this.queue): Promise<void> {
     try {
       await this.request("POST", pathOf("queues", queue, "resume"));
     } catch (error) {

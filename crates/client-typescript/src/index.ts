@@ -12,17 +12,28 @@ export {
   PartlyEnqueued,
   RequestRejected,
   ResultTimeout,
-  RetryAfter, Snooze,
+  RetryAfter,
+  Snooze,
   TaskCancelled,
   TaskFailed,
 } from "./errors.js";
 export { Ferry, type FerryOptions, type Hook } from "./ferry.js";
 export type { GroupJob, Job, JobStatus } from "./tasks/job.js";
-export type { JobFilter, Jobs } from "./tasks/jobs.js"; export type { Options, Overrides, QueueOptions, Retry, ScheduleOptions } from "./tasks/options.js";
+export type { JobFilter, Jobs } from "./tasks/jobs.js";
+export type { Options, Overrides, QueueOptions, Retry, ScheduleOptions } from "./tasks/options.js";
 export type { WaitOptions } from "./tasks/results.js";
 export type { Schema, Stored } from "./tasks/schema.js";
 export { type Group, group, type Step, type WorkflowOptions } from "./tasks/steps.js";
-export type { AnyTask, BatchDefinition, Context, Definition, Failure, FailureHandler, JobContext, Task } from "./tasks/task.js";
+export type {
+  AnyTask,
+  BatchDefinition,
+  Context,
+  Definition,
+  Failure,
+  FailureHandler,
+  JobContext,
+  Task,
+} from "./tasks/task.js";
 export type { Duration } from "./time.js";
 export type { Api } from "./transport/openapi.js";
 export type { JobEvent, JobEventName } from "./worker/events.js";

@@ -2,8 +2,9 @@
 
 import { RequestRejected } from "./errors.js";
 import type { Ferry } from "./ferry.js";
-import { failureTypeOf, withFailureHandlers } from "./tasks/definitions.js"; import { callOf, inputOf } from "./tasks/payload.js";
-import type { Context, Declaration } from "./tasks/task.js";
+import { failureTypeOf, withFailureHandlers } from "./tasks/definitions.js";
+import { callOf, inputOf } from "./tasks/payload.js";
+import type { Declaration, JobContext } from "./tasks/task.js";
 import { decode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
 import type { Request } from "./transport/request.js";
@@ -32,7 +33,8 @@ export class Capture {
   /** All jobs, in the order of their enqueue. */
   readonly jobs: CapturedJob[] = [];
   readonly #ferry: Ferry;
-  readonly #tasks = new Map<string, LeasedTask>(); readonly #workflowHandlers = new Map<unknown, Api["FailureTask"]>();
+  readonly #tasks = new Map<string, LeasedTask>();
+  readonly #workflowHandlers = new Map<unknown, Api["FailureTask"]>();
 
   /** @internal */
   constructor(ferry: Ferry) {
@@ -46,7 +48,7 @@ export class Capture {
    * If a function throws, its job is dead, and the error is thrown at once; the next call runs its failure handlers.
    * `replacements` has other functions for tasks, by name, such as for those of another program.
    */
-  async run(replacements: Record<string, (input: never, task: Context) => unknown> = {}): Promise<void> {
+  async run(replacements: Record<string, (input: never, task: JobContext) => unknown> = {}): Promise<void> {
     const declared = withFailureHandlers([...this.#ferry.tasks.values()]);
     for (const [name, run] of Object.entries(replacements)) {
       const declaration = declared.get(name);
@@ -76,7 +78,8 @@ export class Capture {
       if (outcome.action === "ack" && outcome.result) task.result = decode(outcome.result);
       task.state = "succeeded";
     } catch (error) {
-      Object.assign(task, { state: "dead", last_error: String(error) }); this.#addFailureTasks(task);
+      Object.assign(task, { state: "dead", last_error: String(error) });
+      this.#addFailureTasks(task);
       throw error;
     } finally {
       Object.assign(task, decode(attempt.withReport("{}")), { finished_at: new Date().toISOString() });
@@ -138,17 +141,28 @@ export class Capture {
     return { id };
   }
 
-  #addFailureTasks({ id, queue, type, attempt, last_error, payload, payload_base64, on_failure, workflow }: LeasedTask): void {
-const failed = { id, type, attempt, last_error, expired: false };
-if (on_failure) this.#add(queue, { type: failureTypeOf(type ?? ""), payload, payload_base64 }, { failed });
-const handler = this.#workflowHandlers.get(workflow);
-if (handler) this.#add(queue, { type: handler.type, payload: decode(handler.payload_json) }, { failed });
-this.#workflowHandlers.delete(workflow);
-}
+  #addFailureTasks({
+    id,
+    queue,
+    type,
+    attempt,
+    last_error,
+    payload,
+    payload_base64,
+    on_failure,
+    workflow,
+  }: LeasedTask): void {
+    const failed = { id, type, attempt, last_error, expired: false };
+    if (on_failure) this.#add(queue, { type: failureTypeOf(type ?? ""), payload, payload_base64 }, { failed });
+    const handler = this.#workflowHandlers.get(workflow);
+    if (handler) this.#add(queue, { type: handler.type, payload: decode(handler.payload_json) }, { failed });
+    this.#workflowHandlers.delete(workflow);
+  }
 
-#addWorkflow({ tasks: steps, on_failure }: Api["WorkflowRequest"]): Api["SubmittedWorkflow"] {
+  #addWorkflow({ tasks: steps, on_failure }: Api["WorkflowRequest"]): Api["SubmittedWorkflow"] {
     const workflow = `w${this.jobs.length + 1}`;
-    const ids = new Map<string, string>(); if (on_failure) this.#workflowHandlers.set(workflow, on_failure);
+    const ids = new Map<string, string>();
+    if (on_failure) this.#workflowHandlers.set(workflow, on_failure);
     for (const { queue, ref, ...sent } of steps) {
       const depends_on = sent.depends_on?.map((each) => ids.get(each) ?? each);
       ids.set(ref, this.#add(queue, { ...sent, depends_on }, { workflow, ref }).id);

@@ -56,3 +56,44 @@ test("a capture throws the error of a function, and skips cancelled jobs", async
   for (const job of [cancelled, empty]) await assert.rejects(job.result(), TaskCancelled);
   await assert.rejects(ferry.pause(), /a capture cannot answer/);
 });
+
+test("a capture runs the failure handlers of a job and of its workflow", async () => {
+  const { ferry, double, enqueued } = application();
+  const seen = [];
+  const onFailure = (input, { failure }) => void seen.push([input, failure.name, failure.error]);
+  const broken = ferry.task({ name: "broken", run: () => Promise.reject(new Error("no")), onFailure });
+  const undo = ferry.task({ name: "undo", run: onFailure });
+  await double
+    .step(2)
+    .pipe(broken)
+    .enqueue({ onFailure: undo.step("order") });
+  await assert.rejects(enqueued.run(), /^Error: no$/);
+  await enqueued.run();
+  assert.deepEqual(seen, [
+    [4, "broken", "Error: no"],
+    ["order", "broken", "Error: no"],
+  ]);
+});
+
+test("a capture runs each job of a batch alone", async () => {
+  const { ferry, enqueued } = application();
+  const count = ferry.batch({
+    name: "count",
+    size: 9,
+    run: (all) => all.map((ok) => (ok ? all.length : new RangeError())),
+  });
+  const [good] = await count.enqueueMany([true, false]);
+  await assert.rejects(enqueued.run(), RangeError);
+  assert.equal(await good.result(), 1);
+});
+
+test("implement gives functions to a task, and to its earlier copies", async () => {
+  const { ferry, enqueued } = application();
+  const late = ferry.task({ name: "late", input: z.string().transform(Number), onFailure: true });
+  const job = await late.options({ priority: 9 }).enqueue("1");
+  assert.throws(() => ferry.implement(late, { run() {} }), /needs both onFailure/);
+  assert.throws(() => ferry.implement(late, { onFailure() {} }), /run of late must be a function/);
+  ferry.implement(late, { run: (n) => n + 1, onFailure() {} });
+  await enqueued.run();
+  assert.deepEqual([await job.result(), enqueued.jobs[0].fields], [2, { priority: 9, on_failure: true }]);
+});

@@ -83,4 +83,27 @@ export function names(folder = PACKAGE, edit = (text) => text) {
   return lines;
 }
 
+/** Returns true if a line has the type of a released one, apart from new optional fields and the order of unions. */
+export function extendsLine(line, released) {
+  const path = released.slice(0, released.indexOf(": ") + 1);
+  const parse = (text) =>
+    ts.createSourceFile("", `type T =${text.slice(path.length)}`, ts.ScriptTarget.Latest, true).statements[0].type;
+  return path !== "" && line.startsWith(path) && extendsNode(parse(line), parse(released));
+}
+
+function extendsNode(node, released) {
+  if (node.kind !== released.kind) return false;
+  if (ts.isTypeLiteralNode(node) || ts.isUnionTypeNode(node)) {
+    const [parts, old] = [node, released].map((each) => each.members ?? each.types);
+    const added = parts.filter((part) => !old.some((each) => extendsNode(part, each)));
+    const isOptional = (part) => part.questionToken || node.parent.typeName?.text === "Optional";
+    return parts.length - added.length === old.length && added.every(isOptional);
+  }
+  const [children, old] = [node.getChildren(), released.getChildren()];
+  // Only callbacks receive a context, and one that takes a Context accepts a JobContext.
+  if (old.length === 0)
+    return [node.getText(), node.getText().replace(/^JobContext$/, "Context")].includes(released.getText());
+  return children.length === old.length && children.every((child, position) => extendsNode(child, old[position]));
+}
+
 if (import.meta.main) console.log([...names(process.argv[2])].sort().join("\n"));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { names } from "./names.js";
+import { extendsLine, names } from "./names.js";
 
 const releases = join(import.meta.dirname, "../../../tests/releases");
 const lists = readdirSync(releases).map((release) => join(releases, release, "typescript.txt"));
@@ -10,7 +10,7 @@ const released = new Set(lists.filter(existsSync).flatMap((list) => readFileSync
 
 function broken(edit) {
   const current = names(undefined, edit);
-  return [...released].filter((line) => !current.has(line));
+  return [...released].filter((line) => !current.has(line) && ![...current].some((each) => extendsLine(each, line)));
 }
 
 test("the package has the names of every release", () => {
@@ -30,4 +30,10 @@ test("the guard notices removed and newly required names, and accepts additions"
     assert(found.includes(`ferry-queue.${line}`), line);
   }
   assert(!found.some((line) => line.startsWith("ferry-queue.Options")));
+});
+
+test("a nested type can gain only optional fields", () => {
+  const accepts = (fields) => extendsLine(`f(0): Array<{ ${fields} }>`, "f(0): Array<{ a?: 1 | 2; }>");
+  assert(accepts("b?: 1; a?: 2 | 1;"));
+  assert.deepEqual(["a?: 1 | 2; b: 1;", "a: 1 | 2;", "a?: 1 | 3;", "a?: 1 | 2 | 3;", "b?: 1 | 2;"].filter(accepts), []);
 });

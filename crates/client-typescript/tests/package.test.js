@@ -96,6 +96,42 @@ for (const page of readdirSync(join(root, "docs")).map((name) => `docs/${name}`)
   });
 }
 
+// The failure handler runs until the test closes the standard input.
+const NEST_CHECK = `
+  import { once } from "node:events";
+  import { NonRetryableError } from "ferry-queue";
+  import { Mailer } from "./mail.module.js";
+  import { app } from "./main.js";
+  import { welcome } from "./tasks.js";
+  console.log(await (await welcome.enqueue({ to: "ada" })).result());
+  const mailer = app.get(Mailer);
+  mailer.onModuleDestroy = () => console.log("mailer closed");
+  mailer.send = async (to, subject) => {
+    if (to === "nobody") throw new NonRetryableError("no such user");
+    console.log(subject);
+    await once(process.stdin.resume(), "end");
+    console.log("mail sent");
+  };
+  await welcome.enqueue({ to: "nobody" });`;
+
+test("NestJS injects services into jobs, and closes them after the last job", async (context) => {
+  const cluster = await Cluster.start(context);
+  const tools = join(process.env.FERRY_NODE_TOOLS, "node_modules");
+  const cwd = filesOf("../../docs/guides/nestjs.md");
+  symlinkSync(join(tools, "@nestjs"), join(project, "node_modules/@nestjs"));
+  compile(cwd, undefined, "--experimentalDecorators", "--emitDecoratorMetadata", "--skipLibCheck");
+  writeFileSync(join(cwd, "check.js"), NEST_CHECK);
+  const child = startNode(context, ["check.js"], { cwd, env: { FERRY_SERVER: cluster.urls.join() } });
+  await child.printed("No welcome for nobody");
+  child.kill("SIGTERM");
+  await child.printed("is stopping");
+  child.stdin.end();
+  assert.equal(await child.ended, "SIGTERM", child.output);
+  assert.match(child.output, /sent "Welcome" to ada.*mail sent.*mailer closed/s);
+  const { succeeded, dead, ready, leased } = await cluster.admin.counts("mail");
+  assert.deepEqual([succeeded, dead, ready, leased], [1, 1, 0, 0]);
+});
+
 test("the types are strict, in this and an older TypeScript, and for CommonJS", async (context) => {
   const cwd = join(project, "types");
   mkdirSync(cwd);

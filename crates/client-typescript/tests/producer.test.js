@@ -16,7 +16,9 @@ test("every option reaches the cluster, and every field of the API has an option
     retry: { attempts: 5, multiplier: 3, maxDelay: "1h30m", jitter: 0.5 },
     delay: "1w",
   });
-  const first = await task.enqueue(new Uint8Array([1]));
+  const first = await ferry
+    .task({ name: "first", onFailure: true })
+    .enqueue(new Uint8Array([1]), { delay: "1w", unique: "f", uniqueEnds: "start" });
   const job = await task.enqueue(1, {
     ...{
       priority: 9,

@@ -1,6 +1,6 @@
 // Compiled against the packed package, and never run.
 
-import { type Context, Ferry, group, type Job } from "ferry-queue";
+import { type Context, Ferry, group, type Job, type JobContext } from "ferry-queue";
 import * as valibot from "valibot";
 import { z } from "zod";
 
@@ -16,7 +16,7 @@ const pay = ferry.task({
   input: z.object({ cents: z.string().transform(Number), note: z.string().default("") }),
   async run({ cents, note }, task) {
     is<number>()(cents);
-    is<Context>()(task);
+    is<JobContext>()(task);
     return { at: new Date(), note };
   },
 });
@@ -34,6 +34,20 @@ group([length.step("a"), remote.step({ a: 1 })]).pipe(pair);
 await tick.enqueue();
 ferry.worker([pay, length, tick]);
 await ferry.enqueueMany([pay.step({ cents: "1" }), tick.step(), length.step("a")]);
+
+const sizes = ferry.batch({
+  name: "sizes",
+  size: 9,
+  input: z.string(),
+  run: (all) => all.map((text) => text.length || new Error()),
+});
+const settled = ferry.batch({ name: "settled", size: 9, run: (all: number[]) => Promise.allSettled(all.map(String)) });
+const named = ferry.batch({ name: "named", size: 9, run: (all: string[]) => all.map((name) => ({ name })) });
+is<Job<number>>()(await sizes.enqueue("a"));
+is<Job<string>>()(await settled.enqueue(1));
+is<Job<{ name: string }>>()(await named.enqueue("a"));
+ferry.implement(remote, { run: ({ a }) => is<number>()(a), onFailure: (_, task) => is<string>()(task.failure.error) });
+ferry.task({ name: "annotated", retryOn: [RangeError], run: (_: number, task: Context) => task.id });
 
 // @ts-expect-error The input of the schema is a string.
 await pay.enqueue({ cents: 1 });

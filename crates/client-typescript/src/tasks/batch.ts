@@ -8,81 +8,87 @@ import { TIMER_MAX_MS } from "../time.js";
 import type { JobContext } from "./task.js";
 
 export interface Batch {
-size: number;
-waitMs: number;
-run: (inputs: unknown[], tasks: JobContext[]) => unknown;
+  size: number;
+  waitMs: number;
+  run: (inputs: unknown[], tasks: JobContext[]) => unknown;
 }
 
 interface Member {
-input: unknown;
-task: JobContext;
-/** The asynchronous context inside the hooks of the job. */
-context: AsyncResource;
-resolve: (result: unknown) => void;
+  input: unknown;
+  task: JobContext;
+  /** The asynchronous context inside the hooks of the job. */
+  context: AsyncResource;
+  resolve: (result: unknown) => void;
 }
 
 /** Runs a batch of one job. */
 export async function runAlone(batch: Batch, input: unknown, task: JobContext): Promise<unknown> {
-return unwrap((await outcomesOf(batch, [input], [task]))[0]);
+  return unwrap((await outcomesOf(batch, [input], [task]))[0]);
 }
 
 /** The jobs of a task that wait for more of them. Each keeps its slot. */
 export class Collector {
-readonly #batch: Batch;
-readonly #slots: () => number;
-#members: Member[] = [];
-#timer: NodeJS.Timeout | undefined;
+  readonly #batch: Batch;
+  readonly #slots: () => number;
+  #members: Member[] = [];
+  #timer: NodeJS.Timeout | undefined;
 
-constructor(batch: Batch, slots: () => number) {
-this.#batch = batch;
-this.#slots = slots;
-}
+  constructor(batch: Batch, slots: () => number) {
+    this.#batch = batch;
+    this.#slots = slots;
+  }
 
-/** Returns the result of a job. A repeated one runs alone, because it may be bad. */
-async run(input: unknown, task: JobContext, limitMs: number): Promise<unknown> {
-if (task.attempt > 1) return runAlone(this.#batch, input, task);
-return new Promise((resolve) => {
-this.#timer ??= setTimeout(this.flush, Math.min(this.#batch.waitMs, limitMs / 2, TIMER_MAX_MS));
-const count = this.#members.push({ input, task, resolve, context: new AsyncResource("FerryBatch") });
-if (count >= Math.min(this.#batch.size, this.#slots())) this.flush();
-});
-}
+  /** Returns the result of a job. A repeated one runs alone, because it may be bad. */
+  async run(input: unknown, task: JobContext, limitMs: number): Promise<unknown> {
+    if (task.attempt > 1) return runAlone(this.#batch, input, task);
+    return new Promise((resolve) => {
+      this.#timer ??= setTimeout(this.flush, Math.min(this.#batch.waitMs, limitMs / 2, TIMER_MAX_MS));
+      const count = this.#members.push({ input, task, resolve, context: new AsyncResource("FerryBatch") });
+      if (count >= Math.min(this.#batch.size, this.#slots())) this.flush();
+    });
+  }
 
-readonly flush = (): void => {
-clearTimeout(this.#timer);
-this.#timer = undefined;
-setImmediate((members) => void this.#call(members), this.#members.splice(0));
-};
+  readonly flush = (): void => {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    setImmediate((members) => void this.#call(members), this.#members.splice(0));
+  };
 
-async #call(all: Member[]): Promise<void> {
-for (const { task, resolve } of all) if (task.signal.aborted) resolve(Promise.reject(task.signal.reason));
-const members = all.filter(({ task }) => !task.signal.aborted);
-const call = (): Promise<unknown[]> => outcomesOf(this.#batch, members.map((it) => it.input), members.map((it) => it.task));
-try {
-const outcomes = await members[0]?.context.runInAsyncScope(call);
-for (const [position, { resolve }] of members.entries()) resolve(unwrap(outcomes?.[position]));
-} catch (error) {
-for (const member of members) {
-if (members.length === 1 || error instanceof Snooze || error instanceof RetryAfter) member.resolve(Promise.reject(error));
-else await this.#call([member]);
-}
-}
-}
+  async #call(all: Member[]): Promise<void> {
+    for (const { task, resolve } of all) if (task.signal.aborted) resolve(Promise.reject(task.signal.reason));
+    const members = all.filter(({ task }) => !task.signal.aborted);
+    const call = (): Promise<unknown[]> =>
+      outcomesOf(
+        this.#batch,
+        members.map((it) => it.input),
+        members.map((it) => it.task),
+      );
+    try {
+      const outcomes = await members[0]?.context.runInAsyncScope(call);
+      for (const [position, { resolve }] of members.entries()) resolve(unwrap(outcomes?.[position]));
+    } catch (error) {
+      for (const member of members) {
+        if (members.length === 1 || error instanceof Snooze || error instanceof RetryAfter)
+          member.resolve(Promise.reject(error));
+        else await this.#call([member]);
+      }
+    }
+  }
 }
 
 async function outcomesOf({ run }: Batch, inputs: unknown[], tasks: JobContext[]): Promise<unknown[]> {
-const { length } = inputs;
-const outcomes = (await run(inputs, tasks)) ?? Array.from({ length });
-if (Array.isArray(outcomes) && outcomes.length === length) return outcomes;
-throw new TypeError("a batch function must return nothing, or a result or an Error for each input");
+  const { length } = inputs;
+  const outcomes = (await run(inputs, tasks)) ?? Array.from({ length });
+  if (Array.isArray(outcomes) && outcomes.length === length) return outcomes;
+  throw new TypeError("a batch function must return nothing, or a result or an Error for each input");
 }
 
 /** Also understands promises, and the items of `Promise.allSettled`, whose rejections must not pass for results. */
 async function unwrap(pending: unknown): Promise<unknown> {
-const outcome = await pending;
-if (types.isNativeError(outcome) || outcome instanceof Error) throw outcome;
-const settled = outcome as PromiseSettledResult<unknown> | undefined;
-const hasFields = (names: string): boolean => Object.keys(settled ?? {}).join() === names;
-if (settled?.status === "rejected" && hasFields("status,reason")) throw settled.reason;
-return settled?.status === "fulfilled" && hasFields("status,value") ? settled.value : outcome;
+  const outcome = await pending;
+  if (types.isNativeError(outcome) || outcome instanceof Error) throw outcome;
+  const settled = outcome as PromiseSettledResult<unknown> | undefined;
+  const hasFields = (names: string): boolean => Object.keys(settled ?? {}).join() === names;
+  if (settled?.status === "rejected" && hasFields("status,reason")) throw settled.reason;
+  return settled?.status === "fulfilled" && hasFields("status,value") ? settled.value : outcome;
 }

@@ -8,43 +8,52 @@ export const SLOTS_MAX = 1_000;
 type Rule = [names: string, low: number, high: number];
 
 const INTEGERS: Rule[] = [
-["priority", 0, 9],
-["maxLostLeases", 0, 1_000_000],
-["retry.attempts burst keyBurst maxConcurrency keyConcurrency maxTasks maxBytes", 1, Infinity],
+  ["priority", 0, 9],
+  ["maxLostLeases", 0, 1_000_000],
+  ["retry.attempts burst keyBurst maxConcurrency keyConcurrency maxTasks maxBytes", 1, Infinity],
 ];
-const NUMBERS: Rule[] = [["retry.multiplier", 1, 100], ["retry.jitter", 0, 1], ["rate keyRate", 1e-9, Infinity]];
+const NUMBERS: Rule[] = [
+  ["retry.multiplier", 1, 100],
+  ["retry.jitter", 0, 1],
+  ["rate keyRate", 1e-9, Infinity],
+];
 const DURATIONS: Rule[] = [
-["lease", 1, 43_200_000],
-["ttl timeLimit uniqueFor maxDelay every", 1, Infinity],
-["jitter wait retry.delay retry.maxDelay resultRetention deadRetention", 0, Infinity],
+  ["lease", 1, 43_200_000],
+  ["ttl timeLimit uniqueFor maxDelay every", 1, Infinity],
+  ["jitter wait retry.delay retry.maxDelay resultRetention deadRetention", 0, Infinity],
 ];
 const CHOICES: Record<string, unknown[]> = {
-onConflict: ["reject", "return", "replace"],
-onDependencyFailure: ["cancel", "run"],
-uniqueEnds: ["start", "death"],
-catchUp: ["none", "latest", "all"],
-overlap: ["allow", "skip"],
+  onConflict: ["reject", "return", "replace"],
+  onDependencyFailure: ["cancel", "run"],
+  uniqueEnds: ["start", "death"],
+  catchUp: ["none", "latest", "all"],
+  overlap: ["allow", "skip"],
 };
 
 export function checkValues(options: object, prefix = ""): void {
-for (const [key, value] of Object.entries(options).filter(([, each]) => each != null)) {
-const name = prefix + key;
-const rules = (all: Rule[]): Rule[] => all.filter(([names]) => names.split(" ").includes(name));
-for (const [, low, high] of rules(INTEGERS)) checkInteger(name, value, low, high);
-for (const [, low, high] of rules(NUMBERS)) checkRange(name, value, low, high, "a number");
-for (const [, low, high] of rules(DURATIONS)) checkRange(name, milliseconds(value as Duration, name), low, high, "a number of milliseconds");
-if (CHOICES[name]?.includes(value) === false) throw new TypeError(`${name} must be one of ${CHOICES[name].join(", ")}, not ${inspect(value)}`);
-if (name === "queue" && !/^[\w.-]{1,80}$/.test(value)) throw new TypeError(`a queue name has 1 to 80 of the characters A-Z a-z 0-9 . _ -, unlike ${inspect(value)}`);
-if (name === "retry") checkValues(value, "retry.");
-}
+  for (const [key, value] of Object.entries(options).filter(([, each]) => each != null)) {
+    const name = prefix + key;
+    const rules = (all: Rule[]): Rule[] => all.filter(([names]) => names.split(" ").includes(name));
+    for (const [, low, high] of rules(INTEGERS)) checkInteger(name, value, low, high);
+    for (const [, low, high] of rules(NUMBERS)) checkRange(name, value, low, high, "a number");
+    for (const [, low, high] of rules(DURATIONS))
+      checkRange(name, milliseconds(value as Duration, name), low, high, "a number of milliseconds");
+    if (CHOICES[name]?.includes(value) === false)
+      throw new TypeError(`${name} must be one of ${CHOICES[name].join(", ")}, not ${inspect(value)}`);
+    if (name === "queue" && !/^[\w.-]{1,80}$/.test(value))
+      throw new TypeError(`a queue name has 1 to 80 of the characters A-Z a-z 0-9 . _ -, unlike ${inspect(value)}`);
+    if (name === "retry") checkValues(value, "retry.");
+  }
 }
 
 export function checkInteger(name: string, value: unknown, low: number, high: number): void {
-checkRange(name, value, low, high, "an integer", Math.floor(Number(value)) === value);
+  checkRange(name, value, low, high, "an integer", Math.floor(Number(value)) === value);
 }
 
 function checkRange(name: string, value: unknown, low: number, high: number, kind: string, fits = true): void {
-if (fits && typeof value === "number" && value >= low && value <= high) return;
-const limits = high < Infinity ? `from ${low} to ${high}` : `of at least ${low}`;
-throw new RangeError(`${name} must be ${kind} ${limits}, not ${typeof value === "string" ? JSON.stringify(value) : inspect(value)}`);
+  if (fits && typeof value === "number" && value >= low && value <= high) return;
+  const limits = high < Infinity ? `from ${low} to ${high}` : `of at least ${low}`;
+  throw new RangeError(
+    `${name} must be ${kind} ${limits}, not ${typeof value === "string" ? JSON.stringify(value) : inspect(value)}`,
+  );
 }

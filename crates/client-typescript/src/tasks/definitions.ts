@@ -8,37 +8,45 @@ import type { Declaration, Definition } from "./task.js";
 export type AnyDefinition = { input?: Schema | undefined } & Definition<unknown, unknown>;
 
 export function split(definition: AnyDefinition): [Declaration, Options] {
-const { name, input, run, spread = false, onFailure, retryOn, ...options } = definition;
-if (typeof name !== "string" || name === "")
-throw new TypeError('a task needs a name, as in ferry.task({ name: "welcome", run })');
-if (run !== undefined && typeof run !== "function")
-throw new TypeError(`run of ${name} must be a function, not ${inspect(run)}`);
-if (!["undefined", "boolean", "function"].includes(typeof onFailure))
-throw new TypeError(`onFailure of ${name} must be a function or true, not ${inspect(onFailure)}`);
-if (input !== undefined && !input?.["~standard"])
-throw new TypeError(`input of ${name} must be a Standard Schema, such as one of Zod`);
-if (spread && run) throw new TypeError(`${name} has run, so it gets one input and cannot have spread`);
-return [{ name, input, run, spread, onFailure, isRetried: retryOn === undefined ? undefined : predicateOf(name, retryOn) }, options];
+  const { name, input, run, spread = false, onFailure, retryOn, ...options } = definition;
+  if (typeof name !== "string" || name === "")
+    throw new TypeError('a task needs a name, as in ferry.task({ name: "welcome", run })');
+  if (run !== undefined && typeof run !== "function")
+    throw new TypeError(`run of ${name} must be a function, not ${inspect(run)}`);
+  if (!["undefined", "boolean", "function"].includes(typeof onFailure))
+    throw new TypeError(`onFailure of ${name} must be a function or true, not ${inspect(onFailure)}`);
+  if (input !== undefined && !input?.["~standard"])
+    throw new TypeError(`input of ${name} must be a Standard Schema, such as one of Zod`);
+  if (spread && run) throw new TypeError(`${name} has run, so it gets one input and cannot have spread`);
+  return [
+    { name, input, run, spread, onFailure, isRetried: retryOn === undefined ? undefined : predicateOf(name, retryOn) },
+    options,
+  ];
 }
 
 /** Returns tasks and their failure handlers by the types of their jobs. */
 export function withFailureHandlers(tasks: readonly { declaration: Declaration }[]): Map<string, Declaration> {
-const all = new Map<string, Declaration>();
-for (const { declaration } of tasks) {
-const { input, onFailure } = declaration;
-const name = failureTypeOf(declaration.name);
-all.set(declaration.name, declaration);
-if (typeof onFailure === "function") all.set(name, { name, input, run: onFailure as Declaration["run"], spread: false });
-}
-return all;
+  const all = new Map<string, Declaration>();
+  for (const { declaration } of tasks) {
+    const { input, onFailure } = declaration;
+    const name = failureTypeOf(declaration.name);
+    all.set(declaration.name, declaration);
+    if (typeof onFailure === "function")
+      all.set(name, { name, input, run: onFailure as Declaration["run"], spread: false });
+  }
+  return all;
 }
 
 export function failureTypeOf(name: string): string {
-return `${name}:failed`;
+  return `${name}:failed`;
 }
 
 function predicateOf(name: string, retryOn: unknown): (error: unknown) => boolean {
-if (Array.isArray(retryOn) && retryOn.every((kind) => kind?.prototype)) return (error) => retryOn.some((kind) => error instanceof kind);
-if (typeof retryOn === "function" && !("message" in (retryOn.prototype ?? {})) && !types.isAsyncFunction(retryOn)) return (error) => Boolean(retryOn(error));
-throw new TypeError(`retryOn of ${name} must be an array of classes, or a function that is not async, not ${inspect(retryOn)}`);
+  if (Array.isArray(retryOn) && retryOn.every((kind) => kind?.prototype))
+    return (error) => retryOn.some((kind) => error instanceof kind);
+  if (typeof retryOn === "function" && !("message" in (retryOn.prototype ?? {})) && !types.isAsyncFunction(retryOn))
+    return (error) => Boolean(retryOn(error));
+  throw new TypeError(
+    `retryOn of ${name} must be an array of classes, or a function that is not async, not ${inspect(retryOn)}`,
+  );
 }

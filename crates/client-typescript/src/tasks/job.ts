@@ -6,7 +6,8 @@ import { encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { type Method, pathOf } from "../transport/request.js";
 import { checkNames, type Options, taskFields } from "./options.js";
-import { callOf, inputOf } from "./payload.js"; import { deadSteps, documentOf, isFinished, resultsOf, stallingStep, Wait, type WaitOptions } from "./results.js";
+import { callOf, inputOf } from "./payload.js";
+import { deadSteps, documentOf, isFinished, resultsOf, stallingStep, Wait, type WaitOptions } from "./results.js";
 
 /** A job at one moment. */
 export interface JobStatus<Result> {
@@ -14,8 +15,8 @@ export interface JobStatus<Result> {
   /** The name of its task. */
   name: string;
   queue: string;
-/** The input as JSON values, without the results of earlier steps. */
-input?: unknown;
+  /** The input as JSON values, without the results of earlier steps. */
+  input?: unknown;
   /** `stalled` while its workflow waits for the retry of a dead step. Newer nodes can have more states. */
   state: Api["TaskState"] | "stalled";
   finished: boolean;
@@ -63,9 +64,10 @@ export class Job<out Result = unknown> {
   /** Returns the state, the progress and the result without waiting. */
   async status(): Promise<JobStatus<Result>> {
     const task = await documentOf(this.#ferry.sender, this.id);
-    return statusOf(task, await stallingStep(this.#ferry.sender, task)); }
+    return statusOf(task, await stallingStep(this.#ferry.sender, task));
+  }
 
-/** Cancels the job, even if it is running, and the rest of its workflow. Returns false if it has finished. */
+  /** Cancels the job, even if it is running, and the rest of its workflow. Returns false if it has finished. */
   async cancel(): Promise<boolean> {
     const task = await documentOf(this.#ferry.sender, this.id);
     if (isFinished(task)) return false;
@@ -140,22 +142,21 @@ export class GroupJob<out Results extends unknown[]> {
 
 /** @internal */
 export function statusOf<Result>(task: Api["TaskDocument"], deadStep?: Api["TaskDocument"]): JobStatus<Result> {
-    return {
-      id: task.id,
-      name: task.type ?? "",
-      queue: task.queue, input: inputOf(callOf(task)),
-      state: deadStep ? "stalled" : task.state,
-      finished: isFinished(task),
-      attempt: task.attempt,
-      progress: task.report?.progress,
-      log: task.report?.log ?? [],
-      result: task.result as Result | undefined,
-      error: task.state === "succeeded" ? undefined : (deadStep ?? task).last_error?.split("\n", 1)[0],
-      workflow: task.workflow ?? undefined,
-      enqueuedAt: new Date(task.enqueued_at),
-      startedAt: task.started_at ? new Date(task.started_at) : undefined,
-      finishedAt: task.finished_at ? new Date(task.finished_at) : undefined,
-    };
-  }
-
-  
+  return {
+    id: task.id,
+    name: task.type ?? "",
+    queue: task.queue,
+    input: inputOf(callOf(task)),
+    state: deadStep ? "stalled" : task.state,
+    finished: isFinished(task),
+    attempt: task.attempt,
+    progress: task.report?.progress,
+    log: task.report?.log ?? [],
+    result: task.result as Result | undefined,
+    error: task.state === "succeeded" ? undefined : (deadStep ?? task).last_error?.split("\n", 1)[0],
+    workflow: task.workflow ?? undefined,
+    enqueuedAt: new Date(task.enqueued_at),
+    startedAt: task.started_at ? new Date(task.started_at) : undefined,
+    finishedAt: task.finished_at ? new Date(task.finished_at) : undefined,
+  };
+}

@@ -10,82 +10,97 @@ import { checkNames } from "./options.js";
 
 /** A job must match all fields. */
 export interface JobFilter {
-/** Default: that of the task `name`, or of the application. */
-queue?: string;
-name?: string;
-state?: Api["TaskState"];
-unique?: string;
-key?: string;
-labels?: Api["Labels"];
-/** A part of its last error. */
-error?: string;
+  /** Default: that of the task `name`, or of the application. */
+  queue?: string;
+  name?: string;
+  state?: Api["TaskState"];
+  unique?: string;
+  key?: string;
+  labels?: Api["Labels"];
+  /** A part of its last error. */
+  error?: string;
 }
 
 const PAGE_ITEMS = 1_000;
 
 /** Some jobs of a queue. Each method asks the cluster anew. */
 export class Jobs {
-readonly #ferry: Ferry;
-readonly #filter: Omit<JobFilter, "name"> & { type?: string };
+  readonly #ferry: Ferry;
+  readonly #filter: Omit<JobFilter, "name"> & { type?: string };
 
-/** @internal */
-constructor(ferry: Ferry, filter: JobFilter) {
-checkNames(filter, ["queue", "name", "state", "unique", "key", "labels", "error"]);
-for (const [field, value] of Object.entries(filter)) {
-const texts = field === "labels" ? Object.values(value ?? {}) : [value || undefined];
-// The cluster would ignore it, and change all jobs.
-if (texts.length === 0 || texts.some((text) => typeof text !== "string")) throw new TypeError(`${field} must not be ${inspect(value)}; leave it out to select any`);
-}
-const { name, ...others } = filter;
-this.#ferry = ferry;
-this.#filter = { ...(name ? { type: name, queue: ferry.named(name).queue } : { queue: ferry.queue }), ...others };
-}
+  /** @internal */
+  constructor(ferry: Ferry, filter: JobFilter) {
+    checkNames(filter, ["queue", "name", "state", "unique", "key", "labels", "error"]);
+    for (const [field, value] of Object.entries(filter)) {
+      const texts = field === "labels" ? Object.values(value ?? {}) : [value || undefined];
+      // The cluster would ignore it, and change all jobs.
+      if (texts.length === 0 || texts.some((text) => typeof text !== "string"))
+        throw new TypeError(`${field} must not be ${inspect(value)}; leave it out to select any`);
+    }
+    const { name, ...others } = filter;
+    this.#ferry = ferry;
+    this.#filter = { ...(name ? { type: name, queue: ferry.named(name).queue } : { queue: ferry.queue }), ...others };
+  }
 
-/** Returns up to `limit` jobs, oldest first. */
-async list(limit: number = 100): Promise<JobStatus<unknown>[]> {
-const { labels, ...others } = this.#filter;
-const query = new URLSearchParams(others);
-if (labels) query.set("labels", Object.entries(labels).map((pair) => pair.join("=").replaceAll(",", ",,")).join());
-const found: JobStatus<unknown>[] = [];
-while (found.length < limit && query.get("page_token") !== "") {
-query.set("limit", String(Math.min(limit - found.length, PAGE_ITEMS)));
-const page = await this.#request<Api["TaskList"]>("GET", `${pathOf("tasks")}?${query}`);
-for (const task of page?.tasks ?? []) found.push(statusOf(task));
-query.set("page_token", page?.next_page_token ?? "");
-}
-return found;
-}
+  /** Returns up to `limit` jobs, oldest first. */
+  async list(limit: number = 100): Promise<JobStatus<unknown>[]> {
+    const { labels, ...others } = this.#filter;
+    const query = new URLSearchParams(others);
+    if (labels)
+      query.set(
+        "labels",
+        Object.entries(labels)
+          .map((pair) => pair.join("=").replaceAll(",", ",,"))
+          .join(),
+      );
+    const found: JobStatus<unknown>[] = [];
+    while (found.length < limit && query.get("page_token") !== "") {
+      query.set("limit", String(Math.min(limit - found.length, PAGE_ITEMS)));
+      const page = await this.#request<Api["TaskList"]>("GET", `${pathOf("tasks")}?${query}`);
+      for (const task of page?.tasks ?? []) found.push(statusOf(task));
+      query.set("page_token", page?.next_page_token ?? "");
+    }
+    return found;
+  }
 
-/** Returns the oldest job, if there is one. */
-async first(): Promise<Job | undefined> {
-const [found] = await this.list(1);
-return found && new Job(this.#ferry, found.id);
-}
+  /** Returns the oldest job, if there is one. */
+  async first(): Promise<Job | undefined> {
+    const [found] = await this.list(1);
+    return found && new Job(this.#ferry, found.id);
+  }
 
-/** Retries the dead jobs, as far as their queue has room. Returns their number. */
-retry(): Promise<number> { return this.#change("retry"); }
+  /** Retries the dead jobs, as far as their queue has room. Returns their number. */
+  retry(): Promise<number> {
+    return this.#change("retry");
+  }
 
-/** Ends the delays and backoffs of the jobs. Returns their number. */
-runNow(): Promise<number> { return this.#change("run_now"); }
+  /** Ends the delays and backoffs of the jobs. Returns their number. */
+  runNow(): Promise<number> {
+    return this.#change("run_now");
+  }
 
-/** Cancels the unfinished jobs, even running ones. Returns their number. */
-cancel(): Promise<number> { return this.#change("cancel"); }
+  /** Cancels the unfinished jobs, even running ones. Returns their number. */
+  cancel(): Promise<number> {
+    return this.#change("cancel");
+  }
 
-/** Deletes the jobs, except running ones. Returns their number. */
-purge(): Promise<number> { return this.#change("delete"); }
+  /** Deletes the jobs, except running ones. Returns their number. */
+  purge(): Promise<number> {
+    return this.#change("delete");
+  }
 
-async #change(action: Api["TaskAction"]): Promise<number> {
-const body = { action, filter: this.#filter };
-return (await this.#request<Api["ChangedTasks"]>("POST", pathOf("tasks", "change"), body))?.changed ?? 0;
-}
+  async #change(action: Api["TaskAction"]): Promise<number> {
+    const body = { action, filter: this.#filter };
+    return (await this.#request<Api["ChangedTasks"]>("POST", pathOf("tasks", "change"), body))?.changed ?? 0;
+  }
 
-/** A queue that does not exist yet has no jobs. */
-async #request<T>(method: Method, path: string, body?: object): Promise<T | undefined> {
-try {
-return await this.#ferry.request<T>(method, path, body);
-} catch (error) {
-if (hasCode(error, "queue_not_found")) return undefined;
-throw error;
-}
-}
+  /** A queue that does not exist yet has no jobs. */
+  async #request<T>(method: Method, path: string, body?: object): Promise<T | undefined> {
+    try {
+      return await this.#ferry.request<T>(method, path, body);
+    } catch (error) {
+      if (hasCode(error, "queue_not_found")) return undefined;
+      throw error;
+    }
+  }
 }

@@ -55,8 +55,8 @@ export type Options = SharedOptions &
     maxDelay: Duration;
     /** The time after its enqueue for which the job keeps `unique`, whether it has finished or not. */
     uniqueFor: Duration;
-/** The event at which the job gives up `unique` earlier. */
-uniqueEnds: Api["UniqueEnd"];
+    /** The event at which the job gives up `unique` earlier. */
+    uniqueEnds: Api["UniqueEnd"];
     /** A repeated enqueue with this key and the same input returns the first job, also in another process. */
     idempotencyKey: string;
     /** Names and values for finding jobs. */
@@ -90,10 +90,10 @@ export type QueueOptions = SharedOptions &
     burst: number;
     /** The number of jobs with the same key that can run at a time. */
     keyConcurrency: number;
-/** Jobs per second, for each key. */
-keyRate: number;
-/** Like `burst`, for `keyRate`. */
-keyBurst: number;
+    /** Jobs per second, for each key. */
+    keyRate: number;
+    /** Like `burst`, for `keyRate`. */
+    keyBurst: number;
     /** Makes keys take turns. */
     fair: boolean;
     maxTasks: number;
@@ -141,7 +141,8 @@ const TASK: Fields<Options, Api["NewTask"]> = {
   unique: null,
   onConflict: null,
   maxDelay: null,
-  uniqueFor: null, uniqueEnds: null,
+  uniqueFor: null,
+  uniqueEnds: null,
   idempotencyKey: null,
   labels: "labels",
   dependsOn: null,
@@ -156,7 +157,9 @@ const QUEUE: Fields<QueueOptions, Api["QueueSettings"]> = {
   deadLetterQueue: "dead_letter_queue",
   maxConcurrency: "max_concurrency",
   rate: null,
-  burst: null, keyRate: null, keyBurst: null,
+  burst: null,
+  keyRate: null,
+  keyBurst: null,
   keyConcurrency: "key_concurrency",
   fair: "fair",
   maxTasks: "max_tasks",
@@ -231,7 +234,8 @@ export function taskFields(options: Options): Api["NewTask"] {
   if (dependsOn) fields.depends_on = dependsOn.map((job) => (typeof job === "string" ? job : job.id));
   if (unique != null) {
     fields.unique = { key: unique, on_conflict: onConflict };
-    if (options.uniqueEnds != null) fields.unique_ends = options.uniqueEnds; if (maxDelay != null) fields.unique.max_delay_ms = milliseconds(maxDelay, "maxDelay");
+    if (options.uniqueEnds != null) fields.unique_ends = options.uniqueEnds;
+    if (maxDelay != null) fields.unique.max_delay_ms = milliseconds(maxDelay, "maxDelay");
     if (uniqueFor != null) fields.unique.until = milliseconds(uniqueFor, "uniqueFor");
   }
   return fields;
@@ -241,7 +245,9 @@ export function taskFields(options: Options): Api["NewTask"] {
 export function queueFields(options: QueueOptions): Api["QueueSettings"] {
   const fields = { ...renamed<Api["QueueSettings"]>(options, QUEUE), ...retryFields(options.retry) };
   if (options.rate != null) fields.rate = { per_second: options.rate, burst: options.burst };
-  else if (options.burst != null) throw new TypeError("burst needs rate"); if (options.keyRate != null) fields.key_rate = { per_second: options.keyRate, burst: options.keyBurst }; else if (options.keyBurst != null) throw new TypeError("keyBurst needs keyRate");
+  else if (options.burst != null) throw new TypeError("burst needs rate");
+  if (options.keyRate != null) fields.key_rate = { per_second: options.keyRate, burst: options.keyBurst };
+  else if (options.keyBurst != null) throw new TypeError("keyBurst needs keyRate");
   return fields;
 }
 

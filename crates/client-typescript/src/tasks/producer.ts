@@ -66,9 +66,9 @@ export async function submit(
     items.push(encodeInWorkflow(step, positions));
   }
   const { onFailure } = options;
-await onFailure?.check();
-const on_failure = onFailure && { type: onFailure.task.name, payload_json: onFailure.payload };
-const head = encode({ name: options.name ?? task.name, keep_results: true, wait_for_retry: true, on_failure });
+  await onFailure?.check();
+  const on_failure = onFailure && { type: onFailure.task.name, payload_json: onFailure.payload };
+  const head = encode({ name: options.name ?? task.name, keep_results: true, wait_for_retry: true, on_failure });
   const body = withField(head, "tasks", `[${items.join(",")}]`);
   const bytes = Buffer.byteLength(body);
   // A node would close the connection, which leaves the outcome unknown.

@@ -16,8 +16,8 @@ export interface WorkflowOptions {
   name?: string | undefined;
   /** A repeated enqueue with this key returns the first workflow. Default: that of the last step. */
   idempotencyKey?: string | undefined;
-/** A step that runs when the first step of the workflow dies or expires. */
-onFailure?: Step<unknown> | undefined;
+  /** A step that runs when the first step of the workflow dies or expires. */
+  onFailure?: Step<unknown> | undefined;
 }
 
 /** The input of a step after another one: the result, or an array of the result and more values. */
@@ -152,8 +152,12 @@ export function checkedSteps(steps: Iterable<Step<unknown>>): Step<unknown>[] {
 
 function submitChecked(last: readonly Step<unknown>[], options: WorkflowOptions = {}): ReturnType<typeof submit> {
   checkNames(options, ["name", "idempotencyKey", "onFailure"]);
-const { onFailure } = options;
-if (onFailure && !(onFailure instanceof Step && !onFailure.dependencies.length && typeof onFailure.payload === "string")) throw new TypeError("onFailure must be one step with JSON as its input, such as undo.step(order)");
+  const { onFailure } = options;
+  if (
+    onFailure &&
+    !(onFailure instanceof Step && !onFailure.dependencies.length && typeof onFailure.payload === "string")
+  )
+    throw new TypeError("onFailure must be one step with JSON as its input, such as undo.step(order)");
   return submit(last, options);
 }
 

@@ -1,31 +1,33 @@
 /** A declared function, which producers enqueue and workers run. */
 
 import type { Ferry } from "../ferry.js";
+import type { Duration } from "../time.js";
 import { encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
-import type { Duration } from "../time.js"; import type { Batch } from "./batch.js"; import { Job } from "./job.js";
+import type { Batch } from "./batch.js";
+import { Job } from "./job.js";
 import { merged, type Options, type Overrides, taskFields } from "./options.js";
 import type { Schema } from "./schema.js";
 import { Step } from "./steps.js";
 
 /** The job that has died or expired. */
 export interface Failure {
-/** Missing if an import has brought the failure from another cluster. */
-readonly id: string | undefined;
-readonly name: string;
-readonly expired: boolean;
-readonly attempt: number;
-/** The error of its last attempt with the stack trace, or a reason such as `time limit exceeded`. */
-readonly error: string;
+  /** Missing if an import has brought the failure from another cluster. */
+  readonly id: string | undefined;
+  readonly name: string;
+  readonly expired: boolean;
+  readonly attempt: number;
+  /** The error of its last attempt with the stack trace, or a reason such as `time limit exceeded`. */
+  readonly error: string;
 }
 
 /** The running attempt, with the members that workers have added since release 0.1.0. */
 export interface JobContext extends Context {
-/** The input as JSON values, without the results of earlier steps. */
-readonly input: unknown;
-readonly enqueuedAt: Date;
-/** Set if this job handles the failure of another one, or of a workflow. */
-readonly failure: Failure | undefined;
+  /** The input as JSON values, without the results of earlier steps. */
+  readonly input: unknown;
+  readonly enqueuedAt: Date;
+  /** Set if this job handles the failure of another one, or of a workflow. */
+  readonly failure: Failure | undefined;
 }
 
 export type FailureHandler<Input> = (input: Input, task: JobContext & { readonly failure: Failure }) => unknown;
@@ -59,28 +61,32 @@ export type Definition<Input, Result> = Options & {
   name: string;
   /** The function. Leave it out if another program runs the task. */
   run?: (input: Input, task: JobContext) => Result;
-/** Runs after a job has died or expired. With `true`, another program or `implement` provides the function. */
-onFailure?: FailureHandler<Input> | boolean | undefined;
-/** Classes of errors, or a function that accepts some. Other errors make the job dead at once. */
-retryOn?: readonly (abstract new (...parameters: never) => unknown)[] | ((error: unknown) => boolean) | undefined;
+  /** Runs after a job has died or expired. With `true`, another program or `implement` provides the function. */
+  onFailure?: FailureHandler<Input> | boolean | undefined;
+  /** Classes of errors, or a function that accepts some. Other errors make the job dead at once. */
+  retryOn?: readonly (abstract new (...parameters: never) => unknown)[] | ((error: unknown) => boolean) | undefined;
   /** For a function in Python with several parameters: passes the items or fields of the input as its arguments. */
   spread?: boolean;
 };
 
 export type BatchDefinition<Input, Result> = Omit<Definition<Input, Result>, "run" | "spread"> & {
-/** The largest number of jobs in a call. */
-size: number;
-/** The longest time for which a job waits for others. Default: 1 second. */
-wait?: Duration | undefined;
-/** Returns nothing, or a result or an `Error` for each input. */
-run: (inputs: Input[], tasks: JobContext[]) => Result;
+  /** The largest number of jobs in a call. */
+  size: number;
+  /** The longest time for which a job waits for others. Default: 1 second. */
+  wait?: Duration | undefined;
+  /** Returns nothing, or a result or an `Error` for each input. */
+  run: (inputs: Input[], tasks: JobContext[]) => Result;
 };
 
 /** @internal The parts of a definition that options cannot change. */
 export interface Declaration {
   name: string;
   input: Schema | undefined;
-  run: ((input: unknown, task: JobContext) => unknown) | undefined; spread: boolean; onFailure?: FailureHandler<unknown> | boolean | undefined; isRetried?: ((error: unknown) => boolean) | undefined; batch?: Batch | undefined;
+  run: ((input: unknown, task: JobContext) => unknown) | undefined;
+  spread: boolean;
+  onFailure?: FailureHandler<unknown> | boolean | undefined;
+  isRetried?: ((error: unknown) => boolean) | undefined;
+  batch?: Batch | undefined;
 }
 
 /** A task of any type. */
@@ -106,12 +112,13 @@ export class Task<in Input, out Result> {
     this.ferry = ferry;
     this.declaration = declaration;
     this.settings = settings;
-    this.fields = encode(this.newTask()); }
+    this.fields = encode(this.newTask());
+  }
 
-/** @internal Returns a new task without its payload. */
-newTask(): Api["NewTask"] {
-return { type: this.name, ...taskFields(this.settings), on_failure: this.declaration.onFailure ? true : undefined };
-}
+  /** @internal Returns a new task without its payload. */
+  newTask(): Api["NewTask"] {
+    return { type: this.name, ...taskFields(this.settings), on_failure: this.declaration.onFailure ? true : undefined };
+  }
 
   /** Enqueues a job. Once the promise is fulfilled, the job is on disk on a majority of nodes. */
   async enqueue(input: Input, options?: Options | Overrides): Promise<Job<Result>> {

@@ -34,6 +34,15 @@ export interface Api {
      * @enum {string}
      */
     CatchUp: "none" | "latest" | "all";
+    /** @description The response to `POST /v1/tasks/change`. */
+    ChangedTasks: {
+        /** @description The number of changed tasks; in a dry run, the number that would be changed. */
+        changed: number;
+        /** @description In a dry run, up to 10 of these tasks. */
+        examples?: Api["TaskId"][];
+        /** @description `queue_full` if a queue became full before all tasks were retried; otherwise left out. */
+        stopped?: Api["ProblemCode"];
+    };
     /** @description The body of `POST /v1/dequeue` and, without `queues`, of `POST /v1/queues/{queue}/dequeue`. */
     DequeueFromRequest: {
         /** @description Leases the following tasks of a key too, in order, although the key has one lease at a time. Its other tasks wait until all of these leases have ended. */
@@ -96,11 +105,31 @@ export interface Api {
         /** @description The id of the leased task. */
         task: Api["TaskId"];
     };
+    /** @description The task whose death or expiry a failure task reports. */
+    FailedTask: {
+        /** @description The number of its attempts. */
+        attempt: number;
+        /** @description True if its time to live has ended, false if it has died. Default: `false`. */
+        expired?: boolean | null;
+        /** @description Its id. An import leaves it out, because ids differ between clusters. */
+        id?: Api["TaskId"] | null;
+        /** @description The error of its last failed attempt. */
+        last_error?: string | null;
+        /** @description Its type. */
+        type?: string | null;
+    };
     /**
      * @description Id of a group of similar failures. Treat it as opaque.
      * @example f3c9a51e07b2d8846
      */
     FailureId: string;
+    /** @description The failure task of a workflow. It is enqueued when a task dies or expires while no other is dead or has expired, in the queue of that task. */
+    FailureTask: {
+        /** @description Its payload: a string with up to 4 KiB of JSON. */
+        payload_json: string;
+        /** @description The type of the task. */
+        type: string;
+    };
     /** @description The firing of a schedule that created a task. */
     FiringDocument: {
         /**
@@ -198,6 +227,8 @@ export interface Api {
         max_lost_leases?: number | null;
         /** @description The reaction to a dependency that does not succeed. Default: `"cancel"`. */
         on_dependency_failure?: Api["OnDependencyFailure"] | null;
+        /** @description Enqueues a failure task in the same queue when this task dies or expires. It has the same payload and labels, the type with `:failed` appended, and the field `failed`. */
+        on_failure?: boolean | null;
         /** @description The payload: any JSON value of up to 1 MiB. */
         payload?: unknown;
         /** @description A binary payload of up to 1 MiB, in base64 with padding. */
@@ -223,6 +254,8 @@ export interface Api {
         type?: string | null;
         /** @description A key that prevents the task from being enqueued twice. */
         unique?: Api["Unique"] | null;
+        /** @description The event at which the task gives up its unique key earlier. */
+        unique_ends?: Api["UniqueEnd"] | null;
     };
     /**
      * @description The reaction of an enqueue if another task of the queue owns its unique key. With `return` and `replace`, the request also needs the permission `read`, because the response contains the existing task.
@@ -384,6 +417,8 @@ export interface Api {
         fair?: boolean | null;
         /** @description The maximum number of tasks with the same key that can be leased at a time. The default is 1, so that they run in order. For fair queues, the default is no limit. */
         key_concurrency?: number | null;
+        /** @description The maximum rate at which the tasks of each key are leased. By default, there is no limit. */
+        key_rate?: Api["Rate"] | null;
         /** @description The duration of a lease, in milliseconds. Default: `30000`. */
         lease_ms?: number | null;
         /** @description The maximum number of failed attempts. After the last one, the task is dead; 0 means no limit. Default: `25`. */
@@ -629,6 +664,16 @@ export interface Api {
         /** @description The ids of the tasks, in the order of the request. */
         tasks: Api["SubmittedTask"][];
     };
+    /**
+     * @description A change of all tasks that match a filter.
+     *
+     *     - `cancel`: Cancels unfinished tasks.
+     *     - `retry`: Retries dead tasks. They get all their attempts again.
+     *     - `run_now`: Makes scheduled and retrying tasks ready.
+     *     - `delete`: Deletes tasks that are not leased.
+     * @enum {string}
+     */
+    TaskAction: "cancel" | "retry" | "run_now" | "delete";
     /** @description A task. Fields that are not set are left out. */
     TaskDocument: {
         /** @description The number of attempts since the task was enqueued or an operator last retried it. Released leases do not count. */
@@ -644,6 +689,8 @@ export interface Api {
         enqueued_at: string;
         /** @description True if the task existed already and owns the unique key of the request. Only the response to an enqueue has this field. */
         existed?: boolean;
+        /** @description The task that has died or expired, if this is a failure task. */
+        failed?: Api["FailedTask"];
         /** @description The group of failures of its last error. Only `GET /v1/tasks/{task}` returns it. */
         failure?: Api["FailureId"];
         /**
@@ -666,6 +713,8 @@ export interface Api {
         key?: string;
         /** @description The labels that the producer gave the task. */
         labels?: Api["Labels"];
+        /** @description True if the task is leased, and dead if this attempt fails. */
+        last_attempt?: boolean;
         /** @description The error of the last failed attempt: the message of a nack, or the reason why its lease ended. */
         last_error?: string;
         /** @description The current lease. A cancelled task keeps it until its worker has been notified or the lease has expired. */
@@ -684,6 +733,8 @@ export interface Api {
         moved_from?: Api["QueueName"];
         /** @description The reaction to a dependency that does not succeed; left out if it is `cancel`. */
         on_dependency_failure?: Api["OnDependencyFailure"];
+        /** @description Enqueues a failure task in the same queue when this task dies or expires. It has the same payload and labels, the type with `:failed` appended, and the field `failed`. */
+        on_failure?: boolean;
         /** @description The payload, if it is JSON. */
         payload?: unknown;
         /** @description The payload in base64, if it is not JSON. */
@@ -726,6 +777,8 @@ export interface Api {
         type?: string;
         /** @description The key that prevents the task from being enqueued twice. */
         unique?: Api["Unique"];
+        /** @description The event at which the task gives up its unique key earlier. */
+        unique_ends?: Api["UniqueEnd"];
         /** @description The reason why the task is not leased. Only `GET /v1/tasks/{task}` returns it. */
         waits_for?: Api["WaitsFor"];
         /** @description The id of the workflow, if the task belongs to one. */
@@ -736,6 +789,19 @@ export interface Api {
      * @example t42
      */
     TaskId: string;
+    /** @description A page of tasks. */
+    TaskList: {
+        /** @description The number of matching tasks in each state; left out without `counts=true`. */
+        counts?: Api["StateCounts"];
+        /** @description The `page_token` of the next page; left out on the last page. */
+        next_page_token?: string;
+        /** @description The states whose counts are lower bounds, because a request counts only up to 1,000 tasks of each state, and examines a bounded number of others. */
+        partly_counted?: Api["TaskState"][];
+        /** @description The number of payloads that this request has searched; left out without a search. */
+        payloads_searched?: number;
+        /** @description The tasks with their payloads. There can be fewer than `limit` although more pages follow, if the payloads are large or the query searches payloads. */
+        tasks: Api["TaskDocument"][];
+    };
     /**
      * @description Name of a task within its workflow: 1 to 80 of the characters `A-Z a-z 0-9 . _ -`, at least one of them not a dot.
      * @example resize
@@ -768,13 +834,21 @@ export interface Api {
         until?: "done" | number | null;
     };
     /**
+     * @description An event at which a task gives up its unique key for good, if `unique.until` has not ended it.
+     *
+     *     - `start`: Its first lease, so that one more task can wait while it runs.
+     *     - `death`: Its death, so that a dead task blocks no new one.
+     * @enum {string}
+     */
+    UniqueEnd: "start" | "death";
+    /**
      * @description A rule that keeps a task from being leased.
      *
      *     - `time`: Its delay or backoff has not ended.
      *     - `dependencies`: It depends on tasks that have not ended.
      *     - `paused`: The queue is paused.
      *     - `concurrency`: The queue has reached its `max_concurrency`.
-     *     - `rate`: The queue has reached its `rate`.
+     *     - `rate`: The queue has reached its `rate`, or the key in `name` its `key_rate`.
      *     - `limit`: A limit of `/v1/limits` is reached.
      *     - `key`: A task with the same key is not done.
      *     - `lock`: Another task holds a lock.
@@ -889,6 +963,8 @@ export interface Api {
         name?: string;
         /** @description The `page_token` of the next page of the graph; left out on the last page. */
         next_page_token?: string;
+        /** @description The failure task from the submission. */
+        on_failure?: Api["FailureTask"];
         /** @description The number of tasks that have ended, and of tasks in each state. */
         progress: Api["WorkflowProgress"];
         /** @description True if a running workflow with `wait_for_retry` has dead tasks, and all its unfinished tasks are blocked. Left out otherwise. */
@@ -923,6 +999,19 @@ export interface Api {
         removed: number;
         /** @description The number of tasks that were submitted. */
         total: number;
+    };
+    /** @description Tasks that depend on each other. Either all of them are enqueued or none. Together they may have up to 100,000 dependencies. */
+    WorkflowRequest: {
+        /** @description Keeps succeeded, cancelled and expired tasks while any task is unfinished or dead. Their retention begins after that. Workers can read the results of their task's dependencies. */
+        keep_results?: boolean | null;
+        /** @description A name for people to read, of up to 256 bytes. It need not be unique. */
+        name?: string | null;
+        /** @description A task to enqueue if the workflow fails. */
+        on_failure?: Api["FailureTask"] | null;
+        /** @description The tasks. Their ids increase in this order. */
+        tasks: Api["WorkflowTask"][];
+        /** @description Leaves the dependants of a dead task blocked, so that the workflow continues after a retry. */
+        wait_for_retry?: boolean | null;
     };
     /** @description The outcome of a task in a workflow. */
     WorkflowResult: {
@@ -974,6 +1063,8 @@ export interface Api {
         max_lost_leases?: number | null;
         /** @description The reaction to a dependency that does not succeed. Default: `"cancel"`. */
         on_dependency_failure?: Api["OnDependencyFailure"] | null;
+        /** @description Enqueues a failure task in the same queue when this task dies or expires. It has the same payload and labels, the type with `:failed` appended, and the field `failed`. */
+        on_failure?: boolean | null;
         /** @description The payload: any JSON value of up to 1 MiB. */
         payload?: unknown;
         /** @description A binary payload of up to 1 MiB, in base64 with padding. */
@@ -1003,6 +1094,8 @@ export interface Api {
         type?: string | null;
         /** @description A key that prevents the task from being enqueued twice. */
         unique?: Api["Unique"] | null;
+        /** @description The event at which the task gives up its unique key earlier. */
+        unique_ends?: Api["UniqueEnd"] | null;
     };
     /** @description The response to one of several combined writes. */
     WriteResult: {

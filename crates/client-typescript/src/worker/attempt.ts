@@ -2,8 +2,9 @@
 
 import { type Interrupted, NonRetryableError, RequestRejected } from "../errors.js";
 import type { Ferry } from "../ferry.js";
+import type { Collector } from "../tasks/batch.js";
 import { type Call, callOf, inputOf } from "../tasks/payload.js";
-import type { Collector } from "../tasks/batch.js"; import { documentOf, resultsOf } from "../tasks/results.js";
+import { documentOf, resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
 import type { Declaration, Failure, JobContext } from "../tasks/task.js";
 import { processing } from "../tasks/tracing.js";
@@ -22,10 +23,10 @@ const LOG_LENGTH_MAX = 8192;
 export class Attempt {
   readonly task: LeasedTask;
   readonly context: JobContext;
-/** The time limit of the task or of its queue. */
-limitMs: number = Infinity;
-/** Collects the job, if its task takes batches. */
-collector: Collector | undefined;
+  /** The time limit of the task or of its queue. */
+  limitMs: number = Infinity;
+  /** Collects the job, if its task takes batches. */
+  collector: Collector | undefined;
   /** Set once the outcome is no longer wanted. */
   interruption: Interrupted | undefined;
   /** True if something was reported since the last extension. */
@@ -122,19 +123,25 @@ collector: Collector | undefined;
       );
     }
     const call = callOf(this.task);
-    try { if (call.input !== undefined || call.inputs) call.args = [await this.#earlierResults(ferry, call), ...call.args]; } catch (error) {
-// The handler of a failed step must also run if the earlier results are gone.
-if (!this.task.failed || !(error instanceof RequestRejected || error instanceof NonRetryableError)) throw error;
-return run.bind(undefined, inputOf({ ...call, args: [undefined, ...call.args] }), this.context);
-}
+    try {
+      if (call.input !== undefined || call.inputs) call.args = [await this.#earlierResults(ferry, call), ...call.args];
+    } catch (error) {
+      // The handler of a failed step must also run if the earlier results are gone.
+      if (!this.task.failed || !(error instanceof RequestRejected || error instanceof NonRetryableError)) throw error;
+      return run.bind(undefined, inputOf({ ...call, args: [undefined, ...call.args] }), this.context);
+    }
     const input = schema ? await validate(name, schema, inputOf(call)) : inputOf(call);
-    if (this.collector) return () => this.collector?.run(input, this.context, this.limitMs); return run.bind(undefined, input, this.context);
+    if (this.collector) return () => this.collector?.run(input, this.context, this.limitMs);
+    return run.bind(undefined, input, this.context);
   }
 
   /** Returns the result of an earlier step, or those of a group. One that has failed is left undefined. */
   async #earlierResults(ferry: Ferry, { input, inputs }: Call): Promise<unknown> {
     const positions = inputs ?? [input];
-    const step = this.task.failed && (await documentOf(ferry.sender, this.task.failed.id ?? "")); const path = step ? pathOf("workflows", step.workflow ?? "", "results") : pathOf("leases", this.task.lease.id, "results");
+    const step = this.task.failed && (await documentOf(ferry.sender, this.task.failed.id ?? ""));
+    const path = step
+      ? pathOf("workflows", step.workflow ?? "", "results")
+      : pathOf("leases", this.task.lease.id, "results");
     const found = await resultsOf(ferry.sender, path, new Set(positions), (item) => Number.parseInt(item.ref, 10));
     const results = positions.map((position) => {
       if (found.has(position) || (step ?? this.task).on_dependency_failure === "run") return found.get(position);
@@ -173,20 +180,30 @@ class AttemptContext implements JobContext {
     return this.#attempt.signal;
   }
 
-  get input(): unknown { return inputOf(callOf(this.#attempt.task)); }
+  get input(): unknown {
+    return inputOf(callOf(this.#attempt.task));
+  }
 
-get enqueuedAt(): Date { return new Date(this.#attempt.task.enqueued_at); }
+  get enqueuedAt(): Date {
+    return new Date(this.#attempt.task.enqueued_at);
+  }
 
-get failure(): Failure | undefined {
-if (!this.#attempt.task.failed) return undefined;
-const { id, type, expired, attempt, last_error } = this.#attempt.task.failed;
-return { id: id ?? undefined, name: type ?? "", expired: Boolean(expired), attempt, error: expired ? "expired" : (last_error ?? "") };
-}
+  get failure(): Failure | undefined {
+    if (!this.#attempt.task.failed) return undefined;
+    const { id, type, expired, attempt, last_error } = this.#attempt.task.failed;
+    return {
+      id: id ?? undefined,
+      name: type ?? "",
+      expired: Boolean(expired),
+      attempt,
+      error: expired ? "expired" : (last_error ?? ""),
+    };
+  }
 
-get isLastAttempt(): boolean {
+  get isLastAttempt(): boolean {
     const { task, attemptsOfQueue } = this.#attempt;
     const limit = task.max_attempts ?? attemptsOfQueue ?? ATTEMPTS_DEFAULT;
     // Older nodes do not have this field.
-return task.last_attempt ?? (limit > 0 && task.attempt - (task.lost_leases ?? 0) >= limit);
+    return task.last_attempt ?? (limit > 0 && task.attempt - (task.lost_leases ?? 0) >= limit);
   }
 }

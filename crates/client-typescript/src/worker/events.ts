@@ -12,11 +12,12 @@ export const EVENT_NAMES: readonly JobEventName[] = ["succeeded", "failed", "dea
 export type JobEventName = "succeeded" | "failed" | "dead" | "released" | "lost";
 
 export interface JobEvent {
-  readonly name: JobEventName; readonly task: JobContext;
-/** The stored result. */
-readonly result: unknown;
-/** The time since the worker has received the job. */
-readonly durationMs: number;
+  readonly name: JobEventName;
+  readonly task: JobContext;
+  /** The stored result. */
+  readonly result: unknown;
+  /** The time since the worker has received the job. */
+  readonly durationMs: number;
   /** The error with its stack trace, or the reason of an interruption. */
   readonly error: string | undefined;
 }

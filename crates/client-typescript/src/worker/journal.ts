@@ -1,7 +1,8 @@
 /** The log and the events of a worker. */
 
 import { performance } from "node:perf_hooks";
-import { decode } from "../transport/json.js"; import type { Api } from "../transport/openapi.js";
+import { decode } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
 import type { JobEvent, JobEventName } from "./events.js";
 import type { Lease } from "./lease.js";
 import { describe, type Outcome } from "./outcome.js";
@@ -110,7 +111,8 @@ export class Journal {
   #emit(name: JobEventName, lease: Lease, error?: string, json?: string): void {
     for (const listener of this.listeners.get(name) ?? []) {
       this.inContext(() => {
-        const [result, durationMs] = [json && decode(json), performance.now() - lease.receivedAt]; const called = Promise.resolve({ name, task: lease.attempt.context, error, result, durationMs }).then(listener);
+        const [result, durationMs] = [json && decode(json), performance.now() - lease.receivedAt];
+        const called = Promise.resolve({ name, task: lease.attempt.context, error, result, durationMs }).then(listener);
         this.#track(
           called.catch((failure) => this.write("error", `a listener for ${name} has thrown: ${describe(failure)}`)),
         );

@@ -23,115 +23,139 @@ export const RELEASE_MS = 3_000;
 
 /** The parts of a worker that its lanes share. */
 export interface Shared {
-ferry: Ferry;
-tasks: ReadonlyMap<string, Declaration>;
-journal: Journal;
-deployWaitMs: number;
-hungAfterMs: number;
-stopping: AbortSignal;
-graceOver: AbortSignal;
-/** Stops the worker with an error. */
-fail: (error: unknown) => void;
+  ferry: Ferry;
+  tasks: ReadonlyMap<string, Declaration>;
+  journal: Journal;
+  deployWaitMs: number;
+  hungAfterMs: number;
+  stopping: AbortSignal;
+  graceOver: AbortSignal;
+  /** Stops the worker with an error. */
+  fail: (error: unknown) => void;
 }
 
 /** Returns the queues and the slots of each lane, by its queue; the shared one has `undefined`. */
-export function planLanes(tasks: readonly AnyTask[], { slots = 10, ...options }: WorkerOptions): Map<string | undefined, { queues: string[]; slots: number }> {
-const queues = [...new Set<string>(options.queues ?? tasks.map((task) => task.queue))];
-const own = new Map(Object.entries(options.queueSlots ?? {}));
-const unknown = [...own.keys()].find((queue) => !queues.includes(queue));
-if (unknown !== undefined) throw new TypeError(`queueSlots names ${unknown}, but the worker serves ${queues.join(", ")}`);
-for (const queue of queues.filter((each) => !own.has(each) && !options.resources)) {
-const sizes = tasks.filter((task) => task.queue === queue).map((task) => task.declaration.batch?.size ?? 0);
-if (sizes.length > 0 && !sizes.includes(0)) own.set(queue, Math.min(sizes.reduce((sum, size) => sum + size), SLOTS_MAX));
-}
-const lanes: ReturnType<typeof planLanes> = new Map();
-if (own.size < queues.length) lanes.set(undefined, { queues: queues.filter((queue) => !own.has(queue)), slots });
-for (const [queue, count] of own) lanes.set(queue, { queues: [queue], slots: count });
-if (options.resources && lanes.size > 1) throw new TypeError("queues with their own slots cannot share resources; run a worker for each");
-return lanes;
+export function planLanes(
+  tasks: readonly AnyTask[],
+  { slots = 10, ...options }: WorkerOptions,
+): Map<string | undefined, { queues: string[]; slots: number }> {
+  const queues = [...new Set<string>(options.queues ?? tasks.map((task) => task.queue))];
+  const own = new Map(Object.entries(options.queueSlots ?? {}));
+  const unknown = [...own.keys()].find((queue) => !queues.includes(queue));
+  if (unknown !== undefined)
+    throw new TypeError(`queueSlots names ${unknown}, but the worker serves ${queues.join(", ")}`);
+  for (const queue of queues.filter((each) => !own.has(each) && !options.resources)) {
+    const sizes = tasks.filter((task) => task.queue === queue).map((task) => task.declaration.batch?.size ?? 0);
+    if (sizes.length > 0 && !sizes.includes(0))
+      own.set(
+        queue,
+        Math.min(
+          sizes.reduce((sum, size) => sum + size),
+          SLOTS_MAX,
+        ),
+      );
+  }
+  const lanes: ReturnType<typeof planLanes> = new Map();
+  if (own.size < queues.length) lanes.set(undefined, { queues: queues.filter((queue) => !own.has(queue)), slots });
+  for (const [queue, count] of own) lanes.set(queue, { queues: [queue], slots: count });
+  if (options.resources && lanes.size > 1)
+    throw new TypeError("queues with their own slots cannot share resources; run a worker for each");
+  return lanes;
 }
 
 /** Returns the name under which a lane is registered. */
 export function laneName(worker: string, queue: string | undefined): string {
-if (queue === undefined) return worker;
-const name = `${worker}.${queue}`;
-return name.length > NAME_LENGTH_MAX ? `${name.slice(0, NAME_LENGTH_MAX - 11)}.${digest(name)}` : name;
+  if (queue === undefined) return worker;
+  const name = `${worker}.${queue}`;
+  return name.length > NAME_LENGTH_MAX ? `${name.slice(0, NAME_LENGTH_MAX - 11)}.${digest(name)}` : name;
 }
 
 export class Lane {
-readonly registration: Registration;
-readonly changes: Changes = new Changes();
-readonly #settings: Settings;
-readonly #shared: Shared;
-readonly #watchdog = new Watchdog();
-readonly #collectors = new Map<string, Collector>();
+  readonly registration: Registration;
+  readonly changes: Changes = new Changes();
+  readonly #settings: Settings;
+  readonly #shared: Shared;
+  readonly #watchdog = new Watchdog();
+  readonly #collectors = new Map<string, Collector>();
 
-/** The lane follows changes of `settings.slots`. */
-constructor(name: string, settings: Settings, shared: Shared) {
-this.#settings = settings;
-this.#shared = shared;
-this.registration = new Registration(shared.ferry.cluster, name, settings, shared.journal);
-this.registration.onSession = this.#watchdog.setSession;
-for (const { name: task, batch } of shared.tasks.values()) {
-if (batch === undefined) continue;
-this.#collectors.set(task, new Collector(batch, () => settings.slots));
-if (batch.size > settings.slots && settings.queues.includes(shared.ferry.named(task).queue)) shared.journal.write("warn", `the batches of ${task} have only ${settings.slots} jobs, because each takes a slot`);
-}
-}
+  /** The lane follows changes of `settings.slots`. */
+  constructor(name: string, settings: Settings, shared: Shared) {
+    this.#settings = settings;
+    this.#shared = shared;
+    this.registration = new Registration(shared.ferry.cluster, name, settings, shared.journal);
+    this.registration.onSession = this.#watchdog.setSession;
+    for (const { name: task, batch } of shared.tasks.values()) {
+      if (batch === undefined) continue;
+      this.#collectors.set(task, new Collector(batch, () => settings.slots));
+      if (batch.size > settings.slots && settings.queues.includes(shared.ferry.named(task).queue))
+        shared.journal.write(
+          "warn",
+          `the batches of ${task} have only ${settings.slots} jobs, because each takes a slot`,
+        );
+    }
+  }
 
-watch(closed: AbortSignal): Promise<void> {
-const { ferry, hungAfterMs, journal } = this.#shared;
-return this.#watchdog.start({ name: this.registration.name, connection: ferry.connection, hungAfterMs }, journal, closed);
-}
+  watch(closed: AbortSignal): Promise<void> {
+    const { ferry, hungAfterMs, journal } = this.#shared;
+    return this.#watchdog.start(
+      { name: this.registration.name, connection: ferry.connection, hungAfterMs },
+      journal,
+      closed,
+    );
+  }
 
-/** Runs jobs until the worker stops. Those that still run after the grace period are interrupted and released. */
-async serve(): Promise<void> {
-const { registration, changes } = this;
-const { ferry, journal, stopping, graceOver, fail } = this.#shared;
-const closed = new AbortController();
-setMaxListeners(0, closed.signal);
-const settlements = new Settlements(ferry.cluster, journal, changes, closed.signal);
-const parts: Parts = { sender: ferry.cluster, journal, changes, settlements };
-const slots = new Slots(this.#setup(), parts);
-const dequeues = new Dequeues(registration, slots, parts).run(stopping).catch(fail);
-// Both keep the session alive until the last job has ended.
-registration.keepAlive(closed.signal).catch(fail);
-registration.receiveAssignments(closed.signal, (task) => slots.receive(task)).catch(fail);
+  /** Runs jobs until the worker stops. Those that still run after the grace period are interrupted and released. */
+  async serve(): Promise<void> {
+    const { registration, changes } = this;
+    const { ferry, journal, stopping, graceOver, fail } = this.#shared;
+    const closed = new AbortController();
+    setMaxListeners(0, closed.signal);
+    const settlements = new Settlements(ferry.cluster, journal, changes, closed.signal);
+    const parts: Parts = { sender: ferry.cluster, journal, changes, settlements };
+    const slots = new Slots(this.#setup(), parts);
+    const dequeues = new Dequeues(registration, slots, parts).run(stopping).catch(fail);
+    // Both keep the session alive until the last job has ended.
+    registration.keepAlive(closed.signal).catch(fail);
+    registration.receiveAssignments(closed.signal, (task) => slots.receive(task)).catch(fail);
 
-await aborted(stopping);
-slots.close();
-for (const collector of this.#collectors.values()) collector.flush();
-changes.notify();
-if (slots.holdsLeases) journal.write("info", `worker ${registration.name} is stopping; running jobs: ${slots.running.size}`);
-const settled = (async () => {
-await dequeues;
-await registration.drain((lease) => slots.knows(lease));
-await changes.until(() => !slots.holdsLeases && settlements.inFlight.size === 0);
-})();
-await Promise.race([settled, aborted(graceOver)]);
-slots.interruptAll();
-await within(INTERRUPT_MS, changes.until(() => slots.running.size === 0));
-slots.releaseAll();
-await within(RELEASE_MS, settled);
-closed.abort();
-for (const lease of settlements.inFlight) lease.end();
-await registration.deregister();
-}
+    await aborted(stopping);
+    slots.close();
+    for (const collector of this.#collectors.values()) collector.flush();
+    changes.notify();
+    if (slots.holdsLeases)
+      journal.write("info", `worker ${registration.name} is stopping; running jobs: ${slots.running.size}`);
+    const settled = (async () => {
+      await dequeues;
+      await registration.drain((lease) => slots.knows(lease));
+      await changes.until(() => !slots.holdsLeases && settlements.inFlight.size === 0);
+    })();
+    await Promise.race([settled, aborted(graceOver)]);
+    slots.interruptAll();
+    await within(
+      INTERRUPT_MS,
+      changes.until(() => slots.running.size === 0),
+    );
+    slots.releaseAll();
+    await within(RELEASE_MS, settled);
+    closed.abort();
+    for (const lease of settlements.inFlight) lease.end();
+    await registration.deregister();
+  }
 
-#setup(): Setup {
-const { ferry, tasks, journal } = this.#shared;
-return {
-...this.#shared,
-settings: this.#settings,
-queues: this.registration.queues,
-watchdog: this.#watchdog,
-inContext: journal.inContext,
-run: (attempt) => {
-attempt.collector = this.#collectors.get(attempt.context.name);
-return attempt.run(ferry, tasks);
-},
-};
-}
+  #setup(): Setup {
+    const { ferry, tasks, journal } = this.#shared;
+    return {
+      ...this.#shared,
+      settings: this.#settings,
+      queues: this.registration.queues,
+      watchdog: this.#watchdog,
+      inContext: journal.inContext,
+      run: (attempt) => {
+        attempt.collector = this.#collectors.get(attempt.context.name);
+        return attempt.run(ferry, tasks);
+      },
+    };
+  }
 }
 
 async function aborted(signal: AbortSignal): Promise<void> {

@@ -28,7 +28,7 @@ export class Lease {
   /** False once the lease is being settled or is lost. */
   isHeld: boolean = true;
   hasStarted: boolean = false;
-  
+
   /** Returns true if the watchdog has stored the outcome. */
   wasSettledAside: (() => boolean) | undefined;
   /** Called at the end of the extensions. */

@@ -1,7 +1,8 @@
 /** The options of a worker. */
 
 import { inspect } from "node:util";
-import { checkInteger, SLOTS_MAX } from "../tasks/checks.js"; import { checkNames } from "../tasks/options.js";
+import { checkInteger, SLOTS_MAX } from "../tasks/checks.js";
+import { checkNames } from "../tasks/options.js";
 import { type Duration, milliseconds } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 import type { Logger } from "./journal.js";
@@ -9,12 +10,12 @@ import type { Logger } from "./journal.js";
 export interface WorkerOptions {
   /** The number of jobs that run at a time, up to 1,000. Default: 10. */
   slots?: number | undefined;
-/** Gives queues slots of their own. The others share `slots`. */
-queueSlots?: Readonly<Record<string, number>> | undefined;
-/** An address such as `0.0.0.0:8080`, at which the worker answers `/livez` and `/readyz`. */
-health?: string | undefined;
-/** Deletes the schedules that earlier code has declared, and this code does not. */
-pruneSchedules?: boolean | undefined;
+  /** Gives queues slots of their own. The others share `slots`. */
+  queueSlots?: Readonly<Record<string, number>> | undefined;
+  /** An address such as `0.0.0.0:8080`, at which the worker answers `/livez` and `/readyz`. */
+  health?: string | undefined;
+  /** Deletes the schedules that earlier code has declared, and this code does not. */
+  pruneSchedules?: boolean | undefined;
   /** The queues to serve. Default: those of the tasks. */
   queues?: readonly string[] | undefined;
   /** A name that no other worker has. Default: the host, the process id and a random part. */
@@ -41,7 +42,10 @@ pruneSchedules?: boolean | undefined;
 
 const OPTIONS: (keyof WorkerOptions)[] = [
   "slots",
-  "queues", "queueSlots", "health", "pruneSchedules",
+  "queues",
+  "queueSlots",
+  "health",
+  "pruneSchedules",
   "name",
   "resources",
   "labels",
@@ -54,15 +58,15 @@ const OPTIONS: (keyof WorkerOptions)[] = [
   "logger",
 ];
 
-
 /** @internal Throws for an option that cannot work. */
 export function checkOptions(options: WorkerOptions): void {
   checkNames(options, OPTIONS);
   const { slots = 1, declare = "changes" } = options;
   checkInteger("slots", slots, 1, SLOTS_MAX);
-if (typeof (options.queueSlots ?? {}) !== "object") throw new TypeError("queueSlots must be like { mail: 5 }");
-for (const [queue, own] of Object.entries(options.queueSlots ?? {})) checkInteger(`queueSlots.${queue}`, own, 1, SLOTS_MAX);
-if (options.queues !== undefined && !(Array.isArray(options.queues) && options.queues.length > 0)) {
+  if (typeof (options.queueSlots ?? {}) !== "object") throw new TypeError("queueSlots must be like { mail: 5 }");
+  for (const [queue, own] of Object.entries(options.queueSlots ?? {}))
+    checkInteger(`queueSlots.${queue}`, own, 1, SLOTS_MAX);
+  if (options.queues !== undefined && !(Array.isArray(options.queues) && options.queues.length > 0)) {
     throw new TypeError("queues must be an array with at least one name");
   }
   if (!["changes", "always", "never"].includes(declare)) {

@@ -46,9 +46,15 @@ export function ofResult(result: unknown, task: string): Outcome {
 export function ofError(error: unknown, isRetried?: (error: unknown) => boolean): Outcome {
   try {
     if (error instanceof Snooze) return { action: "release", delayMs: Number(error.delayMs) };
-    if (error instanceof RetryAfter) return { action: "nack", error: describe(error.cause ?? error), dead: false, delayMs: Math.min(Number(error.delayMs), DECLINE_MS_MAX) };
-const dead = error instanceof NonRetryableError || isRetried?.(error) === false;
-return { action: "nack", error: describe(error), dead };
+    if (error instanceof RetryAfter)
+      return {
+        action: "nack",
+        error: describe(error.cause ?? error),
+        dead: false,
+        delayMs: Math.min(Number(error.delayMs), DECLINE_MS_MAX),
+      };
+    const dead = error instanceof NonRetryableError || isRetried?.(error) === false;
+    return { action: "nack", error: describe(error), dead };
   } catch {
     return { action: "nack", error: describe(error), dead: false };
   }

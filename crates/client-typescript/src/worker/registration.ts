@@ -36,8 +36,9 @@ export class Registration {
   #session: number | undefined;
   #settingsReadAt = 0;
   #isLeaving = false;
-/** The last time at which the cluster has confirmed the session, and the slots that it knows. */
-#confirmedAt = -Infinity; #knownSlots = 0;
+  /** The last time at which the cluster has confirmed the session, and the slots that it knows. */
+  #confirmedAt = -Infinity;
+  #knownSlots = 0;
 
   constructor(cluster: Cluster, name: string, settings: Settings, journal: Journal) {
     this.name = name;
@@ -47,9 +48,11 @@ export class Registration {
   }
 
   /** True if the cluster has answered within the duration of a session. */
-get hasSession(): boolean { return performance.now() - this.#confirmedAt < this.#settings.session_ms; }
+  get hasSession(): boolean {
+    return performance.now() - this.#confirmedAt < this.#settings.session_ms;
+  }
 
-/** Ends the leases of an earlier process with this name, which may have started their jobs. */
+  /** Ends the leases of an earlier process with this name, which may have started their jobs. */
   async endEarlierSession(signal: AbortSignal): Promise<void> {
     const path = pathOf("workers", this.name);
     try {
@@ -72,13 +75,16 @@ get hasSession(): boolean { return performance.now() - this.#confirmedAt < this.
 
   async register(signal: AbortSignal): Promise<void> {
     await this.#readPolicies(signal);
-    const { slots } = this.#settings; const { session } = await this.#cluster.send<Api["WorkerDocument"]>({
+    const { slots } = this.#settings;
+    const { session } = await this.#cluster.send<Api["WorkerDocument"]>({
       method: "PUT",
       path: pathOf("workers", this.name),
       body: encode(this.#settings),
       signal,
     });
-    this.#session = session; this.#knownSlots = slots; this.#confirmedAt = performance.now();
+    this.#session = session;
+    this.#knownSlots = slots;
+    this.#confirmedAt = performance.now();
     this.onSession(session ?? 0);
   }
 
@@ -101,9 +107,10 @@ get hasSession(): boolean { return performance.now() - this.#confirmedAt < this.
             `worker ${this.name} ${draining ? "is drained, and gets no new jobs" : "was resumed"}`,
           );
         }
-        wasDrained = draining; this.#confirmedAt = performance.now();
-// A registration would end a drain.
-if (this.#settings.slots !== this.#knownSlots && !draining && !this.#isLeaving) await this.register(signal);
+        wasDrained = draining;
+        this.#confirmedAt = performance.now();
+        // A registration would end a drain.
+        if (this.#settings.slots !== this.#knownSlots && !draining && !this.#isLeaving) await this.register(signal);
         if (performance.now() - this.#settingsReadAt > SETTINGS_INTERVAL_MS) await this.#readPolicies(signal);
       } catch (error) {
         if (hasCode(error, "worker_not_found") && !this.#isLeaving) {

@@ -8,7 +8,8 @@
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { FerryError, Interrupted } from "../errors.js";
-import type { Declaration } from "../tasks/task.js"; import { TIMER_MAX_MS } from "../time.js";
+import type { Declaration } from "../tasks/task.js";
+import { TIMER_MAX_MS } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
@@ -27,7 +28,8 @@ export interface Setup {
   deployWaitMs: number;
   hungAfterMs: number;
   queues: ReadonlyMap<string, Api["QueueSettings"] | undefined>;
-  watchdog: Watchdog; tasks: ReadonlyMap<string, Declaration>;
+  watchdog: Watchdog;
+  tasks: ReadonlyMap<string, Declaration>;
   run: (attempt: Attempt) => Promise<unknown>;
   /** Calls a function in the context in which the application has started the worker. */
   inContext: (call: () => void) => void;

@@ -28,7 +28,6 @@ const held = new Map<Lease, boolean>();
 
 export class Suspects {
   readonly #settlements: Settlements;
-  
 
   constructor(settlements: Settlements) {
     this.#settlements = settlements;

@@ -47,12 +47,14 @@ export class Worker {
   readonly #graceOver = new AbortController();
   readonly #closed = new AbortController();
   #onStart: () => void = () => {};
-  readonly #started = new Promise<void>((resolve) => { this.#onStart = resolve; });
+  readonly #started = new Promise<void>((resolve) => {
+    this.#onStart = resolve;
+  });
   #lanes: Lane[] = [];
   #failure: unknown;
   #ended: Promise<void> | undefined;
 
-/** @internal */
+  /** @internal */
   constructor(ferry: Ferry, tasks: readonly AnyTask[], options: WorkerOptions) {
     checkOptions(options);
     const { resources, labels } = options;
@@ -61,46 +63,63 @@ export class Worker {
         "a worker needs an array of tasks that have run, as in ferry.worker([welcome], { slots: 16 })",
       );
     }
-    
+
     this.name = options.name ?? safeName(`${hostname().slice(0, 60)}-${process.pid}-${randomBytes(2).toString("hex")}`);
     this.#options = { ...options };
-this.#sessionMs = milliseconds(options.session ?? "10s", "session");
-for (const [queue, lane] of planLanes(tasks, options)) this.#settings.set(queue, { ...lane, resources, labels, session_ms: this.#sessionMs });
-this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
-this.#health = options.health === undefined ? undefined : addressOf(options.health);
-this.#journal = new Journal(options.logger);
-// A breakpoint looks like a function that hangs.
-const isDebugged = /--inspect(?!-p)|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
-this.#shared = {
-ferry, tasks: withFailureHandlers(tasks), journal: this.#journal,
-deployWaitMs: limitOf(options.deployWait ?? "1h", "deployWait"),
-hungAfterMs: limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter"),
-stopping: this.#stopping.signal, graceOver: this.#graceOver.signal,
-fail: (error) => { this.#failure ??= error; this.#beginStop(this.#graceMs); },
-};
-setMaxListeners(0, this.#stopping.signal, this.#graceOver.signal, this.#closed.signal);
-}
+    this.#sessionMs = milliseconds(options.session ?? "10s", "session");
+    for (const [queue, lane] of planLanes(tasks, options))
+      this.#settings.set(queue, { ...lane, resources, labels, session_ms: this.#sessionMs });
+    this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
+    this.#health = options.health === undefined ? undefined : addressOf(options.health);
+    this.#journal = new Journal(options.logger);
+    // A breakpoint looks like a function that hangs.
+    const isDebugged = /--inspect(?!-p)|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
+    this.#shared = {
+      ferry,
+      tasks: withFailureHandlers(tasks),
+      journal: this.#journal,
+      deployWaitMs: limitOf(options.deployWait ?? "1h", "deployWait"),
+      hungAfterMs: limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter"),
+      stopping: this.#stopping.signal,
+      graceOver: this.#graceOver.signal,
+      fail: (error) => {
+        this.#failure ??= error;
+        this.#beginStop(this.#graceMs);
+      },
+    };
+    setMaxListeners(0, this.#stopping.signal, this.#graceOver.signal, this.#closed.signal);
+  }
 
-/** True while the worker reaches the cluster, and is not stopping. */
-get isReady(): boolean {
-return !this.#stopping.signal.aborted && this.#lanes.length > 0 && this.#lanes.every((lane) => lane.registration.hasSession);
-}
+  /** True while the worker reaches the cluster, and is not stopping. */
+  get isReady(): boolean {
+    return (
+      !this.#stopping.signal.aborted &&
+      this.#lanes.length > 0 &&
+      this.#lanes.every((lane) => lane.registration.hasSession)
+    );
+  }
 
-/** After `run`, waits until the worker has declared its queues and schedules, and is registered. */
-async started(): Promise<void> {
-if (await Promise.race([this.#started, this.#ended?.then(() => true) ?? true])) throw new FerryError(`the worker ${this.name} is not running`);
-}
+  /** After `run`, waits until the worker has declared its queues and schedules, and is registered. */
+  async started(): Promise<void> {
+    if (await Promise.race([this.#started, this.#ended?.then(() => true) ?? true]))
+      throw new FerryError(`the worker ${this.name} is not running`);
+  }
 
-/** Changes the slots of a queue that has its own, or else the shared ones. Running jobs go on. */
-setSlots(slots: number, queue?: string): void {
-checkInteger("slots", slots, 1, SLOTS_MAX);
-const settings = this.#settings.get(queue);
-if (settings === undefined) throw new TypeError(queue ? `the queue ${queue} has no slots of its own; name it in queueSlots` : "each queue has its own slots; name one");
-settings.slots = slots;
-for (const lane of this.#lanes) lane.changes.notify();
-}
+  /** Changes the slots of a queue that has its own, or else the shared ones. Running jobs go on. */
+  setSlots(slots: number, queue?: string): void {
+    checkInteger("slots", slots, 1, SLOTS_MAX);
+    const settings = this.#settings.get(queue);
+    if (settings === undefined)
+      throw new TypeError(
+        queue
+          ? `the queue ${queue} has no slots of its own; name it in queueSlots`
+          : "each queue has its own slots; name one",
+      );
+    settings.slots = slots;
+    for (const lane of this.#lanes) lane.changes.notify();
+  }
 
-/**
+  /**
    * Runs jobs until the worker has stopped. It waits for a cluster that is unreachable, however long that takes.
    *
    * Throws if the cluster refuses the worker, for example because of its API key, or if too many functions hang.
@@ -136,63 +155,72 @@ for (const lane of this.#lanes) lane.changes.notify();
   }
 
   async #run(): Promise<void> {
-this.#lanes = Array.from(this.#settings, ([queue, settings]) => new Lane(laneName(this.name, queue), settings, this.#shared));
-const stopListening = (this.#options.signals ?? true) ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0)) : undefined;
-try {
-const port = this.#health && (await serveHealth(this.#health, () => this.isReady, this.#closed.signal));
-for (const lane of this.#lanes) await lane.watch(this.#closed.signal);
-if (!(await this.#connect())) return;
-this.#introduce(port);
-this.#onStart();
-await Promise.all(this.#lanes.map((lane) => lane.serve()));
-await within(RELEASE_MS, this.#journal.idle());
-this.#journal.write("info", `worker ${this.name} has stopped`);
-if (this.#failure) throw this.#failure;
-} finally {
-this.#closed.abort();
-stopListening?.();
-}
-}
+    this.#lanes = Array.from(
+      this.#settings,
+      ([queue, settings]) => new Lane(laneName(this.name, queue), settings, this.#shared),
+    );
+    const stopListening =
+      (this.#options.signals ?? true) ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0)) : undefined;
+    try {
+      const port = this.#health && (await serveHealth(this.#health, () => this.isReady, this.#closed.signal));
+      for (const lane of this.#lanes) await lane.watch(this.#closed.signal);
+      if (!(await this.#connect())) return;
+      this.#introduce(port);
+      this.#onStart();
+      await Promise.all(this.#lanes.map((lane) => lane.serve()));
+      await within(RELEASE_MS, this.#journal.idle());
+      this.#journal.write("info", `worker ${this.name} has stopped`);
+      if (this.#failure) throw this.#failure;
+    } finally {
+      this.#closed.abort();
+      stopListening?.();
+    }
+  }
 
-/** Returns false if the worker was stopped before it has reached the cluster. */
-async #connect(): Promise<boolean> {
-const { signal } = this.#stopping;
-const { cluster, declarations } = this.#shared.ferry;
-for (let timeoutMs = PATIENCE_MS; !signal.aborted; timeoutMs = Infinity) {
-try {
-const sender: Sender = { send: (request) => cluster.send({ ...request, signal, timeoutMs }) };
-for (const { step } of declarations.schedules.values()) await step.check();
-const declaration = new Declaration(sender, this.#journal, declarations, this.#queues());
-declaration.prunes = this.#options.pruneSchedules === true;
-const labels = await declaration.start(this.#options.declare ?? "changes");
-for (const settings of this.#settings.values()) settings.labels = { ...settings.labels, ...labels };
-await Promise.all(this.#lanes.map(({ registration }) => registration.endEarlierSession(signal)));
-await Promise.all(this.#lanes.map(({ registration }) => registration.register(signal)));
-void declaration.rollBack(this.#sessionMs, signal);
-return true;
-} catch (error) {
-if (signal.aborted) break;
-if (!(error instanceof ClusterUnavailable || error instanceof OutcomeUnknown)) throw error;
-this.#journal.write("warn", `waiting for the cluster: ${error.message}`);
-await sleep(RETRY_DELAY_MS, signal);
-}
-}
-return false;
-}
+  /** Returns false if the worker was stopped before it has reached the cluster. */
+  async #connect(): Promise<boolean> {
+    const { signal } = this.#stopping;
+    const { cluster, declarations } = this.#shared.ferry;
+    for (let timeoutMs = PATIENCE_MS; !signal.aborted; timeoutMs = Infinity) {
+      try {
+        const sender: Sender = { send: (request) => cluster.send({ ...request, signal, timeoutMs }) };
+        for (const { step } of declarations.schedules.values()) await step.check();
+        const declaration = new Declaration(sender, this.#journal, declarations, this.#queues());
+        declaration.prunes = this.#options.pruneSchedules === true;
+        const labels = await declaration.start(this.#options.declare ?? "changes");
+        for (const settings of this.#settings.values()) settings.labels = { ...settings.labels, ...labels };
+        await Promise.all(this.#lanes.map(({ registration }) => registration.endEarlierSession(signal)));
+        await Promise.all(this.#lanes.map(({ registration }) => registration.register(signal)));
+        void declaration.rollBack(this.#sessionMs, signal);
+        return true;
+      } catch (error) {
+        if (signal.aborted) break;
+        if (!(error instanceof ClusterUnavailable || error instanceof OutcomeUnknown)) throw error;
+        this.#journal.write("warn", `waiting for the cluster: ${error.message}`);
+        await sleep(RETRY_DELAY_MS, signal);
+      }
+    }
+    return false;
+  }
 
-#queues(): string[] { return [...this.#settings.values()].flatMap(({ queues }) => queues); }
+  #queues(): string[] {
+    return [...this.#settings.values()].flatMap(({ queues }) => queues);
+  }
 
-#introduce(healthPort: number | undefined): void {
-const { cluster, declarations } = this.#shared.ferry;
-const counts = Array.from(this.#settings, ([queue, { slots }]) => `${slots} ${slots === 1 ? "slot" : "slots"}${queue ? ` for ${queue}` : ""}`);
-const lines = [
-`worker ${this.name} is ready: ${counts.join(", ")}`,
-`cluster    ${cluster.urls.join(", ")}`,
-`queues     ${this.#queues().join(", ")}`,
-`tasks      ${[...this.#shared.tasks.keys()].join(", ")}`,
-];
-if (declarations.schedules.size > 0) lines.push(`schedules  ${[...declarations.schedules.keys()].join(", ")}`);
-if (healthPort) lines.push(`health     port ${healthPort}`);
-this.#journal.write("info", lines.join("\n"));
-}
+  #introduce(healthPort: number | undefined): void {
+    const { cluster, declarations } = this.#shared.ferry;
+    const counts = Array.from(
+      this.#settings,
+      ([queue, { slots }]) => `${slots} ${slots === 1 ? "slot" : "slots"}${queue ? ` for ${queue}` : ""}`,
+    );
+    const lines = [
+      `worker ${this.name} is ready: ${counts.join(", ")}`,
+      `cluster    ${cluster.urls.join(", ")}`,
+      `queues     ${this.#queues().join(", ")}`,
+      `tasks      ${[...this.#shared.tasks.keys()].join(", ")}`,
+    ];
+    if (declarations.schedules.size > 0) lines.push(`schedules  ${[...declarations.schedules.keys()].join(", ")}`);
+    if (healthPort) lines.push(`health     port ${healthPort}`);
+    this.#journal.write("info", lines.join("\n"));
+  }
 }

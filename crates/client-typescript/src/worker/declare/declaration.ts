@@ -12,7 +12,17 @@ import { decode, encode } from "../../transport/json.js";
 import type { Api } from "../../transport/openapi.js";
 import { type Method, pagesOf, pathOf, type Sender } from "../../transport/request.js";
 import type { Journal } from "../journal.js";
-import { contains, digest, digests, type Fields, flattened, isAmong, nested, QueueRecord, versionOf } from "./record.js";
+import {
+  contains,
+  digest,
+  digests,
+  type Fields,
+  flattened,
+  isAmong,
+  nested,
+  QueueRecord,
+  versionOf,
+} from "./record.js";
 
 type Records = Map<string, QueueRecord>;
 
@@ -33,9 +43,10 @@ export class Declaration {
   readonly #schedules = new Map<string, Fields>();
   #version: string;
   readonly #isEmpty: boolean;
-  #isEarlier = false; #hasSuccessors = false;
-/** True to delete the schedules that only earlier versions declare. */
-prunes: boolean = false;
+  #isEarlier = false;
+  #hasSuccessors = false;
+  /** True to delete the schedules that only earlier versions declare. */
+  prunes: boolean = false;
 
   constructor(sender: Sender, journal: Journal, { home, queues, schedules }: Declarations, served: readonly string[]) {
     this.#sender = sender;
@@ -67,7 +78,8 @@ prunes: boolean = false;
       await this.#apply(home, records, mode === "always");
     }
     if (!(this.#isEarlier && (await this.#hasWorkers(newer)))) await this.#warnOfOtherSchedules();
-    this.#hasSuccessors = home.stored.versions.slice(0, -1).includes(this.#version); return home.stored.versions.length > 0 ? { [LABEL]: this.#version } : {};
+    this.#hasSuccessors = home.stored.versions.slice(0, -1).includes(this.#version);
+    return home.stored.versions.length > 0 ? { [LABEL]: this.#version } : {};
   }
 
   /** Applies the declarations of an earlier version once the newer workers are gone. Never throws. */
@@ -117,27 +129,31 @@ prunes: boolean = false;
     const done: boolean[] = [];
     for (const [name, record] of records) done.push(await this.#declareQueue(name, record, isForced));
     for (const name of this.#schedules.keys()) done.push(await this.#declareSchedule(name, home, isForced));
-    let existing: string[] = []; if (done.every(Boolean) && (home.stored.versions.length > 0 || !this.#isEmpty)) {
+    let existing: string[] = [];
+    if (done.every(Boolean) && (home.stored.versions.length > 0 || !this.#isEmpty)) {
       existing = (await listSchedules(this.#sender)).map(({ schedule }) => schedule);
       home.setVersion(this.#version, this.#schedules, existing);
     }
     const patch = home.patch();
     if (patch.declared) await this.#write("PATCH", "queue", this.#home, patch, false);
-// Only now does the record say that a rollback must restore them.
-for (const name of existing.filter((each) => this.prunes && home.stored.dropped.includes(each))) {
-if (await this.#write("DELETE", "schedule", name, undefined, true)) this.#journal.write("info", `deleted the schedule ${name}, which the code no longer declares`);
-}
+    // Only now does the record say that a rollback must restore them.
+    for (const name of existing.filter((each) => this.prunes && home.stored.dropped.includes(each))) {
+      if (await this.#write("DELETE", "schedule", name, undefined, true))
+        this.#journal.write("info", `deleted the schedule ${name}, which the code no longer declares`);
+    }
   }
 
   async #declareQueue(name: string, record: QueueRecord, isForced: boolean): Promise<boolean> {
-    const { stored } = record; const whole = this.#queues.get(name) ?? {}; const [actual, wanted] = [flattened(record.actual), flattened(whole)];
+    const { stored } = record;
+    const whole = this.#queues.get(name) ?? {};
+    const [actual, wanted] = [flattened(record.actual), flattened(whole)];
     const changed = Object.keys(wanted).filter(
       (key) => !contains(actual[key], wanted[key]) && (isForced || digest(wanted[key]) !== stored.settings[key]),
     );
     Object.assign(stored.settings, digests(wanted));
     const body = { ...nested(changed.map((key) => [key, wanted[key]])), ...record.patch() };
-// A part cannot stand alone if an operator has removed the whole.
-for (const key of Object.keys(whole)) if (key in body && !(key in record.actual)) body[key] = whole[key];
+    // A part cannot stand alone if an operator has removed the whole.
+    for (const key of Object.keys(whole)) if (key in body && !(key in record.actual)) body[key] = whole[key];
     const isNeeded = changed.length > 0;
     if (!record.exists) return !isNeeded;
     if (Object.keys(body).length > 0 && !(await this.#write("PATCH", "queue", name, body, isNeeded))) return !isNeeded;
@@ -149,10 +165,15 @@ for (const key of Object.keys(whole)) if (key in body && !(key in record.actual)
     const wanted = flattened(this.#schedules.get(name) ?? {});
     const declared = digests(wanted);
     const found = await this.#about(`the schedule ${name}`, read<Fields>(this.#sender, pathOf("schedules", name)));
-    const actual = found && flattened(found); const keys = Object.keys({ ...actual, ...wanted }).filter((key) => SCHEDULE_FIELDS.includes(key.replace(/\..*/, ""))); const earlier = isForced || (!actual && stored.dropped.includes(name)) ? undefined : stored.schedules[name];
+    const actual = found && flattened(found);
+    const keys = Object.keys({ ...actual, ...wanted }).filter((key) =>
+      SCHEDULE_FIELDS.includes(key.replace(/\..*/, "")),
+    );
+    const earlier = isForced || (!actual && stored.dropped.includes(name)) ? undefined : stored.schedules[name];
     const changed = [...new Set([...keys, ...TIMING])].filter((key) => !earlier || declared[key] !== earlier[key]);
     if (!wanted.cron !== !actual?.cron && TIMING.some((key) => changed.includes(key))) changed.push(...TIMING);
-    if (!actual && !TIMING.some((key) => changed.includes(key)) && (await this.#mayRead(wanted.queue))) changed.length = 0;
+    if (!actual && !TIMING.some((key) => changed.includes(key)) && (await this.#mayRead(wanted.queue)))
+      changed.length = 0;
     if (changed.length > 0) {
       const pick = (key: string): [string, unknown] => [key, (actual && !changed.includes(key) ? actual : wanted)[key]];
       const body = nested([...keys, "paused"].map(pick));
@@ -190,13 +211,20 @@ for (const key of Object.keys(whole)) if (key in body && !(key in record.actual)
   }
 
   /** Returns false without the permission for a declaration. The worker then goes on without it. */
-  async #write(method: Method, kind: string, name: string, body: Fields | undefined, isNeeded: boolean): Promise<boolean> {
+  async #write(
+    method: Method,
+    kind: string,
+    name: string,
+    body: Fields | undefined,
+    isNeeded: boolean,
+  ): Promise<boolean> {
     const sent = this.#sender.send({ method, path: pathOf(`${kind}s`, name), body: body && encode(body, Infinity) });
     try {
       await this.#about(`the ${kind} ${name}`, sent);
       return true;
     } catch (error) {
-      if (hasCode(error, "schedule_not_found")) return false; if (!hasCode(error, "forbidden")) throw error;
+      if (hasCode(error, "schedule_not_found")) return false;
+      if (!hasCode(error, "forbidden")) throw error;
       if (isNeeded) this.#warn(`cannot declare the ${kind} ${name}: the API key lacks the permission manage`);
       return false;
     }
@@ -207,7 +235,8 @@ for (const key of Object.keys(whole)) if (key in body && !(key in record.actual)
     try {
       return await request;
     } catch (error) {
-      if (!(error instanceof RequestRejected) || hasCode(error, "unauthorized", "forbidden", "schedule_not_found")) throw error;
+      if (!(error instanceof RequestRejected) || hasCode(error, "unauthorized", "forbidden", "schedule_not_found"))
+        throw error;
       throw new FerryError(`cannot declare ${subject}: ${error.problem.detail}`, { cause: error });
     }
   }
@@ -216,8 +245,10 @@ for (const key of Object.keys(whole)) if (key in body && !(key in record.actual)
   #report(subject: string, actual: Fields, wanted: Fields, changed: string[]): void {
     for (const [key, value] of Object.entries(wanted)) {
       if (contains(actual[key], value)) continue;
-// An input may be secret.
-const [old, now] = key.startsWith("task.payload") ? ["one value", "another"] : [encode(actual[key] ?? null), encode(value)];
+      // An input may be secret.
+      const [old, now] = key.startsWith("task.payload")
+        ? ["one value", "another"]
+        : [encode(actual[key] ?? null), encode(value)];
       const kept = `${key} of ${subject} stays ${old}, and the code has ${now}; ${ADVICE}`;
       this.#journal.write("info", changed.includes(key) ? `changed ${key} of ${subject} from ${old} to ${now}` : kept);
     }

@@ -121,22 +121,26 @@ export function digest(value: unknown): string {
 }
 
 export function digests(fields: Fields): Digests {
-  return Object.fromEntries(Object.entries(flattened(fields)).map(([name, value]) => [name, digest(value)])); }
+  return Object.fromEntries(Object.entries(flattened(fields)).map(([name, value]) => [name, digest(value)]));
+}
 
 /** Gives the parts of some fields their own names, such as `rate.burst`. */
 export function flattened(fields: Fields): Fields {
-const parts = ([name, value]: [string, unknown]): [string, unknown][] => COMPOUND.includes(name) ? Object.entries(value ?? {}).map(([part, each]) => [`${name}.${part}`, each]) : [[name, value]];
-return Object.fromEntries(Object.entries(fields).flatMap(parts));
+  const parts = ([name, value]: [string, unknown]): [string, unknown][] =>
+    COMPOUND.includes(name)
+      ? Object.entries(value ?? {}).map(([part, each]) => [`${name}.${part}`, each])
+      : [[name, value]];
+  return Object.fromEntries(Object.entries(fields).flatMap(parts));
 }
 
 /** Reverses `flattened`. */
 export function nested(flat: [string, unknown][]): Fields {
-const fields: Fields = {};
-for (const [path, value] of flat) {
-const [name = "", part] = path.split(".");
-fields[name] = part ? { ...(fields[name] as Fields), [part]: value } : value;
-}
-return fields;
+  const fields: Fields = {};
+  for (const [path, value] of flat) {
+    const [name = "", part] = path.split(".");
+    fields[name] = part ? { ...(fields[name] as Fields), [part]: value } : value;
+  }
+  return fields;
 }
 
 /** Returns true if a document has all the wanted values, and perhaps more fields. */

@@ -28,7 +28,9 @@ import {
   SETTLED,
   STARTING,
   startWaitMs,
-  TICK, USED, type Watch,
+  TICK,
+  USED,
+  type Watch,
 } from "./shared.js";
 
 const CHECK_MS = 110;
@@ -181,18 +183,19 @@ class Watched {
       return !started.has(tokenOf(lease)) && blockedMs > startWaitMs(durationMs || 0, isPatient);
     });
     await this.#release(late);
-await this.#spare(leases, blockedMs);
-}
+    await this.#spare(leases, blockedMs);
+  }
 
-/** Gives up the jobs that another one is known to block, before their attempts fail. */
-async #spare(leases: Api["WorkerLease"][], blockedMs: number): Promise<void> {
-const blocker = [...watched.values()].map((each) => each.#watch.cells).find((it) => Atomics.load(it, STARTING));
-if (blocker === undefined || blockedMs < SPARE_MS) return;
-const ends = this.#started();
-ends.delete(Atomics.load(blocker, Number(Atomics.load(blocker, STARTING))));
-const isDue = (lease: Api["WorkerLease"]): boolean => (ends.get(tokenOf(lease)) || Infinity) < Number(this.#tick) + blockedMs + 2 * SPARE_MS;
-await this.#send({ action: "release", lost: true }, leases.filter(isDue));
-}
+  /** Gives up the jobs that another one is known to block, before their attempts fail. */
+  async #spare(leases: Api["WorkerLease"][], blockedMs: number): Promise<void> {
+    const blocker = [...watched.values()].map((each) => each.#watch.cells).find((it) => Atomics.load(it, STARTING));
+    if (blocker === undefined || blockedMs < SPARE_MS) return;
+    const ends = this.#started();
+    ends.delete(Atomics.load(blocker, Number(Atomics.load(blocker, STARTING))));
+    const isDue = (lease: Api["WorkerLease"]): boolean =>
+      (ends.get(tokenOf(lease)) || Infinity) < Number(this.#tick) + blockedMs + 2 * SPARE_MS;
+    await this.#send({ action: "release", lost: true }, leases.filter(isDue));
+  }
 
   async #release(leases: Api["WorkerLease"][]): Promise<void> {
     const { cells } = this.#watch;

@@ -9,11 +9,11 @@ import { performance } from "node:perf_hooks";
 import { nextTick } from "node:process";
 import { clearInterval, setInterval } from "node:timers";
 import { Worker as Thread } from "node:worker_threads";
+import { SLOTS_MAX } from "../../tasks/checks.js";
 import { within } from "../../time.js";
 import { newKey } from "../../transport/request.js";
 import type { Journal } from "../journal.js";
 import type { Lease } from "../lease.js";
-import { SLOTS_MAX } from "../../tasks/checks.js";
 import { bodyOf, type Outcome } from "../outcome.js";
 import { requestOf } from "../settlements.js";
 import {
@@ -28,7 +28,9 @@ import {
   SESSION,
   SETTLED,
   STARTING,
-  TICK, USED, type Watch,
+  TICK,
+  USED,
+  type Watch,
 } from "./shared.js";
 import { SOURCE } from "./source.js";
 
@@ -46,11 +48,11 @@ let lastId = 0;
 export class Watchdog {
   readonly #id = ++lastId;
   readonly #cells = new BigInt64Array(new SharedArrayBuffer(8 * (JOBS + JOB_CELLS * JOBS_PER_SLOT * SLOTS_MAX)));
-readonly #bytes = Buffer.from(this.#cells.buffer);
-readonly #free: number[] = [];
-readonly #positions = new Map<Lease, number>();
+  readonly #bytes = Buffer.from(this.#cells.buffer);
+  readonly #free: number[] = [];
+  readonly #positions = new Map<Lease, number>();
 
-/** Watches until the signal is aborted. Without its thread, the worker goes on with a warning. */
+  /** Watches until the signal is aborted. Without its thread, the worker goes on with a warning. */
   async start(watch: Omit<Watch, "cells" | "environment">, journal: Journal, closed: AbortSignal): Promise<void> {
     const timer = setInterval(() => {
       const now = Math.round(performance.now());
@@ -134,13 +136,13 @@ readonly #positions = new Map<Lease, number>();
   }
 
   #unusedPosition(): number | undefined {
-const position = Number(Atomics.load(this.#cells, USED)) || JOBS;
-if (position === this.#cells.length) return undefined;
-Atomics.store(this.#cells, USED, BigInt(position + JOB_CELLS));
-return position;
-}
+    const position = Number(Atomics.load(this.#cells, USED)) || JOBS;
+    if (position === this.#cells.length) return undefined;
+    Atomics.store(this.#cells, USED, BigInt(position + JOB_CELLS));
+    return position;
+  }
 
-readonly #hasYielded = (): void => void Atomics.store(this.#cells, STARTING, 0n);
+  readonly #hasYielded = (): void => void Atomics.store(this.#cells, STARTING, 0n);
 }
 
 function startThread(): NonNullable<typeof shared> {

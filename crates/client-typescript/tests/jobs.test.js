@@ -1,0 +1,117 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Ferry, InvalidInput, RequestRejected } from "ferry-queue";
+import { z } from "zod";
+import { Cluster, gate, serve } from "./support.js";
+
+const cluster = await Cluster.start();
+const inputsOf = async (jobs, limit) => (await jobs.list(limit)).map((job) => job.input);
+
+test("jobs are listed by filter, across pages", async () => {
+  const ferry = cluster.app();
+  assert.deepEqual([await ferry.jobs().list(), await ferry.jobs().purge(), await ferry.isPaused()], [[], 0, false]);
+  const numbers = [...Array(1002).keys()];
+  await ferry.named("many").enqueueMany(numbers);
+  const fields = { key: "k", unique: "a&b c", labels: { to: "a,b=c", from: "d" } };
+  await ferry.named("one").enqueue("x", fields);
+  assert.deepEqual(await inputsOf(ferry.jobs()), numbers.slice(0, 100));
+  assert.deepEqual(await inputsOf(ferry.jobs({ name: "many" }), Infinity), numbers);
+  for (const [field, value] of Object.entries(fields))
+    assert.deepEqual(await inputsOf(ferry.jobs({ [field]: value })), ["x"]);
+  assert.equal(await ferry.jobs({ name: "many" }).purge(), 1002);
+  assert.deepEqual(await inputsOf(ferry.jobs()), ["x"]);
+  await ferry.pause();
+  assert.equal(await ferry.isPaused(), true);
+});
+
+test("selected jobs are started early and retried", async (context) => {
+  const ferry = cluster.app();
+  let isFixed = false;
+  const task = ferry.task({ name: "send", retry: { attempts: 1 }, run: (reason) => assert(isFixed, reason) });
+  const jobs = await task.enqueueMany(["no route", "no user"], { delay: "1h" });
+  serve(context, ferry);
+  assert.equal(await ferry.jobs().runNow(), 2);
+  for (const job of jobs) await cluster.untilState(job, "dead");
+  isFixed = true;
+  assert.equal(await ferry.jobs({ error: "no route" }).retry(), 1);
+  await jobs[0].result();
+  assert.deepEqual(await inputsOf(ferry.jobs({ state: "dead" })), ["no user"]);
+});
+
+test("a job is enqueued by name, and found and cancelled by its unique key", async () => {
+  const ferry = cluster.app();
+  ferry.task({ name: "remind", queue: `${ferry.queue}.other`, input: z.number() });
+  await assert.rejects(ferry.named("remind").enqueue("1"), InvalidInput);
+  await ferry.named("remind").enqueue(1, { unique: "one" });
+  const job = await ferry.named("remind").enqueue(2, { unique: "two" });
+  const selected = ferry.jobs({ name: "remind", unique: "two" });
+  assert.deepEqual(
+    [(await selected.first()).id, await selected.cancel(), await selected.first()],
+    [job.id, 1, undefined],
+  );
+  assert.deepEqual(await inputsOf(ferry.jobs({ name: "remind", state: "ready" })), [1]);
+});
+
+for (const [uniqueEnds, state] of [
+  ["start", "leased"],
+  ["death", "dead"],
+]) {
+  test(`a unique key can end at the ${uniqueEnds} of its job`, async (context) => {
+    const ferry = cluster.app({ defaults: { retry: { attempts: 1 } } });
+    const end = gate();
+    const task = ferry.task({
+      name: "sync",
+      unique: "u",
+      uniqueEnds,
+      run: () => (state === "dead" ? assert.fail() : end),
+    });
+    const job = await task.enqueue();
+    await assert.rejects(task.enqueue(), RequestRejected);
+    serve(context, ferry);
+    await cluster.untilState(job, state);
+    assert.notEqual((await task.enqueue()).id, job.id);
+    end.open();
+  });
+}
+
+test("a declared rate for each key delays no other key", async (context) => {
+  const ferry = cluster.app();
+  ferry.declareQueue(ferry.queue, { keyRate: 0.001, keyBurst: 2 });
+  const task = ferry.task({ name: "call", run() {} });
+  await serve(context, ferry).started();
+  const [, second, third] = await task.enqueueMany([1, 2, 3], { key: "a" });
+  await second.result();
+  await (await task.enqueue(4, { key: "b" })).result();
+  assert.match(JSON.stringify((await cluster.task(third)).waits_for), /"reason":"rate"/);
+});
+
+test("bad options fail where they are declared", () => {
+  const ferry = new Ferry();
+  const good = ferry.task({ name: "good", run() {} });
+  const task = (options) => ferry.task({ name: "bad", ...options });
+  const batch = (options) => ferry.batch({ name: "bad", run() {}, ...options });
+  const queue = (options) => ferry.declareQueue("q", options);
+  const schedule = (options) => ferry.schedule("s", good.step(), options);
+  const worker = (options) => ferry.worker([good], options);
+  const jobs = (filter) => ferry.jobs(filter);
+  for (const [declare, options, message] of [
+    [task, { priority: 10 }, /priority must be an integer from 0 to 9/],
+    [task, { retry: { jitter: 2 } }, /retry.jitter must be/],
+    [task, { timeLimit: 0 }, /timeLimit must be/],
+    [task, { queue: "a b" }, /a queue name has/],
+    [task, { uniqueEnds: "never" }, /one of start, death/],
+    [task, { onFailure: "log" }, /onFailure of bad/],
+    [task, { retryOn: RangeError }, /array of classes/],
+    [task, { retryOn: async () => false }, /not async/],
+    [batch, { size: 0 }, /size must be/],
+    [batch, { size: 2, wait: -1 }, /wait must/],
+    [queue, { keyRate: 0 }, /keyRate must be/],
+    [queue, { keyBurst: 1 }, /keyBurst needs keyRate/],
+    [schedule, { every: "1m", overlap: "no" }, /one of allow, skip/],
+    [worker, { queueSlots: { other: 1 } }, /queueSlots names other/],
+    [worker, { health: 8080 }, /health must be like/],
+    [jobs, { unique: undefined }, /leave it out/],
+    [jobs, { labels: {} }, /leave it out/],
+  ])
+    assert.throws(() => declare(options), message);
+});
