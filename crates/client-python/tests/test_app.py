@@ -131,6 +131,8 @@ def test_every_field_of_the_api_has_an_option(cluster, name, shop):
         "on_dependency_failure": "run",
         "resources": {"gpu": 1},
         "selector": {"zone": "a"},
+        "on_failure": True,
+        "unique_ends": "death",
     }
     task = shop.add.options(**options, delay=5, unique="u", unique_for=9, on_conflict="replace")
     schema = cluster.get("/openapi.json")["components"]["schemas"]["NewTask"]["properties"]
@@ -139,7 +141,7 @@ def test_every_field_of_the_api_has_an_option(cluster, name, shop):
     for field in task.fields.keys() - {"delay_ms"}:
         assert stored[field] == task.fields[field], field
     assert stored["run_at"][:19] == SOON.astimezone(timezone.utc).isoformat()[:19]
-    own = {"queue", "idempotency_key"}
+    own = {"queue", "idempotency_key", "on_failure"}
     assert Options.__optional_keys__ == own | {it.name for it in dataclasses.fields(TaskOptions)}
     assert shop.add.fields == {"max_attempts": 1}
 

@@ -20,6 +20,7 @@ from ferry_queue.app.options import (
     Options,
     QueueOptions,
     ScheduleOptions,
+    check_names,
     check_values,
     queue_fields,
     schedule_fields,
@@ -75,6 +76,7 @@ class App:
             timeout: Seconds for which a call tries to reach the cluster.
             module_names: Names each task with its module, as in `shop.tasks.welcome`.
         """
+        check_values({"queue": queue})
         self.queue = queue
         self.tasks: dict[str, TaskFunction[Any, Any]] = {}
         """The declared tasks by name."""
@@ -143,6 +145,7 @@ class App:
 
     def declare_queue(self, name: str, **settings: Unpack[QueueOptions]) -> None:
         """Makes workers serve a queue, and give it these settings when they start."""
+        check_values({"queue": name})
         self._queues[name] = queue_fields(settings)
 
     def around(self, hook: Hook) -> Hook:
@@ -238,13 +241,14 @@ class App:
                 'give one of them another name, as in @app.task(name="..."), '
                 "and use functools.wraps in decorators"
             )
+        check_names(options, Options)
+        check_values(options)
         self._origins[name] = origin
         if _batch is not None:
             function = for_one_item(function, _batch)
         task = TaskFunction[Any, Any](self, function, name, self._defaults, check).options(
             **options
         )
-        check_values(options)
         task.batch, task._retry_on = _batch, None if retry_on is None else predicate_of(retry_on)
         self.tasks[name] = task
         return task

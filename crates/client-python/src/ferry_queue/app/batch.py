@@ -88,9 +88,7 @@ def checked(count: int, outcomes: Any) -> Sequence[Any]:
     if outcomes is None:
         return [None] * count
     if not isinstance(outcomes, (list, tuple)) or len(outcomes) != count:
-        raise TypeError(
-            "a batch function must return None, or a result or exception for each item"
-        )
+        raise TypeError("a batch function must return None, or a result or exception for each item")
     return outcomes
 
 

@@ -1,0 +1,133 @@
+"""Selecting jobs from code, and the checks of declarations."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from cluster import TIMEOUT, wait_until
+from ferry_queue import App, Context, Retry
+from ferry_queue.testing import capture
+
+
+@pytest.fixture
+def app(cluster, name):
+    return App(name, servers=cluster.servers)
+
+
+def test_jobs_are_selected_and_changed(app):
+    assert (app.jobs().list(), app.jobs().first(), app.jobs().purge()) == ([], None, 0)
+    mail = app.named("mail").options(unique="ada", labels={"to": "a,b"}).enqueue(1, copy=True)
+    later = app.named("bill").options(delay=3600).enqueue()
+    for selection in ({"name": "mail"}, {"unique": "ada"}, {"labels": {"to": "a,b"}}):
+        (found,) = app.jobs(**selection).list()
+        assert (found.id, list(found.args), found.kwargs) == (mail.id, [1], {"copy": True})
+    assert asyncio.run(app.jobs(state="scheduled").afirst()).id == later.id
+    assert app.jobs().run_now() == 1
+    assert app.jobs(unique="bob").cancel() == 0
+    assert asyncio.run(app.jobs(unique="ada").acancel()) == 1
+    assert [it.state for it in app.jobs().list()] == ["cancelled", "ready"]
+    assert app.jobs().purge() == 2
+    with pytest.raises(ValueError, match="unique must not be None"):
+        app.jobs(unique=None)
+
+
+def test_a_list_has_several_pages(app):
+    jobs = app.enqueue_many(map(app.named("mail").step, range(1_002)))
+    assert [it.id for it in app.jobs().list(1_001)] == [it.id for it in jobs[:-1]]
+
+
+def test_dead_jobs_free_their_key_and_are_retried(ferry_node):
+    app, stock = App(), {}
+
+    @app.task(max_attempts=1, unique="one", unique_ends="death")
+    def count(item: str) -> int:
+        return stock[item]
+
+    ferry_node.serve(app)
+    for item in ("tea", "rum"):
+        job = count.enqueue(item)
+        with pytest.raises(KeyError, match=item):
+            job.result(TIMEOUT)
+    stock["rum"] = 3
+    assert app.jobs(error="'rum'").retry() == 1
+    assert job.result(TIMEOUT) == 3
+
+
+def test_a_job_that_has_started_frees_its_key(ferry_node):
+    app = App()
+
+    @app.task(unique="one", unique_ends="start", on_conflict="return")
+    def refresh(again: bool) -> str:
+        return refresh.enqueue(False).id if again else ""
+
+    job = refresh.enqueue(True)
+    assert refresh.enqueue(True).id == job.id
+    ferry_node.serve(app)
+    assert job.result(TIMEOUT) != job.id
+
+
+def test_a_limited_key_delays_no_other(ferry_node):
+    app = App("calls")
+    app.declare_queue("calls", key_rate=0.001, key_burst=2)
+    call = app.task(name="call")(lambda: None)
+    ferry_node.serve(app)
+    jobs = [call.options(key=key).enqueue() for key in "aaab"]
+    wait_until(lambda: len(app.jobs(state="succeeded").list()) >= 3, "three jobs have run")
+    assert [job.status().attempt for job in jobs] == [1, 1, 0, 1]
+
+
+@pytest.mark.parametrize(
+    ("declare", "message"),
+    [
+        (lambda app: app.task(priority=10)(len), "priority must be a whole number from 0 to 9"),
+        (lambda app: app.task(retry=Retry(jitter=2))(len), "retry.jitter must be"),
+        (lambda app: app.task(unique_ends="end")(len), "must be one of start, death"),
+        (lambda app: app.task(queue="a b")(len), "a queue name has"),
+        (lambda app: app.task(ttl="5s")(len), "ttl must be a number"),
+        (lambda app: app.task(retry_on="OSError")(len), "retry_on must be classes"),
+        (lambda app: app.task(on_failure=print)(len), "@your_task.on_failure"),
+        (lambda app: app.batch(size=0)(len), "size must be"),
+        (lambda app: app.batch(size=2)(lambda: None), "must take a list"),
+        (lambda app: app.declare_queue("a", key_rate=0), "key_rate must be"),
+        (lambda app: app.declare_queue("a", key_burst=1), "key_burst needs key_rate"),
+        (lambda app: app.declare_queue("a b"), "a queue name has"),
+        (lambda app: app.cron(1, overlap="no")(len), "overlap must be one of"),
+        (lambda app: app.on("done"), "needs some of the events"),
+        (lambda _: App(defaults={"max_attempts": -1}), "max_attempts must be"),
+        (lambda _: App("a b"), "a queue name has"),
+    ],
+)
+def test_a_bad_option_fails_where_it_is_declared(declare, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        declare(App())
+
+
+def test_a_capture_runs_batches_and_failure_handlers():
+    app, seen = App(), []
+
+    @app.batch(size=10)
+    def lower(numbers: list[int]) -> list[int]:
+        return [it - 1 for it in numbers]
+
+    @app.task
+    def invert(number: int) -> float:
+        return 1 / number
+
+    @invert.on_failure
+    def apologize(task: Context, number: int) -> None:
+        seen.append((number, task.failure.name, type(task.failure.error)))
+
+    @app.task
+    def undo(order: str) -> None:
+        seen.append(order)
+
+    with capture(app) as captured:
+        lower.step(1).then(invert).enqueue(on_failure=undo.step("tea"))
+        with pytest.raises(ZeroDivisionError):
+            captured.run()
+        captured.run()
+        with pytest.raises(RuntimeError, match="a capture cannot select jobs"):
+            app.jobs().purge()
+    assert set(seen) == {"tea", (0, "invert", ZeroDivisionError)}
