@@ -36,7 +36,6 @@ export type {
 } from "./tasks/task.js";
 export type { Duration } from "./time.js";
 export type { Api } from "./transport/openapi.js";
-export type { JobEvent, JobEventName } from "./worker/events.js";
-export type { Logger } from "./worker/journal.js";
+export type { JobEvent, JobEventName, Logger } from "./worker/journal.js";
 export type { WorkerOptions } from "./worker/options.js";
 export type { Worker } from "./worker/worker.js";

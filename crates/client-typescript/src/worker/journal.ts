@@ -1,9 +1,9 @@
-/** The log and the events of a worker. */
+/** The log and the events of a worker. Each event follows the answer of the cluster, so it says what was stored. */
 
 import { performance } from "node:perf_hooks";
+import type { JobContext } from "../tasks/task.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
-import type { JobEvent, JobEventName } from "./events.js";
 import type { Lease } from "./lease.js";
 import { describe, type Outcome } from "./outcome.js";
 
@@ -14,6 +14,26 @@ export interface Logger {
   info(message: string): void;
   warn(message: string): void;
   error(message: string): void;
+}
+
+/** @internal */
+export const EVENT_NAMES: readonly JobEventName[] = ["succeeded", "failed", "dead", "released", "lost"];
+
+/**
+ * The end of an attempt. After `failed`, the job is retried. After `released`, the attempt does not count. After `lost`,
+ * its outcome is discarded, for example because the job was cancelled.
+ */
+export type JobEventName = "succeeded" | "failed" | "dead" | "released" | "lost";
+
+export interface JobEvent {
+  readonly name: JobEventName;
+  readonly task: JobContext;
+  /** The stored result. */
+  readonly result: unknown;
+  /** The time since the worker has received the job. */
+  readonly durationMs: number;
+  /** The error with its stack trace, or the reason of an interruption. */
+  readonly error: string | undefined;
 }
 
 // Characters that move the cursor or change the direction of text.
