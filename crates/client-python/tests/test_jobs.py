@@ -71,11 +71,15 @@ def test_a_job_that_has_started_frees_its_key(ferry_node):
 def test_a_limited_key_delays_no_other(ferry_node):
     app = App("calls")
     app.declare_queue("calls", key_rate=0.001, key_burst=2)
-    call = app.task(name="call")(lambda: None)
+
+    @app.task
+    def call(task: Context) -> str | None:
+        return task.key
+
     ferry_node.serve(app)
     jobs = [call.options(key=key).enqueue() for key in "aaab"]
     wait_until(lambda: len(app.jobs(state="succeeded").list()) >= 3, "three jobs have run")
-    assert [job.status().attempt for job in jobs] == [1, 1, 0, 1]
+    assert [job.status().result for job in jobs] == ["a", "a", None, "b"]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import AfterValidator, BaseModel
 
-from ferry_queue import LossyConversionWarning
+from ferry_queue import App, LossyConversionWarning
 from ferry_queue.app.conversion import Converter
 
 
@@ -80,3 +80,16 @@ def test_a_hidden_difference_warns(annotation, value, message):
 @pytest.mark.parametrize("value", [Session(), Scaled(), deque([1]), NOON])
 def test_an_exact_value_does_not_warn(value):
     Converter(type(value), "it").dump(value)
+
+
+def test_the_parameter_that_needs_an_annotation_is_named():
+    remind = App().task(name="remind")(lambda user, times, text: None)
+    with pytest.raises(TypeError, match="annotate times, so that"):
+        remind.step("ada", [NOON], text="tea")
+
+
+def test_a_time_is_sent_while_a_test_replaces_its_class(monkeypatch):
+    earlier = Converter(datetime | None, "it")
+    monkeypatch.setattr("datetime.datetime", type("Frozen", (datetime,), {}))
+    for converter in (earlier, Converter(datetime | None, "it")):
+        assert converter.load(converter.dump(NOON)) == NOON

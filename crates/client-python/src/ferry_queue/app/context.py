@@ -44,6 +44,7 @@ class Context:
         """The number of this attempt, counted from 1."""
         self.token: int = task["lease"]["token"]
         """The fencing token: every later attempt, at any task, has a larger one."""
+        self.key: str | None = task.get("key")
         self.labels: dict[str, str] = task.get("labels", {})
         self.is_last_attempt: bool = task.get("last_attempt", False)
         """True if the job is dead when this attempt fails."""

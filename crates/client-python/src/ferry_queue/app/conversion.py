@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import collections.abc
 import contextlib
+import datetime
 import functools
 import inspect
 import json
@@ -34,6 +35,7 @@ class Converter:
         self._adapter = functools.cache(self._new_adapter)
         if self._simple is None and annotation is not Any:
             self._adapter("utf8")
+            self._adapter("base64")
 
     def dump(self, value: Any, *, is_result: bool = False) -> Any:
         """Returns a value as JSON values, and warns if it would not arrive as it is.
@@ -144,6 +146,11 @@ class Converter:
 def for_pydantic(annotation: Any, outer: tuple[Any, ...] = ()) -> Any:
     """Replaces the types that Pydantic refuses, or would turn into iterators for one pass."""
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
+    if is_replaced_time(annotation):
+        import pydantic
+
+        schema: Any = {"type": annotation.__name__}
+        return typing.Annotated[annotation, pydantic.GetPydanticSchema(lambda *_: schema)]
     if (origin or annotation) is collections.abc.Iterable:
         return types.GenericAlias(list, for_pydantic(arguments[0], outer) if arguments else Any)
     if typing.is_typeddict(annotation) and sys.version_info < (3, 12):
@@ -153,6 +160,12 @@ def for_pydantic(annotation: Any, outer: tuple[Any, ...] = ()) -> Any:
         return annotation
     generic: Any = typing.Union if origin in UNIONS else origin
     return generic[replaced if replaced[1:] else replaced[0]]
+
+
+def is_replaced_time(annotation: Any) -> bool:
+    """Returns True for a class that freezegun has replaced, so that Pydantic may not know it."""
+    is_time = isinstance(annotation, type) and annotation.__module__ == "datetime"
+    return is_time and getattr(datetime, annotation.__name__, annotation) is not annotation
 
 
 def backport(typed_dict: Any, outer: tuple[Any, ...]) -> Any:

@@ -50,7 +50,9 @@ class Step(Generic[R]):
             payload = {"args": dumped.args[has_source:], "kwargs": dumped.kwargs}
             self._payload = encode_strictly(payload)
         except TypeError as error:
-            advice = "annotate its parameter, so that workers can convert it back"
+            arguments = task.signature().by_name(dumped).items()
+            name = next((key for key, it in arguments if not has_json(it)), "its parameter")
+            advice = f"annotate {name}, so that workers can convert it back"
             raise TypeError(f"an argument of {task.name}: {error}; {advice}") from None
         except ValueError as error:
             raise ValueError(f"an argument of {task.name}: {error}") from None
@@ -257,6 +259,14 @@ class Plan:
         """Returns the JSON of each task. Its `ref` begins with its position."""
         refs = [safe_name(f"{at}-{step.task.name}") for at, step in enumerate(self.steps)]
         return [step.encode_in(at, self._positions, refs) for at, step in enumerate(self.steps)]
+
+
+def has_json(argument: Any) -> bool:
+    """Returns False for an argument that cannot be sent."""
+    try:
+        return argument is INPUT or bool(encode_strictly(argument))
+    except (TypeError, ValueError):
+        return False
 
 
 def members(steps: Step[Any] | Group[Any]) -> tuple[Step[Any], ...]:
