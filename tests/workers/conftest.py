@@ -12,13 +12,17 @@ their error, and `wait` reports a progress and waits for the file with that name
 process. `notify` works through `rows`, and returns its arguments with the rows that it has done.
 
 With `VERSION=2`, `notify` has the parameter `urgent`, and there is a task `added`. Other variables
-set options of the worker, such as `NAME` and `GRACE`. `DECLARED` has its declarations as JSON.
+set options of the worker, such as `NAME` and `GRACE`. `DECLARED` has its queue settings as JSON.
+
+With the fixture `typed_tasks`, a test runs the application of `jobs.py` in each language.
 """
 
+import json
 import os
 import subprocess
 import sys
 import uuid
+from datetime import datetime
 from pathlib import Path
 
 import httpx
@@ -32,7 +36,12 @@ PROGRAMS = {
     "python": [sys.executable, "worker.py"],
     "typescript": ["node", "worker.mjs"],
 }
-# Rust has no layer for tasks, and so neither declarations nor a grace period.
+APPS = {
+    "rust": [*PROGRAMS["rust"], "jobs"],
+    "python": [sys.executable, "jobs.py"],
+    "typescript": ["node", "jobs.mjs"],
+}
+# The Rust program of `PROGRAMS` uses the plain worker, which has no grace period.
 task_libraries = pytest.mark.parametrize("language", ["python", "typescript"])
 only_pull = pytest.mark.parametrize("policy", ["pull"])
 
@@ -44,6 +53,8 @@ class Queue:
         self.cluster = cluster
         self.language = language
         self.name = f"q-{uuid.uuid4().hex}"
+        self.side = f"{self.name}-side"
+        self.programs = PROGRAMS
         self.output = folder / "output"
         self.errors = folder / "errors"
         self.gate = folder / "gate"
@@ -59,7 +70,7 @@ class Queue:
     def start(self, language, arguments, variables, **streams):
         variables = {name: str(value) for name, value in variables.items()}
         environment = {**self.environment, "NAME": uuid.uuid4().hex, **variables}
-        command = [*PROGRAMS[language], *map(str, arguments)]
+        command = [*self.programs[language], *map(str, arguments)]
         worker = subprocess.Popen(command, cwd=HERE, env=environment, text=True, **streams)
         self.workers.append(worker)
         return worker
@@ -84,9 +95,9 @@ class Queue:
     def counts(self):
         return self.cluster.get(f"/v1/queues/{self.name}")["counts"]
 
-    def enqueue(self, name, payload, **fields):
+    def enqueue(self, name, payload, queue=None, **fields):
         body = {"type": name, "payload": payload, **fields}
-        return self.request("POST", f"/v1/queues/{self.name}/tasks", body)["id"]
+        return self.request("POST", f"/v1/queues/{queue or self.name}/tasks", body)["id"]
 
     def order(self, action, text="", **fields):
         return self.enqueue("obey", {"do": action, "text": text}, **fields)
@@ -110,6 +121,19 @@ class Queue:
 
     def runs(self, task):
         return self.lines().count(f"started {task}")
+
+    def reports(self, kind, task=None):
+        """Returns the reports of `jobs.py`. The last line can be incomplete."""
+        reports = map(json.loads, self.output.read_text().split("\n")[:-1])
+        return [it for it in reports if it.pop("kind") == kind and task in (None, it.get("id"))]
+
+    def until_reported(self, kind, task, count=1):
+        wait_until(lambda: len(self.reports(kind, task)) >= count, f"{count} {kind} of {task}")
+        return self.reports(kind, task)
+
+
+def parse_time(text):
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
 @pytest.fixture(scope="session")
@@ -135,3 +159,8 @@ def queue(cluster, language, policy, tmp_path):
     queue.request("PUT", f"/v1/queues/{queue.name}", settings)
     yield queue
     queue.close()
+
+
+@pytest.fixture
+def typed_tasks(queue):
+    queue.programs = APPS

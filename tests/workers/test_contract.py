@@ -2,10 +2,9 @@
 
 import json
 import signal
-from datetime import datetime
 
 from cluster import wait_until
-from conftest import PROGRAMS, only_pull
+from conftest import PROGRAMS, only_pull, parse_time
 
 VALUES = [
     "one\u2028two\u0085three\n",
@@ -131,7 +130,3 @@ def test_tasks_and_workflows_of_every_language_run(queue):
             task = queue.run(producer, "enqueue", json.dumps(value))
             assert queue.until(task, "succeeded")["result"] == value, producer
         assert queue.until(queue.run(producer, "workflow"), "succeeded")["result"] == ["a", "b"]
-
-
-def parse_time(text):
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))

@@ -3,10 +3,12 @@
 import hashlib
 import json
 
-from cluster import wait_until
-from conftest import only_pull, task_libraries
+import pytest
 
-pytestmark = [only_pull, task_libraries]
+from cluster import wait_until
+from conftest import only_pull
+
+pytestmark = [only_pull, pytest.mark.usefixtures("typed_tasks")]
 NINE, TEN, NOON = "0 9 1 1 *", "0 10 1 1 *", "0 12 1 1 *"
 OLD = {"limit": 8, "lease": 30, "schedules": {"digest": [NINE, 1], "legacy": [NINE, 1]}}
 NEW = {"limit": 8, "lease": 60, "schedules": {"digest": [TEN, 1]}}
@@ -106,3 +108,49 @@ def test_a_schedule_that_was_deleted_while_it_was_declared_stays_deleted(queue):
     deploy(queue, NEW)
     deploy(queue, {**OLD, "limit": 9})
     assert state(queue) == (9, 30, {"digest": NINE})
+
+
+def test_a_deleted_schedule_returns_only_if_its_timing_changes(queue):
+    deploy(queue, NEW)
+    queue.request("DELETE", f"/v1/schedules/{queue.name}.digest")
+    deploy(queue, {**NEW, "priority": 7})
+    assert state(queue) == (8, 60, {})
+    deploy(queue, {**NEW, "schedules": {"digest": [NOON, 1]}})
+    assert state(queue) == (8, 60, {"digest": NOON})
+
+
+def test_a_change_of_one_part_keeps_the_other_parts_of_an_operator(queue):
+    path, digest = f"/v1/queues/{queue.name}", f"/v1/schedules/{queue.name}.digest"
+    declared = {"burst": 10, "schedules": {"digest": [NINE, "live"]}}
+    deploy(queue, declared)
+    slow = {"per_second": 1, "burst": 10}
+    queue.request("PATCH", path, {"rate": slow, "key_rate": slow})
+    task = {**queue.cluster.get(digest)["task"], "payload": "dry run"}
+    queue.request("PUT", digest, {"cron": NINE, "queue": queue.name, "task": task})
+    deploy(queue, {**declared, "burst": 20, "priority": 7})
+    settings = queue.cluster.get(path)["settings"]
+    assert settings["rate"] == settings["key_rate"] == {"per_second": 1, "burst": 20}
+    assert queue.cluster.get(digest)["task"] == {**task, "priority": 7}
+
+
+def test_a_worker_that_starts_after_a_rollback_undoes_a_straggler(queue):
+    deploy(queue, OLD).terminate()
+    deploy(queue, NEW).terminate()
+    deploy(queue, OLD, DECLARE="always").terminate()
+    deploy(queue, OLD, SESSION=1)
+    straggler = deploy(queue, NEW)
+    assert state(queue)[1] == 60
+    straggler.terminate()
+    wait_until(lambda: state(queue)[1] == 30, "the rollback applies again")
+
+
+def test_pruning_deletes_only_the_schedules_that_earlier_code_has_declared(queue):
+    manual = {"cron": NOON, "queue": queue.name, "task": {"type": "echo", "payload": 1}}
+    queue.request("PUT", f"/v1/schedules/{queue.name}.manual", manual)
+    newer = {**NEW, "schedules": {"digest": [TEN, 1], "added": [TEN, 1]}}
+    deploy(queue, OLD)
+    deploy(queue, newer)
+    assert set(state(queue)[2]) == {"added", "digest", "legacy", "manual"}
+    for declared in (newer, OLD):
+        deploy(queue, declared, PRUNE=1)
+        assert set(state(queue)[2]) == {"added", "digest", "manual"}

@@ -120,6 +120,24 @@ def test_a_blocked_worker_gives_up_its_jobs_and_exits(queue, mode):
     assert [queue.task(it)["state"] for it in (blocker, *others)] == ["dead"] + ["ready"] * 3
 
 
+@only_pull
+@event_loops
+def test_jobs_beside_one_that_blocks_the_event_loop_keep_their_attempts(queue, mode):
+    queue.start_worker(MODE=mode)
+    queue.until(queue.order("block", "0"), "succeeded")
+    limits = {"time_limit_ms": 4000, "max_attempts": 1}
+    others = [queue.order_to_wait(**limits) for _ in range(3)]
+    for task in others:
+        queue.until_printed(f"started {task}")
+    blocker = queue.order("block", "3600", **limits)
+    queue.until_printed(f"started {blocker}")
+    # The blocked worker must not get the jobs again.
+    queue.request("POST", f"/v1/queues/{queue.name}/pause")
+    assert "time limit" in queue.until(blocker, "dead")["last_error"]
+    ends = [(task["state"], task.get("lost_leases")) for task in map(queue.task, others)]
+    assert ends == [("ready", 1)] * 3
+
+
 @event_loops
 def test_jobs_that_block_within_their_time_limits_succeed(queue, mode):
     queue.request("PATCH", f"/v1/queues/{queue.name}", {"rate": {"per_second": 0.01, "burst": 11}})

@@ -51,10 +51,8 @@ async function run({ user, rows, urgent = false, dry_run }, { signal }) {
 const notify = ferry.task({ name: "notify", input: { "~standard": { validate } }, run });
 const added = isNew && ferry.task({ name: "added", run });
 
-const { limit, lease, schedules = {} } = JSON.parse(env.DECLARED ?? "{}");
+const { limit, lease } = JSON.parse(env.DECLARED ?? "{}");
 if (limit) ferry.declareQueue(ferry.queue, { maxConcurrency: limit, lease: lease * 1000 });
-for (const [name, [cron, value]] of Object.entries(schedules))
-  ferry.schedule(name, echo.step(value, { delay: "5s" }), { cron });
 
 function stepFor(user) {
   const more = isNew && user % 3 === 1 ? { urgent: true } : {};
@@ -75,7 +73,7 @@ async function call(name) {
 }
 
 const times = { grace: env.GRACE, session: env.SESSION, deployWait: env.DEPLOY_WAIT, hungAfter: env.HUNG_AFTER };
-const options = { name: env.NAME, ...(env.DECLARE && { declare: env.DECLARE }) };
+const options = { name: env.NAME };
 for (const [name, seconds] of Object.entries(times)) if (seconds) options[name] = seconds * 1000;
 
 const [command, argument, ...more] = process.argv.slice(2);

@@ -14,7 +14,7 @@ from ferry_queue import App, Context, NonRetryableError, Snooze, group
 
 app = App(queue=os.environ["QUEUE"], timeout=float(os.environ.get("TIMEOUT", 30)))
 IS_NEW = os.environ.get("VERSION") == "2"
-FLAGS = ["name", "grace", "session", "deploy-wait", "hung-after", "declare", "mode"]
+FLAGS = ["name", "grace", "session", "deploy-wait", "hung-after", "mode"]
 OUTCOMES = {"ClusterUnavailable": "not written", "OutcomeUnknown": "unknown"}
 
 
@@ -95,8 +95,6 @@ else:
 declared = json.loads(os.environ.get("DECLARED", "{}"))
 if "limit" in declared:
     app.declare_queue(app.queue, max_concurrency=declared["limit"], lease=declared["lease"])
-for name, (cron, value) in declared.get("schedules", {}).items():
-    app.schedule(name, cron, echo.options(delay=5).step(value))
 
 
 def step_for(user):

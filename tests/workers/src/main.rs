@@ -2,6 +2,7 @@
 
 mod calls;
 mod deploy;
+mod jobs;
 
 use std::error::Error;
 use std::path::Path;
@@ -15,13 +16,14 @@ use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let timeout = std::env::var("TIMEOUT").map_or(Ok(30.0), |seconds| seconds.parse())?;
     let builder = Client::builder().timeout(Duration::from_secs_f64(timeout));
     let client = builder.servers(std::env::var("FERRY_SERVER")?.split(',')).build()?;
     let queue = std::env::var("QUEUE")?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["jobs", ref rest @ ..] => jobs::main(&queue, rest).await?,
         ["work", slots] => {
             let mut terminated = signal(SignalKind::terminate())?;
             let name = std::env::var("NAME")?.parse()?;
@@ -56,7 +58,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 client.submit_workflow_with_options(&serde_json::from_str(&workflow)?).await?;
             println!("{}", submitted.tasks[3].id);
         }
-        _ => return Err("expected work, enqueue, call or workflow".into()),
+        _ => return Err("expected jobs, work, enqueue, call or workflow".into()),
     }
     Ok(())
 }

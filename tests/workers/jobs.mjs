@@ -1,0 +1,86 @@
+// The application of `jobs.py` in JavaScript.
+
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+import { Ferry, NonRetryableError, RetryAfter, Snooze } from "../../crates/client-typescript/dist/index.js";
+
+const { env } = process;
+const ferry = new Ferry({ queue: env.QUEUE });
+const side = `${ferry.queue}-side`;
+let worker;
+
+class ConnectionError extends Error {}
+
+const report = (kind, fields) => console.log(JSON.stringify({ kind, ...fields }, (_, value) => value ?? null));
+
+ferry.around(async ({ id, input, isLastAttempt }, run) => {
+  report("before", { id, input, last: isLastAttempt });
+  const result = await run();
+  if (String(result).length < 1000) report("after", { id, result });
+  return result;
+});
+
+function reportEvent({ name, task, error, result, durationMs }) {
+  report("event", { id: task.id, name, error, result, seconds: durationMs / 1000 });
+  assert.notEqual(result, "the listener fails");
+}
+
+async function run({ do: action, text, queue }, { signal }) {
+  if (action === "fail") throw new ConnectionError(text);
+  if (action === "fail otherwise") throw new RangeError(text);
+  if (action === "give up") throw new NonRetryableError(text);
+  if (action === "retry later") throw new RetryAfter("1h", { cause: new ConnectionError(text) });
+  if (action === "snooze") throw new Snooze("1h");
+  if (action === "crash") throw text;
+  if (action === "abort") process.exit(1);
+  if (action === "return too much") return "x".repeat(1 << 20);
+  if (action === "set slots") worker.setSlots(Number(text), queue);
+  while (action === "wait" && !existsSync(text)) await setTimeout(10, undefined, { signal });
+  return text;
+}
+
+function onFailure(input, { attempt, failure }) {
+  if (input?.text === "the handler fails once" && attempt === 1) throw new Error("the handler has failed");
+  report("failure", { input, ...failure });
+}
+
+function bulk(orders, tasks) {
+  report("batch", { ids: tasks.map((task) => task.id) });
+  const outcomeOf = (order, position) =>
+    run(order, tasks[position]).catch((error) => (order.raises ? Promise.reject(error) : error));
+  return Promise.all(orders.map(outcomeOf));
+}
+
+const echo = ferry.task({ name: "echo", run: (value) => value });
+const obey = ferry.task({ name: "obey", run, retryOn: [ConnectionError], onFailure });
+const undo = ferry.task({ name: "undo", run: onFailure });
+if (env.SIDE_SLOTS) ferry.task({ name: "side", queue: side, run });
+if (env.BATCH_WAIT) ferry.batch({ name: "bulk", queue: side, size: 3, wait: env.BATCH_WAIT * 1000, run: bulk });
+
+const { limit, lease, burst, priority = 4, schedules = {} } = JSON.parse(env.DECLARED ?? "{}");
+if (limit) ferry.declareQueue(ferry.queue, { maxConcurrency: limit, lease: lease * 1000 });
+if (burst) ferry.declareQueue(ferry.queue, { rate: 100, burst, keyRate: 100, keyBurst: burst });
+for (const [name, [cron, value]] of Object.entries(schedules))
+  ferry.schedule(name, echo.step(value, { delay: "5s", priority }), { cron });
+
+const [command, argument] = process.argv.slice(2);
+if (command === "work") {
+  worker = ferry.worker(undefined, {
+    slots: Number(argument),
+    name: env.NAME,
+    grace: env.GRACE && env.GRACE * 1000,
+    session: env.SESSION && env.SESSION * 1000,
+    declare: env.DECLARE,
+    health: env.HEALTH,
+    queueSlots: env.SIDE_SLOTS && { [side]: Number(env.SIDE_SLOTS) },
+    pruneSchedules: "PRUNE" in env,
+  });
+  for (const name of ["succeeded", "failed", "dead", "released", "lost"]) worker.on(name, reportEvent);
+  await worker.run();
+}
+if (command === "enqueue") console.log((await obey.enqueue(JSON.parse(argument))).id);
+if (command === "workflow") {
+  const last = echo.step(JSON.parse(argument)).pipe(obey).pipe(echo);
+  console.log((await last.enqueue({ onFailure: undo.step("all") })).id);
+}

@@ -1,0 +1,138 @@
+"""An application with the features that all task libraries share, and release 0.1.0 lacks.
+
+    PROGRAM work SLOTS       runs a worker until SIGTERM
+    PROGRAM enqueue ORDER    enqueues `obey`, and prints the id
+    PROGRAM workflow ORDER   submits echo(obey(echo(ORDER))), whose failure handler is undo("all")
+
+Hooks, listeners, failure handlers and batches print a report: a line of JSON with a `kind`. The
+queue `QUEUE-side` has the task `side` with `SIDE_SLOTS`, and the task `bulk` with `BATCH_WAIT`.
+`DECLARED` has the queue settings and schedules as JSON.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import sys
+from pathlib import Path
+
+from ferry_queue import App, Context, NonRetryableError, RetryAfter, Snooze
+
+app = App(queue=os.environ["QUEUE"])
+SIDE = f"{app.queue}-side"
+FLAGS = ["name", "grace", "session", "declare", "mode", "health"]
+workers = []
+
+
+def report(kind, **fields):
+    os.write(1, f"{json.dumps({'kind': kind, **fields}, default=str)}\n".encode())
+
+
+@app.around_worker
+@contextlib.contextmanager
+def keep(worker):
+    workers.append(worker)
+    yield
+
+
+@app.around
+@contextlib.contextmanager
+def report_attempt(task):
+    report("before", id=task.id, input=task.args[0], last=task.is_last_attempt)
+    yield
+    if len(str(task.result)) < 1000:
+        report("after", id=task.id, result=task.result)
+
+
+@app.on("succeeded", "failed", "dead", "released", "lost")
+def report_event(event):
+    outcome = {"error": event.error, "result": event.result, "seconds": event.duration}
+    report("event", id=event.task.id, name=event.name, **outcome)
+    assert event.result != "the listener fails"
+
+
+@app.task
+def echo(value):
+    return value
+
+
+@app.task(retry_on=OSError)
+async def obey(order):
+    text = order["text"]
+    match order["do"]:
+        case "fail":
+            raise ConnectionError(text)
+        case "fail otherwise":
+            raise ValueError(text)
+        case "give up":
+            raise NonRetryableError(text)
+        case "retry later":
+            raise RetryAfter(3600) from ConnectionError(text)
+        case "snooze":
+            raise Snooze(3600)
+        case "crash":
+            sys.exit(text)
+        case "abort":
+            os._exit(1)
+        case "return too much":
+            return "x" * (1 << 20)
+        case "set slots":
+            workers[0].set_slots(int(text), order.get("queue"))
+        case "wait":
+            while not Path(text).exists():  # noqa: ASYNC110, ASYNC240
+                await asyncio.sleep(0.01)
+    return text
+
+
+@app.task
+@obey.on_failure
+def undo(task: Context, order):
+    if "the handler fails once" in str(order) and task.attempt == 1:
+        raise ValueError("the handler has failed")
+    report("failure", input=order, **vars(task.failure))
+
+
+async def bulk(tasks, orders):
+    report("batch", ids=[task.id for task in tasks])
+    outcomes = []
+    for order in orders:
+        try:
+            outcomes.append(await obey.function(order))
+        except Exception as error:
+            if order.get("raises"):
+                raise
+            outcomes.append(error)
+    return outcomes
+
+
+if side_slots := os.environ.get("SIDE_SLOTS"):
+    app.task(name="side", queue=SIDE)(obey.function)
+if wait := os.environ.get("BATCH_WAIT"):
+    app.batch(size=3, wait=float(wait), queue=SIDE)(bulk)
+
+declared = json.loads(os.environ.get("DECLARED", "{}"))
+if "limit" in declared:
+    app.declare_queue(app.queue, max_concurrency=declared["limit"], lease=declared["lease"])
+if burst := declared.get("burst"):
+    app.declare_queue(app.queue, rate=100, burst=burst, key_rate=100, key_burst=burst)
+scheduled = echo.options(delay=5, priority=declared.get("priority", 4))
+for name, (cron, value) in declared.get("schedules", {}).items():
+    app.schedule(name, cron, scheduled.step(value))
+
+if __name__ == "__main__":
+    match sys.argv[1:]:
+        case ["work", slots]:
+            command = [sys.executable, "-m", "ferry_queue", "jobs", "--slots", slots]
+            for flag in FLAGS:
+                if value := os.environ.get(flag.upper()):
+                    command += [f"--{flag}", value]
+            if side_slots:
+                command += ["--queue-slots", f"{SIDE}={side_slots}"]
+            if "PRUNE" in os.environ:
+                command.append("--prune-schedules")
+            os.execv(sys.executable, command)
+        case ["enqueue", order]:
+            print(obey.enqueue(json.loads(order)).id)
+        case ["workflow", order]:
+            last = echo.step(json.loads(order)).then(obey).then(echo)
+            print(last.enqueue(on_failure=undo.step("all")).id)
