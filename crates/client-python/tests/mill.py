@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from decimal import Decimal
 
 from ferry_queue import App, Context
@@ -37,3 +38,8 @@ app.batch(size=3, wait=600, queue=f"{app.queue}.batches")(shares)
 async def async_shares(tasks: list[Context], prices: list[Decimal]) -> list[Decimal | Exception]:
     assert [task.args[0] for task in tasks] == prices
     return shares(prices)
+
+
+@app.batch(size=3, wait=0, queue=f"{app.queue}.naps")
+def nap(seconds: list[int]) -> None:
+    time.sleep(sum(seconds))

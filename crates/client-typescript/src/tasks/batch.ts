@@ -70,7 +70,7 @@ export class Collector {
       for (const member of members) {
         if (members.length === 1 || error instanceof Snooze || error instanceof RetryAfter)
           member.resolve(Promise.reject(error));
-        else await this.#call([member]);
+        else setImmediate(() => void this.#call([member]));
       }
     }
   }

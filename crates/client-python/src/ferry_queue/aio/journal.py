@@ -100,7 +100,9 @@ class Journal:
         if time.monotonic() >= self._quiet_until:
             level, self._quiet_until = logging.WARNING, time.monotonic() + DECLINE_INTERVAL
         reason = escape_record(
-            outcome.fields.get("error", "the event loop is blocked").partition("\n")[0]
+            outcome.fields.get(
+                "error", "the event loop is blocked, or a batch is running"
+            ).partition("\n")[0]
         )
         log.log(level, "declined task %s, and its attempt does not count: %s", title(lease), reason)
 

@@ -52,6 +52,11 @@ class Slots:
         self.suspects = Suspects(self.settlements)
 
     @property
+    def size(self) -> int:
+        """The number of slots. Each job of a batch has one."""
+        return self._runner.slots
+
+    @property
     def free(self) -> int:
         """Acks that wait for the next dequeue do not count, because it settles them first."""
         return self._runner.slots - len(self.running) - len(self.settlements.requests)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-import itertools
 from collections.abc import Awaitable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -71,8 +70,9 @@ class AppHandler:
     def succeeded(self, task: dict[str, Any], result: Any) -> Outcome:
         """Returns the outcome for a result."""
         if MEMBERS in task:
-            # A hook that suppresses an exception leaves no results.
-            pairs = zip(task[MEMBERS], result or itertools.repeat(None), strict=False)
+            if result is None:
+                return Outcome.failed("a hook has suppressed the exception of the batch")
+            pairs = zip(task[MEMBERS], result, strict=False)
             parts = [
                 (self.failed if isinstance(it, BaseException) else self.succeeded)(each, it)
                 for each, it in pairs

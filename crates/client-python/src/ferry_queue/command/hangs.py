@@ -111,7 +111,7 @@ class Hangs:
     def _replace(self, lease: Lease, fail: Callable[[str, bool], None]) -> None:
         if lease not in self._slots.running or self._slots.is_closed:
             return
-        if len(self._slots.abandoned) + 1 >= self._runner.slots:
+        if len(self._slots.abandoned) + 1 >= self._slots.size:
             fail(f"task {title(lease)} hangs, and too many threads cannot be stopped", False)
         else:
             log.error("task %s hangs; another thread takes its slot", title(lease))

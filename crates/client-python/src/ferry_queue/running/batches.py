@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -15,6 +16,10 @@ from ferry_queue.running.report import Report
 
 # The field of a task with all tasks of its batch.
 MEMBERS = "ferry.batch"
+# Part of its time that a job may spend waiting for a thread or process.
+START_SHARE = 0.25
+# Number of jobs to remember whose batches have failed.
+SEPARATED_MAX = 10_000
 
 Members = dict[Attempt, Callable[[Outcome], None]]
 
@@ -39,8 +44,12 @@ class BatchRunner:
         self._batches = batches
         self._size, self._share = slots, share
         self._filling: dict[str, tuple[Members, asyncio.TimerHandle]] = {}
-        self._due: deque[Members] = deque()
-        self._running = 0
+        # The calls that wait for room, each with the timer that returns its jobs to their queue.
+        self._due: deque[tuple[Members, asyncio.TimerHandle | None]] = deque()
+        # The ids of jobs that must also run alone if they come back, as an ordered set.
+        self._separated: dict[str, None] = {}
+        # An interrupted call does not count, because its thread may never end.
+        self._running: set[Attempt] = set()
 
     @property
     def slots(self) -> int:
@@ -67,8 +76,8 @@ class BatchRunner:
         batch = self._batches.get(name)
         if batch is None and self._share == 1 and self._inner.has_room:
             self._inner.start(attempt, partial(self._on_other_ended, done))
-        elif batch is None or attempt.task["attempt"] > 1:
-            self._due.append({attempt: done})
+        elif batch is None or attempt.task["attempt"] > 1 or attempt.task["id"] in self._separated:
+            self._add_due({attempt: done}, time.monotonic())
             self._start_due()
         else:
             if name not in self._filling:
@@ -89,33 +98,56 @@ class BatchRunner:
 
     async def aclose(self) -> None:
         """Closes the other runner."""
-        for _, timer in self._filling.values():
-            timer.cancel()
+        for _, timer in (*self._filling.values(), *self._due):
+            if timer is not None:
+                timer.cancel()
         self._due.clear()
         await self._inner.aclose()
 
     def _close(self, name: str) -> None:
         members, timer = self._filling.pop(name)
         timer.cancel()
-        self._due.append(members)
+        self._add_due(members, time.monotonic())
         self._start_due()
 
+    def _add_due(self, members: Members, since: float) -> None:
+        """Lines up a call. Its jobs are returned before waiting uses up their time limits."""
+
+        def give_back() -> None:
+            self._due.remove((members, timer))
+            for done in members.values():
+                done(Outcome.unstarted())
+
+        latest = since + (min(it.ends_at for it in members) - since) * START_SHARE
+        wait, loop = latest - time.monotonic(), asyncio.get_running_loop()
+        timer = loop.call_later(wait, give_back) if 0 < wait < math.inf else None
+        self._due.append((members, timer))
+        if wait <= 0:
+            give_back()
+
     def _start_due(self) -> None:
-        while self._due and self._running < self._inner.slots and self._inner.has_room:
-            members = self._due.popleft()
+        while self._due and len(self._running) < self._inner.slots and self._inner.has_room:
+            members, timer = self._due.popleft()
+            if timer is not None:
+                timer.cancel()
             for attempt in [it for it in members if it.is_interrupted]:
                 members.pop(attempt)(Outcome.released())
             if members:
-                whole = joined(list(members))
-                self._running += 1
-                self._inner.start(whole, partial(self._on_ended, members))
+                whole = joined(list(members), self._on_interrupted)
+                self._running.add(whole)
+                self._inner.start(whole, partial(self._on_ended, whole, members))
 
     def _on_other_ended(self, done: Callable[[Outcome], None], outcome: Outcome) -> None:
         done(outcome)
         self._start_due()
 
-    def _on_ended(self, members: Members, outcome: Outcome) -> None:
-        self._running -= 1
+    def _on_interrupted(self, whole: Attempt) -> None:
+        self._running.discard(whole)
+        # A stop interrupts the waiting jobs next, so they must not start at once.
+        asyncio.get_running_loop().call_soon(self._start_due)
+
+    def _on_ended(self, whole: Attempt, members: Members, outcome: Outcome) -> None:
+        self._running.discard(whole)
         for attempt in members:
             attempt.on_interrupt = None
         if outcome.action == "batch":
@@ -127,11 +159,15 @@ class BatchRunner:
             for done in members.values():
                 done(outcome)
         else:
-            self._due.extendleft({attempt: members[attempt]} for attempt in reversed(members))
+            for attempt, done in members.items():
+                self._separated[attempt.task["id"]] = None
+                self._add_due({attempt: done}, attempt.queued_at)
+            while len(self._separated) > SEPARATED_MAX:
+                del self._separated[next(iter(self._separated))]
         self._start_due()
 
 
-def joined(members: list[Attempt]) -> Attempt:
+def joined(members: list[Attempt], on_interrupted: Callable[[Attempt], None]) -> Attempt:
     """Returns the attempt of a batch. It is interrupted once all its members are."""
     first, is_alone = members[0], len(members) == 1
     task = first.task if is_alone else {**first.task, MEMBERS: [it.task for it in members]}
@@ -141,6 +177,7 @@ def joined(members: list[Attempt]) -> Attempt:
     def interrupt() -> None:
         if all(member.is_interrupted for member in reversed(members)):
             whole.interrupt()
+            on_interrupted(whole)
 
     for member in members:
         member.on_interrupt = interrupt
