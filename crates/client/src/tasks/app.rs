@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ferry_api::{QueueSettings, ScheduleSettings};
 use ferry_types::QueueName;
-use ferry_types::limits::WORKER_SLOTS_MAX;
+use ferry_types::limits::{FAILURE_SUFFIX, WORKER_SLOTS_MAX};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -181,6 +181,7 @@ fn schedule_fields(
 
 impl Declared {
     pub(super) fn queue_of(&self, task: &str) -> QueueName {
+        let task = task.strip_suffix(FAILURE_SUFFIX).unwrap_or(task);
         let own = self.tasks.get(task).and_then(|task| task.options.fields["queue"].as_str());
         let name = own.or(self.defaults.fields["queue"].as_str()).unwrap_or(&self.home);
         name.parse().expect("`build` has checked the name")

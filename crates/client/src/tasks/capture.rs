@@ -108,6 +108,15 @@ impl Records {
             .ok_or_else(|| invalid(&id.to_string(), "no such job was captured"))
     }
 
+    /// Returns the job, or the dead step that stalls its workflow.
+    pub(super) fn end(&self, id: TaskId) -> Result<TaskDocument, Error> {
+        let job = self.get(id)?;
+        let stalls =
+            |it: &&TaskDocument| it.workflow == job.workflow && it.state == TaskState::Dead;
+        let dead = lock(&self.tasks).values().find(stalls).cloned();
+        Ok(dead.filter(|_| job.workflow.is_some() && job.state == TaskState::Ready).unwrap_or(job))
+    }
+
     fn start_next(&self) -> Option<TaskDocument> {
         let mut tasks = lock(&self.tasks);
         let has_succeeded = |id| tasks.get(id).is_none_or(|it| it.state == TaskState::Succeeded);

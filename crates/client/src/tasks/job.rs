@@ -44,8 +44,10 @@ impl<O> Job<O> {
     where
         O: DeserializeOwned,
     {
-        let task =
-            if self.app.records.is_some() { self.status().await? } else { self.end().await? };
+        let task = match &self.app.records {
+            Some(records) => records.end(self.id)?,
+            None => self.end().await?,
+        };
         if task.state != TaskState::Succeeded {
             return Err(JobError::Failed(Box::new(task)));
         }

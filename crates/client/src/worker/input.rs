@@ -43,7 +43,8 @@ impl RunningTask {
         if let Some(positions) = call.inputs.clone().or(call.input.map(|it| vec![it])) {
             arguments = match self.results(client, &positions).await {
                 // The handler of a failed step must also run if the earlier results are gone.
-                Err(Error::Refused(_) | Error::Invalid(_)) if self.failed.is_some() => {
+                Err(error @ (Error::Refused(_) | Error::Invalid(_))) if self.failed.is_some() => {
+                    tracing::warn!(%error, "the failure handler gets null for the earlier results");
                     vec!["null".into()]
                 }
                 results if call.inputs.is_some() => vec![array(&results?)],

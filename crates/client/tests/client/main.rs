@@ -7,4 +7,5 @@ mod outcomes;
 mod registered;
 mod rejections;
 mod security;
+mod tasks;
 mod worker;

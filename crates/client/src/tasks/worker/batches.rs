@@ -68,33 +68,29 @@ impl Collector {
     fn close(&self, filling: &mut (u64, Vec<Member>), number: u64) {
         if filling.0 == number {
             let (_, members) = std::mem::replace(filling, (number + 1, Vec::new()));
-            tokio::spawn(settle(self.function.clone(), members).in_current_span());
+            start(self.function.clone(), members);
         }
     }
 }
 
-async fn settle(function: Function, members: Vec<Member>) {
-    let mut due = vec![members];
-    while let Some(mut members) = due.pop() {
-        members.retain(|(_, attempt)| !attempt.is_closed());
-        let endings = match call(function.clone(), &mut members).await {
-            Ok(endings) => endings,
-            Err(error)
-                if members.len() == 1
-                    || matches!(error.decision, Decision::Snooze(_) | Decision::RetryAfter(_)) =>
-            {
-                vec![Err(error); members.len()]
-            }
-            Err(_) => {
-                due.extend(members.into_iter().rev().map(|member| vec![member]));
-                continue;
-            }
-        };
-        members
-            .into_iter()
-            .zip(endings)
-            .for_each(|((_, attempt), ending)| drop(attempt.send(ending)));
-    }
+fn start(function: Function, members: Vec<Member>) {
+    tokio::spawn(settle(function, members).in_current_span());
+}
+
+async fn settle(function: Function, mut members: Vec<Member>) {
+    members.retain(|(_, attempt)| !attempt.is_closed());
+    let endings = match call(function.clone(), &mut members).await {
+        Ok(endings) => endings,
+        Err(error)
+            if members.len() == 1
+                || matches!(error.decision, Decision::Snooze(_) | Decision::RetryAfter(_)) =>
+        {
+            vec![Err(error); members.len()]
+        }
+        // They run side by side, so that a slow one does not use up the time of the others.
+        Err(_) => return members.into_iter().for_each(|it| start(function.clone(), vec![it])),
+    };
+    members.into_iter().zip(endings).for_each(|((_, attempt), ending)| drop(attempt.send(ending)));
 }
 
 /// Calls the function. Drops its future once no attempt waits for it.
