@@ -100,7 +100,7 @@ function extendsNode(node, released) {
     return parts.length - added.length === old.length && added.every(isOptional);
   }
   const [children, old] = [node.getChildren(), released.getChildren()];
-  // Only callbacks receive a context, and one that takes a Context accepts a JobContext.
+  // `types.ts` checks that each of these two types is assignable to the other.
   if (old.length === 0)
     return [node.getText(), node.getText().replace(/^JobContext$/, "Context")].includes(released.getText());
   return children.length === old.length && children.every((child, position) => extendsNode(child, old[position]));

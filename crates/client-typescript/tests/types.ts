@@ -65,3 +65,5 @@ length.step("a").pipe(pair, 1);
 ferry.task({ name: "wrong", input: z.string(), run: (n: number) => n });
 // @ts-expect-error A schedule has only one of them.
 ferry.schedule("both", tick.step(), { cron: "* * * * *", every: "1m" });
+
+export const contexts = (plain: Context, full: JobContext): [JobContext, Context] => [plain, full];

@@ -21,13 +21,13 @@ export interface Failure {
   readonly error: string;
 }
 
-/** The running attempt, with the members that workers have added since release 0.1.0. */
+/** The running attempt. Its own members are optional, so that a test can call a hook with a plain `Context`. */
 export interface JobContext extends Context {
   /** The input as JSON values, without the results of earlier steps. */
-  readonly input: unknown;
-  readonly enqueuedAt: Date;
+  readonly input?: unknown;
+  readonly enqueuedAt?: Date;
   /** Set if this job handles the failure of another one, or of a workflow. */
-  readonly failure: Failure | undefined;
+  readonly failure?: Failure | undefined;
 }
 
 export type FailureHandler<Input> = (input: Input, task: JobContext & { readonly failure: Failure }) => unknown;
