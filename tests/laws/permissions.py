@@ -18,7 +18,7 @@ class Permissions(Law):
 
     def __init__(self, history):
         super().__init__(history)
-        self.authors = {}
+        self.authors, self.handlers = {}, set()
         # The queues in which each payload has been.
         self.places = defaultdict(set)
 
@@ -28,6 +28,11 @@ class Permissions(Law):
             self.authors[payload] = caller
             if request.route.startswith("PUT /v1/schedules") and answer.status < 300:
                 self.arrive(payload, request.body["queue"], request)
+        # The failure task of a workflow follows the failed step, wherever that was moved.
+        handlers = re.findall(r'"payload_json": "\W*(~p\d+~)', json.dumps(request.body))
+        for payload in handlers if answer.status < 300 else []:
+            self.handlers.add(payload)
+            self.places[payload] |= {task["queue"] for task in request.body["tasks"]}
         # A dequeue can kill a task, and lease it from the dead-letter queue at once.
         if request.route.endswith("dequeue") and not answer.is_replayed:
             self.follow(answer.body.get("tasks", []), request)
@@ -46,7 +51,7 @@ class Permissions(Law):
         for task in tasks:
             payload = task.get("payload") or base64.b64decode(task["payload_base64"]).decode()
             # Whoever has named the dead-letter queue had the permission for it.
-            if task.get("moved_from") in self.places[payload]:
+            if task.get("moved_from") in self.places[payload] or payload in self.handlers:
                 self.places[payload].add(task["queue"])
             self.arrive(payload, task["queue"], request)
 

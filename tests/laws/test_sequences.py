@@ -7,46 +7,8 @@ import httpx
 import pytest
 
 from cluster import TLS
-from subject import HOUR, Subject
-
-SETTINGS = {"finished_tasks_max": "200", "table_bytes_max": str(1 << 20)}
-
-
-class Ferry(Subject):
-    def enqueue(self, queue, **fields):
-        return self.must("POST", f"queues/{queue}/tasks", {"payload": 1, **fields})["id"]
-
-    def lease(self, queue, count=1):
-        tasks = self.must("POST", f"queues/{queue}/dequeue", {"max": count, "lease_ms": HOUR})
-        return [task["lease"]["id"] for task in tasks["tasks"]]
-
-    def end(self, queue, action="nack", **fields):
-        """Settles all ready tasks."""
-        fields |= {"dead": True, "error": "boom"} if action == "nack" else {}
-        items = [{"lease": it, "action": action, **fields} for it in self.lease(queue, 1000)]
-        self.must("POST", "leases/settle", {"settle": items})
-
-    def task(self, task):
-        return self.must("GET", f"tasks/{task}")
-
-    def run(self, *arguments):
-        done = self.ferry(*arguments)
-        assert done.returncode == 0, done.stderr
-        return done
-
-    def export_and_purge(self, *queues):
-        self.run("export", *queues, "-o", self.scratch / "export")
-        for queue in queues:
-            self.must("POST", f"queues/{queue}/purge", {"state": "all"})
-        return self.scratch / "export"
-
-
-@pytest.fixture
-def ferry(clock, tmp_path):
-    with Ferry(clock, tmp_path, 3, **SETTINGS) as ferry:
-        ferry.must("PUT", "queues/failed", {})
-        ferry.must("PUT", "queues/sms", {"dead_letter_queue": "failed", "max_lost_leases": 1})
-        yield ferry
+from sequences import Ferry
+from subject import HOUR
 
 
 def test_nodes_start_after_the_retry_of_an_imported_step(ferry):

@@ -98,13 +98,16 @@ class Inverse(Law):
     def import_again(self):
         before = self.history.tasks
         present = {
-            it.get("labels", {}).get("n") for it in before.values() if it["state"] != "cancelled"
+            it.get("labels", {}).get("n")
+            for it in before.values()
+            if it["state"] != "cancelled" and "failed" not in it
         }
         done = self.run_import()
         self.require(done.returncode == 0 or "is full" in done.stderr, done.stderr)
         for task in self.history.tasks.values():
             if task["id"] not in before and (name := task.get("labels", {}).get("n")):
-                self.require(name not in present, f"{task} exists twice")
+                # A failure task has the labels of its cause.
+                self.require(name not in present or "failed" in task, f"{task} exists twice")
 
     def round_trip(self):
         for name, queue in self.queues().items():
@@ -160,7 +163,7 @@ def may_differ(task, others, now):
         rivals = [it for it in others if it.get("unique", {}).get("key") == task["unique"]["key"]]
         last = [it for it in rivals if it["queue"] == task["queue"]][-1]
         if millis(task["enqueued_at"]) + until <= now or last is not task:
-            names |= {"unique"}
+            names |= {"unique", "unique_ends"}
     return names
 
 
@@ -169,6 +172,7 @@ def essence(task, free, ids):
     return {name: value for name, value in task.items() if name not in free} | {
         "state": "unfinished" if task["state"] in UNFINISHED else task["state"],
         "workflow": "workflow" in task,
+        "failed": task.get("failed", {}) | {"id": None},
         "depends_on": sorted(
             {ids[it] for it in dependencies if it in ids} if ids else {*dependencies}
         ),

@@ -32,7 +32,6 @@ CHOICES = {
     "overlap": ["skip", "skip", "allow"],
     "/limit api_key name ref spread": ["one", "two"],
     "key filter.unique ?unique": ["x", "y"],
-    "payload_json": ["null"],
     "failed.id": ["t1"],
     "type": ["mail", "sms"],
     "locks": [["l"], ["l", "m"]],
@@ -81,6 +80,7 @@ class Values:
         time = history.subject.time
         draws = {names: lambda of=of: self.random.choice(of) for names, of in CHOICES.items()} | {
             "payload": self.payload,
+            "payload_json": lambda: f'"{self.payload()}"',
             "payload_base64": lambda: base64.b64encode(self.payload().encode()).decode(),
             "/task cancel.task require.task": lambda: self.task()["id"],
             "depends_on": lambda: [self.task()["id"]],

@@ -114,7 +114,7 @@ impl MoveRequest {
         if self.max == Some(0) {
             return Err(InvalidField::new("max", "must be at least 1, or null for all"));
         }
-        self.filter.check().map_err(|invalid| invalid.within("filter"))?;
+        self.filter.check_in_queue().map_err(|invalid| invalid.within("filter"))?;
         Ok(self)
     }
 }
@@ -147,7 +147,7 @@ impl RedriveRequest {
                 return Err(InvalidField::new(field, reason).within("filter"));
             }
         }
-        self.filter.check().map_err(|invalid| invalid.within("filter"))?;
+        self.filter.check_in_queue().map_err(|invalid| invalid.within("filter"))?;
         Ok(self)
     }
 }

@@ -162,12 +162,18 @@ impl TaskFilter {
     /// # Errors
     /// The first invalid field.
     pub fn check(&self) -> Result<(), InvalidField> {
-        check_type(self.task_type.as_deref())?;
-        check_optional("key", self.key.as_deref(), KEY_BYTES_MAX)?;
-        check_optional("unique", self.unique.as_deref(), UNIQUE_KEY_BYTES_MAX)?;
         if self.unique.is_some() && self.queue.is_none() {
             return Err(InvalidField::new("unique", "needs `queue`"));
         }
+        self.check_in_queue()
+    }
+
+    /// Checks the filter of a request whose path names the queue.
+    pub(crate) fn check_in_queue(&self) -> Result<(), InvalidField> {
+        check_type(self.task_type.as_deref())?;
+        check_optional("key", self.key.as_deref(), KEY_BYTES_MAX)?;
+        check_optional("unique", self.unique.as_deref(), UNIQUE_KEY_BYTES_MAX)?;
+
         Labels::check("labels", &self.labels)?;
         check_optional("error", self.error.as_deref(), ERROR_BYTES_MAX)?;
         for (field, age) in [("min_age_ms", self.min_age_ms), ("max_age_ms", self.max_age_ms)] {

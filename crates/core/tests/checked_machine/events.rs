@@ -32,6 +32,7 @@ impl CheckedMachine {
         let row = self.stored.tasks.get(&id);
         row.filter(|row| row.index < self.index)
             .is_some_and(|row| row.kept_from_ms == Some(now) || row.state() == StateName::Cancelled)
+            || self.stored.freed_payloads.contains(&id)
     }
 
     fn check_rows(&self, changed: &BTreeSet<u64>) {

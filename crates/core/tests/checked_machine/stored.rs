@@ -23,6 +23,8 @@ pub(super) struct Stored {
     ended: BTreeMap<TaskId, EndedRow>,
     pub(super) events: BTreeMap<u64, EventRow>,
     leaders: Option<LeadersRow>,
+    /// The tasks whose payloads were deleted after them, with a failure task.
+    pub(super) freed_payloads: BTreeSet<TaskId>,
     limits: BTreeMap<String, LimitRow>,
     key_turns: BTreeMap<(u32, String), KeyTurnRow>,
     key_buckets: BTreeMap<(u32, String), KeyBucketRow>,
@@ -66,6 +68,8 @@ impl Stored {
                 format!("t{}", row.id)
             }
             Change::DeleteTask(id) => {
+                let is_left = !self.tasks.contains_key(id) && self.payloads.contains_key(id);
+                self.freed_payloads.extend(is_left.then_some(*id));
                 self.tasks.remove(id);
                 self.payloads.remove(id);
                 self.results.remove(id);

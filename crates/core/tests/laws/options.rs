@@ -90,6 +90,7 @@ impl Options {
                 .ok()
                 .map(|at| self.before[at].clone());
             check_unique_key(task);
+            assert!(task.failed.is_none() || task.options.ttl_ms.is_none(), "{task:?} can expire");
             if old.as_ref().is_some_and(|old| !old.state.is_finished()) {
                 check_failure_task(task, &tasks, applied);
             }

@@ -5,7 +5,7 @@ use ferry_core::{ApiKeyView, Machine};
 use ferry_types::Permission;
 
 use super::parse::list;
-use super::print::time;
+use super::units::time;
 use super::words::Words;
 
 /// Parses `NAME secrets=a,b expires=60s produce=mail,billing.*`, with optional `consume=`,

@@ -15,6 +15,7 @@ mod parse;
 mod print;
 mod schedule;
 mod traffic;
+mod units;
 mod words;
 mod workers;
 mod workflows;

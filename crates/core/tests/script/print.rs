@@ -11,6 +11,7 @@ use ferry_core::{
 };
 use ferry_types::{TaskId, Timestamp};
 
+use super::units::{id_range, list, time};
 use super::{schedule, workers, workflows};
 use crate::checked_machine::CheckedMachine;
 
@@ -384,20 +385,4 @@ pub(crate) fn counts(counts: &StateCounts) -> String {
     let some = all.filter(|(_, count)| *count > 0);
     let text: Vec<String> = some.map(|(state, count)| format!("{count} {state}")).collect();
     if text.is_empty() { "empty".into() } else { text.join(", ") }
-}
-
-fn list(ids: &[u64]) -> String {
-    ids.iter().map(|id| format!("t{id}")).collect::<Vec<_>>().join(",")
-}
-
-pub(crate) fn id_range(first: u64, last: u64) -> String {
-    if first == last { format!("t{first}") } else { format!("t{first}..t{last}") }
-}
-
-pub(super) fn time(millis: u64) -> String {
-    if millis.is_multiple_of(1_000) {
-        format!("{}s", millis / 1_000)
-    } else {
-        format!("{millis}ms")
-    }
 }

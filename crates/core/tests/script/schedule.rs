@@ -6,7 +6,7 @@ use ferry_core::command::{
 use ferry_core::reply::Fired;
 use ferry_core::row::{Run, Skip};
 
-use super::print::time;
+use super::units::time;
 use super::words::Words;
 
 /// Parses `NAME QUEUE every=60s next=60s`. `cron=` accepts any string without spaces.

@@ -11,7 +11,8 @@ use ferry_core::{Machine, ScanStep};
 use ferry_types::{TaskId, Timestamp};
 
 use super::parse::list;
-use super::print::{leases, time};
+use super::print::leases;
+use super::units::time;
 use super::words::Words;
 
 pub(super) fn put(words: &mut Words) -> PutWorker {

@@ -16,7 +16,8 @@ use ferry_core::reply::{WorkflowCancelled, WorkflowSubmitted, WorkflowView};
 use ferry_core::{Machine, TaskView};
 use ferry_types::{TaskId, WorkflowId};
 
-use super::print::{counts, id_range, time};
+use super::print::counts;
+use super::units::{id_range, time};
 use super::words::Words;
 
 /// Parses tasks in the form shown above.

@@ -26,7 +26,7 @@ pub(super) async fn put(
     let build = || put_schedule(&services, &request, &schedule).map(|put| (put.clone(), put));
     let (applied, reply, put) = propose_with(&services, &request, build).await?;
     let view = view_after_put(put, &reply);
-    let document = translate::schedule_document(view, services.replica.time_offset());
+    let document = Selected { view, runs: None }.into_document(&services, &request);
     Ok(applied.created_or_ok(reply.created, &document))
 }
 
@@ -115,14 +115,26 @@ fn put_schedule(
     let settings: ScheduleSettings = request.json()?;
     let create_queue = services.config.auto_create_queues;
     let mut settings = translate::schedule_settings(settings.check()?, create_queue);
+    let stored = access::view(services, request, |_, machine, grants| {
+        let settings = machine.schedule(schedule.as_str()).map(|view| view.settings);
+        Ok(settings.filter(|settings| grants.knows(&settings.queue)))
+    })?;
+    // A legacy client writes back what it has read, which lacks these options.
+    if let Some(stored) =
+        stored.as_ref().filter(|_| request.is_legacy(&services.config.legacy_clients))
+    {
+        let (new, old) = (&mut settings.task.options, &stored.task.options);
+        new.on_failure |= old.on_failure;
+        if let Some((new, old)) =
+            new.unique.as_mut().filter(|it| it.ends == 0).zip(old.unique.as_ref())
+        {
+            new.ends = old.ends;
+        }
+    }
     let mut next_at = None;
     if let Some(recurrence) = settings.recurrence.take() {
         let (now, offset) = (services.replica.now(), services.replica.time_offset());
-        let stored = access::view(services, request, |_, machine, grants| {
-            let view = machine.schedule(schedule.as_str());
-            let view = view.filter(|view| grants.knows(&view.settings.queue));
-            Ok(view.and_then(|view| view.settings.recurrence))
-        })?;
+        let stored = stored.and_then(|stored| stored.recurrence);
         let (first, recurrence) = Occurrences::first(recurrence, stored.as_ref(), now, offset)?;
         (next_at, settings.recurrence) = (Some(first), Some(recurrence));
     }

@@ -56,6 +56,21 @@ async fn legacy_clients_neither_see_nor_remove_newer_settings() {
 }
 
 #[tokio::test]
+async fn legacy_clients_neither_see_nor_remove_newer_options_of_a_schedule() {
+    let (cluster, path) = (start(1, "*").await, "/v1/schedules/daily");
+    let client = cluster.client(1);
+    let schedule = |task| json!({"cron": "0 3 * * *", "queue": "orders", "task": task});
+    let task =
+        json!({"payload": 1, "unique": {"key": "k"}, "unique_ends": "start", "on_failure": true});
+    let put = client.put(path, schedule(task)).await.expect(201);
+    let seen = unnamed(&client, "GET", path).send().await.expect(200)["task"].take();
+    assert!(seen["on_failure"].is_null() && seen["unique_ends"].is_null(), "{seen}");
+    let written = unnamed(&client, "PUT", path).json(&schedule(seen.clone())).send().await;
+    assert_eq!(written.expect(200)["task"], seen);
+    assert_eq!(client.request("GET", path).send().await.expect(200)["task"], put["task"]);
+}
+
+#[tokio::test]
 async fn only_the_listed_keys_and_addresses_are_legacy_clients() {
     for (list, expected) in [
         ("", [true, true]),

@@ -63,7 +63,9 @@ impl<'a> Steps<'a> {
         let mut request = self.first_request(tasks);
         for (imported, task) in request.tasks.iter_mut().zip(tasks).filter(|_| self.is_whole) {
             imported.firing = task.firing.clone().map(Into::into);
-            imported.task.unique.take_if(|_| self.plan.former_owners.contains(&task.id));
+            if self.plan.former_owners.contains(&task.id) {
+                (imported.task.unique, imported.task.unique_ends) = (None, None);
+            }
             // A task that --into or an edit has sent to another queue is a new task there.
             if self.into.is_none()
                 && self.plan.has_queue(&task.queue)
@@ -153,5 +155,7 @@ pub(super) fn new_task(task: TaskDocument, time: Timestamp) -> NewTask {
         UniqueUntil::Millis(millis) => age < Duration::from_millis(millis),
     };
     let task = task.into_new_task();
-    NewTask { unique: task.unique.filter(is_owned), depends_on: Vec::new(), ..task }
+    let unique = task.unique.filter(is_owned);
+    let unique_ends = task.unique_ends.filter(|_| unique.is_some());
+    NewTask { unique, unique_ends, depends_on: Vec::new(), ..task }
 }

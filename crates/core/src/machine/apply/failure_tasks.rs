@@ -15,6 +15,7 @@ use crate::command::{AttemptLimits, FailedTask, NewTask, QueueSettings, TaskOpti
 use crate::event::EventName;
 use crate::machine::stats::Count;
 use crate::machine::task::Task;
+use crate::rejection::{Rejection, WrongState};
 
 impl ApplyContext<'_> {
     /// Enqueues the failure tasks of a task that has just died or expired, and of its workflow.
@@ -33,6 +34,14 @@ impl ApplyContext<'_> {
         if let Some(task) = of_workflow {
             self.enqueue_failure_task(id, task.task_type, Some(task.payload.into()));
         }
+    }
+
+    /// Refuses to change a payload that a task shares with a failure task.
+    pub(crate) fn require_own_payload(&self, id: TaskId) -> Result<(), Rejection> {
+        let tasks = &self.machine.tasks;
+        let Some(task) = tasks.get(id).filter(|_| tasks.shares_payload(id)) else { return Ok(()) };
+        let state = task.state().name().into();
+        Err(Rejection::WrongState(WrongState { task: id.get(), state, shares_payload: true }))
     }
 
     /// Without a payload, the new task shares that of the failed one. It needs no room in the queue,

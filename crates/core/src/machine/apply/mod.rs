@@ -13,11 +13,9 @@ mod events;
 mod eviction;
 mod failure_tasks;
 mod finish;
-mod key_rates;
-mod key_rules;
+mod keys;
 mod moves;
 mod undo_log;
-mod unique_keys;
 mod wakeups;
 mod work;
 

@@ -49,7 +49,8 @@ impl ApplyContext<'_> {
         let earlier = task.moved().map_or(0, |moved| moved.attempts).saturating_add(task.attempt);
         let (start, attempts) = if from.is_some() { (task.enqueued_at, earlier) } else { (now, 0) };
         let moved = Moved { from, attempts, first_token: self.machine.counters.next_token };
-        task.change_queue(target, self.settings(target).ttl_ms, start);
+        let ttl_ms = self.settings(target).ttl_ms.filter(|_| task.failed().is_none());
+        task.change_queue(target, ttl_ms, start);
         if self.machine.has(Feature::WholeImports) {
             task.mark_moved();
         }

@@ -161,6 +161,9 @@ impl ApplyContext<'_> {
                     sibling: sibling.and_then(|first| item(tasks, first)),
                 }));
             }
+            if let Some(owner) = owner.filter(|_| unique.on_conflict() == OnConflict::Replace) {
+                self.require_own_payload(owner)?;
+            }
             let position = u32::try_from(position).expect("entries are smaller than 4 GiB");
             owners.extend(owner.map(|owner| (position, owner)));
         }
@@ -173,10 +176,7 @@ impl ApplyContext<'_> {
         match unique.on_conflict() {
             OnConflict::Reject => false,
             OnConflict::Return => true,
-            OnConflict::Replace => {
-                self.machine.tasks.get(owner).is_some_and(waits_here)
-                    && !self.machine.tasks.shares_payload(owner)
-            }
+            OnConflict::Replace => self.machine.tasks.get(owner).is_some_and(waits_here),
         }
     }
 

@@ -120,13 +120,8 @@ impl ApplyContext<'_> {
         if !task.is_waiting() {
             return Err(wrong_state(id, task.state().name()));
         }
-        if command.payload.is_some() && self.machine.tasks.shares_payload(id) {
-            let state = task.state().name().into();
-            return Err(Rejection::WrongState(WrongState {
-                task: id.get(),
-                state,
-                shares_payload: true,
-            }));
+        if command.payload.is_some() {
+            self.require_own_payload(id)?;
         }
         let bytes = command.payload.as_ref().map_or(old_bytes, |payload| payload.len() as u64);
         self.require_capacity(queue, 0, bytes.saturating_sub(old_bytes))?;

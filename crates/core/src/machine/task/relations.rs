@@ -141,6 +141,7 @@ impl Task {
 
     pub(crate) fn set_failed(&mut self, failed: FailedTask) {
         let options = self.details_mut().options.get_or_insert_default();
+        (options.options.ttl_ms, options.ttl_ends_at) = (None, None);
         options.relations.get_or_insert_default().failed = Some(Box::new(failed));
     }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use ferry_types::TaskId;
 
-use super::context::ApplyContext;
-use super::work::TASK_STEPS;
 use crate::command::Rate;
+use crate::machine::apply::context::ApplyContext;
+use crate::machine::apply::work::TASK_STEPS;
 use crate::machine::queue::{KeyBucket, TokenBucket};
 
 impl ApplyContext<'_> {
@@ -24,7 +24,7 @@ impl ApplyContext<'_> {
     }
 
     /// Brings a bucket up to date with the time, and with the setting of its queue.
-    pub(super) fn refresh_bucket(&mut self, number: u32, key: &Arc<str>) {
+    pub(crate) fn refresh_bucket(&mut self, number: u32, key: &Arc<str>) {
         self.change_bucket(number, key, |_, _| true);
     }
 
@@ -35,7 +35,7 @@ impl ApplyContext<'_> {
     }
 
     /// Converts buckets in alphabetical order. Later entries continue if there are many (I11).
-    pub(super) fn update_key_rates(&mut self) {
+    pub(crate) fn update_key_rates(&mut self) {
         while !self.machine.queues.old_key_rates.is_empty()
             && self.has_steps_left()
             && let Some((number, first)) = self.machine.queues.old_key_rates.pop_first()

@@ -3,9 +3,9 @@
 
 use std::ops::Bound;
 
-use super::context::ApplyContext;
-use super::work::TASK_STEPS;
 use crate::command::QueueSettings;
+use crate::machine::apply::context::ApplyContext;
+use crate::machine::apply::work::TASK_STEPS;
 use crate::row::OldKeyRules;
 
 impl ApplyContext<'_> {
@@ -19,7 +19,7 @@ impl ApplyContext<'_> {
     }
 
     /// Continues the updates of all queues.
-    pub(super) fn update_all_keys(&mut self) {
+    pub(crate) fn update_all_keys(&mut self) {
         while let Some(number) = self.machine.queues.updating_keys.first().copied()
             && self.update_keys(number)
         {}

@@ -5,8 +5,8 @@
 
 use ferry_types::{Priority, TaskId};
 
-use super::context::ApplyContext;
 use crate::command::Idempotency;
+use crate::machine::apply::context::ApplyContext;
 use crate::machine::tables::{CachedReply, Namespace};
 use crate::machine::task::Task;
 use crate::reply::Enqueued;
@@ -46,7 +46,7 @@ impl ApplyContext<'_> {
     }
 
     /// Holds the key of a task that was just removed, if its time has not ended.
-    pub(super) fn hold_unique_key(&mut self, id: TaskId, task: &Task) {
+    pub(crate) fn hold_unique_key(&mut self, id: TaskId, task: &Task) {
         let (Some(until), now) = (task.unique_until(), self.machine.now()) else { return };
         let Some(unique) = task.active_unique_key().filter(|_| until > now) else { return };
         if !self.machine.has(Feature::HeldUniqueKeys)

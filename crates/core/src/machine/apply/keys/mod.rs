@@ -1,0 +1,5 @@
+//! The keys of tasks.
+
+mod rates;
+mod rules;
+mod unique;
