@@ -53,3 +53,54 @@ def test_a_thread_that_hangs_stops_neither_its_queue_nor_its_worker(shop, name, 
         nap.options(time_limit=1).enqueue(600)
         process.wait_for("another thread takes its slot")
         nap.enqueue(0).result(TIMEOUT)
+
+
+def test_a_hook_sees_the_result_of_the_job_whose_context_it_has(ferry_node):
+    app, calls, seen = App(), [], []
+
+    @app.around
+    @contextlib.contextmanager
+    def audit(task):
+        yield
+        seen.append(task.result.upper())
+
+    @app.batch(size=3, wait=600)
+    def echo(texts: list[str]) -> list[str]:
+        calls.append(texts)
+        return texts
+
+    jobs = app.enqueue_many(map(echo.step, "abc"))
+    ferry_node.serve(app)
+    assert [[job.result(TIMEOUT) for job in jobs]] == calls
+    assert seen == ["A"]
+
+
+def test_the_error_of_a_batch_is_logged(ferry_node, caplog):
+    app = App()
+
+    @app.batch(size=2, wait=600)
+    def store(numbers: list[int]) -> None:
+        if len(numbers) > 1:
+            raise ValueError("too\rmany")
+
+    jobs = app.enqueue_many(map(store.step, range(2)))
+    ferry_node.serve(app)
+    assert [job.result(TIMEOUT) for job in jobs] == [None, None]
+    assert "a batch of 2 jobs (store) failed" in caplog.text
+    assert "ValueError: too" in caplog.text
+    assert "\r" not in caplog.text
+
+
+def test_a_job_runs_again_without_the_changes_that_its_batch_made(ferry_node):
+    app = App()
+
+    @app.batch(size=2, wait=600)
+    def charge(orders):
+        for order in orders:
+            order["price"] *= 100
+        assert len(orders) == 1
+        return [orders[0]["price"]]
+
+    jobs = app.enqueue_many(charge.step({"price": it}) for it in (1, 2))
+    ferry_node.serve(app)
+    assert [job.result(TIMEOUT) for job in jobs] == [100, 200]

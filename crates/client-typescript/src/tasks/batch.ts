@@ -15,6 +15,8 @@ export interface Batch {
 
 interface Member {
   input: unknown;
+  /** Returns the input without the changes that a failed call has made to it. */
+  reload: () => Promise<unknown>;
   task: JobContext;
   /** The asynchronous context inside the hooks of the job. */
   context: AsyncResource;
@@ -30,20 +32,22 @@ export async function runAlone(batch: Batch, input: unknown, task: JobContext): 
 export class Collector {
   readonly #batch: Batch;
   readonly #slots: () => number;
+  readonly #onSplit: (count: number, error: unknown) => void;
   #members: Member[] = [];
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(batch: Batch, slots: () => number) {
+  constructor(batch: Batch, slots: () => number, onSplit: (count: number, error: unknown) => void) {
     this.#batch = batch;
     this.#slots = slots;
+    this.#onSplit = onSplit;
   }
 
   /** Returns the result of a job. A repeated one runs alone, because it may be bad. */
-  async run(input: unknown, task: JobContext, limitMs: number): Promise<unknown> {
+  async run(input: unknown, reload: Member["reload"], task: JobContext, limitMs: number): Promise<unknown> {
     if (task.attempt > 1) return runAlone(this.#batch, input, task);
     return new Promise((resolve) => {
       this.#timer ??= setTimeout(this.flush, Math.min(this.#batch.waitMs, limitMs / 2, TIMER_MAX_MS));
-      const count = this.#members.push({ input, task, resolve, context: new AsyncResource("FerryBatch") });
+      const count = this.#members.push({ input, reload, task, resolve, context: new AsyncResource("FerryBatch") });
       if (count >= Math.min(this.#batch.size, this.#slots())) this.flush();
     });
   }
@@ -67,11 +71,20 @@ export class Collector {
       const outcomes = await members[0]?.context.runInAsyncScope(call);
       for (const [position, { resolve }] of members.entries()) resolve(unwrap(outcomes?.[position]));
     } catch (error) {
-      for (const member of members) {
-        if (members.length === 1 || error instanceof Snooze || error instanceof RetryAfter)
-          member.resolve(Promise.reject(error));
-        else setImmediate(() => void this.#call([member]));
+      if (members.length === 1 || error instanceof Snooze || error instanceof RetryAfter) {
+        for (const { resolve } of members) resolve(Promise.reject(error));
+      } else {
+        if (members.some(({ task }) => !task.signal.aborted)) this.#onSplit(members.length, error);
+        for (const member of members) setImmediate(() => void this.#callAgain(member));
       }
+    }
+  }
+
+  async #callAgain(member: Member): Promise<void> {
+    try {
+      await this.#call([{ ...member, input: await member.context.runInAsyncScope(member.reload) }]);
+    } catch (error) {
+      member.resolve(Promise.reject(error));
     }
   }
 }

@@ -46,6 +46,14 @@ export function inputOf({ args, kwargs }: Call): unknown {
   return all.length > 1 ? all : all[0];
 }
 
+/** Copies a decoded input. Unlike `structuredClone`, this keeps a `Buffer` one. */
+export function copyOf(input: unknown): unknown {
+  if (Buffer.isBuffer(input)) return Buffer.from(input);
+  if (Array.isArray(input)) return input.map(copyOf);
+  if (!isObject(input) || Object.getPrototypeOf(input) !== Object.prototype) return input;
+  return Object.fromEntries(Object.entries(input).map(([name, value]) => [name, copyOf(value)]));
+}
+
 function hasCallFields(value: unknown): value is Record<string, unknown> {
   return (
     isObject(value) &&

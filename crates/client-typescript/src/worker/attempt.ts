@@ -3,7 +3,7 @@
 import { type Interrupted, NonRetryableError, RequestRejected } from "../errors.js";
 import type { Ferry } from "../ferry.js";
 import type { Collector } from "../tasks/batch.js";
-import { type Call, callOf, inputOf } from "../tasks/payload.js";
+import { type Call, callOf, copyOf, inputOf } from "../tasks/payload.js";
 import { documentOf, resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
 import type { Declaration, Failure, JobContext } from "../tasks/task.js";
@@ -130,8 +130,15 @@ export class Attempt {
       if (!this.task.failed || !(error instanceof RequestRejected || error instanceof NonRetryableError)) throw error;
       return run.bind(undefined, inputOf({ ...call, args: [undefined, ...call.args] }), this.context);
     }
+    if (this.collector) {
+      const load = async (): Promise<unknown> => {
+        const copy = copyOf(inputOf(call));
+        return schema ? validate(name, schema, copy) : copy;
+      };
+      const item = await load();
+      return () => this.collector?.run(item, load, this.context, this.limitMs);
+    }
     const input = schema ? await validate(name, schema, inputOf(call)) : inputOf(call);
-    if (this.collector) return () => this.collector?.run(input, this.context, this.limitMs);
     return run.bind(undefined, input, this.context);
   }
 

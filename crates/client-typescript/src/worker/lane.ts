@@ -12,6 +12,7 @@ import { digest } from "./declare/record.js";
 import { Dequeues } from "./dequeues.js";
 import type { Journal } from "./journal.js";
 import type { WorkerOptions } from "./options.js";
+import { describe } from "./outcome.js";
 import { Registration, type Settings } from "./registration.js";
 import { Settlements } from "./settlements.js";
 import { type Parts, type Setup, Slots } from "./slots.js";
@@ -86,7 +87,12 @@ export class Lane {
     this.registration.onSession = this.#watchdog.setSession;
     for (const { name: task, batch } of shared.tasks.values()) {
       if (batch === undefined) continue;
-      this.#collectors.set(task, new Collector(batch, () => settings.slots));
+      const onSplit = (count: number, error: unknown): void =>
+        shared.journal.write(
+          "warn",
+          `a batch of ${count} jobs (${task}) failed, so each runs again alone\n${describe(error)}`,
+        );
+      this.#collectors.set(task, new Collector(batch, () => settings.slots, onSplit));
       if (batch.size > settings.slots && settings.queues.includes(shared.ferry.named(task).queue))
         shared.journal.write(
           "warn",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import inspect
 from collections.abc import Awaitable, Iterator
 from functools import partial
@@ -102,6 +103,9 @@ class AppHandler:
         self, attempt: Attempt, task: dict[str, Any], declared: TaskFunction[Any, Any]
     ) -> Context:
         context, (args, kwargs) = Context(attempt, task), self._arguments(task, declared)
+        if MEMBERS in attempt.task and not has_inputs(task):
+            # The function may change its items and then fail, after which each job runs again.
+            args, kwargs = copy.deepcopy(args), copy.deepcopy(kwargs)
         context.args, context.kwargs = declared.signature().load(
             args, kwargs, has_input=has_inputs(task)
         )
@@ -140,9 +144,7 @@ class AppHandler:
         else:
             first = (context,) * declared.signature().has_context
             result = declared.function(*first, *context.args, **context.kwargs)
-        return (
-            then(result, partial(with_result, context)) if self._app._hooks.of_attempt else result
-        )
+        return then(result, partial(with_result, bound)) if self._app._hooks.of_attempt else result
 
     def _arguments(self, task: dict[str, Any], declared: TaskFunction[Any, Any]) -> tuple[Any, Any]:
         payload = decode_payload(task)
@@ -175,9 +177,12 @@ class AppHandler:
                 raise NonRetryableError(f"the result of step {position} has been deleted")
 
 
-def with_result(context: Context, result: Any) -> Any:
-    """Shows a result to the hooks."""
-    context.result = result
+def with_result(bound: list[Context], result: Any) -> Any:
+    """Shows the result of the first job to the hooks, which have its context."""
+    if len(bound) == 1:
+        bound[0].result = result
+    elif not isinstance(result[0], BaseException):
+        bound[0].result = result[0]
     return result
 
 

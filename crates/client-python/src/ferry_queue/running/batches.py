@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import time
 from collections import deque
@@ -10,6 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
+from ferry_queue.escape import escape_record
 from ferry_queue.running.attempt import Attempt, Runner
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.report import Report
@@ -22,6 +24,8 @@ START_SHARE = 0.25
 SEPARATED_MAX = 10_000
 
 Members = dict[Attempt, Callable[[Outcome], None]]
+
+log = logging.getLogger("ferry_queue.worker")
 
 
 class Batch(NamedTuple):
@@ -159,6 +163,13 @@ class BatchRunner:
             for done in members.values():
                 done(outcome)
         else:
+            if not whole.is_interrupted:
+                log.warning(
+                    "a batch of %d jobs (%s) failed, so each runs again alone: %s",
+                    len(members),
+                    whole.task["type"],
+                    escape_record(outcome.fields.get("error", "")),
+                )
             for attempt, done in members.items():
                 self._separated[attempt.task["id"]] = None
                 self._add_due({attempt: done}, attempt.queued_at)
