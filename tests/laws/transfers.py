@@ -9,7 +9,7 @@ from subject import UNFINISHED, millis, number
 IMPORT = Request("ferry import", "")
 # The fields that an import changes or loses. docs/reference/export.md has the same list.
 NEW = {"id", "index", "enqueued_at", "started_at", "first_started_at", "finished_at"}
-LOST = {"lease", "report", "lost_leases"}
+LOST = {"lease", "last_attempt", "report", "lost_leases"}
 
 
 class Reloads(Law):

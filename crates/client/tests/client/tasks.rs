@@ -83,7 +83,11 @@ fn bad_options_fail_where_they_are_declared() {
             "the queue q",
             "key_rate",
         ),
-        (builder().schedule("s", Schedule::cron("often"), DIVIDE.step(1)), "sums.s", "cron"),
+        (
+            builder().schedule("s", Schedule::every(Duration::ZERO), DIVIDE.step(1)),
+            "sums.s",
+            "every",
+        ),
     ];
     for (builder, subject, word) in cases {
         let text = builder.capture().expect_err(word).to_string();

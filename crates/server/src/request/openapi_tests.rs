@@ -54,6 +54,7 @@ fn cases() -> Vec<Case> {
         case("ImportRequest", "{FIELDS}", IMPORT, "", import),
         case("ImportedTask", r#"{"tasks": [{FIELDS}]}"#, IMPORTED, "tasks[0].", import),
         case("DeadTask", DEAD, r#""attempt": 1"#, "tasks[0].dead.", import),
+        case("FailedTask", FAILED, r#""attempt": 1"#, "tasks[0].failed.", import),
         case("DeadLetter", LETTER, ORIGIN, "tasks[0].dead_letter.", import),
         case("WorkerSettings", "{FIELDS}", "", "", worker),
         case("ScheduleSettings", "{FIELDS}", SCHEDULE, "", schedule),
@@ -97,6 +98,8 @@ const IMPORT: &str = r#""tasks": [{"queue":"q","task":{},
 const IMPORTED: &str =
     r#""queue":"q","task":{},"original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}"#;
 const DEAD: &str = r#"{"tasks": [{"dead": {FIELDS}, "queue": "q", "task": {},
+    "original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]}"#;
+const FAILED: &str = r#"{"tasks": [{"failed": {FIELDS}, "queue": "q", "task": {},
     "original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]}"#;
 const LETTER: &str = r#"{"tasks": [{"dead_letter": {FIELDS}, "queue": "q", "task": {},
     "original":{"id":"t1","enqueued_at":"1971-01-01T00:00:00Z"}}]}"#;
