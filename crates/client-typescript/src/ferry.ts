@@ -165,8 +165,8 @@ export class Ferry {
   }
 
   /** Selects jobs, to list or change them. */
-  jobs(filter: JobFilter = {}): Jobs {
-    return new Jobs(this, filter);
+  jobs(...filter: [] | [filter: JobFilter]): Jobs {
+    return new Jobs(this, filter.length === 0 ? {} : filter[0]);
   }
 
   /** Returns a worker for some tasks, by default for all that have a function. Its `run` starts it. */

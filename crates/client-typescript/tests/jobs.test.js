@@ -115,3 +115,10 @@ test("bad options fail where they are declared", () => {
   ])
     assert.throws(() => declare(options), message);
 });
+
+test("a filter that is not a plain object is refused, instead of selecting all jobs", () => {
+  const ferry = cluster.app();
+  const filters = [undefined, [], Promise.resolve({ key: "a" }), new Map([["key", "a"]]), new URLSearchParams("key=a")];
+  for (const filter of filters) assert.throws(() => ferry.jobs(filter), /must be a plain object/);
+  assert.doesNotThrow(() => ferry.jobs(Object.assign(Object.create(null), { key: "a" })));
+});

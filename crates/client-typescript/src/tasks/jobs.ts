@@ -30,6 +30,9 @@ export class Jobs {
 
   /** @internal */
   constructor(ferry: Ferry, filter: JobFilter) {
+    // A promise, an array or a map has no fields, so it would select all jobs.
+    if (Object.prototype.toString.call(filter) !== "[object Object]")
+      throw new TypeError(`the filter must be a plain object, not ${inspect(filter)}; leave it out to select any`);
     checkNames(filter, ["queue", "name", "state", "unique", "key", "labels", "error"]);
     for (const [field, value] of Object.entries(filter)) {
       const texts = field === "labels" ? Object.values(value ?? {}) : [value || undefined];
