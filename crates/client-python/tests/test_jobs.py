@@ -135,3 +135,14 @@ def test_a_capture_runs_batches_and_failure_handlers():
         with pytest.raises(RuntimeError, match="a capture cannot select jobs"):
             app.jobs().purge()
     assert set(seen) == {"tea", (0, "invert", ZeroDivisionError)}
+
+
+def test_a_failure_handler_cannot_require_an_optional_argument():
+    @App().task
+    def charge(order: int, currency: str = "EUR") -> None: ...
+
+    def refund(task: Context, order: int, currency: str) -> None: ...
+
+    with pytest.raises(TypeError, match="needs a default for currency"):
+        charge.on_failure(refund)
+    charge.on_failure(lambda order, currency="EUR": (order, currency))

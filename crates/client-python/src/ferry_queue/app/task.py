@@ -96,8 +96,11 @@ class TaskFunction(Generic[P, R]):
     def on_failure(self, handler: Function) -> Function:
         """Declares the function that runs after a job of this task has died or expired.
 
-        It gets the same arguments. With a first parameter for its Context, it can read `failure`.
+        It gets the same arguments, so it needs the same parameter names and defaults.
+        With a first parameter for its Context, it can read `failure`.
         """
+        if self._check:
+            check_defaults(self, handler)
         self.app._declare(handler, self.name + FAILED, self._check, queue=self.queue)
         return handler
 
@@ -119,6 +122,19 @@ class TaskFunction(Generic[P, R]):
         self.settings = options
         self.queue = options.get("queue") or self.app.queue
         self.fields = task_fields(options)
+
+
+def check_defaults(task: TaskFunction[Any, Any], handler: Callable[..., Any]) -> None:
+    """Raises TypeError if a failure handler requires an argument that a job may lack."""
+    parameters = inspect.signature(task.function).parameters
+    optional = {name for name, it in parameters.items() if it.default is not it.empty}
+    for name, it in inspect.signature(handler).parameters.items():
+        is_variadic = it.kind in (it.VAR_POSITIONAL, it.VAR_KEYWORD)
+        if name in optional and it.default is it.empty and not is_variadic:
+            raise TypeError(
+                f"the failure handler of {task.name} needs a default for {name}, like its task: "
+                "it gets only the arguments that were enqueued"
+            )
 
 
 def predicate_of(retry_on: Any) -> Callable[[BaseException], bool]:
