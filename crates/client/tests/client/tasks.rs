@@ -16,7 +16,7 @@ async fn divide(job: Context<u64>, by: u64) -> Result<u64, BoxError> {
 }
 
 async fn report(job: Context<u64>, by: u64) -> Result<(), BoxError> {
-    let error = job.failure().unwrap().last_error.clone().unwrap();
+    let error = job.failure().and_then(|it| it.last_error.clone()).ok_or("no error")?;
     job.app().enqueue(NOTE.step(format!("{by}: {error}"))).await?;
     Ok(())
 }
@@ -29,36 +29,39 @@ fn builder() -> AppBuilder<u64> {
 }
 
 #[tokio::test]
-async fn a_capture_runs_a_workflow() {
-    let (app, capture) = builder().capture().unwrap();
+async fn a_capture_runs_a_workflow() -> Result<(), BoxError> {
+    let (app, capture) = builder().capture()?;
     let twice = DIVIDE.step(10);
     let parts = [twice.clone(), DIVIDE.step(20), twice];
-    let job = app.enqueue(group(parts).then(SUM).then(DIVIDE)).await.unwrap();
-    capture.run().await.unwrap();
-    assert_eq!(job.result().await.unwrap(), 4);
-    assert_eq!(capture.inputs(SUM).unwrap(), [[6, 3, 6]]);
+    let job = app.enqueue(group(parts).then(SUM).then(DIVIDE)).await?;
+    capture.run().await?;
+    assert_eq!(job.result().await?, 4);
+    assert_eq!(capture.inputs(SUM)?, [[6, 3, 6]]);
+    Ok(())
 }
 
 #[tokio::test]
-async fn a_capture_shows_options() {
-    let (app, capture) = builder().capture().unwrap();
+async fn a_capture_shows_options() -> Result<(), BoxError> {
+    let (app, capture) = builder().capture()?;
     let options =
         Options::new().queue("slow").key("ann").unique("once").delay(Duration::from_secs(5));
-    app.enqueue_many([DIVIDE.step(1).options(options), DIVIDE.step(2)]).await.unwrap();
+    app.enqueue_many([DIVIDE.step(1).options(options), DIVIDE.step(2)]).await?;
     let job = &capture.jobs()[0];
     assert_eq!((job.queue.as_str(), job.key.as_deref()), ("slow", Some("ann")));
-    assert_eq!(capture.inputs(DIVIDE).unwrap(), [1, 2]);
+    assert_eq!(capture.inputs(DIVIDE)?, [1, 2]);
+    Ok(())
 }
 
 #[tokio::test]
-async fn a_capture_runs_failure_handlers() {
-    let (app, capture) = builder().capture().unwrap();
+async fn a_capture_runs_failure_handlers() -> Result<(), BoxError> {
+    let (app, capture) = builder().capture()?;
     let last = DIVIDE.step(0).then(DIVIDE).on_failure(NOTE.step("workflow".into()));
-    let job = app.enqueue(last).await.unwrap();
-    assert_eq!(capture.run().await.unwrap_err().to_string(), "division by zero");
-    capture.run().await.unwrap();
-    assert_eq!(capture.inputs(NOTE).unwrap(), ["workflow", "0: division by zero"]);
+    let job = app.enqueue(last).await?;
+    assert_eq!(capture.run().await.expect_err("a step fails").to_string(), "division by zero");
+    capture.run().await?;
+    assert_eq!(capture.inputs(NOTE)?, ["workflow", "0: division by zero"]);
     assert!(matches!(job.result().await, Err(JobError::Failed(it)) if it.state == TaskState::Dead));
+    Ok(())
 }
 
 #[test]
