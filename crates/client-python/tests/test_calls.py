@@ -140,7 +140,7 @@ def random_value(chance):
 
 
 def check_a_random_call(chance):
-    names = chance.sample(["a", "b", "self", "args", "kwargs", "retry"], chance.randint(1, 4))
+    names = chance.sample(["a", "b", "task", "args", "kwargs", "retry"], chance.randint(1, 4))
     kinds, values, are_exact = zip(*(random_value(chance) for _ in names), strict=True)
     split = chance.randint(0, len(names))
     named = list(zip(names[split:], values[split:], strict=True))

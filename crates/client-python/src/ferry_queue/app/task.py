@@ -78,14 +78,14 @@ class TaskFunction(Generic[P, R]):
         changed._set_options({**earlier, **options})
         return changed
 
-    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+    def enqueue(self, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a call. Once this returns, the call is on disk on a majority of nodes.
 
         Raises TypeError if the arguments do not match the function.
         """
         return self.step(*args, **kwargs).enqueue()
 
-    async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+    async def aenqueue(self, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a call like `enqueue`, from asyncio."""
         return await self.step(*args, **kwargs).aenqueue()
 
@@ -114,7 +114,7 @@ class TaskFunction(Generic[P, R]):
             )
             return True
 
-    def step(self, /, *args: P.args, **kwargs: P.kwargs) -> Step[R]:
+    def step(self, *args: P.args, **kwargs: P.kwargs) -> Step[R]:
         """Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule."""
         return Step(self, args, kwargs)
 
