@@ -82,6 +82,8 @@ class Generator:
             for name, schema in self.parameters(route, "query").items()
             if self.wants(f"?{name}", name)
         }
+        if "new_delay_ms" in query:
+            query.setdefault("old_delay_ms", self.value({}, "?old_delay_ms"))
         path = route.split()[1].format(**parts) + "?" * bool(query) + urlencode(query)
         request = Request(route, path)
         if route == "POST /v1/writes":

@@ -43,6 +43,10 @@ class Permissions(Law):
             self.require(sees or self.authors[payload] == caller, f"{request} shows {payload}")
 
     def changed(self, before, request):
+        for task in self.history.tasks.values() if request and "/move" in request.route else []:
+            if before.get(task["id"], task)["queue"] != task["queue"] and "moved_from" not in task:
+                may = self.history.allows(request.caller, ["produce", "manage"], task["queue"])
+                self.require(may, f"{request} has moved {task}")
         self.follow(
             [it for it in self.history.tasks.values() if before.get(it["id"]) != it], request
         )

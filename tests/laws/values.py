@@ -21,6 +21,7 @@ FREQUENCIES = {
     **dict.fromkeys(["error", "force", "max", "max_attempts", "on_conflict"], (0.1, 0.5)),
     **dict.fromkeys(["after", "decline_ms", "depends_on", "max_lost_leases"], (0.1, 0.4)),
     **dict.fromkeys(["key", "key_rate", "on_failure", "unique_ends"], (0.05, 0.4)),
+    **dict.fromkeys(["on_loss", "retroactive_ttl", "stay", "yield_after"], (0.1, 0.6)),
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {
@@ -53,7 +54,10 @@ CHOICES = {
     "max_tasks": [2, 8, 200],
     "max_bytes": [60, 5000],
     "per_second": [1 / 1800, 1_000_000],
-    "multiplier": [1, 3],
+    "move.per_second": [1_000_000],
+    "multiplier yield_after": [1, 3],
+    "?if_annotation": ["team=x", "team="],
+    "?old_delay_ms ?new_delay_ms": DURATIONS,
     "jitter": [0, 0.01],
     "jitter_ms keep_secrets keep_signing_keys": [0, 1],
     "wait_ms": [0],

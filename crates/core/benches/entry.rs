@@ -34,7 +34,12 @@ fn encode_and_decode(criterion: &mut Criterion) {
 fn entry(commands: usize) -> Entry {
     let payload = Bytes::from(vec![b'x'; PAYLOAD_BYTES]);
     let task = NewTask { payload, priority: 4, ..NewTask::default() };
-    let enqueue = Enqueue { queue: "mail".into(), tasks: vec![task], create_queue: true };
+    let enqueue = Enqueue {
+        queue: "mail".into(),
+        tasks: vec![task],
+        create_queue: true,
+        if_annotation: None,
+    };
     let proposal =
         Proposal { command: Some(Command::Enqueue(enqueue)), idempotency: None, audit: None };
     Entry {

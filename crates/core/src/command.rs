@@ -26,13 +26,15 @@ use ferry_types::limits::TABLE_BYTES_MAX;
 pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey, SigningKey};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
 pub use audit::{Audit, RecordBackup, RecordChange};
-pub use dequeue::Dequeue;
+pub use dequeue::{Dequeue, OnLoss};
 pub use enqueue::{
     AttemptLimits, Enqueue, NewTask, OnConflict, Requirements, TaskOptions, Unique, UniqueEnd,
 };
 pub use import::{DeadLetter, DeadTask, FailedTask, Import, ImportedTask, TaskIdentity};
 pub use limit::{DeleteLimit, LimitScope, LimitSettings, PutLimit, Rate};
-pub use queue::{DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy};
+pub use queue::{
+    Annotation, DelayChange, DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy,
+};
 pub use schedule::{
     CatchUp, Cron, DeleteSchedule, Fire, Firing, PutSchedule, Recurrence, ScheduleSettings,
 };

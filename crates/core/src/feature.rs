@@ -104,6 +104,19 @@ pub enum Feature {
     UniqueEnds,
     /// A queue can limit the rate of each key.
     KeyRates,
+    /// A change of a queue can give its tasks another time to live or delay. The time to live of a
+    /// dead letter counts from its last move.
+    Retiming,
+    /// An enqueue or a change of a queue can depend on an annotation.
+    AnnotationConditions,
+    /// A dequeue can decide what follows the loss of its leases.
+    LossRules,
+    /// An extension or a release can be late.
+    LateChanges,
+    /// A move can have a rate, and a move back respects the permissions for its targets.
+    MoveOptions,
+    /// The reply to a dequeue names the queue of each lease.
+    LeaseQueues,
 }
 
 impl Feature {
@@ -150,7 +163,13 @@ impl Feature {
             | Self::Declarations
             | Self::FailureTasks
             | Self::UniqueEnds
-            | Self::KeyRates => 3,
+            | Self::KeyRates
+            | Self::Retiming
+            | Self::AnnotationConditions
+            | Self::LossRules
+            | Self::LateChanges
+            | Self::MoveOptions
+            | Self::LeaseQueues => 3,
         }
     }
 }
@@ -200,6 +219,12 @@ impl fmt::Display for Feature {
             Self::FailureTasks => "a failure task",
             Self::UniqueEnds => "ending a unique key early, or selecting by it",
             Self::KeyRates => "a rate for each key",
+            Self::Retiming => "changing the times of a queue's tasks",
+            Self::AnnotationConditions => "a condition on an annotation",
+            Self::LossRules => "a rule for lost leases",
+            Self::LateChanges => "a late extension or release",
+            Self::MoveOptions => "a move with a rate",
+            Self::LeaseQueues => "storing the queues of leases",
         })
     }
 }

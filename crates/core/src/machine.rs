@@ -186,6 +186,7 @@ impl Machine {
             || self.tasks.workflows.next_ended().is_some()
             || self.queues.locks.has_released()
             || !self.queues.updating_keys.is_empty()
+            || self.queues.next_retiming().is_some()
             || !self.queues.old_key_rates.is_empty();
         task.into_iter().chain(reply).chain(bucket).chain(has_work.then(|| self.now())).min()
     }

@@ -374,4 +374,7 @@ pub struct SettingsChanged {
     /// Queue whose settings were not changed.
     #[prost(string, tag = "1")]
     pub queue: String,
+    /// Name of the annotation, if the command expected only that.
+    #[prost(string, optional, tag = "2")]
+    pub annotation: Option<String>,
 }

@@ -174,6 +174,9 @@ pub struct Lease {
     /// End in replicated time.
     #[prost(uint64, tag = "5")]
     pub expires_at_ms: u64,
+    /// Number of the queue, or 0 below format level 3.
+    #[prost(uint32, tag = "6")]
+    pub queue: u32,
 }
 
 /// The outcomes of all settlements.
@@ -305,6 +308,9 @@ pub struct Swept {
     /// True if a queue had no space for a task. This ends the operation, unless it moves tasks back.
     #[prost(bool, tag = "3")]
     pub full: bool,
+    /// True if a task stayed, because the API key may not use its target.
+    #[prost(bool, tag = "4")]
+    pub denied: bool,
 }
 
 /// All operations were executed.

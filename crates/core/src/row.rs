@@ -22,7 +22,9 @@ pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,
 };
 pub use past::{Moved, PastLeases};
-pub use queue::{KeyBucketRow, KeyTurnRow, LimitRow, OldKeyRules, QueueRow, ReleasedLockRow};
+pub use queue::{
+    KeyBucketRow, KeyTurnRow, LimitRow, OldKeyRules, QueueRow, ReleasedLockRow, Retiming,
+};
 pub use schedule::{Run, ScheduleRow, Skip, SkipReason};
 pub use time_offset::{OlderOffset, TimeOffset};
 

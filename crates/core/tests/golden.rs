@@ -128,6 +128,12 @@ fn encodings_have_not_changed() {
     golden.check(("row-key-bucket", samples::endings::bucket()));
     let old_key_rates_from = Some("k".into());
     golden.check(("row-queue-old-key-rates", QueueRow { old_key_rates_from, ..rows().queue }));
+    samples::timing::commands().for_each(|sample| golden.check(sample));
+    golden.check(("row-queue-retimings", samples::timing::rows().0));
+    golden.check(("row-task-yielded", samples::timing::rows().1));
+    golden.check(("reply-lease-queue", samples::timing::answers().0));
+    golden.check(("reply-swept-denied", samples::timing::answers().1));
+    golden.check(("rejection-annotation", samples::timing::answers().2));
     golden.finish();
 }
 

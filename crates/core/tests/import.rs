@@ -56,7 +56,15 @@ impl Test {
     fn put_queue(&mut self, queue: &str, change: impl FnOnce(&mut QueueSettings)) {
         let mut settings = QueueSettings::standard();
         change(&mut settings);
-        let put = PutQueue { queue: queue.into(), settings, expected: None, if_absent: false };
+        let put = PutQueue {
+            queue: queue.into(),
+            settings,
+            expected: None,
+            if_absent: false,
+            delay: None,
+            if_annotation: None,
+            retroactive_ttl: false,
+        };
         self.apply(Command::PutQueue(Box::new(put))).expect("the settings are valid");
     }
 

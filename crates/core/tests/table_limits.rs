@@ -26,6 +26,9 @@ fn put(number: usize) -> Command {
         settings: QueueSettings::standard(),
         expected: None,
         if_absent: false,
+        delay: None,
+        if_annotation: None,
+        retroactive_ttl: false,
     }))
 }
 
@@ -86,7 +89,7 @@ fn deleted_queues_do_not_count_towards_the_limit() {
 
     let queue = "q0".to_owned();
     let tasks = vec![NewTask::default()];
-    let enqueue = Enqueue { queue: queue.clone(), tasks, create_queue: false };
+    let enqueue = Enqueue { queue: queue.clone(), tasks, create_queue: false, if_annotation: None };
     let delete = DeleteQueue { queue, force: true };
     let commands = vec![
         Command::Enqueue(enqueue),
@@ -108,7 +111,12 @@ fn key_settings_cannot_change_with_too_many_keys() {
     };
     let enqueue = |keys: std::ops::Range<usize>| {
         let tasks = keys.map(task).collect();
-        Command::Enqueue(Enqueue { queue: "q0".into(), tasks, create_queue: true })
+        Command::Enqueue(Enqueue {
+            queue: "q0".into(),
+            tasks,
+            create_queue: true,
+            if_annotation: None,
+        })
     };
     let fair = QueueSettings { fair: true, ..QueueSettings::standard() };
     let fair = Command::PutQueue(Box::new(PutQueue {
@@ -116,6 +124,9 @@ fn key_settings_cannot_change_with_too_many_keys() {
         settings: fair,
         expected: None,
         if_absent: false,
+        delay: None,
+        if_annotation: None,
+        retroactive_ttl: false,
     }));
 
     apply(&mut machine, vec![enqueue(0..KEYS_SETTLED_MAX + 1)]);
@@ -264,7 +275,7 @@ fn dequeue_skips_a_limited_number_of_classes() {
         };
         let mut tasks: Vec<NewTask> = (0..lines as u64).map(|n| needing(100 + n)).collect();
         tasks.extend((0..100).map(|_| needing(1)));
-        let enqueue = Enqueue { queue: "q".into(), tasks, create_queue: true };
+        let enqueue = Enqueue { queue: "q".into(), tasks, create_queue: true, if_annotation: None };
         apply(&mut machine, vec![Command::Enqueue(enqueue), put_worker("w", 50, 50)]);
         machine
     };

@@ -8,14 +8,15 @@ use axum::extract::Request;
 use bytes::Bytes;
 use ferry_api::routes::Access;
 use ferry_api::{Code, QueueSettings, SigningKey};
-use ferry_sqs::{Error, Node, Signature};
-use ferry_types::QueueName;
+use ferry_core::Machine;
+use ferry_sqs::{Error, LeasePlace, ListedQueue, Node, Signature};
 use ferry_types::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
+use ferry_types::{LeaseId, Permission, QueueName};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use hyper::Response;
-use hyper::header::{AUTHORIZATION, USER_AGENT};
+use hyper::header::{AUTHORIZATION, HeaderValue, USER_AGENT};
 use hyper::http::request::Parts;
+use hyper::{Method, Response};
 
 use crate::access::{self, Grants};
 use crate::http::Handler;
@@ -61,13 +62,15 @@ async fn respond(
     let body = read_body(&request.headers, chunks, BODY_BYTES_MAX, memory, address.as_ref());
     let received = body.await.map_err(refusal)?;
     let body = &received.bytes;
+    let mut authorization = request.headers.get(AUTHORIZATION).cloned();
     if let Some((signature, secret)) = signature.as_ref().zip(secret) {
         let now = (services.replica.real_now().as_millis() / 1_000).cast_signed();
         signature.verify(request, body, &secret, now)?;
+        authorization = access::signed_by(signature.key_id());
     }
     let origin = hosts::origin(request, process.credentials.certificates.is_some());
     let origin = origin.as_deref().unwrap_or(&services.config.address.http);
-    let node = LocalNode { api, services, caller, address };
+    let node = LocalNode { api, services, caller, authorization, address };
     Ok(ferry_sqs::respond(request, body, origin, signature.as_ref(), &node).await)
 }
 
@@ -110,14 +113,31 @@ struct LocalNode<'a> {
     api: &'a Handler,
     services: &'a Services,
     caller: Caller,
+    /// Ends a long poll together with its credentials.
+    authorization: Option<HeaderValue>,
     address: Option<Client>,
+}
+
+impl LocalNode<'_> {
+    fn view<T>(&self, read: impl FnOnce(&Machine, Grants<'_>) -> T) -> Result<T, Error> {
+        let now = self.services.replica.now();
+        self.services.replica.view(|_, machine| {
+            Ok(read(machine, Grants::find(machine, &self.caller, now).map_err(refusal)?))
+        })
+    }
 }
 
 impl Node for LocalNode<'_> {
     fn call(&self, request: hyper::Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
         let (parts, body) = request.into_parts();
         let mut request = Request::from_parts(parts, Body::empty());
-        request.extensions_mut().insert(Admitted { caller: self.caller.clone(), body });
+        let key = (request.method() != Method::GET).then(|| self.services.forwarder.generate_key());
+        request.extensions_mut().insert(Admitted { caller: self.caller.clone(), body, key });
+        if let Some(value) =
+            self.authorization.as_ref().filter(|_| self.caller != Caller::Anonymous)
+        {
+            request.headers_mut().insert(AUTHORIZATION, value.clone());
+        }
         if let Some(address) = &self.address {
             request.extensions_mut().insert(address.clone());
         }
@@ -130,13 +150,49 @@ impl Node for LocalNode<'_> {
     }
 
     fn settings(&self, queue: &QueueName) -> Option<QueueSettings> {
-        let (replica, queue) = (&self.services.replica, queue.as_str());
-        let now = replica.now();
-        let settings = replica.view(|_, machine| {
-            let is_known = Grants::find(machine, &self.caller, now).ok()?.knows(queue);
-            machine.queue_settings(queue).filter(|_| is_known).cloned()
+        let queue = queue.as_str();
+        let settings = self.view(|machine, grants| {
+            machine.queue_settings(queue).filter(|_| grants.knows(queue)).cloned()
         });
-        settings.map(translate::settings_document)
+        settings.ok()?.map(translate::settings_document)
+    }
+
+    fn queues(&self) -> Result<Vec<ListedQueue>, Error> {
+        self.view(|machine, grants| {
+            let listed = |name: &QueueName| {
+                let target = machine
+                    .queue_settings(name.as_str())
+                    .and_then(|it| it.dead_letter_queue.as_deref());
+                ListedQueue::new(
+                    name.clone(),
+                    target.map(QueueName::from_stored),
+                    grants.knows(name.as_str()),
+                )
+            };
+            machine.queue_names(None).map(listed).collect()
+        })
+    }
+
+    fn check(&self, permission: Permission, queue: &QueueName) -> Result<(), Error> {
+        self.view(|_, grants| grants.check(permission, queue.as_str()).map_err(refusal))?
+    }
+
+    fn place(&self, lease: LeaseId, queue: &QueueName) -> Result<LeasePlace, Error> {
+        self.view(|machine, grants| match machine.queue_of_task(lease.task) {
+            None if lease.task >= machine.next_task() => LeasePlace::Unknown,
+            Some(other)
+                if other != queue
+                    && grants.knows(other.as_str())
+                    && !machine.is_lease_of_other_queue(lease.task, lease.token.get()) =>
+            {
+                LeasePlace::OtherQueue
+            }
+            Some(_) | None => LeasePlace::HereOrGone,
+        })
+    }
+
+    fn format_level(&self) -> u32 {
+        self.services.replica.view(|_, machine| machine.format_level())
     }
 
     fn pause(&self, time: Duration) -> BoxFuture<'_, ()> {

@@ -9,16 +9,21 @@ mod send;
 mod settle;
 mod tags;
 
-use ferry_types::QueueName;
+use ferry_api::QueueDocument;
+use ferry_types::{Permission, QueueName};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::Method;
 use serde_json::{Map, Value, json};
 
 use crate::ACCOUNT;
-use crate::error::{Error, Result};
+use crate::error::{self, Error, Result};
 use crate::native::Native;
+use crate::queue_attributes::Change;
 use crate::wire::Params;
+
+/// Number of attempts at a write that depends on attributes which others change.
+const ATTEMPTS_MAX: usize = 100;
 
 /// The parts of a request that are not parameters.
 pub(crate) struct Context<'a> {
@@ -28,6 +33,8 @@ pub(crate) struct Context<'a> {
     pub(crate) region: &'a str,
     /// The queue in the path of the request.
     pub(crate) path_queue: Option<String>,
+    /// The header `X-Amzn-Trace-Id`.
+    pub(crate) trace: Option<&'a str>,
 }
 
 macro_rules! actions {
@@ -90,10 +97,28 @@ impl Context<'_> {
         format!("{}/{ACCOUNT}/{queue}", self.origin)
     }
 
-    /// Changes some settings of a queue.
-    async fn patch(&self, queue: &QueueName, patch: Value) -> Result<Value> {
-        self.node.change(Method::PATCH, format!("/v1/queues/{queue}"), &patch).await?;
-        Ok(Value::Null)
+    /// Returns the queue of a request that changes it.
+    async fn managed(&self, params: &mut Params) -> Result<QueueDocument> {
+        self.node.queue_for(Permission::Manage, &self.queue(params)?).await
+    }
+
+    /// Makes the change that `edit` derives from a queue. Starts again if another one comes first.
+    async fn update(
+        &self,
+        mut queue: QueueDocument,
+        edit: impl Fn(&QueueDocument) -> Result<Change>,
+    ) -> Result<Value> {
+        for _ in 0..ATTEMPTS_MAX {
+            let (change, has_options) = (edit(&queue)?, self.node.has_options());
+            let query = if has_options { change.query(&queue) } else { String::new() };
+            let path = format!("/v1/queues/{}{query}", queue.queue);
+            match self.node.change(Method::PATCH, path, &change.into_patch()).await {
+                Err(error) if error.kind == error::UNSUPPORTED && has_options => {}
+                changed => return changed.map(|_| Value::Null),
+            }
+            queue = self.node.queue(&queue.queue).await?;
+        }
+        Err(Error::contended())
     }
 
     /// Sets annotations of a queue, and removes those that are `null`.
@@ -102,6 +127,8 @@ impl Context<'_> {
         queue: &QueueName,
         annotations: impl IntoIterator<Item = (String, Value)>,
     ) -> Result<Value> {
-        self.patch(queue, json!({ "annotations": Map::from_iter(annotations) })).await
+        let patch = json!({ "annotations": Map::from_iter(annotations) });
+        self.node.change(Method::PATCH, format!("/v1/queues/{queue}"), &patch).await?;
+        Ok(Value::Null)
     }
 }

@@ -111,6 +111,10 @@ impl Error {
         ))
     }
 
+    pub(crate) fn contended() -> Self {
+        THROTTLED.with("The attributes of the queue change too often.")
+    }
+
     pub(crate) fn no_queue() -> Self {
         NO_QUEUE.with("The specified queue does not exist.")
     }
@@ -125,17 +129,22 @@ impl Error {
 
 impl From<&Problem> for Error {
     fn from(problem: &Problem) -> Self {
-        let kind = match (problem.code, problem.status) {
-            (Code::QueueNotFound, _) => return Self::no_queue(),
-            (Code::Unauthorized, _) => return Self::unknown_credentials(),
-            (Code::Forbidden, _) => ACCESS_DENIED,
-            (Code::QueueFull | Code::QuotaExceeded, _) => OVER_LIMIT,
-            (Code::PreconditionFailed, _) => UNSUPPORTED,
-            (_, 429) => THROTTLED,
-            (_, 408 | 500..) => UNAVAILABLE,
-            _ => INVALID_VALUE,
-        };
-        kind.with(&problem.detail)
+        let kind =
+            match (problem.code, problem.status) {
+                (Code::QueueNotFound, _) => return Self::no_queue(),
+                (Code::Unauthorized, _) => return Self::unknown_credentials(),
+                (Code::OutcomeUnknown, _) => return UNAVAILABLE.with(
+                    "The cluster has not confirmed the request in time. It may have taken effect.",
+                ),
+                (Code::Forbidden, _) => ACCESS_DENIED,
+                (Code::QueueFull | Code::QuotaExceeded, _) => OVER_LIMIT,
+                (Code::PreconditionFailed, _) => UNSUPPORTED,
+                (_, 429) => THROTTLED,
+                (_, 408 | 500..) => UNAVAILABLE,
+                _ => INVALID_VALUE,
+            };
+        // SQS has no such keys.
+        kind.with(problem.detail.replace(" with the same idempotency key", ""))
     }
 }
 

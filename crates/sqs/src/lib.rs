@@ -12,21 +12,19 @@ mod actions;
 mod error;
 mod message;
 mod native;
+mod node;
 mod queue_attributes;
 mod signature;
 mod text;
 mod wire;
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use ferry_api::QueueSettings;
-use ferry_types::QueueName;
-use futures::future::BoxFuture;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
-use http::{HeaderMap, Method, Request, Response, Uri};
+use http::{HeaderMap, Method, Response, Uri};
 
 pub use error::Error;
+pub use node::{LeasePlace, ListedQueue, Node};
 pub use signature::Signature;
 use wire::{Call, Protocol};
 
@@ -35,24 +33,27 @@ const ACCOUNT: &str = "000000000000";
 /// The region of requests that are not signed.
 const DEFAULT_REGION: &str = "us-east-1";
 
-/// The node on which the endpoint runs. It acts with the permissions of the caller.
-pub trait Node: Sync {
-    /// Sends a request to the HTTP API.
-    fn call(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>>;
-    /// Returns the settings of a queue from the state of this node, if the caller may know them.
-    fn settings(&self, queue: &QueueName) -> Option<QueueSettings>;
-    /// Waits for some time.
-    fn pause(&self, time: Duration) -> BoxFuture<'_, ()>;
-    /// Returns the name of the cluster.
-    fn cluster(&self) -> &str;
-}
-
-/// Returns true if a request is meant for this endpoint.
+/// Returns true if a request is meant for this endpoint. A queue URL can have any path.
 pub fn is_sqs(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
-    let has_action = || uri.query().is_some_and(|query| query.split('&').any(is_action));
+    let has_action = || {
+        headers.contains_key(wire::TARGET)
+            || uri.query().is_some_and(|query| query.split('&').any(is_action))
+    };
+    let starts = |name, start: &str| {
+        headers.get(name).is_some_and(|it| it.as_bytes().starts_with(start.as_bytes()))
+    };
     match uri.path() {
-        "/" => method == Method::POST || has_action() || headers.contains_key(wire::TARGET),
-        path => wire::after_account(path).is_some(),
+        "/" => method == Method::POST || has_action(),
+        path if path.starts_with("/v1/") => false,
+        path => {
+            // The forms of the dashboard have paths of one segment.
+            let is_form = starts(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                && path.rfind('/') > Some(0);
+            has_action()
+                || wire::has_account(path)
+                || (method == Method::POST
+                    && (is_form || starts(AUTHORIZATION, signature::ALGORITHM)))
+        }
     }
 }
 
@@ -80,7 +81,9 @@ pub async fn respond(
         Err(error) => return protocol.failure(&error),
     };
     let region = signature.map_or(DEFAULT_REGION, Signature::region);
-    let context = actions::Context { node: native::Native(node), origin, region, path_queue };
+    let trace = request.headers.get(wire::TRACE).and_then(|it| it.to_str().ok());
+    let context =
+        actions::Context { node: native::Native(node), origin, region, path_queue, trace };
     match actions::run(&action, params, &context).await {
         Ok(result) => protocol.success(&action, result),
         Err(error) => protocol.failure(&error),
@@ -90,4 +93,21 @@ pub async fn respond(
 /// Returns the response to a request that the node has refused, in the protocol of that request.
 pub fn refuse(headers: &HeaderMap, error: &Error) -> Response<Bytes> {
     Protocol::of(headers).failure(error)
+}
+
+/// Returns a whole response of HTTP/1.1 if the first bytes of a connection come from an SDK of AWS.
+pub fn refuse_connection(head: &[u8], error: &Error) -> Option<Bytes> {
+    let has =
+        |text: &str| head.windows(text.len()).any(|it| it.eq_ignore_ascii_case(text.as_bytes()));
+    let protocol = if has(wire::TARGET.as_str()) { Protocol::Json } else { Protocol::Query };
+    let (parts, body) = has(signature::ALGORITHM).then(|| protocol.failure(error))?.into_parts();
+    let mut response = format!(
+        "HTTP/1.1 {}\r\nconnection: close\r\ncontent-length: {}\r\n",
+        parts.status,
+        body.len()
+    );
+    for (name, value) in &parts.headers {
+        response += &format!("{name}: {}\r\n", value.to_str().ok()?);
+    }
+    Some([response.as_bytes(), b"\r\n", &body].concat().into())
 }

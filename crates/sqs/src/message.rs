@@ -20,6 +20,8 @@ use serde_json::value::{RawValue, to_raw_value};
 use crate::text;
 use attributes::Attributes;
 
+/// The label with the group of a message that has no key.
+pub(crate) const GROUP_LABEL: &str = "MessageGroupId";
 /// The beginning of JSON with attributes.
 const ENVELOPE: &str = r#"{"sqs_attributes":"#;
 /// The first byte of a binary payload with attributes. UTF-8 never contains it.

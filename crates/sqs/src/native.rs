@@ -2,19 +2,22 @@
 
 use bytes::Bytes;
 use ferry_api::headers::{FERRY_INDEX, FERRY_TIMEOUT_MS};
-use ferry_api::{Code, Problem, QueueDocument, QueueList, QueueSettings};
-use ferry_types::QueueName;
+use ferry_api::{Code, Problem, QueueDocument, QueueSettings};
+use ferry_types::{Permission, QueueName};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::request::Builder;
 use http::{Method, Request, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::Node;
 use crate::error::{self, Result};
+use crate::{ListedQueue, Node};
 
 /// Time limit of a request. It outlasts an election, but not the patience of the SDKs.
 const TIMEOUT_MS: HeaderValue = HeaderValue::from_static("10000");
+
+/// The format level with conditions, late changes, rates of moves, and rules for times and losses.
+const OPTIONS_LEVEL: u32 = 3;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Native<'a>(pub(crate) &'a dyn Node);
@@ -43,6 +46,11 @@ impl From<Box<Problem>> for crate::Error {
 }
 
 impl Native<'_> {
+    /// Returns false during an upgrade from a release that lacks some options of the API.
+    pub(crate) fn has_options(self) -> bool {
+        self.0.format_level() >= OPTIONS_LEVEL
+    }
+
     /// Sends a request with a body, unless that is `()`.
     pub(crate) async fn send(
         self,
@@ -67,13 +75,25 @@ impl Native<'_> {
         body: &(impl Serialize + Sync),
     ) -> Result<Response<Bytes>> {
         let response = self.send(request(method, path.clone()), body).await?;
-        if let Some(index) = response.headers().get(FERRY_INDEX).and_then(|it| it.to_str().ok()) {
-            let queue = path.split('?').next().unwrap_or_default();
-            let path = format!("{queue}?consistency=stale&min_index={index}");
-            // The change has been made, whatever this returns.
-            let _ = self.send(request(Method::GET, path), &()).await;
-        }
+        // The change has been made, whatever this returns.
+        let _ = self.follow(path.split('?').next().unwrap_or_default(), &response).await;
         Ok(response)
+    }
+
+    /// Waits until this node knows all writes that the cluster has confirmed.
+    pub(crate) async fn catch_up(self) -> Result<()> {
+        let path = "/v1/queues?limit=1";
+        self.follow(path, &self.send(request(Method::GET, path.into()), &()).await?).await
+    }
+
+    /// Reads a path from this node, once it has the state from which a response came.
+    async fn follow(self, path: &str, response: &Response<Bytes>) -> Result<()> {
+        if let Some(index) = response.headers().get(FERRY_INDEX).and_then(|it| it.to_str().ok()) {
+            let separator = if path.contains('?') { '&' } else { '?' };
+            let path = format!("{path}{separator}consistency=stale&min_index={index}");
+            self.send(request(Method::GET, path), &()).await?;
+        }
+        Ok(())
     }
 
     /// Returns the current state of a queue.
@@ -82,35 +102,35 @@ impl Native<'_> {
         Ok(parse(&self.send(request, &()).await?)?)
     }
 
+    /// Like [`queue`](Self::queue). A caller without any permission learns which one its action needs.
+    pub(crate) async fn queue_for(
+        self,
+        needed: Permission,
+        queue: &QueueName,
+    ) -> Result<QueueDocument> {
+        match self.queue(queue).await {
+            Err(error) if error.kind == error::ACCESS_DENIED => {
+                self.0.check(needed, queue).and(Err(error))
+            }
+            queue => queue,
+        }
+    }
+
     /// Returns the settings of a queue. Asks the leader only if this node does not know the queue.
-    pub(crate) async fn settings(self, queue: &QueueName) -> Result<QueueSettings> {
+    pub(crate) async fn settings(
+        self,
+        needed: Permission,
+        queue: &QueueName,
+    ) -> Result<QueueSettings> {
         match self.0.settings(queue) {
             Some(settings) => Ok(settings),
-            None => match self.queue(queue).await {
-                // The request that follows names the permission that is missing.
-                Err(error) if error.kind == error::ACCESS_DENIED => Ok(QueueSettings::default()),
-                queue => Ok(queue?.settings),
-            },
+            None => Ok(self.queue_for(needed, queue).await?.settings),
         }
     }
 
-    /// Checks that a queue exists, and that the caller has a permission for it.
-    pub(crate) async fn check_known(self, queue: &QueueName) -> Result<()> {
-        if self.0.settings(queue).is_some() { Ok(()) } else { self.queue(queue).await.map(drop) }
-    }
-
-    /// Returns the names of the readable queues that `is_wanted` accepts, in order.
-    pub(crate) async fn queues(
-        self,
-        is_wanted: impl Fn(&QueueDocument) -> bool,
-    ) -> Result<Vec<QueueName>> {
-        let (mut names, mut page) = (Vec::new(), String::new());
-        loop {
-            let request = request(Method::GET, format!("/v1/queues?limit=250{page}"));
-            let list: QueueList = parse(&self.send(request, &()).await?)?;
-            names.extend(list.queues.into_iter().filter(&is_wanted).map(|queue| queue.queue));
-            let Some(token) = list.next_page_token else { return Ok(names) };
-            page = format!("&page_token={token}");
-        }
+    /// Returns all current queues, by name.
+    pub(crate) async fn queues(self) -> Result<Vec<ListedQueue>> {
+        self.catch_up().await?;
+        self.0.queues()
     }
 }

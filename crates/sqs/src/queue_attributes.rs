@@ -1,17 +1,26 @@
 //! Maps the attributes of a queue to its settings. Those without a setting are annotations.
 
+mod change;
+
 use std::collections::BTreeMap;
 
 use ferry_api::{QueueDocument, QueueSettings};
 use ferry_types::QueueName;
-use ferry_types::limits::{CONCURRENCY_MAX, PAYLOAD_BYTES_MAX};
+use ferry_types::limits::PAYLOAD_BYTES_MAX;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
-use crate::ACCOUNT;
+pub(crate) use change::Change;
+
 use crate::error::{self, Error, Result};
+use crate::{ACCOUNT, DEFAULT_REGION};
 
 /// The beginning of the annotations that hold attributes. Tags cannot begin with `aws:`.
 const PREFIX: &str = "aws:sqs:";
+/// Holds the ARN of the dead-letter queue as it was set.
+const TARGET_ARN: &str = "DeadLetterTargetArn";
+/// Maximum length of a value that fits into a query.
+const CONDITION_BYTES_MAX: usize = 1_024;
 pub(crate) const VISIBILITY_MAX: u64 = 43_200;
 pub(crate) const DELAY_MAX: u64 = 900;
 pub(crate) const WAIT_MAX: u64 = 20;
@@ -129,14 +138,18 @@ pub(crate) fn all(queue: &QueueDocument, region: &str) -> Attributes {
     let seconds = |millis: u64| millis.div_ceil(1_000);
     let numbers = [
         ("ApproximateNumberOfMessages", counts.ready),
-        ("ApproximateNumberOfMessagesDelayed", counts.scheduled + counts.retrying + counts.blocked),
-        ("ApproximateNumberOfMessagesNotVisible", counts.leased),
+        ("ApproximateNumberOfMessagesDelayed", counts.scheduled + counts.blocked),
+        ("ApproximateNumberOfMessagesNotVisible", counts.leased + counts.retrying),
         ("MessageRetentionPeriod", settings.ttl_ms.map_or(RETENTION_MAX, seconds)),
         ("VisibilityTimeout", visibility(settings)),
     ];
     let times = ["CreatedTimestamp", "LastModifiedTimestamp"];
     let redrive = settings.dead_letter_queue.as_ref();
-    let redrive = redrive.map(|target| redrive_policy(region, target, settings.max_lost_leases));
+    let redrive = redrive.map(|target| {
+        let given =
+            get(settings, TARGET_ARN).filter(|it| queue_of_arn(it).as_ref() == Some(target));
+        redrive_policy(given.unwrap_or(&arn(region, target)), settings.max_lost_leases)
+    });
     let all = stored
         .chain(numbers.map(|(name, number)| (name, number.to_string())))
         .chain(times.map(|name| (name, get(settings, name).unwrap_or("0").to_owned())))
@@ -145,146 +158,25 @@ pub(crate) fn all(queue: &QueueDocument, region: &str) -> Attributes {
     all.map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-fn redrive_policy(region: &str, target: &QueueName, count: u32) -> String {
-    format!(r#"{{"deadLetterTargetArn":"{}","maxReceiveCount":{count}}}"#, arn(region, target))
+/// Returns the attributes of a queue without the region and account of its dead-letter queue.
+pub(crate) fn comparable(queue: &QueueDocument) -> Attributes {
+    let (mut attributes, settings) = (all(queue, DEFAULT_REGION), &queue.settings);
+    let policy = |target: &QueueName| redrive_policy(target.as_str(), settings.max_lost_leases);
+    attributes
+        .extend(settings.dead_letter_queue.iter().map(|it| ("RedrivePolicy".into(), policy(it))));
+    attributes
 }
 
-/// Checked attributes, and the change of the settings that stores them.
-pub(crate) struct Change {
-    /// The values as [`all`] returns them. An empty one removes its attribute.
-    pub(crate) values: Attributes,
-    pub(crate) dead_letter_queue: Option<QueueName>,
-    settings: Map<String, Value>,
-    annotations: Map<String, Value>,
+fn redrive_policy(arn: &str, count: u32) -> String {
+    json!({ "deadLetterTargetArn": arn, "maxReceiveCount": count }).to_string()
 }
 
-impl Change {
-    /// Checks attributes for a queue that has these `current` settings.
-    pub(crate) fn new(
-        queue: &QueueName,
-        given: &Attributes,
-        current: &QueueSettings,
-        region: &str,
-    ) -> Result<Self> {
-        let (settings, annotations) = (Map::new(), Map::new());
-        let mut change =
-            Self { values: Attributes::new(), dead_letter_queue: None, settings, annotations };
-        for (name, value) in given {
-            let attribute = find(name).ok_or_else(|| unknown(name))?;
-            match name.as_str() {
-                "FifoQueue" if is_fifo(queue) && !value.eq_ignore_ascii_case("true") => {
-                    return Err(invalid(name, " Reason: Modifying queue type is not supported."));
-                }
-                "DeduplicationScope" | "FifoThroughputLimit" if !is_fifo(queue) => {
-                    let message =
-                        format!("You can specify the {name} only when FifoQueue is set to true.");
-                    return Err(error::INVALID_ATTRIBUTE_NAME.with(message));
-                }
-                _ if attribute.is_fifo_only && !is_fifo(queue) => return Err(unknown(name)),
-                _ => {}
-            }
-            let value = change.set(queue, name, attribute.check(value)?, region)?;
-            change.values.insert(name.clone(), value);
-        }
-        change.check_combinations(current)?;
-        change.annotate("LastModifiedTimestamp", &now());
-        Ok(change)
-    }
-
-    /// Adds an attribute to the change, and returns its value as it is shown.
-    fn set(
-        &mut self,
-        queue: &QueueName,
-        name: &str,
-        value: String,
-        region: &str,
-    ) -> Result<String> {
-        let millis = || value.parse::<u64>().unwrap_or_default() * 1_000;
-        match name {
-            "FifoQueue" => {}
-            "VisibilityTimeout" if millis() == 0 => self.annotate(name, &value),
-            "VisibilityTimeout" => {
-                self.setting("lease_ms", millis());
-                self.annotate(name, "");
-            }
-            "MessageRetentionPeriod" => self.setting("ttl_ms", millis()),
-            "RedrivePolicy" => {
-                let policy =
-                    (!value.is_empty()).then(|| read_redrive(queue, &value)).transpose()?;
-                let (target, count) = policy.clone().unzip();
-                self.setting("dead_letter_queue", json!(target));
-                self.setting("max_lost_leases", count.unwrap_or(0));
-                self.setting("max_attempts", count.unwrap_or(0));
-                self.dead_letter_queue = target;
-                return Ok(
-                    policy.map_or(value, |(target, count)| redrive_policy(region, &target, count))
-                );
-            }
-            _ => self.annotate(name, &value),
-        }
-        Ok(value)
-    }
-
-    fn check_combinations(&mut self, current: &QueueSettings) -> Result<()> {
-        let given = |name| self.values.get(name).map(String::as_str);
-        let after = |name| given(name).or_else(|| get(current, name));
-        if after("FifoThroughputLimit") == Some("perMessageGroupId")
-            && after("DeduplicationScope") != Some("messageGroup")
-        {
-            let reason = " Reason: perMessageGroupId needs the DeduplicationScope messageGroup.";
-            return Err(invalid("FifoThroughputLimit", reason));
-        }
-        let has_key = given("KmsMasterKeyId").is_some_and(|key| !key.is_empty());
-        let needs_period = has_key && after("KmsDataKeyReusePeriodSeconds").is_none();
-        match (has_key, given("SqsManagedSseEnabled") == Some("true")) {
-            (true, true) => {
-                return Err(error::INVALID_ATTRIBUTE_NAME.with(
-                    "You can use one type of server-side encryption (SSE) at one time. You can \
-                     either enable KMS SSE or SQS SSE.",
-                ));
-            }
-            (true, false) => self.annotate("SqsManagedSseEnabled", "false"),
-            (false, true) => self.annotate("KmsMasterKeyId", ""),
-            (false, false) => {}
-        }
-        if needs_period {
-            self.annotate("KmsDataKeyReusePeriodSeconds", "300");
-        }
-        Ok(())
-    }
-
-    fn setting(&mut self, name: &str, value: impl Into<Value>) {
-        self.settings.insert(name.into(), value.into());
-    }
-
-    fn annotate(&mut self, name: &str, value: &str) {
-        self.annotations.insert(annotation(name), Some(value).filter(|it| !it.is_empty()).into());
-    }
-
-    /// Returns the body of `PATCH /v1/queues/{queue}`.
-    pub(crate) fn into_patch(mut self) -> Map<String, Value> {
-        self.settings.insert("annotations".into(), self.annotations.into());
-        self.settings
-    }
-
-    /// Returns the settings of a new queue. Its messages are retried until they expire, and are gone
-    /// when they are deleted.
-    pub(crate) fn into_new_queue(
-        mut self,
-        queue: &QueueName,
-        tags: Attributes,
-    ) -> Map<String, Value> {
-        self.annotate("CreatedTimestamp", &now());
-        self.annotations.extend(tags.into_iter().map(|(key, value)| (key, value.into())));
-        let defaults = [
-            ("key_concurrency", if is_fifo(queue) { 1 } else { CONCURRENCY_MAX }),
-            ("max_attempts", 0),
-            ("max_lost_leases", 0),
-            ("result_retention_ms", 0),
-            ("ttl_ms", 345_600_000),
-        ];
-        let defaults = defaults.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
-        defaults.chain(self.into_patch()).collect()
+/// Returns a further parameter of a query, with which a write fails if an attribute has changed.
+pub(crate) fn condition(settings: &QueueSettings, name: &str) -> String {
+    let name = annotation(name);
+    match settings.annotations.get(&name).map_or("", String::as_str) {
+        value if value.len() > CONDITION_BYTES_MAX => String::new(),
+        value => format!("&if_annotation={name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)),
     }
 }
 
@@ -311,30 +203,4 @@ impl Attribute {
 
 fn invalid(name: &str, reason: &str) -> Error {
     error::INVALID_ATTRIBUTE_VALUE.with(format!("Invalid value for the parameter {name}.{reason}"))
-}
-
-/// Returns the target and the number of receives of a redrive policy.
-fn read_redrive(queue: &QueueName, policy: &str) -> Result<(QueueName, u32)> {
-    let invalid = |reason: &str| Error::invalid("RedrivePolicy", policy, reason);
-    let members: Map<String, Value> = serde_json::from_str(policy)
-        .map_err(|_| invalid("Redrive policy is not a valid JSON map."))?;
-    let member = |name: &str| {
-        let reason = format!("Redrive policy does not contain mandatory attribute: {name}.");
-        let value = members.get(name).ok_or_else(|| invalid(&reason))?;
-        Ok::<_, Error>(value.as_str().map_or_else(|| value.to_string(), Into::into))
-    };
-    let (target, count) = (member("deadLetterTargetArn")?, member("maxReceiveCount")?);
-    let target = queue_of_arn(&target).filter(|target| target != queue);
-    let target = target.ok_or_else(|| invalid("Invalid value for deadLetterTargetArn."))?;
-    if is_fifo(&target) != is_fifo(queue) {
-        return Err(invalid("Dead-letter queue must be same type of queue as the source."));
-    }
-    let range = "valid values are from 1 to 1000 both inclusive";
-    let reason = format!("Invalid value for maxReceiveCount: {count:.64}, {range}.");
-    let count = count.parse().ok().filter(|count| (1..=1_000).contains(count));
-    Ok((target, count.ok_or_else(|| invalid(&reason))?))
-}
-
-fn now() -> String {
-    jiff::Timestamp::now().as_second().to_string()
 }

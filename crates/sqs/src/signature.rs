@@ -10,7 +10,7 @@ use ring::hmac;
 use crate::error::{self, Error, Result};
 use crate::{DEFAULT_REGION, text, wire};
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// Maximum difference between the clocks of client and node, in seconds.
 const SKEW_MAX: i64 = 15 * 60;
 /// Maximum lifetime of a presigned query, in seconds.

@@ -17,6 +17,7 @@ use crate::error::{self, Error, Result};
 use crate::{actions, text};
 
 pub(crate) const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
+pub(crate) const TRACE: HeaderName = HeaderName::from_static("x-amzn-trace-id");
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 const QUERY_ERROR: HeaderName = HeaderName::from_static("x-amzn-query-error");
 
@@ -74,17 +75,20 @@ pub(crate) struct Call {
     pub(crate) path_queue: Option<String>,
 }
 
-/// Returns the rest of a path that begins with the id of an account.
-pub(crate) fn after_account(path: &str) -> Option<&str> {
-    let path = path.strip_prefix('/')?;
-    let rest = path.trim_start_matches(|it: char| it.is_ascii_digit());
-    let is_account = (1..=12).contains(&(path.len() - rest.len()));
-    (is_account && (rest.is_empty() || rest.starts_with('/'))).then(|| rest.trim_matches('/'))
+/// Returns true if a path begins with the id of an account.
+pub(crate) fn has_account(path: &str) -> bool {
+    let first = path.split('/').nth(1).unwrap_or_default();
+    (1..=12).contains(&first.len()) && first.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns the last segment of a path, unless that is its account.
+fn queue_in(path: &str) -> Option<&str> {
+    path.split('/').filter(|it| !it.is_empty()).skip(has_account(path).into()).last()
 }
 
 impl Call {
     pub(crate) fn read(request: &Parts, body: &[u8]) -> Result<Self> {
-        let path_queue = after_account(request.uri.path()).filter(|queue| !queue.is_empty());
+        let path_queue = queue_in(request.uri.path());
         if !matches!(request.method, Method::GET | Method::POST) {
             return Err(error::NO_OPERATION.with("Use GET or POST."));
         }
@@ -97,7 +101,11 @@ impl Call {
             }
             None => {
                 let query = request.uri.query().unwrap_or_default();
-                query::read(query.as_bytes(), body, path_queue.is_some())?
+                query::read(
+                    query.as_bytes(),
+                    body,
+                    path_queue.is_some() && has_account(request.uri.path()),
+                )?
             }
         };
         Ok(Self { action, params, path_queue: path_queue.map(Into::into) })

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferry_api::{Code, Problem, QueueSettings};
 use ferry_fuzz::Format;
-use ferry_sqs::{Node, Signature};
-use ferry_types::QueueName;
+use ferry_sqs::{Error, LeasePlace, ListedQueue, Node, Signature};
+use ferry_types::{LeaseId, Permission, QueueName};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use http::{Method, Request, Response};
@@ -32,6 +32,22 @@ impl Node for ReadOnly {
 
     fn settings(&self, _: &QueueName) -> Option<QueueSettings> {
         Some(QueueSettings::default())
+    }
+
+    fn queues(&self) -> Result<Vec<ListedQueue>, Error> {
+        Ok(Vec::new())
+    }
+
+    fn check(&self, _: Permission, _: &QueueName) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn place(&self, _: LeaseId, _: &QueueName) -> Result<LeasePlace, Error> {
+        Ok(LeasePlace::HereOrGone)
+    }
+
+    fn format_level(&self) -> u32 {
+        u32::MAX
     }
 
     fn pause(&self, _: Duration) -> BoxFuture<'_, ()> {

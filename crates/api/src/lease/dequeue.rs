@@ -46,6 +46,28 @@ pub struct DequeueRequest {
     /// Its other tasks wait until all of these leases have ended.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub key_batch: bool,
+    /// Rules for a task whose lease expires, or is released as lost. Needs format level 3.
+    pub on_loss: Option<OnLoss>,
+    /// Ends the wait when one of the queues is deleted, and never waits for the creation of one.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub ends_on_delete: bool,
+}
+
+/// Rules for a task that loses its lease.
+#[skip_serializing_none]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct OnLoss {
+    /// From this attempt on, the task goes behind the others of its priority. A key with one lease at
+    /// a time keeps its order. By default, the task keeps its place.
+    pub yield_after: Option<u32>,
+    /// If the attempt is its last, its time to live in the dead-letter queue counts from the move.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub restart_ttl: bool,
+    /// The task is ready again, and not dead, if its dead-letter queue is missing or full.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub stay: bool,
 }
 
 /// The schema of a [`DequeueRequest`] whose queue is in the path.
@@ -84,6 +106,10 @@ pub struct CheckedDequeue {
     pub settle: Vec<Settlement>,
     /// True to lease several tasks of a key.
     pub key_batch: bool,
+    /// Rules for a task that loses its lease.
+    pub on_loss: Option<OnLoss>,
+    /// True to end the wait when a queue is deleted.
+    pub ends_on_delete: bool,
 }
 
 /// The leased tasks, and the results of the settlements in the request.
@@ -124,6 +150,8 @@ impl DequeueRequest {
             worker: self.worker,
             settle: Settlement::check_all(self.settle)?,
             key_batch: self.key_batch,
+            on_loss: self.on_loss,
+            ends_on_delete: self.ends_on_delete,
         })
     }
 }
@@ -138,6 +166,8 @@ impl Default for DequeueRequest {
             worker: None,
             settle: Vec::new(),
             key_batch: false,
+            ends_on_delete: false,
+            on_loss: None,
         }
     }
 }

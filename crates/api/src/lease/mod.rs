@@ -87,7 +87,7 @@ pub struct Settled {
 pub struct Extended {
     /// The id of the leased task.
     pub task: TaskId,
-    /// The current state: `leased`, or `cancelled` if the worker can stop.
+    /// The current state: `leased`, `cancelled` if the worker can stop, or `retrying` after a late extend.
     pub state: TaskState,
     /// The attempt count after the operation.
     pub attempt: u32,

@@ -85,6 +85,10 @@ pub struct ExtendRequest {
     pub lease_ms: Option<u64>,
     /// The progress and log of the attempt so far.
     pub report: Option<Report>,
+    /// If the lease has ended, extends the task's current one, unless that has a `worker`. A task
+    /// without a lease is `retrying` for this time. The report is then ignored. Needs format level 3.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub late: bool,
 }
 
 /// The body of `POST /v1/leases/{lease}/release`. It may be left out.
@@ -99,6 +103,10 @@ pub struct ReleaseRequest {
     /// Ends the lease as if it had expired, so it counts towards `max_lost_leases`. Excludes a delay.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub lost: bool,
+    /// If the lease has ended, releases the task's current one, unless that has a `worker`. For a task
+    /// without a lease, the delay replaces its backoff. Needs format level 3.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub late: bool,
 }
 
 impl Settlement {
@@ -291,7 +299,7 @@ impl TryFrom<Item> for Settlement {
             ("delay_ms", delay_ms.is_some(), &[ActionName::Nack, ActionName::Release]),
             ("dead", dead, &[ActionName::Nack]),
             ("decline_ms", decline_ms.is_some(), &[ActionName::Nack]),
-            ("late", late, &[ActionName::Ack]),
+            ("late", late, &[ActionName::Ack, ActionName::Extend, ActionName::Release]),
             ("lost", lost, &[ActionName::Release]),
             ("lease_ms", lease_ms.is_some(), &[ActionName::Extend]),
             ("report", report.is_some(), &[ActionName::Ack, ActionName::Nack, ActionName::Extend]),
@@ -307,9 +315,9 @@ impl TryFrom<Item> for Settlement {
             ActionName::Nack => {
                 Action::Nack(NackRequest { error, delay_ms, dead, decline_ms, report })
             }
-            ActionName::Extend => Action::Extend(ExtendRequest { lease_ms, report }),
+            ActionName::Extend => Action::Extend(ExtendRequest { lease_ms, report, late }),
             ActionName::Release => {
-                Action::Release(ReleaseRequest { delay_ms: delay_ms.unwrap_or(0), lost })
+                Action::Release(ReleaseRequest { delay_ms: delay_ms.unwrap_or(0), lost, late })
             }
         };
         Ok(Self { lease, action })
@@ -339,12 +347,17 @@ impl From<Settlement> for Item {
                 let dead = dead.then_some(true);
                 Self { error, delay_ms, dead, decline_ms, report, ..bare(ActionName::Nack) }
             }
-            Action::Extend(ExtendRequest { lease_ms, report }) => {
-                Self { lease_ms, report, ..bare(ActionName::Extend) }
+            Action::Extend(ExtendRequest { lease_ms, report, late }) => {
+                Self { lease_ms, report, late: late.then_some(true), ..bare(ActionName::Extend) }
             }
-            Action::Release(ReleaseRequest { delay_ms, lost }) => {
+            Action::Release(ReleaseRequest { delay_ms, lost, late }) => {
                 let delay_ms = (delay_ms > 0).then_some(delay_ms);
-                Self { delay_ms, lost: lost.then_some(true), ..bare(ActionName::Release) }
+                Self {
+                    delay_ms,
+                    lost: lost.then_some(true),
+                    late: late.then_some(true),
+                    ..bare(ActionName::Release)
+                }
             }
         }
     }

@@ -94,6 +94,23 @@ pub(super) struct PutQueueQuery {
 }
 
 #[derive(Deserialize, JsonSchema)]
+pub(super) struct ChangeQueueQuery {
+    /// `NAME=VALUE`: fails with `precondition_failed` unless the queue has this annotation. A missing
+    /// one counts as empty. Needs format level 3.
+    if_annotation: Option<String>,
+    /// If `ttl_ms` changes, it replaces the time to live of all tasks in the queue, counted from the
+    /// same start. Needs format level 3.
+    #[schemars(extend("default" = false))]
+    retroactive_ttl: Option<bool>,
+    /// Gives `new_delay_ms` to the tasks that were enqueued with this delay, and still wait for its
+    /// end. Needs format level 3.
+    old_delay_ms: Option<u64>,
+    /// The delay that replaces `old_delay_ms`, counted from each enqueue.
+    #[schemars(extend("default" = 0))]
+    new_delay_ms: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct PurgeQuery {
     /// With the state `all`, also deletes leased tasks. Their workers lose the leases.
     #[schemars(extend("default" = false))]
@@ -105,6 +122,9 @@ pub(super) struct EnqueueQuery {
     /// With false, a queue that does not exist is an error, even if the nodes create queues.
     #[schemars(extend("default" = true))]
     create_queue: Option<bool>,
+    /// `NAME=VALUE`: fails with `precondition_failed` unless the queue has this annotation. A missing
+    /// one counts as empty. Needs format level 3.
+    if_annotation: Option<String>,
 }
 
 #[derive(JsonSchema)]

@@ -97,6 +97,10 @@ pub struct MoveRequest {
     /// The maximum number of tasks to move, oldest first. By default, all.
     #[schemars(range(min = 1))]
     pub max: Option<u64>,
+    /// The number of tasks that become ready in a second. All move at once, and are `scheduled` until
+    /// their turn. Needs format level 3.
+    #[schemars(range(min = 1))]
+    pub per_second: Option<u32>,
 }
 
 impl MoveRequest {
@@ -105,6 +109,12 @@ impl MoveRequest {
     /// # Errors
     /// The first invalid field.
     pub fn check(self) -> Result<Self, InvalidField> {
+        if self.per_second == Some(0) {
+            return Err(InvalidField::new(
+                "per_second",
+                "must be at least 1, or null for no limit",
+            ));
+        }
         if self.filter.queue.is_some() {
             return Err(InvalidField::new(
                 "filter.queue",
@@ -126,7 +136,8 @@ impl MoveRequest {
 pub struct Moved {
     /// The number of moved tasks.
     pub moved: u64,
-    /// `queue_full` if tasks stayed because their target was full; otherwise left out.
+    /// `queue_full` if tasks stayed because their target was full, or else `forbidden` if the API key
+    /// may not use it; otherwise left out.
     pub stopped: Option<Code>,
 }
 

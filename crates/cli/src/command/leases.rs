@@ -44,6 +44,8 @@ impl Dequeue {
             worker,
             settle: Vec::new(),
             key_batch: false,
+            ends_on_delete: false,
+            on_loss: None,
         };
         let response = fetch(global.client()?.dequeue(&request)).await?;
         global.output().show_all(&response.items("tasks")?, "no task is ready", table)
@@ -129,7 +131,7 @@ pub(crate) struct Extend {
 
 impl Extend {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let request = ExtendRequest { lease_ms: self.lease_ms, report: None };
+        let request = ExtendRequest { lease_ms: self.lease_ms, report: None, late: false };
         let extended = fetch(global.client()?.extend(self.lease, &request)).await?;
         let text = |_: &_| match extended.cancelled {
             true => format!("{} was cancelled", extended.task),
@@ -154,7 +156,8 @@ pub(crate) struct Release {
 
 impl Release {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let request = ReleaseRequest { delay_ms: self.delay.unwrap_or(0), lost: false };
+        let request =
+            ReleaseRequest { delay_ms: self.delay.unwrap_or(0), lost: false, late: false };
         let settled = fetch(global.client()?.release(self.lease, &request)).await?;
         global.output().show(&settled, task_state)
     }

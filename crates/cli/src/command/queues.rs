@@ -120,8 +120,13 @@ impl Queues {
                 let mut request = MoveRequest::default();
                 (request.to, request.max) = (to, max);
                 let moved = fetch(global.bulk_client().await?.move_tasks(&queue, &request)).await?;
-                let stopped =
-                    if moved.stopped.is_some() { "; tasks for a full queue stayed" } else { "" };
+                let stopped = match moved.stopped {
+                    None => "",
+                    Some(ferry_api::Code::Forbidden) => {
+                        "; tasks for queues that the API key may not use stayed"
+                    }
+                    Some(_) => "; tasks for a full queue stayed",
+                };
                 output
                     .show(&moved, |moved| format!("moved {}{stopped}", output::tasks(moved.moved)))
             }

@@ -108,6 +108,8 @@ where
             worker: worker.name.clone(),
             settle,
             key_batch: false,
+            ends_on_delete: false,
+            on_loss: None,
         };
         let dequeues = if may_wait { &mut self.waiting } else { &mut self.immediate };
         dequeues.spawn(async move { Dequeued { slots, ..dequeue(&worker, request).await } });

@@ -63,6 +63,9 @@ impl Backlog {
             settings,
             expected: None,
             if_absent: false,
+            delay: None,
+            if_annotation: None,
+            retroactive_ttl: false,
         })));
         if kind == TaskKind::LimitedKey {
             (0..waiting).step_by(100).for_each(|_| backlog.limit_keys(100));
@@ -187,7 +190,12 @@ impl Backlog {
             self.entries as usize * if self.kind == TaskKind::LimitedKey { NAMES } else { 1 };
         let tasks = (first..first + tasks).map(|n| with_kind(task.clone(), self.kind, n));
         let tasks = tasks.collect();
-        Command::Enqueue(Enqueue { queue: QUEUE.into(), tasks, create_queue: true })
+        Command::Enqueue(Enqueue {
+            queue: QUEUE.into(),
+            tasks,
+            create_queue: true,
+            if_annotation: None,
+        })
     }
 }
 

@@ -137,7 +137,7 @@ fn nack(backlog: &mut Backlog) -> Entry {
 }
 
 fn extend(backlog: &mut Backlog) -> Entry {
-    settle_each(backlog, &Action::Extend(Extend { lease_ms: Some(60_000) }))
+    settle_each(backlog, &Action::Extend(Extend { lease_ms: Some(60_000), late: false }))
 }
 
 fn release(backlog: &mut Backlog) -> Entry {
@@ -151,6 +151,9 @@ fn put_queue(backlog: &mut Backlog) -> Entry {
         settings,
         expected: None,
         if_absent: false,
+        delay: None,
+        if_annotation: None,
+        retroactive_ttl: false,
     }));
     backlog.entry(vec![command; COMMANDS])
 }

@@ -25,4 +25,21 @@ pub struct Dequeue {
     /// True to lease the following tasks of a key too, although it has one lease at a time.
     #[prost(bool, tag = "7")]
     pub key_batch: bool,
+    /// Rules for the loss of the new leases.
+    #[prost(message, optional, tag = "8")]
+    pub on_loss: Option<OnLoss>,
+}
+
+/// Rules for a task that loses its lease.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct OnLoss {
+    /// Number of the attempt from which the task goes behind the others of its priority.
+    #[prost(uint32, optional, tag = "1")]
+    pub yield_after: Option<u32>,
+    /// True to count its time to live in the dead-letter queue from the move.
+    #[prost(bool, tag = "2")]
+    pub restart_ttl: bool,
+    /// True to keep it alive while its dead-letter queue is missing or full.
+    #[prost(bool, tag = "3")]
+    pub stay: bool,
 }

@@ -17,6 +17,10 @@ pub struct Enqueue {
     /// command.
     #[prost(bool, tag = "3")]
     pub create_queue: bool,
+    /// If set, the command is rejected unless the queue has this annotation. Never set in a
+    /// transaction.
+    #[prost(message, optional, boxed, tag = "4")]
+    pub if_annotation: Option<Box<super::Annotation>>,
 }
 
 /// A task to enqueue.

@@ -18,6 +18,37 @@ pub struct PutQueue {
     /// True to leave an existing queue as it is.
     #[prost(bool, tag = "4")]
     pub if_absent: bool,
+    /// If set, the command is rejected unless the queue has this annotation.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub if_annotation: Option<Box<Annotation>>,
+    /// True to apply a change of `ttl_ms` to the tasks that the queue has.
+    #[prost(bool, tag = "6")]
+    pub retroactive_ttl: bool,
+    /// Changes the delay of tasks that the queue has.
+    #[prost(message, optional, tag = "7")]
+    pub delay: Option<DelayChange>,
+}
+
+/// An annotation that a command expects.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Annotation {
+    /// Name of the annotation.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its value. A missing annotation counts as empty.
+    #[prost(string, tag = "2")]
+    pub value: String,
+}
+
+/// Gives another delay to the tasks that still wait for the end of a certain one.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct DelayChange {
+    /// Time from the enqueue of these tasks to their earliest start.
+    #[prost(uint64, tag = "1")]
+    pub old_ms: u64,
+    /// The time that replaces it.
+    #[prost(uint64, tag = "2")]
+    pub new_ms: u64,
 }
 
 /// Settings of a queue. `Default` returns the protobuf defaults, which are mostly zero; use

@@ -25,6 +25,18 @@ pub struct Settlement {
     pub report: Option<Box<Report>>,
 }
 
+impl Settlement {
+    pub(crate) const fn is_late_change(&self) -> bool {
+        matches!(
+            self.action,
+            Some(
+                Action::Extend(Extend { late: true, .. })
+                    | Action::Release(Release { late: true, .. })
+            )
+        )
+    }
+}
+
 /// Progress and log of an attempt, as its worker reports them.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Report {
@@ -88,6 +100,9 @@ pub struct Extend {
     /// New duration. Defaults to the previous one.
     #[prost(uint64, optional, tag = "1")]
     pub lease_ms: Option<u64>,
+    /// True to hold the task back even if the lease has ended.
+    #[prost(bool, tag = "2")]
+    pub late: bool,
 }
 
 /// Returns a task to its position in the queue. The attempt does not count.
@@ -99,4 +114,7 @@ pub struct Release {
     /// True to end the lease as if it had expired. The attempt then counts, and there is no delay.
     #[prost(bool, tag = "2")]
     pub lost: bool,
+    /// True to return the task even if the lease has ended.
+    #[prost(bool, tag = "3")]
+    pub late: bool,
 }

@@ -41,6 +41,12 @@ pub struct ChangeTasks {
     /// Queue to which `Move` moves the tasks. By default, each returns to the queue in which it died.
     #[prost(string, optional, tag = "6")]
     pub to: Option<String>,
+    /// Number of moved tasks that become ready in a second. By default, all do at once.
+    #[prost(uint32, optional, tag = "7")]
+    pub per_second: Option<u32>,
+    /// Name of the API key whose permissions limit the targets of a move back, if there is one.
+    #[prost(string, tag = "8")]
+    pub api_key: String,
 }
 
 /// A change that can be made to many tasks at once.

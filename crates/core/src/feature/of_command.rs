@@ -45,6 +45,26 @@ impl Command {
 
     fn own_feature(&self) -> Option<Feature> {
         match self {
+            Self::PutQueue(put) if put.retroactive_ttl || put.delay.is_some() => {
+                Some(Feature::Retiming)
+            }
+            Self::PutQueue(put) if put.if_annotation.is_some() => {
+                Some(Feature::AnnotationConditions)
+            }
+            Self::Enqueue(enqueue) if enqueue.if_annotation.is_some() => {
+                Some(Feature::AnnotationConditions)
+            }
+            Self::Dequeue(dequeue) if dequeue.on_loss.is_some() => Some(Feature::LossRules),
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().any(Settlement::is_late_change) =>
+            {
+                Some(Feature::LateChanges)
+            }
+            Self::ChangeTasks(change)
+                if change.per_second.is_some() || !change.api_key.is_empty() =>
+            {
+                Some(Feature::MoveOptions)
+            }
             Self::PutQueue(put) if put.settings.key_rate.is_some() => Some(Feature::KeyRates),
             Self::ChangeTasks(change) if change.filter.unique.is_some() => {
                 Some(Feature::UniqueEnds)

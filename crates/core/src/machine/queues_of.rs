@@ -36,7 +36,8 @@ impl Machine {
         self.schedules.after(after).map(|(name, schedule)| (name, &*schedule.settings.queue))
     }
 
-    fn queue_name(&self, number: u32) -> Option<&QueueName> {
+    /// Returns the name of a queue, unless it was deleted.
+    pub fn queue_name(&self, number: u32) -> Option<&QueueName> {
         self.queues.get(number).map(|queue| &queue.name)
     }
 }

@@ -49,7 +49,10 @@ impl fmt::Display for Rejection {
             Self::TooManyKeys(TooManyKeys { queue, limit }) => {
                 write!(out, "more than {limit} keys of queue {queue} have tasks")
             }
-            Self::SettingsChanged(SettingsChanged { queue }) => {
+            Self::SettingsChanged(SettingsChanged { queue, annotation: Some(name) }) => {
+                write!(out, "the annotations of queue {queue} have another value for {name:?}")
+            }
+            Self::SettingsChanged(SettingsChanged { queue, annotation: None }) => {
                 write!(out, "the settings of queue {queue} have changed")
             }
             Self::AlreadyExists(AlreadyExists { task, unique, item, sibling }) => {

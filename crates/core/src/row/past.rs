@@ -1,5 +1,7 @@
 //! The parts of a task row that describe its earlier queues and leases.
 
+use crate::command::OnLoss;
+
 /// The past of a task in other queues.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Moved {
@@ -32,4 +34,10 @@ pub struct PastLeases {
     /// Token of the last lease that was declined.
     #[prost(uint64, optional, tag = "5")]
     pub declined_token: Option<u64>,
+    /// The rules of the dequeue that leased the task last.
+    #[prost(message, optional, tag = "6")]
+    pub on_loss: Option<OnLoss>,
+    /// Set if the task has yielded: an id that no task has, and that orders it in place of its own.
+    #[prost(uint64, optional, tag = "7")]
+    pub place: Option<u64>,
 }

@@ -1,6 +1,6 @@
 //! Rows of queues, and of the rules that order their tasks.
 
-use crate::command::{LimitSettings, QueueSettings, Rate};
+use crate::command::{DelayChange, LimitSettings, QueueSettings, Rate};
 
 /// A queue and its settings. Its tasks refer to it by number.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -33,6 +33,26 @@ pub struct QueueRow {
     /// Set while a change of `key_rate` has not reached the buckets from this key on.
     #[prost(string, optional, tag = "9")]
     pub old_key_rates_from: Option<String>,
+    /// Changes that have not reached all tasks: at most one of delays, and one of times to live.
+    #[prost(message, repeated, tag = "10")]
+    pub retimings: Vec<Retiming>,
+}
+
+/// A change of the delays or the times to live in a queue, and the tasks that it has not reached.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Retiming {
+    /// Id of the last visited task.
+    #[prost(uint64, tag = "1")]
+    pub after: u64,
+    /// First id after the tasks to visit.
+    #[prost(uint64, tag = "2")]
+    pub before: u64,
+    /// Set for a change of delays.
+    #[prost(message, optional, tag = "3")]
+    pub delay: Option<DelayChange>,
+    /// Otherwise, the new time to live. Unlimited if not set.
+    #[prost(uint64, optional, tag = "4")]
+    pub ttl_ms: Option<u64>,
 }
 
 /// The settings that some keys of a queue still follow.

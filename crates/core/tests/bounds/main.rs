@@ -8,6 +8,7 @@ mod commands;
 mod dead_letters;
 mod locks;
 mod tables;
+mod timing;
 mod work;
 mod workers;
 mod workflows;

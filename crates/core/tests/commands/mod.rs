@@ -41,7 +41,12 @@ pub(crate) fn unique(id: u64, on_conflict: OnConflict) -> Option<Box<Unique>> {
 }
 
 pub(crate) fn batch(queue: &str, tasks: impl IntoIterator<Item = NewTask>) -> Enqueue {
-    Enqueue { queue: queue.into(), tasks: tasks.into_iter().collect(), create_queue: true }
+    Enqueue {
+        queue: queue.into(),
+        tasks: tasks.into_iter().collect(),
+        create_queue: true,
+        if_annotation: None,
+    }
 }
 
 pub(crate) fn enqueue(queue: &str, tasks: impl IntoIterator<Item = NewTask>) -> Command {
@@ -112,6 +117,9 @@ pub(crate) fn set_fair(queue: &str, fair: bool) -> Command {
         settings,
         expected: None,
         if_absent: false,
+        delay: None,
+        if_annotation: None,
+        retroactive_ttl: false,
     }))
 }
 

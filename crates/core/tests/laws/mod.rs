@@ -2,6 +2,7 @@
 //! The laws about answers, API keys and exports are in `tests/laws` of the repository.
 
 mod options;
+mod timing;
 
 use std::collections::BTreeSet;
 
@@ -15,6 +16,7 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
 use self::options::Options;
+use self::timing::Timing;
 use crate::checked_machine::CheckedMachine;
 use crate::commands::{HOUR_MS, dequeue, leases, proposal, put_worker, set_fair, settle};
 use crate::steps::progress::Progress;
@@ -31,13 +33,14 @@ proptest! {
         upgrade_at in 0..20_usize,
         seed: u64,
     ) {
-        let machine = run(&history, upgrade_at, Options::new(seed));
+        let machine = run(&history, upgrade_at, seed);
         prop_assert_eq!(work_off(machine), 0, "tasks are stuck");
     }
 }
 
 /// The checked machine loads its rows after each entry.
-fn run(history: &[Step], upgrade_at: usize, mut options: Options) -> Machine {
+fn run(history: &[Step], upgrade_at: usize, seed: u64) -> Machine {
+    let (mut options, mut timing) = (Options::new(seed), Timing::new(seed));
     let (mut checked, mut progress) = (CheckedMachine::default(), Progress::default());
     let mut clock = 0_u64;
     for (number, step) in history.iter().enumerate() {
@@ -48,6 +51,7 @@ fn run(history: &[Step], upgrade_at: usize, mut options: Options) -> Machine {
         entry.level -= u32::from(number < upgrade_at);
         if number >= upgrade_at {
             options.add_to(&mut entry);
+            timing.add_to(&mut entry);
         }
         // A leader refuses the commands of a higher level.
         let level = |command: &Command| command.feature().map(|feature| feature.level());
@@ -55,6 +59,7 @@ fn run(history: &[Step], upgrade_at: usize, mut options: Options) -> Machine {
         if commands.filter_map(level).all(|level| level <= entry.level) {
             let applied = checked.apply(entry);
             options.check(&checked.machine, &applied);
+            timing.check(&checked.machine, &applied);
             progress.record(&applied, &step.registered_workers());
         }
     }

@@ -7,7 +7,7 @@ use super::{Reference, Task, not_found};
 
 impl Reference {
     pub(crate) fn dequeue(&mut self, dequeue: Dequeue) -> Result<Reply, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch } = dequeue;
+        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch, .. } = dequeue;
         for queue in &queues {
             if !self.queues.contains_key(queue) {
                 return Err(not_found(queue));
@@ -94,7 +94,14 @@ impl Reference {
         let expires_at_ms = limit.min(now + length);
         self.task_mut(id).row.expires_at_ms = Some(expires_at_ms);
         self.record_event(id, EventName::Leased, worker);
-        Lease { task: id, token, attempt, started_at_ms: now, expires_at_ms }
+        Lease {
+            task: id,
+            token,
+            attempt,
+            started_at_ms: now,
+            expires_at_ms,
+            queue: self.task(id).row.queue,
+        }
     }
 }
 

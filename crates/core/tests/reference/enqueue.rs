@@ -29,7 +29,7 @@ impl Reference {
 
     pub(crate) fn enqueue(
         &mut self,
-        Enqueue { queue, tasks, create_queue }: Enqueue,
+        Enqueue { queue, tasks, create_queue, .. }: Enqueue,
     ) -> Result<Reply, Rejection> {
         if !self.queues.contains_key(&queue) && !create_queue {
             return Err(not_found(&queue));

@@ -49,8 +49,11 @@ impl Reference {
         (task.history, task.jitter) = (history, 0);
         let row = &mut task.row;
         let earlier = row.moved.as_ref().map_or(0, |moved| moved.attempts) + row.attempt;
-        let (start, attempts) =
-            if from.is_some() { (row.enqueued_at_ms, earlier) } else { (now, 0) };
+        let ttl_start = row.ttl_ends_at_ms.zip(row.options.ttl_ms).map(|(end, ttl)| end - ttl);
+        let last_move =
+            ttl_start.or(row.run_at_ms).filter(|_| row.moved.is_some() || row.options.has_moved);
+        let born = last_move.unwrap_or(0).max(row.enqueued_at_ms);
+        let (start, attempts) = if from.is_some() { (born, earlier) } else { (now, 0) };
         row.moved = row.started_at_ms.map(|_| Box::new(Moved { from, attempts, first_token }));
         row.options.has_moved |= row.moved.is_none();
         (row.queue, row.attempt, row.lost_leases) = (number, 0, 0);

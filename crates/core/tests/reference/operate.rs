@@ -157,9 +157,12 @@ impl Reference {
         }
         match full {
             Some(full) if done == 0 => Err(full),
-            full => {
-                Ok(Reply::TasksChanged(Swept { tasks: done, next: None, full: full.is_some() }))
-            }
+            full => Ok(Reply::TasksChanged(Swept {
+                tasks: done,
+                next: None,
+                full: full.is_some(),
+                denied: false,
+            })),
         }
     }
 

@@ -7,7 +7,7 @@ use super::{Queue, Reference, Task, not_found};
 
 impl Reference {
     pub(crate) fn put(&mut self, put: PutQueue) -> Result<Reply, Rejection> {
-        let PutQueue { queue, mut settings, expected, if_absent } = put;
+        let PutQueue { queue, mut settings, expected, if_absent, .. } = put;
         settings.declared =
             settings.declared.or_else(|| self.queues.get(&queue)?.settings.declared.clone());
         if if_absent && self.queues.contains_key(&queue) {
@@ -17,7 +17,10 @@ impl Reference {
         if let Some(expected) = expected {
             let current = self.queues.get(&queue).ok_or_else(|| not_found(&queue))?;
             if current.settings != expected {
-                return Err(Rejection::SettingsChanged(SettingsChanged { queue }));
+                return Err(Rejection::SettingsChanged(SettingsChanged {
+                    queue,
+                    annotation: None,
+                }));
             }
         }
         Ok(self.set_queue(queue, settings))

@@ -129,7 +129,8 @@ impl Reference {
         let firing = Firing { schedule: fire.schedule.clone(), at_ms: fire.last_ms };
         task.options.firing = Some(Box::new(firing));
         let (queue, create_queue) = (settings.queue.clone(), settings.create_queue);
-        match self.enqueue(Enqueue { queue, tasks: vec![task], create_queue }) {
+        match self.enqueue(Enqueue { queue, tasks: vec![task], create_queue, if_annotation: None })
+        {
             Ok(Reply::Enqueued(enqueued)) => {
                 Ok(enqueued.existing.first().map_or(self.last_task, |existing| existing.task))
             }

@@ -83,7 +83,7 @@ impl Reference {
                 Some(state) => accepted(state, attempt - 1),
                 None => accepted(self.nack(id, EventName::Nacked, nack), attempt),
             }),
-            Action::Extend(Extend { lease_ms }) => {
+            Action::Extend(Extend { lease_ms, .. }) => {
                 let (now, index) = (self.now, self.index);
                 let limit = self.time_limit_end(id).unwrap_or(u64::MAX);
                 let row = &mut self.task_mut(id).row;

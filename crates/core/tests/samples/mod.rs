@@ -9,6 +9,7 @@ pub(crate) mod order;
 mod queues;
 pub(crate) mod schedule;
 mod tasks;
+pub(crate) mod timing;
 pub(crate) mod workers;
 pub(crate) mod workflows;
 
@@ -26,7 +27,7 @@ use ferry_core::rejection::{
     QueueNotEmpty, QueueNotFound, StateCounts, TaskNotFound, TooManyQueues, WrongState,
 };
 use ferry_core::reply::{
-    Accepted, Dequeued, Done, Enqueued, Lease, OperationResult, QueueDeleted, QueuePut, Refused,
+    Accepted, Dequeued, Done, Enqueued, OperationResult, QueueDeleted, QueuePut, Refused,
     SettleOutcome, Settled, SettledItem, Swept, TaskChanged, Transacted,
 };
 use ferry_core::row::{
@@ -75,6 +76,9 @@ pub(crate) fn commands() -> impl Iterator<Item = (&'static str, Entry)> {
                 settings: SETTINGS,
                 expected: None,
                 if_absent: false,
+                delay: None,
+                if_annotation: None,
+                retroactive_ttl: false,
             })),
         ),
         (
@@ -147,13 +151,18 @@ fn enqueue() -> Enqueue {
         options: options(),
         ..NewTask::default()
     };
-    Enqueue { queue: "q".into(), tasks: vec![task, NewTask::default()], create_queue: true }
+    Enqueue {
+        queue: "q".into(),
+        tasks: vec![task, NewTask::default()],
+        create_queue: true,
+        if_annotation: None,
+    }
 }
 
 /// Returns an enqueue with a time to live, a unique key and dependencies.
 fn enqueue_with_relations() -> Enqueue {
     let task = NewTask { options: tasks::relations(), ..NewTask::default() };
-    Enqueue { queue: "q".into(), tasks: vec![task], create_queue: false }
+    Enqueue { queue: "q".into(), tasks: vec![task], create_queue: false, if_annotation: None }
 }
 
 fn options() -> TaskOptions {
@@ -197,6 +206,7 @@ fn dequeue() -> Dequeue {
         settle: settlements(),
         api_key: String::new(),
         key_batch: false,
+        on_loss: None,
     }
 }
 
@@ -209,8 +219,8 @@ fn settlements() -> Vec<Settlement> {
             dead: true,
             decline_ms: None,
         }),
-        Action::Extend(Extend { lease_ms: Some(32) }),
-        Action::Release(Release { delay_ms: 33, lost: false }),
+        Action::Extend(Extend { lease_ms: Some(32), late: false }),
+        Action::Release(Release { delay_ms: 33, lost: false, late: false }),
     ];
     let settlement =
         |action| Settlement { task: 33, token: 34, action: Some(action), report: None };
@@ -219,9 +229,9 @@ fn settlements() -> Vec<Settlement> {
 
 /// Returns each reply as it is stored.
 pub(crate) fn replies() -> impl Iterator<Item = (&'static str, StoredReply)> {
-    let lease = Lease { task: 41, token: 42, attempt: 43, started_at_ms: 44, expires_at_ms: 45 };
+    let lease = timing::LEASE;
     let changed = TaskChanged { queue: "q".into(), row: tasks::cancelled_task() };
-    let swept = Swept { tasks: 126, next: Some(SWEEP), full: true };
+    let swept = Swept { tasks: 126, next: Some(SWEEP), full: true, denied: false };
     let (first_task, tasks, at_ms, index) = (46, 47, 48, 49);
     let enqueued = Enqueued { first_task, tasks, at_ms, index, ..Enqueued::default() };
     let with_ttl = Enqueued { ttl_ms: Some(50), ..enqueued.clone() };

@@ -38,7 +38,10 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
         ),
         ("command-put-queue-if-absent", put(none(), true)),
         ("command-settle-late", settle(Action::Ack(Ack { late: true, ..Ack::default() }))),
-        ("command-settle-lost", settle(Action::Release(Release { delay_ms: 0, lost: true }))),
+        (
+            "command-settle-lost",
+            settle(Action::Release(Release { delay_ms: 0, lost: true, late: false })),
+        ),
         (
             "command-dequeue-key-batch",
             Command::Dequeue(Dequeue { key_batch: true, ..Dequeue::default() }),

@@ -37,12 +37,16 @@ fn options() -> TaskOptions {
 
 pub(crate) fn commands() -> [(&'static str, Command); 4] {
     let task = NewTask { options: options(), ..NewTask::default() };
-    let enqueue = Enqueue { queue: "q".into(), tasks: vec![task], create_queue: false };
+    let enqueue =
+        Enqueue { queue: "q".into(), tasks: vec![task], create_queue: false, if_annotation: None };
     let put = PutQueue {
         queue: "q".into(),
         settings: settings(),
         expected: Some(settings()),
         if_absent: false,
+        delay: None,
+        if_annotation: None,
+        retroactive_ttl: false,
     };
     let put_limit = PutLimit { limit: "l".into(), settings: limit() };
     [
@@ -56,7 +60,15 @@ pub(crate) fn commands() -> [(&'static str, Command); 4] {
 pub(crate) fn exact_rates() -> [(&'static str, Command); 2] {
     let rate = Some(Rate { divisor: 216, ..RATE });
     let settings = QueueSettings { rate, ..settings() };
-    let put = PutQueue { queue: "q".into(), settings, expected: None, if_absent: false };
+    let put = PutQueue {
+        queue: "q".into(),
+        settings,
+        expected: None,
+        if_absent: false,
+        delay: None,
+        if_annotation: None,
+        retroactive_ttl: false,
+    };
     let put_limit = PutLimit { limit: "l".into(), settings: LimitSettings { rate, ..limit() } };
     [
         ("command-put-queue-exact-rate", Command::PutQueue(Box::new(put))),
@@ -81,7 +93,7 @@ pub(crate) fn rejections() -> [(&'static str, Rejection); 4] {
         ("rejection-limit-not-found", Rejection::LimitNotFound(not_found)),
         (
             "rejection-settings-changed",
-            Rejection::SettingsChanged(SettingsChanged { queue: "q".into() }),
+            Rejection::SettingsChanged(SettingsChanged { queue: "q".into(), annotation: None }),
         ),
         ("rejection-too-many-keys", Rejection::TooManyKeys(too_many)),
         ("rejection-too-many-limits", Rejection::TooManyLimits(TooManyLimits { limit: 207 })),

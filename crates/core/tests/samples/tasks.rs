@@ -107,5 +107,14 @@ pub(super) fn change_many() -> ChangeTasks {
         unique: None,
     };
     let action = TaskAction::Retry.into();
-    ChangeTasks { filter, action, max: Some(125), from: Some(super::SWEEP), force: false, to: None }
+    ChangeTasks {
+        filter,
+        action,
+        max: Some(125),
+        from: Some(super::SWEEP),
+        force: false,
+        to: None,
+        api_key: String::new(),
+        per_second: None,
+    }
 }

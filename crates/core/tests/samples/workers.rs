@@ -49,7 +49,8 @@ pub(crate) fn commands() -> [(&'static str, Command); 8] {
     let worker = || "w".to_owned();
     let task =
         NewTask { requirements: Requirements::new(resources(), labels()), ..NewTask::default() };
-    let enqueue = Enqueue { queue: "q".into(), tasks: vec![task], create_queue: false };
+    let enqueue =
+        Enqueue { queue: "q".into(), tasks: vec![task], create_queue: false, if_annotation: None };
     let put = PutWorker { worker: worker(), settings: settings(), owner: String::new() };
     let queue = |policy| {
         let settings = assigning(policy);
@@ -58,6 +59,9 @@ pub(crate) fn commands() -> [(&'static str, Command); 8] {
             settings,
             expected: None,
             if_absent: false,
+            delay: None,
+            if_annotation: None,
+            retroactive_ttl: false,
         }))
     };
     let assignment = Assignment { task: 306, to: session() };
@@ -77,8 +81,14 @@ pub(crate) fn commands() -> [(&'static str, Command); 8] {
 }
 
 pub(crate) fn replies() -> [(&'static str, Reply); 7] {
-    let lease =
-        Lease { task: 307, token: 308, attempt: 309, started_at_ms: 310, expires_at_ms: 311 };
+    let lease = Lease {
+        task: 307,
+        token: 308,
+        attempt: 309,
+        started_at_ms: 310,
+        expires_at_ms: 311,
+        queue: 0,
+    };
     let reason = NotAssignedReason::HeldBack.into();
     let refused = NotAssigned { reason, not_before_ms: Some(312) };
     let outcomes = [AssignmentOutcome::Leased(lease), AssignmentOutcome::Refused(refused)];

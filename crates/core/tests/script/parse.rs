@@ -128,7 +128,7 @@ fn enqueue(words: &mut Words) -> Enqueue {
     };
     task.options.labels.extend(std::iter::from_fn(|| words.label()));
     let tasks = vec![task; words.parsed("count").unwrap_or(1)];
-    Enqueue { queue, tasks, create_queue: !words.flag("existing") }
+    Enqueue { queue, tasks, create_queue: !words.flag("existing"), if_annotation: None }
 }
 
 fn unique(key: String, words: &mut Words) -> Unique {
@@ -151,6 +151,7 @@ fn dequeue(words: &mut Words) -> Dequeue {
         api_key: String::new(),
         key_batch: words.flag("key_batch"),
         settle: settlements(words),
+        on_loss: None,
     }
 }
 
@@ -176,10 +177,11 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
             dead: words.flag("dead"),
             decline_ms: words.duration("decline"),
         }),
-        "extend" => Action::Extend(Extend { lease_ms: words.duration("lease") }),
+        "extend" => Action::Extend(Extend { lease_ms: words.duration("lease"), late: false }),
         _ => Action::Release(Release {
             delay_ms: words.duration("delay").unwrap_or(0),
             lost: words.flag("as_lost"),
+            late: false,
         }),
     };
     let report = words.option("report").map(|text| {
@@ -216,7 +218,15 @@ fn put(words: &mut Words) -> PutQueue {
     // The queue must have the standard settings, except for this lease duration.
     let expected = words.duration("expected_lease");
     let expected = expected.map(|lease_ms| QueueSettings { lease_ms, ..standard });
-    PutQueue { queue, settings, expected, if_absent: words.flag("if_absent") }
+    PutQueue {
+        queue,
+        settings,
+        expected,
+        if_absent: words.flag("if_absent"),
+        delay: None,
+        if_annotation: None,
+        retroactive_ttl: false,
+    }
 }
 
 /// Parses `t1,t2`.
@@ -256,7 +266,16 @@ fn change_tasks(action: TaskAction, words: &mut Words) -> Command {
     let from = words.option("from").map(|text| sweep(&text));
     let (action, max) = (action.into(), words.parsed("max"));
     let (force, to) = (words.flag("force"), words.option("to"));
-    Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, from, force, to }))
+    Command::ChangeTasks(Box::new(ChangeTasks {
+        filter,
+        action,
+        max,
+        from,
+        force,
+        to,
+        api_key: String::new(),
+        per_second: None,
+    }))
 }
 
 /// Parses `queue=`, `state=` and the other fields of a filter.

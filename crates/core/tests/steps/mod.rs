@@ -207,7 +207,7 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
         10 => vec(settlement(), 1..4).prop_map(RandomCommand::Settle),
         2 => (queue(), settings(), option::weighted(0.3, Just(QueueSettings::standard())), prop::bool::weighted(0.1))
             .prop_map(|(queue, settings, expected, if_absent)| {
-                RandomCommand::Put(Box::new(PutQueue { queue, settings, expected, if_absent }))
+                RandomCommand::Put(Box::new(PutQueue { queue, settings, expected, if_absent, delay: None, if_annotation: None, retroactive_ttl: false}))
             }),
         1 => (queue(), prop::bool::weighted(0.3))
             .prop_map(|(queue, force)| RandomCommand::Delete(DeleteQueue { queue, force })),
@@ -311,7 +311,7 @@ fn enqueue() -> impl Strategy<Value = (Enqueue, Vec<usize>)> {
     (queue(), vec(task, 1..4), prop::bool::weighted(0.9)).prop_map(
         |(queue, tasks, create_queue)| {
             let (tasks, sizes) = tasks.into_iter().unzip();
-            (Enqueue { queue, tasks, create_queue }, sizes)
+            (Enqueue { queue, tasks, create_queue, if_annotation: None }, sizes)
         },
     )
 }
@@ -330,11 +330,11 @@ fn settlement() -> impl Strategy<Value = RandomSettlement> {
             .prop_map(|(error, delay_ms, dead, decline_ms)| {
                 Action::Nack(Nack { error, delay_ms, dead, decline_ms })
             }),
-        2 => option::of(half_seconds(1..12)).prop_map(|lease_ms| Action::Extend(Extend { lease_ms })),
+        2 => option::of(half_seconds(1..12)).prop_map(|lease_ms| Action::Extend(Extend { lease_ms, late: false})),
         2 => option::weighted(0.3, half_seconds(1..10)).prop_map(|delay| {
-            Action::Release(Release { delay_ms: delay.unwrap_or(0), lost: false })
+            Action::Release(Release { delay_ms: delay.unwrap_or(0), lost: false, late: false})
         }),
-        1 => Just(Action::Release(Release { delay_ms: 0, lost: true })),
+        1 => Just(Action::Release(Release { delay_ms: 0, lost: true, late: false})),
     ];
     let token_offset = prop_oneof![20 => Just(0), 1 => 1..3_u64];
     let report = |lines| Report { progress: Bytes::new(), log: vec!["line".into(); lines] };

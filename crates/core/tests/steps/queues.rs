@@ -30,7 +30,7 @@ pub(super) fn queue_command() -> impl Strategy<Value = Command> {
         3 => (filter, select(actions), option::of(0..3_u64), any::<bool>(), option::of(queue())).prop_map(|(filter, action, max, force, to)| {
             let to = to.filter(|_| action == TaskAction::Move);
             let action = action.into();
-            Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, from: None, force, to }))
+            Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, from: None, force, to, api_key: String::new(), per_second: None}))
         }),
     ]
 }

@@ -70,6 +70,7 @@ pub(crate) fn dequeue() -> impl Strategy<Value = Dequeue> {
         api_key,
         settle: Vec::new(),
         key_batch,
+        on_loss: None,
     })
 }
 
@@ -115,7 +116,7 @@ pub(crate) fn worker_command() -> impl Strategy<Value = WorkerCommand> {
             WorkerCommand::Just(Command::PutQueue(Box::new(PutQueue {
                 queue,
                 settings,
-                expected: None, if_absent: false,})))
+                expected: None, if_absent: false, delay: None, if_annotation: None, retroactive_ttl: false})))
         }),
         2 => (name(), any::<bool>()).prop_map(|(worker, resume)| {
             WorkerCommand::Just(Command::DrainWorker(DrainWorker { worker, resume }))

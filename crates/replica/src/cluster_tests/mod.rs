@@ -210,7 +210,12 @@ fn enqueue(payload: &'static str) -> Proposal {
         priority: 4,
         ..NewTask::default()
     };
-    let enqueue = Enqueue { queue: "mail".to_owned(), tasks: vec![task], create_queue: true };
+    let enqueue = Enqueue {
+        queue: "mail".to_owned(),
+        tasks: vec![task],
+        create_queue: true,
+        if_annotation: None,
+    };
     Proposal { command: Some(Command::Enqueue(enqueue)), idempotency: None, audit: None }
 }
 

@@ -25,7 +25,12 @@ fn proposal(command: Command) -> Proposal {
 
 fn delayed(queue: &str, delay_ms: u64) -> Proposal {
     let tasks = vec![NewTask { delay_ms, ..NewTask::default() }];
-    proposal(Command::Enqueue(Enqueue { queue: queue.into(), tasks, create_queue: true }))
+    proposal(Command::Enqueue(Enqueue {
+        queue: queue.into(),
+        tasks,
+        create_queue: true,
+        if_annotation: None,
+    }))
 }
 
 fn rejecting(index: u64) -> impl Fn(ReplicaOptions) -> ReplicaOptions + Copy {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ferry_api::routes::Access;
 use ferry_api::{CheckedDequeue, Code};
 use ferry_core::command::{
-    ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, Step,
+    ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, Step, TaskAction,
 };
 use ferry_core::rejection::{
     OperationRefused, ScheduleNotFound, TaskNotFound, WorkerNotFound, WorkerTaken, WorkflowNotFound,
@@ -197,7 +197,24 @@ impl CommandCheck<'_> {
             change.filter.queue = Some(queue.as_str().into());
         }
         self.grants.check_filter(Permission::Manage, &change.filter)?;
-        change.to.iter().try_for_each(|queue| self.queue(Permission::Produce, queue))
+        match &change.to {
+            Some(queue) => self.queue(Permission::Produce, queue),
+            None if change.action() == TaskAction::Move => self.move_back(change),
+            None => Ok(()),
+        }
+    }
+
+    /// Lets the state machine skip forbidden targets. Below its level, refuses a step that has one.
+    fn move_back(&self, change: &mut ChangeTasks) -> Result<(), Denied> {
+        if self.machine.has(Feature::MoveOptions) {
+            change.api_key = self.grants.owner().into();
+            return Ok(());
+        }
+        let (tasks, _) = self.machine.preview_change(change).unwrap_or_default();
+        tasks
+            .into_iter()
+            .filter_map(|id| self.machine.died_in(id))
+            .try_for_each(|it| self.payload_for(it))
     }
 
     /// Checks that the caller may choose the payload of a dead letter, which any move can return to

@@ -23,7 +23,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 use tower::Service;
 
-use super::REVOCATION_INTERVAL;
+use super::revocation::REVOCATION_INTERVAL;
 use crate::config::{Config, ConfigSource};
 use crate::credentials::{Credentials, OperatorKeys};
 use crate::forwarder::Forwarder;

@@ -261,10 +261,13 @@ async fn serve_http2<S>(
     }
 }
 
-/// Sends an error without reading a request.
+/// Sends an error without waiting for a request.
 fn reject(stream: &TcpStream, node: NodeId, error: &ApiError) {
+    let mut head = [0; 4 << 10];
+    let length = stream.try_read(&mut head).unwrap_or(0);
+    let response = ferry_sqs::refuse_connection(&head[..length], &error.problem().into());
     // The send buffer of a new connection is empty, so the response fits.
-    let _ = stream.try_write(&error.to_http1(node));
+    let _ = stream.try_write(&response.unwrap_or_else(|| error.to_http1(node)));
 }
 
 /// Waits if `accept` failed for lack of file descriptors or memory, because it would fail again

@@ -116,7 +116,11 @@ impl HttpService {
                 if let Some(Reserved::ShareIsUsed) = self.reserved() {
                     sleep(REJECTION_DELAY).await;
                 }
-                error.into_response()
+                if is_sqs {
+                    ferry_sqs::refuse(request.headers(), &error.problem().into()).map(Body::from)
+                } else {
+                    error.into_response()
+                }
             }
             Ok(()) if Offload::applies_to(&request) => {
                 let client = request.extensions().get::<Client>().cloned();

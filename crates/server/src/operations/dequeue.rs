@@ -9,18 +9,16 @@
 
 mod missing_queues;
 mod queue_check;
+mod responses;
 mod wait;
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use axum::response::{IntoResponse, Response};
-use ferry_api::{CheckedDequeue, Code, DequeueResponse, SettledItem, TaskDocument};
-use ferry_core::command::Dequeue;
-use ferry_core::rejection::{QueueNotFound, Rejection};
+use axum::response::Response;
+use ferry_api::{CheckedDequeue, Code, SettledItem};
 use ferry_core::{Proposal, Reply};
-use ferry_replica::{Answer, LeasedTask, ProposeError};
-use ferry_types::{LeaseId, LogIndex, QueueName, WorkerName};
-use hyper::StatusCode;
+use ferry_replica::{Answer, ProposeError};
+use ferry_types::{QueueName, WorkerName};
 use tokio::time::Instant;
 
 use self::Outcome::{FindLeader, Respond};
@@ -32,10 +30,9 @@ use super::admission;
 use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::lease_holders::LeaseHolders;
-use super::typed_command::TypedCommand;
 use crate::access;
 use crate::request::ApiRequest;
-use crate::response::{self, ApiError, Exit};
+use crate::response::{ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
 use crate::waiters::{TooManyWaiters, WaiterHandle};
@@ -174,8 +171,12 @@ impl<'a> DequeueOperation<'a> {
             Ok(waiter) => waiter,
             Err(error) => return self.replay_or_reject(&error).await,
         };
-        let mut phase = Phase::Check { was_woken: false };
+        let (mut phase, watched) = (Phase::Check { was_woken: false }, self.watched_queues());
         loop {
+            if let Some(index) = self.has_lost_a_queue(&watched) {
+                wake_next_waiters(&self.services.replica, &self.dequeue.queues, &waiter);
+                return Ok(Respond(self.empty_response(index)));
+            }
             match self.advance(phase, &waiter).await? {
                 Continue(next) => phase = next,
                 Break(outcome) => return Ok(outcome),
@@ -337,59 +338,5 @@ impl<'a> DequeueOperation<'a> {
                 Ok(None)
             }
         }
-    }
-
-    /// Records the outcomes of the settlements. Returns the response if the proposal has leased
-    /// tasks or was rejected.
-    fn response_with_tasks(&mut self, answer: Answer) -> Result<Option<Response>, ApiError> {
-        let Answer { index, outcome, leased } = answer;
-        self.is_replayed |= outcome.replayed;
-        let dequeued = match outcome.result {
-            Ok(reply) => Dequeue::unpack(reply)?,
-            Err(Rejection::QueueNotFound(_)) if self.settled.is_some() => {
-                return Ok(Some(self.empty_response(index)));
-            }
-            Err(rejection) => {
-                return Ok(Some(ApiError::rejected(&rejection, index).into_response()));
-            }
-        };
-        let offset = self.services.replica.time_offset();
-        if self.settled.is_none() && !self.dequeue.settle.is_empty() {
-            let leases: Vec<LeaseId> = self.dequeue.settle.iter().map(|item| item.lease).collect();
-            let items = translate::settled_items(leases.into_iter(), dequeued.settled, offset);
-            self.settled = Some(items);
-        }
-        if dequeued.leases.is_empty() {
-            return Ok(None);
-        }
-        let mut leases = dequeued.leases.iter();
-        let worker = self.dequeue.worker.as_ref();
-        let document = |LeasedTask { mut task, payload }| {
-            // Both lists have the same order. `leased` lacks tasks that have been deleted.
-            let lease = leases.find(|lease| lease.task == task.id.get())?;
-            translate::undo_changes_since(&mut task, lease, &self.dequeue.queues)?;
-            Some(translate::leased_task_document(task, payload, lease, worker, offset))
-        };
-        let tasks = leased.into_iter().filter_map(document).collect();
-        Ok(Some(self.response(index, tasks)))
-    }
-
-    fn unknown_queue_response(&mut self, index: LogIndex, queue: String) -> Response {
-        if self.settled.is_some() {
-            // The queue existed when the settlements were applied, and has been deleted since.
-            return self.empty_response(index);
-        }
-        let rejection = Rejection::QueueNotFound(QueueNotFound { queue });
-        ApiError::rejected(&rejection, index).into_response()
-    }
-
-    fn empty_response(&mut self, index: LogIndex) -> Response {
-        self.response(index, Vec::new())
-    }
-
-    fn response(&mut self, index: LogIndex, tasks: Vec<TaskDocument>) -> Response {
-        let settled = self.settled.take().unwrap_or_default();
-        let response = response::json(StatusCode::OK, index, &DequeueResponse { tasks, settled });
-        response::mark_replayed(response, self.is_replayed)
     }
 }

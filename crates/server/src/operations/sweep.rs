@@ -30,13 +30,14 @@ pub(crate) async fn change_tasks(
     change: &ChangeTasks,
 ) -> Result<(Applied, Swept), Exit> {
     let build = |from| ChangeTasks { from, ..change.clone() };
-    let mut full = false;
+    let (mut full, mut denied) = (false, false);
     let next = |step: &Swept| {
         full |= step.full;
+        denied |= step.denied;
         step.next
     };
     let (applied, last) = run_in_steps(services, request, build, next).await?;
-    Ok((applied, Swept { full, ..last }))
+    Ok((applied, Swept { full, denied, ..last }))
 }
 
 /// Counts the tasks that [`change_tasks`] would change. `render` also gets the first of them.

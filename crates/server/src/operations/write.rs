@@ -143,7 +143,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
                 match outcome.result {
                     Ok(reply) => return Ok((applied, C::unpack(reply)?, context)),
                     // `build` reads the new settings.
-                    Err(Rejection::SettingsChanged(_)) => {}
+                    Err(Rejection::SettingsChanged(changed)) if changed.annotation.is_none() => {}
                     Err(Rejection::QueueNotFound(_)) if may_create => {}
                     Err(rejection) => return Err(ApiError::rejected(&rejection, index).into()),
                 }
@@ -256,7 +256,8 @@ mod tests {
     fn only_tasks_that_any_worker_can_lease_at_once_are_announced() {
         let is_announced = |tasks: &[NewTask]| {
             let (queue, tasks) = ("mail".to_owned(), tasks.to_vec());
-            let command = Command::Enqueue(Enqueue { queue, tasks, create_queue: true });
+            let command =
+                Command::Enqueue(Enqueue { queue, tasks, create_queue: true, if_annotation: None });
             queue_with_new_task(&command).is_some()
         };
         let ready = NewTask::default();

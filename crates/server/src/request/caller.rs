@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use ferry_api::headers::FERRY_CALLER;
-use ferry_types::ApiKeyName;
+use ferry_types::{ApiKeyName, IdempotencyKey};
 use hyper::{HeaderMap, StatusCode};
 
 use crate::response::ApiError;
@@ -23,6 +23,8 @@ pub(crate) struct Admitted {
     pub(crate) caller: Caller,
     /// The body, which is in memory already.
     pub(crate) body: Bytes,
+    /// Lets the node repeat a write whose outcome is unknown.
+    pub(crate) key: Option<IdempotencyKey>,
 }
 
 impl Caller {

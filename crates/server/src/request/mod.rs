@@ -106,7 +106,10 @@ impl ApiRequest {
         let bytes_max = if is_import { limits::IMPORT_BYTES_MAX } else { limits::BODY_BYTES_MAX };
         let Body { bytes: body, reservation } = match parts.extensions.remove::<Admitted>() {
             // The request of the client holds the memory. Waiting for more could take forever.
-            Some(Admitted { body, .. }) => Body { bytes: body, reservation: None },
+            Some(Admitted { body, key: own, .. }) => {
+                own.into_iter().for_each(|own| key.get_or_generate(|| own));
+                Body { bytes: body, reservation: None }
+            }
             None => body::read(&parts.headers, chunks, bytes_max, memory, client.as_ref()).await?,
         };
         json::check_headers(&parts.headers, &body)?;

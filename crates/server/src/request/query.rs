@@ -3,6 +3,7 @@ use std::collections::btree_map::Entry;
 use std::str::FromStr;
 
 use ferry_api::{Code, Problem};
+use ferry_core::command::Annotation;
 
 use super::suggest;
 use crate::response::ApiError;
@@ -63,6 +64,14 @@ impl Query {
 
     pub(crate) fn flag(&self, name: &str, default: bool) -> Result<bool, ApiError> {
         Ok(self.parsed(name, "true or false")?.unwrap_or(default))
+    }
+
+    pub(crate) fn if_annotation(&self) -> Result<Option<Box<Annotation>>, ApiError> {
+        let Some(text) = self.get("if_annotation") else { return Ok(None) };
+        let (name, value) = text
+            .split_once('=')
+            .ok_or_else(|| ApiError::invalid("if_annotation", "must be NAME=VALUE"))?;
+        Ok(Some(Box::new(Annotation { name: name.into(), value: value.into() })))
     }
 
     /// Returns all parameters except `names` as strings, in an order that does not depend on the

@@ -8,11 +8,12 @@ use ferry_api::{
     QueueList, QueueSettings, RedriveRequest, Redriven, WaitsFor,
 };
 use ferry_core::command::{
-    self, ChangeTasks, DeleteQueue, PauseQueue, PutQueue, TaskAction, TaskFilter,
+    self, ChangeTasks, DelayChange, DeleteQueue, PauseQueue, PutQueue, TaskAction, TaskFilter,
 };
 use ferry_core::rejection::{QueueNotFound, Rejection};
 use ferry_core::reply::QueuePut;
 use ferry_core::{Feature, Machine, QueueView, StateName};
+use ferry_types::limits::DELAY_MAX;
 use ferry_types::{Permission, QueueName, Timestamp};
 use hyper::StatusCode;
 
@@ -74,9 +75,29 @@ async fn put_settings(
     let build = || {
         let (settings, expected) = read()?;
         let if_absent = request.query.flag("if_absent", false)?;
-        Ok(PutQueue { expected, if_absent, ..put_command(services, queue, &settings)? })
+        Ok(PutQueue {
+            expected,
+            if_absent,
+            if_annotation: request.query.if_annotation()?,
+            retroactive_ttl: request.query.flag("retroactive_ttl", false)?,
+            delay: delay_change(request)?,
+            ..put_command(services, queue, &settings)?
+        })
     };
     put_response(services, request, queue, propose(services, request, build).await?)
+}
+
+fn delay_change(request: &ApiRequest) -> Result<Option<DelayChange>, ApiError> {
+    let read = |name| match request.query.parsed::<u64>(name, "a number of milliseconds")? {
+        Some(ms) if u128::from(ms) > DELAY_MAX.as_millis() => {
+            Err(ApiError::invalid(name, "must be at most ten years"))
+        }
+        ms => Ok(ms),
+    };
+    match (read("old_delay_ms")?, read("new_delay_ms")?) {
+        (None, Some(_)) => Err(ApiError::invalid("new_delay_ms", "needs old_delay_ms")),
+        (old, new) => Ok(old.map(|old_ms| DelayChange { old_ms, new_ms: new.unwrap_or(0) })),
+    }
 }
 
 fn put_command(
@@ -88,7 +109,7 @@ fn put_command(
     if settings.dead_letter_queue.as_deref() == Some(queue.as_str()) {
         return Err(ApiError::invalid("dead_letter_queue", "must be another queue"));
     }
-    Ok(PutQueue { queue: queue.as_str().into(), settings, expected: None, if_absent: false })
+    Ok(PutQueue { queue: queue.as_str().into(), settings, ..PutQueue::default() })
 }
 
 fn put_response(
@@ -250,7 +271,8 @@ pub(super) async fn move_tasks(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    let MoveRequest { to, filter, max, .. } = request.json_or_default::<MoveRequest>()?.check()?;
+    let MoveRequest { to, filter, max, per_second, .. } =
+        request.json_or_default::<MoveRequest>()?.check()?;
     if to.as_ref() == Some(&queue) {
         return Err(ApiError::invalid("to", "must be another queue").into());
     }
@@ -259,12 +281,23 @@ pub(super) async fn move_tasks(
         filter: TaskFilter { queue: Some(queue.as_str().into()), ..filter },
         action: TaskAction::Move.into(),
         max,
+        per_second,
         to: to.map(|queue| queue.as_str().into()),
         ..ChangeTasks::default()
     };
     let (applied, swept) = change_tasks(&services, &request, &change).await?;
+    if swept.denied && swept.tasks == 0 {
+        let name = request.caller.name();
+        let detail = format!(
+            "the API key {name} lacks the permission produce for the queues in which the tasks died"
+        );
+        return Err(ApiError::new(Code::Forbidden, detail).into());
+    }
     let mut moved = Moved::default();
-    (moved.moved, moved.stopped) = (swept.tasks, swept.full.then_some(Code::QueueFull));
+    (moved.moved, moved.stopped) = (
+        swept.tasks,
+        swept.full.then_some(Code::QueueFull).or(swept.denied.then_some(Code::Forbidden)),
+    );
     Ok(applied.json(StatusCode::OK, &moved))
 }
 

@@ -55,7 +55,12 @@ fn step(
     match operation {
         CheckedOperation::Enqueue(queue, task) => {
             let task = translate::new_task(*task, traceparent.map(Into::into), offset);
-            Step::Enqueue(Enqueue { queue: queue.as_str().into(), tasks: vec![task], create_queue })
+            Step::Enqueue(Enqueue {
+                queue: queue.as_str().into(),
+                tasks: vec![task],
+                create_queue,
+                if_annotation: None,
+            })
         }
         CheckedOperation::Ack(lease, ack) => Step::Ack(LeaseAck {
             task: lease.task.get(),

@@ -92,7 +92,8 @@ impl Load {
                 self.dequeue(at, worker, vec![Settlement { task, token, action, report: None }]);
             }
             let tasks = vec![NewTask { payload: Bytes::from_static(b"1"), ..NewTask::default() }];
-            let enqueue = Enqueue { queue: "mail".into(), tasks, create_queue: true };
+            let enqueue =
+                Enqueue { queue: "mail".into(), tasks, create_queue: true, if_annotation: None };
             self.apply(now, Command::Enqueue(enqueue));
             if let Some(worker) = self.idle.pop() {
                 self.dequeue(now, worker, Vec::new());

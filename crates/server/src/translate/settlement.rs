@@ -24,6 +24,9 @@ pub(crate) fn dequeue<'a>(
         max: dequeue.max,
         api_key: String::new(),
         key_batch: dequeue.key_batch,
+        on_loss: dequeue.on_loss.map(|api::OnLoss { yield_after, restart_ttl, stay, .. }| {
+            command::OnLoss { yield_after, restart_ttl, stay }
+        }),
         lease_ms: dequeue.lease_ms,
         worker: dequeue.worker.as_ref().map(|worker| worker.as_str().into()),
         settle: settle.cloned().map(settlement).collect(),
@@ -40,11 +43,11 @@ pub(crate) fn settlement(settlement: api::Settlement) -> command::Settlement {
             let report = request.report.take();
             (Action::Nack(nack(request)), report)
         }
-        api::Action::Extend(api::ExtendRequest { lease_ms, report }) => {
-            (Action::Extend(command::Extend { lease_ms }), report)
+        api::Action::Extend(api::ExtendRequest { lease_ms, report, late }) => {
+            (Action::Extend(command::Extend { lease_ms, late }), report)
         }
-        api::Action::Release(api::ReleaseRequest { delay_ms, lost }) => {
-            (Action::Release(command::Release { delay_ms, lost }), None)
+        api::Action::Release(api::ReleaseRequest { delay_ms, lost, late }) => {
+            (Action::Release(command::Release { delay_ms, lost, late }), None)
         }
     };
     command::Settlement {

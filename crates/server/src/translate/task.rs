@@ -264,10 +264,14 @@ pub(crate) fn undo_changes_since(
     task: &mut TaskView,
     lease: &Lease,
     queues: &[QueueName],
+    queue_of_lease: impl FnOnce() -> Option<QueueName>,
 ) -> Option<()> {
     if let Some(moved) = task.moved.take_if(|moved| lease.token < moved.first_token) {
         let last = moved.from.as_deref().unwrap_or(task.queue.as_str());
-        task.queue = queues.iter().find(|it| queues.len() == 1 || it.as_str() == last)?.clone();
+        let likely = || {
+            queues.iter().find(|it| queues.len() == 1 || (lease.queue == 0 && it.as_str() == last))
+        };
+        task.queue = queue_of_lease().or_else(|| likely().cloned())?;
         task.last_error = None;
     }
     (lease.token >= task.payload_token).then_some(())

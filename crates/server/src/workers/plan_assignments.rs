@@ -185,10 +185,19 @@ mod tests {
 
     fn queue(machine: &mut Machine, name: &str, policy: AssignPolicy, tasks: usize) {
         let settings = QueueSettings { assign: Some(policy), ..QueueSettings::standard() };
-        let put = PutQueue { queue: name.into(), settings, expected: None, if_absent: false };
+        let put = PutQueue {
+            queue: name.into(),
+            settings,
+            expected: None,
+            if_absent: false,
+            delay: None,
+            if_annotation: None,
+            retroactive_ttl: false,
+        };
         apply(machine, Command::PutQueue(Box::new(put)));
         let tasks = vec![NewTask::default(); tasks];
-        let enqueue = Enqueue { queue: name.into(), tasks, create_queue: false };
+        let enqueue =
+            Enqueue { queue: name.into(), tasks, create_queue: false, if_annotation: None };
         apply(machine, Command::Enqueue(enqueue));
     }
 

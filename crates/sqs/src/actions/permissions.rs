@@ -21,7 +21,7 @@ const OWNER_ONLY: [&str; 6] = [
 ];
 
 pub(super) async fn add(mut params: Params, context: &Context<'_>) -> Result<Value> {
-    let queue = context.node.queue(&context.queue(&mut params)?).await?;
+    let queue = context.managed(&mut params).await?;
     let label = params.required("Label")?;
     let (accounts, actions) = (params.texts("AWSAccountIds")?, params.texts("Actions")?);
     if actions.is_empty() {
@@ -41,7 +41,6 @@ pub(super) async fn add(mut params: Params, context: &Context<'_>) -> Result<Val
         let reason = "Only the queue owner is allowed to invoke this action.";
         return Err(Error::invalid("ActionName", format!("SQS:{action}"), reason));
     }
-    let (policy, mut statements) = read(&queue, context);
     if !text::is_name(&label) {
         return Err(Error::invalid(
             "Label",
@@ -49,26 +48,34 @@ pub(super) async fn add(mut params: Params, context: &Context<'_>) -> Result<Val
             "Must have 1 to 80 letters, digits, hyphens or underscores.",
         ));
     }
-    if statements.iter().any(|statement| statement["Sid"] == label) {
-        return Err(Error::invalid("Label", label, "Already exists."));
-    }
-    statements.push(json!({
+    let edit = |queue: &QueueDocument| {
+        let (policy, mut statements) = read(queue, context);
+        if statements.iter().any(|statement| statement["Sid"] == label) {
+            return Err(Error::invalid("Label", &label, "Already exists."));
+        }
+        statements.push(json!({
         "Sid": label,
         "Effect": "Allow",
         "Principal": { "AWS": one_or_many(accounts.iter().map(|id| format!("arn:aws:iam::{id}:root"))) },
         "Action": one_or_many(actions.iter().map(|action| format!("SQS:{action}"))),
         "Resource": queue_attributes::arn(context.region, &queue.queue),
     }));
-    write(&queue, policy, statements, context).await
+        write(queue, policy, statements)
+    };
+    context.update(queue, edit).await
 }
 
 pub(super) async fn remove(mut params: Params, context: &Context<'_>) -> Result<Value> {
-    let queue = context.node.queue(&context.queue(&mut params)?).await?;
+    let queue = context.managed(&mut params).await?;
     let label = params.required("Label")?;
-    let (policy, mut statements) = read(&queue, context);
-    let position = statements.iter().position(|statement| statement["Sid"] == label);
-    statements.remove(position.ok_or_else(|| Error::invalid("Label", label, "can't find label."))?);
-    write(&queue, policy, statements, context).await
+    let edit = |queue: &QueueDocument| {
+        let (policy, mut statements) = read(queue, context);
+        let position = statements.iter().position(|statement| statement["Sid"] == label);
+        statements
+            .remove(position.ok_or_else(|| Error::invalid("Label", &label, "can't find label."))?);
+        write(queue, policy, statements)
+    };
+    context.update(queue, edit).await
 }
 
 fn one_or_many(items: impl Iterator<Item = String>) -> Value {
@@ -91,17 +98,15 @@ fn read(queue: &QueueDocument, context: &Context<'_>) -> (Map<String, Value>, Ve
     (policy, statements)
 }
 
-/// Stores a policy, or removes it if it has no statements.
-async fn write(
+/// Returns the change that stores a policy, or removes it if it has no statements.
+fn write(
     queue: &QueueDocument,
     mut policy: Map<String, Value>,
     statements: Vec<Value>,
-    context: &Context<'_>,
-) -> Result<Value> {
+) -> Result<Change> {
     let is_empty = statements.is_empty();
     policy.insert("Statement".into(), statements.into());
     let text = if is_empty { String::new() } else { Value::from(policy).to_string() };
     let attributes = Attributes::from([("Policy".into(), text)]);
-    let change = Change::new(&queue.queue, &attributes, &queue.settings, context.region)?;
-    context.patch(&queue.queue, change.into_patch().into()).await
+    Change::new(&queue.queue, &attributes, &queue.settings)
 }

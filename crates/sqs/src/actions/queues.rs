@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ferry_api::{QueueDocument, QueueSettings};
-use ferry_types::QueueName;
+use ferry_types::{Permission, QueueName};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use super::{Context, tags};
 use crate::error::{self, Error, Result};
 use crate::queue_attributes::{self, Attributes, Change};
 use crate::wire::Params;
-use crate::{native, text};
+use crate::{ListedQueue, native, text};
 
 const LISTED_MAX: u64 = 1_000;
 
@@ -23,10 +23,10 @@ pub(super) async fn create(mut params: Params, context: &Context<'_>) -> Result<
     let mut tags = params.text_map("tags")?;
     tags.extend(params.text_map("Tags")?);
     tags::check(&queue, &tags, tags.len())?;
-    let change = Change::new(&queue, &attributes, &QueueSettings::default(), context.region)?;
+    let change = Change::new(&queue, &attributes, &QueueSettings::default())?;
     let (url, wanted) = (json!({ "QueueUrl": context.url(&queue) }), change.values.clone());
     // Reading first lets a caller without the permission `manage` ask for a queue that exists.
-    let existing = match context.node.queue(&queue).await {
+    let existing = match context.node.queue_for(Permission::Manage, &queue).await {
         Err(error) if error.kind == error::NO_QUEUE => {
             check_target(&change, &attributes, context).await?;
             let path = format!("/v1/queues/{queue}?if_absent=true");
@@ -41,7 +41,7 @@ pub(super) async fn create(mut params: Params, context: &Context<'_>) -> Result<
         }
         existing => existing?,
     };
-    let current = queue_attributes::all(&existing, context.region);
+    let current = queue_attributes::comparable(&existing);
     match wanted
         .iter()
         .find(|(name, value)| current.get(*name).map_or("", String::as_str) != *value)
@@ -73,7 +73,9 @@ fn new_name(name: &str, attributes: &Attributes) -> Result<QueueName> {
 /// Checks that the dead-letter queue of a change exists.
 async fn check_target(change: &Change, given: &Attributes, context: &Context<'_>) -> Result<()> {
     let Some(target) = &change.dead_letter_queue else { return Ok(()) };
-    context.node.queue(target).await.map(drop).map_err(|error| match error.kind {
+    context.node.queue_for(Permission::Produce, target).await.map(drop).map_err(|error| match error
+        .kind
+    {
         error::NO_QUEUE => Error::invalid(
             "RedrivePolicy",
             &given["RedrivePolicy"],
@@ -106,15 +108,14 @@ pub(super) async fn get_attributes(mut params: Params, context: &Context<'_>) ->
 }
 
 pub(super) async fn set_attributes(mut params: Params, context: &Context<'_>) -> Result<Value> {
-    let QueueDocument { queue, settings, .. } =
-        context.node.queue(&context.queue(&mut params)?).await?;
+    let queue = context.managed(&mut params).await?;
     let attributes = params.text_map("Attributes")?;
     if attributes.is_empty() {
         return Err(Error::missing("Attribute.Name"));
     }
-    let change = Change::new(&queue, &attributes, &settings, context.region)?;
-    check_target(&change, &attributes, context).await?;
-    context.patch(&queue, change.into_patch().into()).await
+    let edit = |queue: &QueueDocument| Change::new(&queue.queue, &attributes, &queue.settings);
+    check_target(&edit(&queue)?, &attributes, context).await?;
+    context.update(queue, edit).await
 }
 
 pub(super) async fn purge(mut params: Params, context: &Context<'_>) -> Result<Value> {
@@ -131,29 +132,32 @@ pub(super) async fn delete(mut params: Params, context: &Context<'_>) -> Result<
 
 pub(super) async fn list(mut params: Params, context: &Context<'_>) -> Result<Value> {
     let prefix = params.text("QueueNamePrefix")?.unwrap_or_default();
-    page(params, "QueueUrls", |queue| queue.queue.as_str().starts_with(&prefix), context).await
+    page(params, "QueueUrls", |queue| queue.name.as_str().starts_with(&prefix), context).await
 }
 
 pub(super) async fn list_sources(mut params: Params, context: &Context<'_>) -> Result<Value> {
     let target = Some(context.node.queue(&context.queue(&mut params)?).await?.queue);
-    page(params, "queueUrls", |queue| queue.settings.dead_letter_queue == target, context).await
+    page(params, "queueUrls", |queue| queue.dead_letter_queue == target, context).await
 }
 
 /// Returns a page of URLs under `name`. Its token is the name of its last queue.
 async fn page(
     mut params: Params,
     name: &str,
-    is_wanted: impl Fn(&QueueDocument) -> bool,
+    is_wanted: impl Fn(&ListedQueue) -> bool,
     context: &Context<'_>,
 ) -> Result<Value> {
     let reason = "MaxResults must be an integer between 1 and 1000.";
     let max = params.integer("MaxResults", 1..=LISTED_MAX, reason)?;
     let after = BASE64_STANDARD.decode(params.text("NextToken")?.unwrap_or_default());
     let after = after.map_err(|_| error::INVALID_VALUE.with("Invalid NextToken value."))?;
-    let is_after = |queue: &QueueDocument| queue.queue.as_str().as_bytes() > &after[..];
-    let queues = context.node.queues(|queue| is_after(queue) && is_wanted(queue)).await?;
+    let is_after = |queue: &ListedQueue| queue.name.as_str().as_bytes() > &after[..];
+    let mut queues = context.node.queues().await?;
+    queues.retain(|queue| queue.is_known && is_after(queue) && is_wanted(queue));
     let (listed, rest) = queues.split_at(queues.len().min(max.unwrap_or(LISTED_MAX) as usize));
     let last = listed.last().filter(|_| max.is_some() && !rest.is_empty());
-    let urls: Vec<_> = listed.iter().map(|queue| context.url(queue)).collect();
-    Ok(json!({ name: urls, "NextToken": last.map(|last| BASE64_STANDARD.encode(last.as_str())) }))
+    let urls: Vec<_> = listed.iter().map(|queue| context.url(&queue.name)).collect();
+    Ok(
+        json!({ name: urls, "NextToken": last.map(|last| BASE64_STANDARD.encode(last.name.as_str())) }),
+    )
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use ferry_api::headers::{FERRY_REPLAYED, IDEMPOTENCY_KEY};
-use ferry_api::{DequeueRequest, DequeueResponse, TaskDocument};
-use ferry_types::QueueName;
+use ferry_api::{DequeueRequest, DequeueResponse, OnLoss, QueueSettings, TaskDocument};
+use ferry_types::{Permission, QueueName};
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -18,12 +18,14 @@ use crate::{ACCOUNT, native, text};
 
 /// The lease of a message that becomes visible again at once. It lasts until its release.
 const SHORT_LEASE_MS: u64 = 1_000;
+/// Number of receives after which a message of a standard queue goes to the back, as on AWS.
+const RECEIVES_IN_PLACE: u32 = 3;
 /// Time for which a long poll waits before it gives up on a cluster that is not available.
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) async fn receive(mut params: Params, context: &Context<'_>) -> Result<Value> {
     let queue = context.queue(&mut params)?;
-    let settings = context.node.settings(&queue).await?;
+    let settings = context.node.settings(Permission::Consume, &queue).await?;
     let max =
         params.integer("MaxNumberOfMessages", 1..=10, "Must be between 1 and 10, if provided.")?;
     let wait =
@@ -38,11 +40,14 @@ pub(super) async fn receive(mut params: Params, context: &Context<'_>) -> Result
     let names = params.texts("MessageAttributeNames")?;
 
     let stays_visible = seconds.unwrap_or_else(|| queue_attributes::visibility(&settings)) == 0;
+    let has_options = context.node.has_options();
     let request = DequeueRequest {
         max: max.unwrap_or(1) as u32,
         wait_ms: wait * 1_000,
         lease_ms: if stays_visible { Some(SHORT_LEASE_MS) } else { seconds.map(|it| it * 1_000) },
         key_batch: is_fifo(&queue),
+        on_loss: has_options.then(|| on_loss(&queue, &settings)),
+        ends_on_delete: has_options,
         ..DequeueRequest::default()
     };
     let tasks = match dequeue(&queue, &request, attempt, context).await {
@@ -54,10 +59,20 @@ pub(super) async fn receive(mut params: Params, context: &Context<'_>) -> Result
         tasks => tasks?,
     };
     if stays_visible {
-        settle::all(&tasks, settle::visibility(0), context).await?;
+        settle::all(&tasks, settle::visibility(0, false), context).await?;
     }
     let message = |task| to_message(task, &names, &system_names, context);
     Ok(json!({ "Messages": tasks.into_iter().map(message).collect::<Vec<_>>() }))
+}
+
+fn on_loss(queue: &QueueName, settings: &QueueSettings) -> OnLoss {
+    // A native queue keeps its order (G4), unless one task could hold it up for good.
+    let is_native = queue_attributes::get(settings, "CreatedTimestamp").is_none();
+    let yields = !is_native || settings.max_lost_leases == 0;
+    let mut rules = OnLoss::default();
+    rules.yield_after = yields.then_some(if is_fifo(queue) { 1 } else { RECEIVES_IN_PLACE });
+    (rules.restart_ttl, rules.stay) = (is_fifo(queue), yields);
+    rules
 }
 
 /// Leases tasks. A repeated attempt gets the same ones with new timeouts, unless one has changed.
@@ -70,8 +85,9 @@ async fn dequeue(
     loop {
         let mut builder = native::request(Method::POST, format!("/v1/queues/{queue}/dequeue"));
         if let Some(attempt) = attempt.take() {
-            let DequeueRequest { max, wait_ms, lease_ms, .. } = request;
-            let identity = format!("{queue} {attempt} {max} {wait_ms} {lease_ms:?}");
+            let DequeueRequest { max, wait_ms, lease_ms, on_loss, .. } = request;
+            let rules = on_loss.map_or(String::new(), |it| format!(" {:?}", it.yield_after));
+            let identity = format!("{queue} {attempt} {max} {wait_ms} {lease_ms:?}{rules}");
             builder = builder.header(IDEMPOTENCY_KEY, text::sha256(identity.as_bytes()));
         }
         let response = context.node.send(builder, request).await?;
@@ -114,7 +130,7 @@ fn to_message(
 }
 
 fn system_attributes(
-    task: TaskDocument,
+    mut task: TaskDocument,
     message: &Message,
     names: &[String],
     context: &Context<'_>,
@@ -128,13 +144,14 @@ fn system_attributes(
     // A message that has moved has given up its own id for deduplication.
     let own_id = || is_fifo.then(|| message::id(context.node.0.cluster(), task.id));
     let deduplication = deduplication.or_else(own_id);
+    let trace = message.system_attributes.text(TRACE_HEADER).map(Into::into);
     let all = [
-        (TRACE_HEADER, message.system_attributes.text(TRACE_HEADER).map(Into::into)),
+        (TRACE_HEADER, trace.or(task.labels.remove(TRACE_HEADER))),
         ("ApproximateFirstReceiveTimestamp", first_start.map(|at| at.as_millis().to_string())),
         ("ApproximateReceiveCount", Some(receives.to_string())),
         ("DeadLetterQueueSourceArn", source),
         ("MessageDeduplicationId", deduplication),
-        ("MessageGroupId", task.key),
+        ("MessageGroupId", task.key.or(task.labels.remove(message::GROUP_LABEL))),
         ("SenderId", Some(ACCOUNT.into())),
         ("SentTimestamp", Some(task.enqueued_at.as_millis().to_string())),
         ("SequenceNumber", is_fifo.then(|| message::sequence_number(task.id))),

@@ -1,15 +1,15 @@
 //! Sends messages. A batch is one enqueue, so its messages keep their order.
 
 use ferry_api::{Code, EnqueuedTasks, NewTask, QueueSettings, Unique, UniqueUntil};
-use ferry_types::limits::PAYLOAD_BYTES_MAX;
-use ferry_types::{QueueName, TaskId};
+use ferry_types::limits::{LABEL_VALUE_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use ferry_types::{Permission, QueueName, TaskId};
 use http::Method;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::{Context, batch};
+use super::{ATTEMPTS_MAX, Context, batch};
 use crate::error::{self, Error, Result};
-use crate::message::attributes::Attributes;
+use crate::message::attributes::{Attributes, TRACE_HEADER};
 use crate::message::{self, Message};
 use crate::queue_attributes::{self, DELAY_MAX, is_fifo};
 use crate::wire::Params;
@@ -30,15 +30,15 @@ struct Outgoing {
 
 pub(super) async fn one(mut params: Params, context: &Context<'_>) -> Result<Value> {
     let queue = context.queue(&mut params)?;
-    let settings = context.node.settings(&queue).await?;
-    let outgoing = check(read_message(&mut params)?, params, &queue, &settings, "are invalid")?;
-    let ids = enqueue(&queue, vec![&outgoing.task], context).await?;
+    let settings = context.node.settings(Permission::Produce, &queue).await?;
+    let mut outgoing = check(read_message(&mut params)?, params, &queue, &settings, "are invalid")?;
+    let ids = enqueue(&queue, settings, vec![&mut outgoing.task], context).await?;
     Ok(result(outgoing, ids[0], &queue, context))
 }
 
 pub(super) async fn batch(mut params: Params, context: &Context<'_>) -> Result<Value> {
     let queue = context.queue(&mut params)?;
-    let settings = context.node.settings(&queue).await?;
+    let settings = context.node.settings(Permission::Produce, &queue).await?;
     let (names, entries) = batch::entries(&mut params, "SendMessageBatch")?;
     let entries: Vec<_> = entries.into_iter().map(|mut it| (read_message(&mut it), it)).collect();
     let size: usize = entries.iter().flat_map(|(message, _)| message).map(Message::size).sum();
@@ -50,15 +50,15 @@ pub(super) async fn batch(mut params: Params, context: &Context<'_>) -> Result<V
     let check = |(message, params): (Result<_>, _)| {
         check(message?, params, &queue, &settings, "cannot be validated")
     };
-    let entries: Vec<_> = entries.into_iter().map(check).collect();
+    let mut entries: Vec<_> = entries.into_iter().map(check).collect();
     let ends_batch = |error: &&Error| {
         error.message == NO_DEDUPLICATION || **error == Error::missing("MessageGroupId")
     };
     if let Some(error) = entries.iter().filter_map(|entry| entry.as_ref().err()).find(ends_batch) {
         return Err(error::INVALID_VALUE.with(&error.message));
     }
-    let tasks = entries.iter().flatten().map(|outgoing| &outgoing.task).collect();
-    let mut ids = enqueue(&queue, tasks, context).await?.into_iter();
+    let tasks = entries.iter_mut().flatten().map(|outgoing| &mut outgoing.task).collect();
+    let mut ids = enqueue(&queue, settings, tasks, context).await?.into_iter();
     let outcome = |entry: Result<Outgoing>| {
         Ok(result(entry?, ids.next().expect("each valid entry has an id"), &queue, context))
     };
@@ -131,7 +131,13 @@ fn check(
     let digests =
         digests.into_iter().filter_map(|(name, digest)| Some((name.into(), digest?.into())));
     let delay_ms = (delay > 0).then_some(delay * 1_000);
-    let task = NewTask { key, unique, delay_ms, ..message.into_task().ok_or_else(too_long)? };
+    let mut task = NewTask { key, unique, delay_ms, ..message.into_task().ok_or_else(too_long)? };
+    // By default, a native queue runs the tasks of a key one at a time.
+    let uses_keys =
+        settings.key_concurrency.is_some() || settings.fair || settings.key_rate.is_some();
+    if let Some(group) = task.key.take_if(|_| !uses_keys && !is_fifo(queue)) {
+        task.labels.insert(message::GROUP_LABEL.into(), group);
+    }
     Ok(Outgoing { task, result: digests.collect() })
 }
 
@@ -167,27 +173,46 @@ fn deduplication(
 /// Returns the id of each task. A duplicate gets that of the first task with its unique key.
 async fn enqueue(
     queue: &QueueName,
-    tasks: Vec<&NewTask>,
+    mut settings: QueueSettings,
+    mut tasks: Vec<&mut NewTask>,
     context: &Context<'_>,
 ) -> Result<Vec<TaskId>> {
     #[derive(Serialize)]
     struct Batch<'a> {
         tasks: Vec<&'a NewTask>,
     }
+    // In the payload, a header that a proxy adds would change what native workers get.
+    if let Some(trace) = context.trace.and_then(shortened) {
+        tasks.iter_mut().for_each(|task| _ = task.labels.insert(TRACE_HEADER.into(), trace.into()));
+    }
     let first = |index: usize| {
         let unique = &tasks[index].unique;
         tasks.iter().position(|other| unique.is_some() && other.unique == *unique).unwrap_or(index)
     };
+    let first: Vec<usize> = (0..tasks.len()).map(first).collect();
     let mut ids = vec![TaskId::new(0); tasks.len()];
-    let mut unsent: Vec<usize> = (0..tasks.len()).filter(|index| first(*index) == *index).collect();
+    let mut unsent: Vec<usize> = (0..tasks.len()).filter(|index| first[*index] == *index).collect();
+    // A message with an outdated delay would leave its place in its group.
+    let checks_delay = is_fifo(queue) && context.node.has_options();
     // Returning the owner of a key would need the permission `read`, so duplicates are rejected.
-    while !unsent.is_empty() {
-        let path = format!("/v1/queues/{queue}/tasks?create_queue=false");
-        let batch = Batch { tasks: unsent.iter().map(|index| tasks[*index]).collect() };
+    for _ in 0..ATTEMPTS_MAX {
+        if unsent.is_empty() {
+            return Ok(first.into_iter().map(|index| ids[index]).collect());
+        }
+        let mut path = format!("/v1/queues/{queue}/tasks?create_queue=false");
+        if checks_delay {
+            path += &queue_attributes::condition(&settings, "DelaySeconds");
+        }
+        let batch = Batch { tasks: unsent.iter().map(|index| &*tasks[*index]).collect() };
         match context.node.send(native::request(Method::POST, path), &batch).await {
             Ok(response) => {
                 let enqueued: EnqueuedTasks = native::parse(&response)?;
                 unsent.drain(..).zip(enqueued.tasks).for_each(|(index, task)| ids[index] = task.id);
+            }
+            Err(problem) if problem.code == Code::PreconditionFailed && checks_delay => {
+                settings = context.node.queue(queue).await?.settings;
+                let delay_ms = queue_attributes::integer(&settings, "DelaySeconds") * 1_000;
+                tasks.iter_mut().for_each(|task| task.delay_ms = Some(delay_ms));
             }
             Err(problem) => {
                 let field =
@@ -201,5 +226,11 @@ async fn enqueue(
             }
         }
     }
-    Ok((0..tasks.len()).map(|index| ids[first(index)]).collect())
+    Err(Error::contended())
+}
+
+/// Returns as many fields of a trace header as fit into a label.
+fn shortened(trace: &str) -> Option<&str> {
+    let end = trace.get(..=LABEL_VALUE_BYTES_MAX).map_or(Some(trace.len()), |it| it.rfind(';'))?;
+    Some(&trace[..end]).filter(|it| !it.is_empty() && !it.contains(char::is_control))
 }

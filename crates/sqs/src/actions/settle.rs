@@ -5,18 +5,18 @@ use ferry_api::{
     AckRequest, Action, Code, ExtendRequest, ReleaseRequest, SettleResponse, SettledItem,
     Settlement, TaskDocument, TaskState,
 };
-use ferry_types::{LeaseId, QueueName};
+use ferry_types::{LeaseId, Permission, QueueName};
 use http::Method;
 use serde_json::{Value, json};
 
 use super::{Context, batch};
 use crate::error::{self, Error, Result};
-use crate::native;
 use crate::queue_attributes::{VISIBILITY_MAX, is_fifo};
 use crate::wire::Params;
+use crate::{LeasePlace, native};
 
 /// Reads the parameters of an entry, other than its handle.
-type ReadAction = fn(&mut Params, &QueueName) -> Result<Action>;
+type ReadAction = fn(&mut Params, &QueueName, &Context<'_>) -> Result<Action>;
 
 pub(super) fn handle(queue: &QueueName, lease: LeaseId) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(format!("{queue} {lease}"))
@@ -27,33 +27,42 @@ fn lease_of(handle: &str, queue: &QueueName) -> Result<LeaseId> {
         BASE64_URL_SAFE_NO_PAD.decode(handle).ok().and_then(|it| String::from_utf8(it).ok());
     let lease =
         decoded.and_then(|text| text.strip_prefix(queue.as_str())?.strip_prefix(' ')?.parse().ok());
-    lease.ok_or_else(|| {
-        let message =
-            format!("The input receipt handle \"{handle:.512}\" is not a valid receipt handle.");
-        error::INVALID_HANDLE.with(message)
-    })
+    lease.ok_or_else(|| invalid_handle(handle))
+}
+
+fn invalid_handle(handle: &str) -> Error {
+    error::INVALID_HANDLE
+        .with(format!("The input receipt handle \"{handle:.512}\" is not a valid receipt handle."))
 }
 
 /// Returns the action that hides a message for this time from now on.
-pub(super) fn visibility(seconds: u64) -> Action {
+pub(super) fn visibility(seconds: u64, late: bool) -> Action {
     match seconds {
         // An ordinary release would not count as a receive.
-        0 => Action::Release(ReleaseRequest { lost: true, ..ReleaseRequest::default() }),
+        0 => Action::Release(ReleaseRequest { lost: true, late, ..ReleaseRequest::default() }),
         _ => Action::Extend(ExtendRequest {
             lease_ms: Some(seconds * 1_000),
+            late,
             ..ExtendRequest::default()
         }),
     }
 }
 
-fn read_visibility(params: &mut Params, _: &QueueName) -> Result<Action> {
+fn read_visibility(
+    params: &mut Params,
+    queue: &QueueName,
+    context: &Context<'_>,
+) -> Result<Action> {
     let seconds =
         params.integer("VisibilityTimeout", 0..=VISIBILITY_MAX, "Must be between 0 and 43200.")?;
-    seconds.map(visibility).ok_or_else(|| Error::missing("VisibilityTimeout"))
+    let late = !is_fifo(queue) && context.node.has_options();
+    seconds
+        .map(|seconds| visibility(seconds, late))
+        .ok_or_else(|| Error::missing("VisibilityTimeout"))
 }
 
 /// A standard queue deletes a message even after its visibility timeout.
-fn read_delete(_: &mut Params, queue: &QueueName) -> Result<Action> {
+fn read_delete(_: &mut Params, queue: &QueueName, _: &Context<'_>) -> Result<Action> {
     Ok(Action::Ack(AckRequest { late: !is_fifo(queue), ..AckRequest::default() }))
 }
 
@@ -78,7 +87,7 @@ pub(super) async fn change_visibility_batch(
 
 async fn one(mut params: Params, read: ReadAction, context: &Context<'_>) -> Result<Value> {
     let queue = context.queue(&mut params)?;
-    context.node.check_known(&queue).await?;
+    context.node.settings(Permission::Consume, &queue).await?;
     settle(&queue, vec![params], read, context).await?.remove(0)
 }
 
@@ -89,7 +98,7 @@ async fn many(
     context: &Context<'_>,
 ) -> Result<Value> {
     let queue = context.queue(&mut params)?;
-    context.node.check_known(&queue).await?;
+    context.node.settings(Permission::Consume, &queue).await?;
     let (ids, entries) = batch::entries(&mut params, name)?;
     Ok(batch::result(ids, settle(&queue, entries, read, context).await?))
 }
@@ -103,15 +112,37 @@ async fn settle(
 ) -> Result<Vec<Result<Value>>> {
     let settlement = |mut entry: Params| {
         let lease = lease_of(&entry.required("ReceiptHandle")?, queue)?;
-        Ok(Settlement { lease, action: read(&mut entry, queue)? })
+        Ok(Settlement { lease, action: read(&mut entry, queue, context)? })
     };
-    let settlements: Vec<Result<Settlement>> = entries.into_iter().map(settlement).collect();
+    let mut settlements: Vec<Result<Settlement>> = entries.into_iter().map(settlement).collect();
+    refuse_other_queues(&mut settlements, queue, context).await?;
     let mut items = send(settlements.iter().flatten().collect(), context).await?.into_iter();
     let outcome = |settlement: Result<Settlement>| {
         let action = settlement?.action;
         outcome(queue, items.next().expect("each settlement has an outcome"), &action)
     };
     Ok(settlements.into_iter().map(outcome).collect())
+}
+
+/// Replaces the settlements whose leases belong to another queue with errors.
+async fn refuse_other_queues(
+    settlements: &mut [Result<Settlement>],
+    queue: &QueueName,
+    context: &Context<'_>,
+) -> Result<()> {
+    let place = |settlement: &Settlement| context.node.0.place(settlement.lease, queue);
+    if settlements.iter().flatten().all(|it| place(it) == Ok(LeasePlace::HereOrGone)) {
+        return Ok(());
+    }
+    context.node.catch_up().await?;
+    for settlement in settlements {
+        if let Ok(valid) = settlement
+            && place(valid)? == LeasePlace::OtherQueue
+        {
+            *settlement = Err(invalid_handle(&handle(queue, valid.lease)));
+        }
+    }
+    Ok(())
 }
 
 fn outcome(queue: &QueueName, item: SettledItem, action: &Action) -> Result<Value> {

@@ -39,7 +39,7 @@ pub(super) async fn list(mut params: Params, context: &Context<'_>) -> Result<Va
 }
 
 pub(super) async fn add(mut params: Params, context: &Context<'_>) -> Result<Value> {
-    let queue = context.node.queue(&context.queue(&mut params)?).await?;
+    let queue = context.managed(&mut params).await?;
     let tags = params.text_map("Tags")?;
     if tags.is_empty() {
         return Err(Error::missing("Tags"));
@@ -51,7 +51,7 @@ pub(super) async fn add(mut params: Params, context: &Context<'_>) -> Result<Val
 }
 
 pub(super) async fn remove(mut params: Params, context: &Context<'_>) -> Result<Value> {
-    let queue = context.node.queue(&context.queue(&mut params)?).await?.queue;
+    let queue = context.managed(&mut params).await?.queue;
     let keys = params.texts("TagKeys")?;
     if keys.is_empty() {
         return Err(

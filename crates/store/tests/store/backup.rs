@@ -62,7 +62,12 @@ fn restore(backup: &[u8], data_dir: &Path, now_ms: u64) -> Result<OpenedState, S
 fn work(opened: &mut OpenedState, payload: Bytes) -> (u64, u64) {
     let tasks = vec![NewTask { payload, payload_is_bytes: true, ..NewTask::default() }];
     let commands = [
-        Command::Enqueue(Enqueue { queue: "q".into(), tasks, create_queue: true }),
+        Command::Enqueue(Enqueue {
+            queue: "q".into(),
+            tasks,
+            create_queue: true,
+            if_annotation: None,
+        }),
         Command::Dequeue(Dequeue { queues: vec!["q".into()], max: 1, ..Dequeue::default() }),
     ];
     let proposal = |command| Proposal { command: Some(command), ..Proposal::default() };

@@ -152,7 +152,12 @@ fn enqueue(index: u64) -> Command {
     let first = first_task(index);
     let task = |id: u64| NewTask { payload: payload_of(id), priority: 4, ..Default::default() };
     let tasks = vec![task(first), task(first + 1)];
-    Command::Enqueue(Enqueue { queue: "mail".into(), tasks, create_queue: true })
+    Command::Enqueue(Enqueue {
+        queue: "mail".into(),
+        tasks,
+        create_queue: true,
+        if_annotation: None,
+    })
 }
 
 /// Returns the id of the first task of an entry. Each entry enqueues two tasks, except entries that

@@ -104,6 +104,23 @@ impl Example<'_> {
                 self.put("queues/*", json!({"key_rate": {"per_second": 0.001, "burst": 2}})).await;
                 self.lease_batch().await;
             }
+            "AnnotationConditions" | "LeaseQueues" | "Retiming" => {}
+            "LossRules" | "LateChanges" => {
+                client.enqueue_many(name, 1).await;
+                let options = json!({"on_loss": {"yield_after": 1}});
+                let leased = client.post(&format!("/v1/queues/{name}/dequeue"), options).await;
+                let lease = leased.body["tasks"][0]["lease"]["id"].as_str().expect("a lease");
+                self.post(&format!("leases/{lease}/release"), json!({"lost": true})).await;
+                self.post(
+                    &format!("leases/{lease}/extend"),
+                    json!({"late": true, "lease_ms": HOUR_MS}),
+                )
+                .await;
+            }
+            "MoveOptions" => {
+                client.enqueue_many(name, 1).await;
+                self.post("queues/*/move", json!({"to": "LossRules", "per_second": 1})).await;
+            }
             "ScheduleRuns" => self.run_schedule().await,
             "WorkflowOptions" => self.stall_workflow().await,
             _ => panic!("add an example of the feature {name} to {}", file!()),

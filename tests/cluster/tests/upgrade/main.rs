@@ -4,6 +4,7 @@
 mod command_line;
 mod new_features;
 mod nodes;
+mod sqs;
 
 use std::path::PathBuf;
 use std::process::Command;

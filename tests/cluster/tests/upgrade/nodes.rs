@@ -18,14 +18,14 @@ use super::{FORMAT_0, LEVEL_1, release_command};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy)]
-enum Binary<'a> {
+pub(super) enum Binary<'a> {
     Release(&'a str),
     New,
     /// The new binary with this `format_level_max`.
     NewAtLevel(u32),
 }
 
-fn start(cluster: &mut Cluster, id: u64, binary: Binary<'_>) {
+pub(super) fn start(cluster: &mut Cluster, id: u64, binary: Binary<'_>) {
     let mut command = cluster.node(id).command();
     match binary {
         Binary::Release(version) => {

@@ -2,7 +2,7 @@
 
 use super::{Operation, local, read, write};
 use crate::openapi::parameters::{
-    DeleteQuery, DetailsQuery, GetQueueQuery, PurgeQuery, PutQueueQuery,
+    ChangeQueueQuery, DeleteQuery, DetailsQuery, GetQueueQuery, PurgeQuery, PutQueueQuery,
 };
 use crate::routes::*;
 use crate::*;
@@ -27,6 +27,7 @@ pub(super) fn queues() -> Vec<Operation> {
             "Change some settings of a queue, and keep the others (JSON merge patch, RFC 7396). `null` \
              resets a setting to its default.",
         )
+        .query::<ChangeQueueQuery>()
         .body::<QueueSettings, QueueSettings>(r#"{"max_tasks": null, "rate": {"per_second": 50}}"#)
         .returns::<QueueDocument>(200)
         .fails(&[Code::QueueNotFound, Code::PreconditionFailed]),

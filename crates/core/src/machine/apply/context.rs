@@ -69,6 +69,7 @@ impl<'a> ApplyContext<'a> {
             self.update_all_keys();
             self.update_key_rates();
             self.evict();
+            self.continue_retimings();
         }
         self.offer_released_locks();
         self.wake_unblocked();

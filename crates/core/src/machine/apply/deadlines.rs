@@ -7,7 +7,7 @@ use ferry_types::limits::DUE_PER_ENTRY_MAX;
 use super::context::ApplyContext;
 use super::work::TASK_STEPS;
 use crate::Feature;
-use crate::command::Nack;
+use crate::command::{Nack, OnLoss};
 use crate::event::EventName;
 use crate::machine::task::{Task, TaskState};
 use crate::state::StateName;
@@ -49,7 +49,7 @@ impl ApplyContext<'_> {
         true
     }
 
-    fn process_task_deadline(&mut self, id: TaskId) {
+    pub(crate) fn process_task_deadline(&mut self, id: TaskId) {
         if self.has_reached_time_limit(id) {
             let error = Some("time limit exceeded".into());
             self.fail(id, EventName::LeaseExpired, &Nack { error, ..Nack::default() });
@@ -67,7 +67,9 @@ impl ApplyContext<'_> {
             // Blocked tasks only react to the end of their time to live.
             TaskState::Blocked => {}
             TaskState::Scheduled | TaskState::Ready | TaskState::Retrying => {
-                self.change_task(id, EventName::Due, |task| task.set_state(TaskState::Ready));
+                if !self.retime_early(id) {
+                    self.change_task(id, EventName::Due, |task| task.set_state(TaskState::Ready));
+                }
             }
             TaskState::Leased(_) => _ = self.expire_lease(id, "lease expired"),
             TaskState::Cancelled { .. } if task.has_lease() => self.end_cancelled_lease(id),
@@ -114,6 +116,9 @@ impl ApplyContext<'_> {
             (self.settings(task.queue), self.machine.has(Feature::LostLeases));
         let is_dead =
             if is_lost { task.is_last_loss(settings) } else { task.is_out_of_attempts(settings) };
+        let OnLoss { yield_after, stay, .. } = task.on_loss();
+        let is_dead = is_dead && !(stay && self.is_dead_letter_queue_closed(task));
+        let yields = yield_after.is_some_and(|attempt| task.attempt >= attempt);
         let keeps_token = self.machine.has(Feature::PastLeases);
         let note = |task: &mut Task| {
             if keeps_token {
@@ -125,8 +130,13 @@ impl ApplyContext<'_> {
             self.mark_dead(id, EventName::LeaseExpired, note);
             return StateName::Dead;
         }
+        let place = self.machine.counters.next_task;
+        self.machine.counters.next_task += u64::from(yields);
         self.change_task(id, EventName::LeaseExpired, |task| {
             note(task);
+            if yields {
+                task.change_past_leases(|past| past.place = Some(place));
+            }
             task.set_state(TaskState::Ready);
         });
         StateName::Ready

@@ -50,8 +50,11 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Finishes a task whose time to live ended.
+    /// Finishes a task whose time to live ended, unless it is about to get another one.
     pub(crate) fn expire_ttl(&mut self, id: TaskId) {
+        if self.retime_early(id) {
+            return;
+        }
         self.finish(id, EventName::Expired, |finished_at, kept_until| TaskState::Expired {
             finished_at,
             kept_until,

@@ -15,6 +15,7 @@ mod failure_tasks;
 mod finish;
 mod keys;
 mod moves;
+mod retiming;
 mod undo_log;
 mod wakeups;
 mod work;

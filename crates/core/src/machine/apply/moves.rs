@@ -1,6 +1,8 @@
 //! Moves tasks between queues. A task keeps its id, because `apply` cannot copy payloads.
 
-use ferry_types::TaskId;
+use std::time::Duration;
+
+use ferry_types::{TaskId, Timestamp};
 
 use super::context::ApplyContext;
 use super::events::task_event;
@@ -22,11 +24,30 @@ impl ApplyContext<'_> {
             return false;
         };
         let from = self.machine.queues.name(task.queue).map(Into::into);
-        self.move_task(id, target, from).is_ok()
+        self.move_task(id, target, from, Duration::ZERO).is_ok()
     }
 
-    /// Makes a task without a lease ready in another queue, with all its attempts. `from` is its
-    /// queue if it has died there; its time to live then counts from its enqueue.
+    /// Returns true if the queue of a task names a dead-letter queue that is missing or full.
+    pub(super) fn is_dead_letter_queue_closed(&self, task: &Task) -> bool {
+        let is_full =
+            |target| self.require_capacity(target, 1, self.machine.bytes(Size::of(task))).is_err();
+        let name = self.settings(task.queue).dead_letter_queue.as_deref();
+        name.is_some_and(|name| self.machine.queues.number(name).is_none_or(is_full))
+    }
+
+    /// Returns the time from which a task lives in its dead-letter queue.
+    fn start_of_dead_letter(&self, task: &Task) -> Timestamp {
+        if task.on_loss().restart_ttl {
+            self.machine.now()
+        } else if task.has_moved() && self.machine.has(Feature::Retiming) {
+            task.ttl_start()
+        } else {
+            task.enqueued_at
+        }
+    }
+
+    /// Makes a task without a lease ready in another queue after a delay, with all its attempts.
+    /// `from` is its queue if it has died there.
     ///
     /// # Errors
     /// The target has no room.
@@ -35,6 +56,7 @@ impl ApplyContext<'_> {
         id: TaskId,
         target: u32,
         from: Option<String>,
+        delay: Duration,
     ) -> Result<(), Rejection> {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         self.require_capacity(target, 1, self.machine.bytes(Size::of(task)))?;
@@ -45,12 +67,14 @@ impl ApplyContext<'_> {
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(task.queue, key);
         }
-        let now = self.machine.now();
+        let due = self.machine.now() + delay;
         let earlier = task.moved().map_or(0, |moved| moved.attempts).saturating_add(task.attempt);
-        let (start, attempts) = if from.is_some() { (task.enqueued_at, earlier) } else { (now, 0) };
+        let (start, attempts) =
+            if from.is_some() { (self.start_of_dead_letter(&task), earlier) } else { (due, 0) };
         let moved = Moved { from, attempts, first_token: self.machine.counters.next_token };
         let ttl_ms = self.settings(target).ttl_ms.filter(|_| task.failed().is_none());
-        task.change_queue(target, ttl_ms, start);
+        task.change_queue(target);
+        task.set_ttl(ttl_ms, start);
         if self.machine.has(Feature::WholeImports) {
             task.mark_moved();
         }
@@ -58,8 +82,8 @@ impl ApplyContext<'_> {
         self.change_task(id, EventName::Redriven, |task| {
             task.reset_attempts();
             task.change_past(|past| past.moved = Some(Box::new(moved)));
-            task.set_due(now);
-            task.set_state(TaskState::Ready);
+            task.set_due(due);
+            task.set_state(if delay.is_zero() { TaskState::Ready } else { TaskState::Scheduled });
         });
         self.count(target, Count::Enqueued { tasks: 1, ready: 0 });
         Ok(())

@@ -61,7 +61,7 @@ impl ApplyContext<'_> {
         let has_resources =
             requirements.is_none_or(|requirements| worker.has_resources(requirements));
         require(has_resources, NotAssignedReason::NoResources)?;
-        Ok(self.lease(id, None, Some(&to.worker), false))
+        Ok(self.lease(id, None, Some(&to.worker), false, None))
     }
 }
 

@@ -1,7 +1,8 @@
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use ferry_types::TaskId;
 use ferry_types::limits::{DUE_PER_ENTRY_MAX, SWEPT_TASKS_PER_ENTRY_MAX};
+use ferry_types::{Permission, TaskId};
 
 use crate::command::{ChangeTasks, Sweep, TaskAction};
 use crate::event::EventName;
@@ -11,7 +12,7 @@ use crate::machine::search::{Found, Search};
 use crate::machine::task::{Size, Task, TaskState};
 use crate::rejection::QueueNotFound;
 use crate::reply::Swept;
-use crate::view::Direction;
+use crate::view::{ApiKeyView, Direction};
 use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
@@ -27,7 +28,8 @@ impl ApplyContext<'_> {
         self.begin_part();
         let skips_full = self.machine.skips_full_queues(command);
         let is_enough = |sweep: &Sweep| command.max.is_some_and(|max| sweep.done >= max);
-        let (mut full, mut budget) = (None, DUE_PER_ENTRY_MAX);
+        let (mut full, mut denied, mut budget) = (None, false, DUE_PER_ENTRY_MAX);
+        let mut allowed_targets = BTreeMap::new();
         for id in ids {
             if is_enough(&sweep) || (full.is_some() && !skips_full) {
                 break;
@@ -37,7 +39,19 @@ impl ApplyContext<'_> {
             if !task.is_some_and(|task| command.states().contains(&task.state().name())) {
                 continue;
             }
-            match self.change_one(id, command, &mut budget) {
+            if let Some(target) =
+                task.and_then(Task::died_in).filter(|_| !command.api_key.is_empty())
+            {
+                let is_allowed = || self.machine.may_return_to(&command.api_key, target);
+                if !*allowed_targets
+                    .entry(self.machine.queues.number(target))
+                    .or_insert_with(is_allowed)
+                {
+                    denied = true;
+                    continue;
+                }
+            }
+            match self.change_one(id, command, sweep.done, &mut budget) {
                 Ok(true) => sweep.done += 1,
                 Ok(false) => {
                     next = Some(TaskId::new(id.get() - 1));
@@ -50,7 +64,7 @@ impl ApplyContext<'_> {
         let next = next.filter(|_| !is_over).map(|after| Sweep { after: after.get(), ..sweep });
         match full {
             Some(rejection) if sweep.done == 0 && next.is_none() => Err(rejection),
-            full => Ok(Swept { tasks: sweep.done, next, full: full.is_some() }),
+            full => Ok(Swept { tasks: sweep.done, next, full: full.is_some(), denied }),
         }
     }
 
@@ -63,6 +77,7 @@ impl ApplyContext<'_> {
         &mut self,
         id: TaskId,
         command: &ChangeTasks,
+        done: u64,
         budget: &mut usize,
     ) -> Result<bool, Rejection> {
         if *budget == 0 || !self.has_steps_left() {
@@ -74,7 +89,16 @@ impl ApplyContext<'_> {
         match command.action() {
             TaskAction::Move => {
                 let target = self.machine.destination(id, task, command.to.as_deref());
-                self.move_task(id, target.expect("the search has found a destination"), None)?;
+                let delay_ms = command
+                    .per_second
+                    .and_then(|rate| done.saturating_mul(1_000).checked_div(rate.into()));
+                let delay = Duration::from_millis(delay_ms.unwrap_or(0));
+                self.move_task(
+                    id,
+                    target.expect("the search has found a destination"),
+                    None,
+                    delay,
+                )?;
             }
             TaskAction::Cancel => {
                 self.cancel_task(id)?;
@@ -114,7 +138,14 @@ impl Machine {
         let done = from.done + ids.len() as u64;
         let next = next.filter(|_| command.max.is_none_or(|max| done < max));
         let next = next.map(|after| Sweep { after: after.get(), done, ..from });
-        Ok((ids, Swept { tasks: done, next, full: false }))
+        Ok((ids, Swept { tasks: done, next, full: false, denied: false }))
+    }
+
+    /// Returns true if an API key may return dead letters to a queue.
+    fn may_return_to(&self, api_key: &str, queue: &str) -> bool {
+        let Some((name, settings)) = self.api_keys.get(api_key) else { return false };
+        let allows = |permission| ApiKeyView { name, settings }.allows(permission, Some(queue));
+        allows(Permission::Produce) || allows(Permission::Manage)
     }
 
     /// Returns true for a move back, whose tasks can have many targets.

@@ -5,7 +5,7 @@ use ferry_types::limits::{
 };
 use ferry_types::{LeaseToken, TaskId};
 
-use crate::command::{Dequeue, QueueSettings, UniqueEnd};
+use crate::command::{Dequeue, OnLoss, QueueSettings, UniqueEnd};
 use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::queue::Admission;
@@ -23,7 +23,8 @@ impl ApplyContext<'_> {
     /// The dequeue ends at the first task that would make the reply too large, so that no smaller
     /// task overtakes it, and when its steps are used up (I11). A single task may have any size.
     pub(crate) fn dequeue(&mut self, command: Dequeue) -> Result<Dequeued, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch } = command;
+        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch, on_loss } =
+            command;
         let names = queues.iter().map(String::as_str);
         let worker = worker.as_deref();
         let has_namesake = worker.is_some_and(|it| self.machine.is_namesake(it, &api_key, names));
@@ -60,7 +61,7 @@ impl ApplyContext<'_> {
                 if bytes > DEQUEUE_BYTES_MAX && !leases.is_empty() {
                     break 'queues;
                 }
-                leases.push(self.lease(id, lease_ms, worker, has_namesake));
+                leases.push(self.lease(id, lease_ms, worker, has_namesake, on_loss));
                 last = Some(id);
             }
         }
@@ -136,6 +137,7 @@ impl ApplyContext<'_> {
         lease_ms: Option<u64>,
         worker: Option<&str>,
         has_namesake: bool,
+        on_loss: Option<OnLoss>,
     ) -> reply::Lease {
         let task = self.machine.tasks.get(id).expect("ready tasks are in the table");
         self.work.add_payload(task.payload_bytes.into());
@@ -164,6 +166,9 @@ impl ApplyContext<'_> {
             );
             (task.attempt, task.has_namesake) = (attempt, has_namesake);
             task.end_unique_key_at(UniqueEnd::Start);
+            if on_loss.is_some() || task.past_leases().is_some() {
+                task.change_past_leases(|past| past.on_loss = on_loss);
+            }
         });
         if has_key_rate {
             self.change_key_tokens(id, |tokens, rate| tokens.consume(rate, started_at));
@@ -175,6 +180,7 @@ impl ApplyContext<'_> {
             attempt,
             started_at_ms: started_at.as_millis(),
             expires_at_ms: expires_at.as_millis(),
+            queue: if self.machine.has(Feature::LeaseQueues) { sample.queue } else { 0 },
         }
     }
 

@@ -23,11 +23,12 @@ impl ApplyContext<'_> {
         command: Enqueue,
         with_row: bool,
     ) -> Result<Enqueued, Rejection> {
-        let Enqueue { queue: name, tasks, create_queue } = command;
+        let Enqueue { queue: name, tasks, create_queue, if_annotation } = command;
         let queue = self.machine.queues.number(&name);
         if queue.is_none() && !create_queue {
             return Err(Rejection::QueueNotFound(QueueNotFound { queue: name }));
         }
+        self.require_annotation(&name, if_annotation.as_deref())?;
         for (position, task) in tasks.iter().enumerate() {
             self.dependencies(task).map_err(|missing| {
                 Rejection::TaskNotFound(TaskNotFound { item: item(&tasks, position), ..missing })

@@ -78,7 +78,10 @@ impl ApplyContext<'_> {
                 let earlier = earlier.copied().collect();
                 let (letter, failed) = (imported.dead_letter.take(), imported.failed.take());
                 let (WorkflowTask { queue, task, .. }, dead) = self.resolved(imported, earlier);
-                self.enqueue(Enqueue { queue, tasks: vec![task], create_queue }, false)?;
+                self.enqueue(
+                    Enqueue { queue, tasks: vec![task], create_queue, if_annotation: None },
+                    false,
+                )?;
                 failed.into_iter().for_each(|failed| self.import_failure(id, *failed));
                 letter.into_iter().for_each(|letter| self.import_dead_letter(id, letter));
                 dead.into_iter().for_each(|dead| self.import_death(id, &dead));

@@ -2,7 +2,7 @@ use ferry_types::QueueName;
 use ferry_types::limits::{KEYS_SETTLED_MAX, QUEUES_MAX};
 
 use crate::Rejection;
-use crate::command::{DeleteQueue, PauseQueue, PutQueue, QueueSettings};
+use crate::command::{Annotation, DeleteQueue, PauseQueue, PutQueue, QueueSettings};
 use crate::footprint::counted;
 use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::machine::queue::Queue;
@@ -11,20 +11,25 @@ use crate::rejection::{
     Deferred, QueueNotEmpty, QueueNotFound, SettingsChanged, TooManyKeys, TooManyQueues,
 };
 use crate::reply::{QueueDeleted, QueuePaused, QueuePut, QueueStatus};
+use crate::row::Retiming;
 
 impl ApplyContext<'_> {
     /// Creates a queue or replaces its settings. Existing tasks stay, even if they exceed the new
     /// bounds.
     pub(crate) fn put_queue(&mut self, command: PutQueue) -> Result<QueuePut, Rejection> {
-        let PutQueue { queue: name, mut settings, expected, if_absent } = command;
+        let PutQueue { queue: name, mut settings, expected, if_absent, .. } = command;
         if let Some(number) = self.machine.queues.number(&name).filter(|_| if_absent) {
             return Ok(QueuePut { created: false, status: self.queue_status(number) });
         }
         if let Some(expected) = expected
             && *self.settings(self.find_queue(&name)?) != expected
         {
-            return Err(Rejection::SettingsChanged(SettingsChanged { queue: name }));
+            return Err(Rejection::SettingsChanged(SettingsChanged {
+                queue: name,
+                annotation: None,
+            }));
         }
+        self.require_annotation(&name, command.if_annotation.as_deref())?;
         let stored = || self.machine.queue_settings(&name)?.declared.clone();
         settings.declared = settings.declared.or_else(stored);
         self.require_room_for_annotations(&name, &settings)?;
@@ -33,6 +38,11 @@ impl ApplyContext<'_> {
             return Ok(QueuePut { created: true, status: self.queue_status(number) });
         };
         let queue = self.machine.queues.any(number);
+        let (ttl_ms, delay) = (settings.ttl_ms, command.delay);
+        let changes_ttl = command.retroactive_ttl && ttl_ms != queue.settings.ttl_ms;
+        if delay.is_some() && queue.changes_delays {
+            return Err(Rejection::Deferred(Deferred {}));
+        }
         if changes_key_rules(&queue.settings, &settings) {
             if queue.ready_index.key_groups.len() > KEYS_SETTLED_MAX {
                 let limit = KEYS_SETTLED_MAX as u64;
@@ -43,7 +53,29 @@ impl ApplyContext<'_> {
             }
         }
         self.change_settings(number, settings);
+        if changes_ttl {
+            self.begin_retiming(number, Retiming { ttl_ms, ..Retiming::default() });
+        }
+        if delay.is_some() {
+            self.begin_retiming(number, Retiming { delay, ..Retiming::default() });
+        }
         Ok(QueuePut { created: false, status: self.queue_status(number) })
+    }
+
+    pub(super) fn require_annotation(
+        &self,
+        queue: &str,
+        expected: Option<&Annotation>,
+    ) -> Result<(), Rejection> {
+        let Some(Annotation { name, value }) = expected else { return Ok(()) };
+        let stored = self.machine.queue_settings(queue).and_then(|it| it.annotations.get(name));
+        if stored.map_or("", String::as_str) == value {
+            return Ok(());
+        }
+        Err(Rejection::SettingsChanged(SettingsChanged {
+            queue: queue.into(),
+            annotation: Some(name.clone()),
+        }))
     }
 
     /// Sums up the annotations of all queues, but only if large ones grow.

@@ -153,7 +153,9 @@ impl ApplyContext<'_> {
         let firing = Firing { schedule: command.schedule.clone(), at_ms: command.last_ms };
         task.options.firing = Some(Box::new(firing));
         let (queue, create_queue) = (settings.queue.clone(), settings.create_queue);
-        match self.enqueue(Enqueue { queue, tasks: vec![task], create_queue }, false) {
+        match self
+            .enqueue(Enqueue { queue, tasks: vec![task], create_queue, if_annotation: None }, false)
+        {
             Ok(enqueued) => {
                 let (id, _) = enqueued.ids().next().expect("the enqueue contains one task");
                 Ok(id)

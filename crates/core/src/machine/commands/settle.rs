@@ -1,4 +1,5 @@
 mod decline;
+mod late;
 
 use std::time::Duration;
 
@@ -37,12 +38,16 @@ impl ApplyContext<'_> {
     }
 
     pub(crate) fn settle_one(&mut self, settlement: Settlement) -> Result<Accepted, Rejection> {
+        let is_late_change = settlement.is_late_change();
         let Settlement { task, token, action, report } = settlement;
         let lease = LeaseId { task: TaskId::new(task), token: LeaseToken::new(token) };
         if let Some(outcome) = self.settle_cancelled(lease, action.as_ref()) {
             return outcome;
         }
         let Some(action) = action else { return Err(self.machine.lease_lost(lease)) };
+        if is_late_change && self.machine.leased_task(lease).is_err() {
+            return self.change_late(lease, action);
+        }
         if let Some(report) = report {
             self.store_report(lease, &action, *report);
         }

@@ -2,15 +2,16 @@ use std::collections::BTreeSet;
 
 use ferry_types::TaskId;
 
+use super::key_line::KeyLine;
 use super::ready_index::{Rank, RankBy};
-use crate::machine::collections::{IdSet, TaskPages};
-use crate::machine::task::DispatchState;
+use crate::machine::collections::TaskPages;
+use crate::machine::task::{DispatchState, Task};
 
 /// The ready, leased and retrying tasks of a queue that share a key. At most one of them, the head,
 /// competes with the other tasks of the queue for the next lease.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct KeyGroup {
-    pub(crate) ready: IdSet,
+    pub(crate) ready: KeyLine,
     pub(crate) leased: BTreeSet<TaskId>,
     pub(crate) backing_off: u64,
     /// True while the token bucket of the key is empty.
@@ -61,16 +62,21 @@ impl KeyRule {
 
 impl KeyGroup {
     /// Moves a task between the states that the group tracks.
-    pub(crate) fn move_task(&mut self, id: TaskId, before: DispatchState, after: DispatchState) {
+    pub(crate) fn move_task(
+        &mut self,
+        (id, task): (TaskId, &Task),
+        before: DispatchState,
+        after: DispatchState,
+    ) {
         match before {
             DispatchState::Inactive => {}
-            DispatchState::Ready => self.ready.remove(id),
+            DispatchState::Ready => self.ready.remove(id, task.place()),
             DispatchState::BackingOff => self.backing_off -= 1,
             DispatchState::Leased => drop(self.leased.remove(&id)),
         }
         match after {
             DispatchState::Inactive => {}
-            DispatchState::Ready => self.ready.insert(id),
+            DispatchState::Ready => self.ready.insert(id, task.place()),
             DispatchState::BackingOff => self.backing_off += 1,
             DispatchState::Leased => drop(self.leased.insert(id)),
         }
@@ -82,7 +88,7 @@ impl KeyGroup {
             RankBy::Turn => Some((RankBy::Turn, Rank::by_turn(self.turn?, id))),
             RankBy::Priority => {
                 let task = table.get(id).expect("ready tasks are in the table");
-                Some((RankBy::Priority, Rank::by_priority(task.priority, id)))
+                Some((RankBy::Priority, Rank::by_priority(task, id)))
             }
         });
         let before = std::mem::replace(&mut self.head, next);
@@ -111,7 +117,7 @@ impl KeyGroup {
             Some(1) => false,
             Some(max) => self.leased.len() as u64 + newly_leased < max,
         };
-        self.ready.after(Some(last)).next().filter(|_| has_capacity)
+        self.ready.next_in_order(last).filter(|_| has_capacity)
     }
 
     /// Returns the task that should be the head. If a key may only have one lease, its tasks run in
@@ -122,6 +128,11 @@ impl KeyGroup {
             Some(1) => self.leased.is_empty() && self.backing_off == 0,
             Some(max) => (self.leased.len() as u64) < max,
         };
-        self.ready.first().filter(|_| has_capacity && !self.is_limited)
+        let first = if rule.max_leased == Some(1) {
+            self.ready.first()
+        } else {
+            self.ready.first_by_place()
+        };
+        first.filter(|_| has_capacity && !self.is_limited)
     }
 }

@@ -17,12 +17,14 @@
 
 mod key_buckets;
 mod key_group;
+mod key_line;
 mod limits;
 mod lock;
 mod locks;
 mod queues;
 mod ready_index;
 mod reindex;
+mod retimings;
 mod token_bucket;
 
 use std::collections::BTreeSet;
@@ -62,6 +64,8 @@ pub(crate) struct Queue {
     pub(crate) keyless_turn: Option<u64>,
     /// Set while some keys follow the previous settings. The queue leases no tasks then.
     pub(crate) old_key_rules: Option<Box<OldKeyRules>>,
+    /// True while some tasks have an old delay. The queue leases none then, so none overtakes them.
+    pub(crate) changes_delays: bool,
     /// Ready tasks that are not plain.
     pub(crate) ready_index: ReadyIndex,
     /// Plain ready tasks by priority.
@@ -85,6 +89,7 @@ impl Queue {
             bucket: TokenBucket::default(),
             keyless_turn: None,
             old_key_rules: None,
+            changes_delays: false,
             ready_index: ReadyIndex::default(),
             ready: Default::default(),
             unique: BTreeSet::new(),
@@ -96,7 +101,7 @@ impl Queue {
     pub(crate) fn without_tasks(&self) -> Self {
         let mut copy = Self::new(self.name.clone(), self.settings.clone());
         (copy.paused, copy.bucket) = (self.paused, self.bucket);
-        copy.keyless_turn = self.keyless_turn;
+        (copy.keyless_turn, copy.changes_delays) = (self.keyless_turn, self.changes_delays);
         copy.old_key_rules.clone_from(&self.old_key_rules);
         for (key, group) in &self.ready_index.key_groups {
             copy.ready_index.change_group(key, |new| new.turn = group.turn);
@@ -116,7 +121,7 @@ impl Queue {
 
     /// Returns true if the queue leases no tasks at all.
     pub(crate) const fn is_stopped(&self) -> bool {
-        self.paused || self.old_key_rules.is_some()
+        self.paused || self.old_key_rules.is_some() || self.changes_delays
     }
 
     pub(crate) fn counts(&self) -> StateCounts {

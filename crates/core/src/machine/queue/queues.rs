@@ -7,9 +7,10 @@ use super::Queue;
 use super::key_buckets::KeyBuckets;
 use super::limits::Limits;
 use super::locks::{Locks, Waiter};
+use super::retimings::Time;
 use crate::machine::task::Task;
 use crate::machine::workers::Workers;
-use crate::row::{KeyTurnRow, QueueRow};
+use crate::row::{KeyTurnRow, QueueRow, Retiming};
 
 /// All queues, with the locks, limits and workers that they share.
 #[derive(Debug, Default, PartialEq)]
@@ -27,6 +28,7 @@ pub(crate) struct Queues {
     pub(crate) unlocked: BTreeMap<u32, u64>,
     /// Active queues in which buckets may have an old `key_rate`, with the first such key.
     pub(crate) old_key_rates: BTreeMap<u32, String>,
+    pub(super) retimings: BTreeMap<(Time, u32), Retiming>,
     pub(crate) key_buckets: KeyBuckets,
     pub(crate) locks: Locks,
     pub(crate) limits: Limits,
@@ -204,6 +206,7 @@ impl Queues {
             keyless_turn: queue.keyless_turn,
             old_key_rules: queue.old_key_rules.clone(),
             old_key_rates_from: self.old_key_rates.get(&number).cloned(),
+            retimings: self.retimings_of(number).collect(),
         })
     }
 
@@ -224,6 +227,7 @@ impl Queues {
             updating_keys: self.updating_keys.clone(),
             unlocked: BTreeMap::new(),
             old_key_rates: self.old_key_rates.clone(),
+            retimings: self.retimings.clone(),
             key_buckets: self.key_buckets.clone(),
             locks: self.locks.without_tasks(),
             limits: self.limits.without_tasks(),
@@ -251,6 +255,7 @@ impl Queues {
     /// Deletes an active queue. Its name is free at once; the queue stays until its last task is
     /// removed.
     pub(crate) fn delete(&mut self, number: u32) {
+        self.retimings_of(number).for_each(|retiming| self.end_retiming(number, retiming));
         if let Some(queue) = self.active.remove(&number) {
             self.numbers.remove(&queue.name);
             self.assigning.remove(&number);

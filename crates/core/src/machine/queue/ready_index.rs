@@ -6,6 +6,7 @@ use super::key_group::KeyGroup;
 use crate::command::Requirements;
 use crate::machine::collections::FixedHash;
 use crate::machine::collections::IdSet;
+use crate::machine::task::Task;
 
 /// Index of the ready tasks that are not plain.
 #[derive(Debug, Default, PartialEq)]
@@ -135,6 +136,8 @@ impl ReadyIndex {
 pub(crate) struct Rank {
     /// Turn of the task's key, or the number of priorities above the task's own.
     order: u64,
+    /// The id, unless the task has yielded.
+    place: TaskId,
     pub(crate) id: TaskId,
 }
 
@@ -145,18 +148,19 @@ pub(crate) enum RankBy {
 }
 
 impl Rank {
-    pub(crate) const LOWEST: Self = Self { order: 0, id: TaskId::new(0) };
+    pub(crate) const LOWEST: Self = Self::below_highest(0, TaskId::new(0));
 
-    pub(crate) const fn by_priority(priority: Priority, id: TaskId) -> Self {
-        Self::below_highest(Priority::COUNT as u64 - 1 - priority.get() as u64, id)
+    pub(crate) fn by_priority(task: &Task, id: TaskId) -> Self {
+        let order = Priority::COUNT as u64 - 1 - u64::from(task.priority.get());
+        Self { order, place: task.place().unwrap_or(id), id }
     }
 
     pub(crate) const fn below_highest(below: u64, id: TaskId) -> Self {
-        Self { order: below, id }
+        Self { order: below, place: id, id }
     }
 
     pub(crate) const fn by_turn(turn: u64, id: TaskId) -> Self {
-        Self { order: turn, id }
+        Self { order: turn, place: id, id }
     }
 
     pub(crate) const fn turn(self) -> u64 {

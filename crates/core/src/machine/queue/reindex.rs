@@ -52,7 +52,7 @@ impl Queues {
                 group = self.update_key_group((id, task), before, after, table);
             } else {
                 let head = |state| {
-                    let rank = (RankBy::Priority, Rank::by_priority(task.priority, id));
+                    let rank = (RankBy::Priority, Rank::by_priority(task, id));
                     (state == DispatchState::Ready).then_some(rank)
                 };
                 let change = HeadChange { before: head(before), after: head(after) };
@@ -74,7 +74,7 @@ impl Queues {
         let ready_index = &self.any(task.queue).ready_index;
         let ranked = match task.key() {
             Some(key) => ready_index.key_groups.get(key).and_then(|group| group.head),
-            None => Some((RankBy::Priority, Rank::by_priority(task.priority, id))),
+            None => Some((RankBy::Priority, Rank::by_priority(task, id))),
         };
         ranked.is_some_and(|(rank_by, rank)| {
             rank.id == id && ready_index.contains(&self.queue_class(task, rank_by).key, rank)
@@ -114,7 +114,7 @@ impl Queues {
         match task.key() {
             Some(key) => self.clear_head(task.queue, key, table),
             None => {
-                let rank = Rank::by_priority(task.priority, id);
+                let rank = Rank::by_priority(task, id);
                 self.remove_candidate(task, RankBy::Priority, rank);
             }
         }
@@ -126,7 +126,7 @@ impl Queues {
         match task.key() {
             Some(key) => self.change_group(task.queue, key, table, |_| {}),
             None => {
-                let rank = Rank::by_priority(task.priority, id);
+                let rank = Rank::by_priority(task, id);
                 self.add_candidate(task, RankBy::Priority, rank);
             }
         }
@@ -149,7 +149,7 @@ impl Queues {
         let queue = self.any_mut(task.queue);
         let rule = queue.key_rule(key);
         let (change, is_empty, needs_turn) = queue.ready_index.change_group(key, |group| {
-            group.move_task(id, before, after);
+            group.move_task((id, task), before, after);
             group.is_limited |= is_limited;
             (group.update_head(rule, table), group.is_empty(), group.needs_turn())
         });

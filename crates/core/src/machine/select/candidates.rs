@@ -85,7 +85,7 @@ impl<'a> CandidateScan<'a> {
         }
         let (rank_by, rank) = match queue.settings.fair {
             true => (RankBy::Turn, Rank::by_turn(turn, id)),
-            false => (RankBy::Priority, Rank::by_priority(task.priority, id)),
+            false => (RankBy::Priority, Rank::by_priority(task, id)),
         };
         let class = machine.queues.queue_class(task, rank_by).key;
         self.merged(rank_by).add_head(class, rank, || machine.class_capacity(queue, task, now));

@@ -183,6 +183,10 @@ impl Task {
             active.ttl_ends_at =
                 active.options.ttl_ms.map(|ttl| PackedTime::new(due + millis(ttl)));
         }
+        self.drop_default_details();
+    }
+
+    fn drop_default_details(&mut self) {
         let enqueued_at = self.enqueued_at;
         self.details = self.details.take().and_then(|details| details.boxed(enqueued_at));
     }

@@ -57,14 +57,34 @@ impl Task {
         self.active_options().and_then(|active| active.ttl_ends_at).map(PackedTime::get)
     }
 
-    /// Gives up the unique key, and takes the time to live of another queue, counted from `start`.
-    pub(crate) fn change_queue(&mut self, queue: u32, ttl_ms: Option<u64>, start: Timestamp) {
+    pub(crate) fn ttl_ms(&self) -> Option<u64> {
+        self.options()?.ttl_ms
+    }
+
+    /// Returns the time from which the time to live counts, or would count if there were one.
+    pub(crate) fn ttl_start(&self) -> Timestamp {
+        let start = |(end, ttl): (Timestamp, u64)| {
+            Timestamp::from_millis(end.as_millis().saturating_sub(ttl))
+        };
+        self.ttl_end().zip(self.ttl_ms()).map_or(self.due(), start).max(self.enqueued_at)
+    }
+
+    /// Gives up the unique key and the effects of lost leases.
+    pub(crate) fn change_queue(&mut self, queue: u32) {
         self.queue = queue;
+        self.give_up_unique_key();
+        if self.past_leases().is_some() {
+            self.change_past_leases(|past| (past.on_loss, past.place) = (None, None));
+        }
+    }
+
+    pub(crate) fn set_ttl(&mut self, ttl_ms: Option<u64>, start: Timestamp) {
         let details = self.details_mut();
         let mut active = details.options.take().unwrap_or_default();
-        (active.options.unique, active.options.ttl_ms) = (None, ttl_ms);
+        active.options.ttl_ms = ttl_ms;
         active.ttl_ends_at = ttl_ms.map(|ttl| PackedTime::new(start + Duration::from_millis(ttl)));
         details.options = active.boxed();
+        self.drop_default_details();
     }
 
     pub(crate) fn give_up_unique_key(&mut self) {
@@ -106,6 +126,7 @@ impl Task {
     /// requirement or limit can distinguish it from other tasks of its queue.
     pub(crate) fn is_plain(&self) -> bool {
         self.requirements().is_none()
+            && self.place().is_none()
             && self.options().is_none_or(|options| {
                 options.key.is_none() && options.task_type.is_none() && options.locks.is_empty()
             })

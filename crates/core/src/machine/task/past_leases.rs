@@ -1,6 +1,9 @@
-//! The leases with which a late ack can still complete a task.
+//! The tokens and the effects of the leases that a task has had.
+
+use ferry_types::TaskId;
 
 use super::Task;
+use crate::command::OnLoss;
 use crate::row::PastLeases;
 
 /// Number of tokens that a task keeps. Part of the format: a change needs a feature.
@@ -14,6 +17,15 @@ impl Task {
     /// Does nothing if the task was never leased.
     pub(crate) fn change_past_leases(&mut self, change: impl FnOnce(&mut PastLeases)) {
         self.change_past(|past| change(past.leases.get_or_insert_default()));
+    }
+
+    pub(crate) fn on_loss(&self) -> OnLoss {
+        self.past_leases().and_then(|past| past.on_loss).unwrap_or_default()
+    }
+
+    /// Returns the position of a task that has yielded. It must not change while the task is ready.
+    pub(crate) fn place(&self) -> Option<TaskId> {
+        self.past_leases()?.place.map(TaskId::new)
     }
 
     /// Makes the next decline the first one.

@@ -2,7 +2,7 @@
 
 use ferry_core::rejection::Rejection;
 use ferry_replica::Answer;
-use ferry_types::QueueName;
+use ferry_types::{LogIndex, QueueName};
 
 use super::DequeueOperation;
 use crate::response::ApiError;
@@ -29,7 +29,32 @@ impl DequeueOperation<'_> {
 
     /// Returns true if the dequeue waits even if none of its queues exists.
     pub(super) fn waits_for_creation(&self) -> bool {
-        self.services.config.auto_create_queues && !self.dequeue.wait.is_zero()
+        self.services.config.auto_create_queues
+            && !self.dequeue.wait.is_zero()
+            && !self.dequeue.ends_on_delete
+    }
+
+    /// Returns the numbers of the queues whose deletion ends the dequeue.
+    pub(super) fn watched_queues(&self) -> Vec<u32> {
+        let number =
+            |queue: &QueueName| self.services.replica.view(|_, it| it.queue_number(queue.as_str()));
+        self.dequeue
+            .queues
+            .iter()
+            .filter(|_| self.dequeue.ends_on_delete)
+            .filter_map(number)
+            .collect()
+    }
+
+    /// Returns the index of a state in which one of these queues is deleted, unless the dequeue has
+    /// leased tasks already.
+    pub(super) fn has_lost_a_queue(&self, watched: &[u32]) -> Option<LogIndex> {
+        let deleted = |number: &u32| {
+            self.services
+                .replica
+                .view(|index, it| it.queue_name(*number).is_none().then_some(index))
+        };
+        watched.iter().find_map(deleted).filter(|_| !self.has_stored_reply())
     }
 
     pub(super) fn lacks_a_queue(&self) -> bool {

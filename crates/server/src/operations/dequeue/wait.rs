@@ -4,6 +4,7 @@ use ferry_types::QueueName;
 use tokio::time::{Instant, sleep_until};
 
 use super::DequeueOperation;
+use super::queue_check::wake_next_waiters;
 use crate::access;
 use crate::waiters::{WaiterHandle, Wakeup};
 
@@ -31,6 +32,7 @@ impl DequeueOperation<'_> {
         let check_at = timers.map(|(_, at)| *at).fold(self.wait_until, Instant::min);
         tokio::select! {
             wakeup = waiter.woken() => match wakeup {
+                _ if self.is_revoked(waiter) => WaitEvent::Revoked,
                 Wakeup::TasksReady => WaitEvent::CheckQueues,
                 Wakeup::TaskAnnounced => WaitEvent::TaskAnnounced,
             },
@@ -39,5 +41,14 @@ impl DequeueOperation<'_> {
             () = self.services.stopping.cancelled() => WaitEvent::ShuttingDown,
             () = access::until_revoked(self.services, self.request) => WaitEvent::Revoked,
         }
+    }
+
+    /// Passes the wake-up on if the credentials have ended since their last check.
+    fn is_revoked(&self, waiter: &WaiterHandle) -> bool {
+        let is_revoked = access::is_revoked(self.services, self.request);
+        if is_revoked {
+            wake_next_waiters(&self.services.replica, &self.dequeue.queues, waiter);
+        }
+        is_revoked
     }
 }

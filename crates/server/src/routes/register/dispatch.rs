@@ -17,6 +17,8 @@ use crate::response::Exit;
 use crate::routes::writes::Write;
 use crate::state::ProcessState;
 
+const USUAL_PARAMETERS: &[&str] = &["create_queue", "if_annotation"];
+
 pub(crate) fn handler(process: Arc<ProcessState>, router: Router) -> Handler {
     Arc::new(move |request| match find_write(&request) {
         Some((write, route)) => {
@@ -30,7 +32,9 @@ pub(crate) fn handler(process: Arc<ProcessState>, router: Router) -> Handler {
 /// Leaves a write to the router if it has an unusual query, or if its path needs decoding or is invalid.
 fn find_write(request: &Request) -> Option<(Write, Route)> {
     let (write, route) = Write::find(request.uri().path())?.ok()?;
-    let is_usual = |query| route == routes::ENQUEUE && query == "create_queue=false";
+    let is_parameter =
+        |pair: &str| pair.split_once('=').is_some_and(|it| USUAL_PARAMETERS.contains(&it.0));
+    let is_usual = |query: &str| route == routes::ENQUEUE && query.split('&').all(is_parameter);
     (request.method() == Method::POST && request.uri().query().is_none_or(is_usual))
         .then_some((write, route))
 }
@@ -42,6 +46,6 @@ async fn serve_write(
     request: Request,
 ) -> Result<Response, Exit> {
     let services = process.services(request::timeout(request.headers())?).await?;
-    let rules = RouteRules { access: route.access, parameters: &["create_queue"] };
+    let rules = RouteRules { access: route.access, parameters: USUAL_PARAMETERS };
     write.serve(services, &rules.read(request, &process).await?).await
 }

@@ -71,6 +71,7 @@ impl Write {
                 self.build(services, &request.body, traceparent(request))?;
             if let Command::Enqueue(enqueue) = &mut command {
                 enqueue.create_queue &= may_create;
+                enqueue.if_annotation = request.query.if_annotation()?;
             }
             Ok((command, pending))
         };
@@ -139,7 +140,15 @@ fn enqueue(
         }
     };
     let create_queue = services.config.auto_create_queues;
-    Ok((Command::Enqueue(Enqueue { queue: queue.as_str().into(), tasks, create_queue }), pending))
+    Ok((
+        Command::Enqueue(Enqueue {
+            queue: queue.as_str().into(),
+            tasks,
+            create_queue,
+            if_annotation: None,
+        }),
+        pending,
+    ))
 }
 
 fn settle(services: &Services, body: &[u8]) -> Result<(Command, Pending), ApiError> {

@@ -1,0 +1,79 @@
+//! The services that the endpoint needs from its node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferry_api::QueueSettings;
+use ferry_types::{LeaseId, Permission, QueueName};
+use futures::future::BoxFuture;
+use http::{Request, Response};
+
+use crate::error::Result;
+
+/// The node on which the endpoint runs. It acts with the permissions of the caller, and reads its own
+/// state, which may be behind that of the leader.
+pub trait Node: Sync {
+    /// Sends a request to the HTTP API. A write takes effect at most once, even during an election.
+    fn call(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>>;
+
+    /// Returns the settings of a queue, if the caller may know them.
+    fn settings(&self, queue: &QueueName) -> Option<QueueSettings>;
+
+    /// Returns all queues, by name.
+    ///
+    /// # Errors
+    /// The API key has ended.
+    fn queues(&self) -> Result<Vec<ListedQueue>>;
+
+    /// Checks a permission.
+    ///
+    /// # Errors
+    /// The caller lacks it.
+    fn check(&self, permission: Permission, queue: &QueueName) -> Result<()>;
+
+    /// Compares the queue of a lease with the one that the caller has named.
+    ///
+    /// # Errors
+    /// The API key has ended.
+    fn place(&self, lease: LeaseId, queue: &QueueName) -> Result<LeasePlace>;
+
+    /// Returns the format level of the cluster.
+    fn format_level(&self) -> u32;
+
+    /// Waits for some time.
+    fn pause(&self, time: Duration) -> BoxFuture<'_, ()>;
+
+    /// Returns the name of the cluster.
+    fn cluster(&self) -> &str;
+}
+
+/// A queue of the cluster.
+#[non_exhaustive]
+pub struct ListedQueue {
+    pub(crate) name: QueueName,
+    pub(crate) dead_letter_queue: Option<QueueName>,
+    pub(crate) is_known: bool,
+}
+
+impl ListedQueue {
+    /// `is_known` is true if the caller has any permission for the queue.
+    pub const fn new(
+        name: QueueName,
+        dead_letter_queue: Option<QueueName>,
+        is_known: bool,
+    ) -> Self {
+        Self { name, dead_letter_queue, is_known }
+    }
+}
+
+/// The queue in which a lease could change a task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LeasePlace {
+    /// The named queue, or none.
+    HereOrGone,
+    /// Another queue.
+    OtherQueue,
+    /// The node does not know the task yet.
+    Unknown,
+}
