@@ -3,33 +3,11 @@
 import datetime
 import json
 
-import pytest
 from botocore.auth import SigV4Auth, SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from conftest import Cluster, Queue, refused
-
-
-@pytest.fixture(scope="module")
-def secure():
-    with Cluster(operator_key="ferry_" + "k" * 43) as cluster:
-        yield cluster
-
-
-def credentials(cluster, name, *permissions):
-    if permissions:
-        cluster.ferry("api-keys", "create", name, *permissions)
-    printed = dict(line.split("=") for line in cluster.ferry("api-keys", "aws", name).split())
-    return {
-        "key": printed["AWS_ACCESS_KEY_ID"],
-        "secret": printed["AWS_SECRET_ACCESS_KEY"],
-    }
-
-
-@pytest.fixture(scope="module")
-def owner(secure):
-    return secure.client(**credentials(secure, "owner", "--admin"))
+from conftest import Queue, credentials, refused
 
 
 def test_the_permissions_of_the_key_apply(secure, owner):
@@ -60,7 +38,7 @@ def test_the_permissions_of_the_key_apply(secure, owner):
             call()
     with refused("AccessDenied", "lacks the permission produce", 403):
         producer.sqs.send_message(QueueUrl="secret", MessageBody="a")
-    assert "QueueUrls" not in producer.sqs.list_queues()
+    assert producer.sqs.list_queues()["QueueUrls"] == [producer.url]
     consumer.delete(message)
     assert consumer.counts() == (0, 0, 0)
 

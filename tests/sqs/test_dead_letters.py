@@ -3,15 +3,9 @@
 import base64
 import json
 
-from conftest import redrive, refused
+from conftest import kill, redrive, refused
 
 INVALID = "InvalidParameterValue"
-
-
-def kill(queue, body, **parameters):
-    sent = queue.send(body, **parameters)
-    assert queue.bodies(VisibilityTimeout=0) == [body]
-    return sent
 
 
 def test_a_message_moves_after_its_last_receive(create):

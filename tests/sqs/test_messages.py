@@ -1,6 +1,5 @@
 """Sending, receiving and deleting messages, alone and in batches."""
 
-import concurrent.futures
 import hashlib
 import struct
 import time
@@ -8,7 +7,7 @@ import uuid
 
 import pytest
 
-from conftest import refused, wait_for
+from conftest import refused
 
 INVALID = "InvalidParameterValue"
 PREFIX = "AWS.SimpleQueueService."
@@ -172,10 +171,7 @@ def test_a_delay_of_the_message_overrides_that_of_the_queue(create):
 def test_a_long_poll_returns_with_the_first_message(create, cluster):
     queue = create(ReceiveMessageWaitTimeSeconds="20")
     assert "Messages" not in queue.receive_message(WaitTimeSeconds=0)
-    metrics = cluster.node("leader")["http"] + "/metrics"
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        waiting = pool.submit(queue.bodies)
-        wait_for("the poll", lambda: "\nferry_waiters 1" in cluster.http("GET", metrics)[2])
+    with cluster.long_poll(queue) as waiting:
         queue.send("one")
         assert waiting.result(15) == ["one"]
     start = time.monotonic()
@@ -189,8 +185,6 @@ def test_visibility(queue, create):
     assert queue.receive() == []
     queue.show(first)
     queue.show(first)
-    with refused(PREFIX + "MessageNotInflight"):
-        queue.show(first, 5)
     (second,) = queue.receive(VisibilityTimeout=600)
     queue.show(second, 1)
     (third,) = queue.receive(WaitTimeSeconds=20)

@@ -67,3 +67,10 @@ def test_the_first_example_of_the_manual(cluster, capsys, tmp_path):
     script.write_text(example.replace("http://127.0.0.1:7101", cluster.urls[0]))
     runpy.run_path(script)
     assert capsys.readouterr().out == '{"to": "ada@example.org"}\n'
+
+
+def test_a_task_that_waits_for_its_retry_is_not_visible(queue, cluster):
+    queue.send()
+    (task,) = cluster.native("POST", f"/queues/{queue.name}/dequeue", {})["tasks"]
+    cluster.native("POST", f"/leases/{task['lease']['id']}/nack", {"delay_ms": 600_000})
+    assert queue.counts() == (0, 1, 0)

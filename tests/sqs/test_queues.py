@@ -2,10 +2,11 @@
 
 import json
 import time
+from functools import partial
 
 import pytest
 
-from conftest import redrive, refused
+from conftest import redrive, refused, together
 
 NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
 
@@ -227,6 +228,27 @@ def test_permissions_edit_the_policy(queue):
     queue.remove_permission(Label="two")
     with refused("InvalidParameterValue", "can't find label."):
         queue.remove_permission(Label="two")
+    assert "Policy" not in queue.attributes()
+
+
+def test_concurrent_changes_of_permissions_are_all_kept(queue, cluster):
+    nodes = [queue.through(cluster.client(url)) for url in cluster.urls] * 2
+
+    def add(node, label):
+        return partial(node.add_permission, Label=label, AWSAccountIds=["1"], Actions=["*"])
+
+    def remove(node, label):
+        return partial(node.remove_permission, Label=label)
+
+    def labels():
+        statements = json.loads(queue.attributes()["Policy"])["Statement"]
+        return "".join(sorted(it["Sid"] for it in statements))
+
+    together([*map(add, nodes, "abcdef")])
+    assert labels() == "abcdef"
+    together([*map(remove, nodes, "abcd"), *map(add, nodes, "gh")])
+    assert labels() == "efgh"
+    together([*map(remove, nodes, "efgh")])
     assert "Policy" not in queue.attributes()
 
 
