@@ -13,15 +13,15 @@ def test_a_new_time_to_live_is_retroactive_only_on_request(ferry):
     assert (len(ferry.lease("true")), ferry.lease("false")) == (1, [])
 
 
-def test_a_late_change_leaves_a_named_worker_alone(ferry):
+def test_a_late_change_leaves_an_ordinary_lease_alone(ferry):
     task = ferry.enqueue("mail")
     (old,) = ferry.lease("mail")
     ferry.must("POST", f"leases/{old}/release", {"lost": True})
-    ferry.must("POST", "queues/mail/dequeue", {"worker": "w", "lease_ms": HOUR})
+    ferry.must("POST", "queues/mail/dequeue", { "lease_ms": HOUR})
     for action in ("extend", "release"):
         answer = ferry.send("POST", f"/v1/leases/{old}/{action}", {"late": True})
         assert answer.body["code"] == "lease_lost"
-    assert ferry.task(task)["lease"]["worker"] == "w"
+    assert ferry.task(task)["state"] == "leased"
 
 
 def test_a_write_needs_the_annotation_that_it_names(ferry):
@@ -46,3 +46,37 @@ def test_a_repeated_dequeue_names_the_queue_from_which_a_task_has_moved(ferry):
     ferry.must("POST", f"leases/{dequeue()['lease']['id']}/release")
     ferry.must("POST", "queues/first/move", {"to": "second"})
     assert dequeue()["queue"] == "first"
+
+
+def test_a_longer_setting_shortens_no_life_and_an_equal_one_lengthens(ferry):
+    ferry.must("PUT", "queues/mail", {"ttl_ms": HOUR})
+    tasks = [ferry.enqueue("mail"), ferry.enqueue("mail", ttl_ms=9 * HOUR)]
+    ferry.must("PATCH", "queues/mail", {"ttl_ms": 2 * HOUR})
+    for hours in (2, 3):
+        ferry.must("PATCH", "queues/mail?retroactive_ttl=true", {"ttl_ms": hours * HOUR})
+        assert [ferry.task(it)["ttl_ms"] for it in tasks] == [hours * HOUR, 9 * HOUR]
+
+
+def test_a_late_change_does_not_shorten_the_last_attempt(ferry):
+    ferry.enqueue("mail", max_lost_leases=2)
+    (old,) = ferry.lease("mail")
+    ferry.must("POST", f"leases/{old}/release", {"lost": True})
+    (task,) = ferry.must("POST", "queues/mail/dequeue", {"on_loss": {}, "lease_ms": HOUR})["tasks"]
+    ferry.must("POST", f"leases/{old}/release", {"late": True, "lost": True})
+    ferry.must("POST", f"leases/{old}/extend", {"late": True, "lease_ms": 1})
+    assert ferry.task(task["id"])["lease"] == task["lease"]
+
+
+def test_a_dead_letter_does_not_expire_on_arrival(ferry):
+    ferry.must("PATCH", "queues/failed", {"ttl_ms": HOUR})
+    ferry.enqueue("sms")
+    ferry.pass_time(2)
+    ferry.end("sms")
+    assert len(ferry.lease("failed")) == 1
+
+
+def test_a_shorter_delay_reaches_imported_tasks(ferry):
+    ferry.enqueue("mail", delay_ms=HOUR)
+    ferry.run("import", ferry.export_and_purge("mail"))
+    ferry.must("PATCH", f"queues/mail?old_delay_ms={HOUR}", {})
+    assert len(ferry.lease("mail")) == 1

@@ -61,7 +61,7 @@ def test_the_last_of_several_periods_applies_to_a_large_backlog(clocked):
     assert_hours_left(clocked, queue, 5, messages=3_000)
 
 
-def test_setting_the_same_period_changes_nothing(clocked):
+def test_setting_the_same_period_shortens_nothing(clocked):
     queue = clocked.create(**hours(2))
     task = {"payload": 1, "ttl_ms": 5 * HOUR * 1_000}
     clocked.native("POST", f"/queues/{queue.name}/tasks", {"tasks": [task]})

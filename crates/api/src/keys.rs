@@ -4,6 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ferry_types::IdempotencyKey;
 
+/// Number of numbered keys with the same prefix.
+const GROUP_SIZE: u64 = 64;
+
 /// Generates unique idempotency keys from 128 random bits and a counter.
 #[derive(Debug)]
 pub struct Keys {
@@ -27,6 +30,13 @@ impl Keys {
         let key = format!("{}.{number}", self.prefix);
         key.parse().expect("hexadecimal digits and a number are visible ASCII")
     }
+
+    /// Like [`fresh`](Self::fresh), but the responses to consecutive keys can share their storage.
+    pub fn numbered(&self) -> IdempotencyKey {
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        let key = format!("{}.{}#{}", self.prefix, number / GROUP_SIZE, number % GROUP_SIZE);
+        key.parse().expect("hexadecimal digits and numbers are visible ASCII")
+    }
 }
 
 #[cfg(test)]
@@ -36,7 +46,14 @@ mod tests {
     #[test]
     fn keys_are_unique_within_and_across_clients() {
         let (one, other) = (Keys::default(), Keys::default());
-        let keys = [one.fresh(), one.fresh(), other.fresh(), other.fresh()];
+        let keys = [
+            one.fresh(),
+            one.fresh(),
+            one.numbered(),
+            one.numbered(),
+            other.fresh(),
+            other.fresh(),
+        ];
         for (index, key) in keys.iter().enumerate() {
             assert!(!keys[..index].contains(key), "{key} was generated twice");
         }

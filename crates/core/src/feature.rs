@@ -105,7 +105,7 @@ pub enum Feature {
     /// A queue can limit the rate of each key.
     KeyRates,
     /// A change of a queue can give its tasks another time to live or delay. The time to live of a
-    /// dead letter counts from its last move.
+    /// dead letter counts from its last move, or starts again if it has ended already.
     Retiming,
     /// An enqueue or a change of a queue can depend on an annotation.
     AnnotationConditions,
@@ -117,6 +117,8 @@ pub enum Feature {
     MoveOptions,
     /// The reply to a dequeue names the queue of each lease.
     LeaseQueues,
+    /// The numbered keys that nodes generate share rows too.
+    NumberedNodeKeys,
 }
 
 impl Feature {
@@ -169,7 +171,8 @@ impl Feature {
             | Self::LossRules
             | Self::LateChanges
             | Self::MoveOptions
-            | Self::LeaseQueues => 3,
+            | Self::LeaseQueues
+            | Self::NumberedNodeKeys => 3,
         }
     }
 }
@@ -225,6 +228,7 @@ impl fmt::Display for Feature {
             Self::LateChanges => "a late extension or release",
             Self::MoveOptions => "a move with a rate",
             Self::LeaseQueues => "storing the queues of leases",
+            Self::NumberedNodeKeys => "sharing the responses to the keys of nodes",
         })
     }
 }

@@ -107,6 +107,10 @@ impl Forwarder {
         self.keys.fresh()
     }
 
+    pub(crate) fn generate_numbered_key(&self) -> IdempotencyKey {
+        self.keys.numbered()
+    }
+
     /// Sends the request once. The leader may continue to process it after the future is dropped.
     pub(crate) async fn send(
         &self,

@@ -131,7 +131,8 @@ impl Node for LocalNode<'_> {
     fn call(&self, request: hyper::Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
         let (parts, body) = request.into_parts();
         let mut request = Request::from_parts(parts, Body::empty());
-        let key = (request.method() != Method::GET).then(|| self.services.forwarder.generate_key());
+        let key = (request.method() != Method::GET)
+            .then(|| self.services.forwarder.generate_numbered_key());
         request.extensions_mut().insert(Admitted { caller: self.caller.clone(), body, key });
         if let Some(value) =
             self.authorization.as_ref().filter(|_| self.caller != Caller::Anonymous)

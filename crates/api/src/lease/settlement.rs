@@ -85,7 +85,7 @@ pub struct ExtendRequest {
     pub lease_ms: Option<u64>,
     /// The progress and log of the attempt so far.
     pub report: Option<Report>,
-    /// If the lease has ended, extends the task's current one, unless that has a `worker`. A task
+    /// If the lease has ended, extends the task's current one, if its dequeue had `on_loss`. A task
     /// without a lease is `retrying` for this time. The report is then ignored. Needs format level 3.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
@@ -103,7 +103,7 @@ pub struct ReleaseRequest {
     /// Ends the lease as if it had expired, so it counts towards `max_lost_leases`. Excludes a delay.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub lost: bool,
-    /// If the lease has ended, releases the task's current one, unless that has a `worker`. For a task
+    /// If the lease has ended, releases the task's current one, if its dequeue had `on_loss`. For a task
     /// without a lease, the delay replaces its backoff. Needs format level 3.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,

@@ -98,14 +98,15 @@ pub(super) struct ChangeQueueQuery {
     /// `NAME=VALUE`: fails with `precondition_failed` unless the queue has this annotation. A missing
     /// one counts as empty. Needs format level 3.
     if_annotation: Option<String>,
-    /// If `ttl_ms` changes, it replaces the time to live of all tasks in the queue, counted from the
-    /// same start. Needs format level 3.
+    /// Gives `ttl_ms` to the tasks in the queue, counted from the same start. A time that is longer than
+    /// the old and the new setting stays. Needs format level 3.
     #[schemars(extend("default" = false))]
     retroactive_ttl: Option<bool>,
     /// Gives `new_delay_ms` to the tasks that were enqueued with this delay, and still wait for its
     /// end. Needs format level 3.
     old_delay_ms: Option<u64>,
-    /// The delay that replaces `old_delay_ms`, counted from each enqueue.
+    /// The delay that replaces `old_delay_ms`, counted from each enqueue. If it is shorter, it also
+    /// replaces those in between.
     #[schemars(extend("default" = 0))]
     new_delay_ms: Option<u64>,
 }

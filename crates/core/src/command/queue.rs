@@ -21,7 +21,7 @@ pub struct PutQueue {
     /// If set, the command is rejected unless the queue has this annotation.
     #[prost(message, optional, boxed, tag = "5")]
     pub if_annotation: Option<Box<Annotation>>,
-    /// True to apply a change of `ttl_ms` to the tasks that the queue has.
+    /// True to give `ttl_ms` to the tasks of the queue, unless theirs is longer than both values.
     #[prost(bool, tag = "6")]
     pub retroactive_ttl: bool,
     /// Changes the delay of tasks that the queue has.
@@ -46,7 +46,7 @@ pub struct DelayChange {
     /// Time from the enqueue of these tasks to their earliest start.
     #[prost(uint64, tag = "1")]
     pub old_ms: u64,
-    /// The time that replaces it.
+    /// The time that replaces it, and every time between the two if it is shorter.
     #[prost(uint64, tag = "2")]
     pub new_ms: u64,
 }

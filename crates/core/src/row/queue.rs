@@ -53,6 +53,9 @@ pub struct Retiming {
     /// Otherwise, the new time to live. Unlimited if not set.
     #[prost(uint64, optional, tag = "4")]
     pub ttl_ms: Option<u64>,
+    /// Tasks with a longer time to live keep it. Unlimited if not set.
+    #[prost(uint64, optional, tag = "5")]
+    pub up_to_ms: Option<u64>,
 }
 
 /// The settings that some keys of a queue still follow.

@@ -26,13 +26,15 @@ impl CheckedMachine {
     }
 
     /// The start of a suspended retention changes the row of a task, but is not an event.
-    /// Nor is the loss of a cancelled task's unique key to an import.
+    /// Nor is the loss of a cancelled task's unique key to an import, or a new time to live.
     fn has_changed_silently(&self, id: TaskId) -> bool {
         let now = self.machine.now().as_millis();
         let row = self.stored.tasks.get(&id);
-        row.filter(|row| row.index < self.index)
-            .is_some_and(|row| row.kept_from_ms == Some(now) || row.state() == StateName::Cancelled)
-            || self.stored.freed_payloads.contains(&id)
+        row.filter(|row| row.index < self.index).is_some_and(|row| {
+            row.kept_from_ms == Some(now)
+                || row.state() == StateName::Cancelled
+                || self.stored.retimed.contains(&id)
+        }) || self.stored.freed_payloads.contains(&id)
     }
 
     fn check_rows(&self, changed: &BTreeSet<u64>) {

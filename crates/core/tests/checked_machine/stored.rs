@@ -25,6 +25,8 @@ pub(super) struct Stored {
     leaders: Option<LeadersRow>,
     /// The tasks whose payloads were deleted after them, with a failure task.
     pub(super) freed_payloads: BTreeSet<TaskId>,
+    /// The tasks whose last change affected at most their time to live.
+    pub(super) retimed: BTreeSet<TaskId>,
     limits: BTreeMap<String, LimitRow>,
     key_turns: BTreeMap<(u32, String), KeyTurnRow>,
     key_buckets: BTreeMap<(u32, String), KeyBucketRow>,
@@ -64,7 +66,13 @@ impl Stored {
                 format!("queue {id}")
             }
             Change::PutTask(row) => {
-                self.tasks.insert(TaskId::new(row.id), reencoded(row));
+                let id = TaskId::new(row.id);
+                self.retimed.remove(&id);
+                if let Some(mut old) = self.tasks.insert(id, reencoded(row)) {
+                    (old.options.ttl_ms, old.ttl_ends_at_ms) =
+                        (row.options.ttl_ms, row.ttl_ends_at_ms);
+                    self.retimed.extend((old == *row).then_some(id));
+                }
                 format!("t{}", row.id)
             }
             Change::DeleteTask(id) => {

@@ -97,10 +97,10 @@ impl Timing {
         for task in (1..machine.next_task().get()).filter_map(|id| machine.task(TaskId::new(id))) {
             let follows =
                 task.queue.as_str() == queue && !task.state.is_finished() && task.failed.is_none();
-            assert!(
-                !follows || task.options.ttl_ms == self.ttls[&queue],
-                "{task:?} has an old time"
-            );
+            let [own, old, new] =
+                [task.options.ttl_ms, old.get(&queue).copied().flatten(), self.ttls[&queue]]
+                    .map(|it| it.unwrap_or(u64::MAX));
+            assert!(!follows || own == new || own > old.max(new), "{task:?} has an old time");
         }
     }
 }

@@ -53,6 +53,7 @@ impl Reference {
         let last_move =
             ttl_start.or(row.run_at_ms).filter(|_| row.moved.is_some() || row.options.has_moved);
         let born = last_move.unwrap_or(0).max(row.enqueued_at_ms);
+        let born = if ttl_ms.is_some_and(|ttl| born + ttl <= now) { now } else { born };
         let (start, attempts) = if from.is_some() { (born, earlier) } else { (now, 0) };
         row.moved = row.started_at_ms.map(|_| Box::new(Moved { from, attempts, first_token }));
         row.options.has_moved |= row.moved.is_none();

@@ -74,11 +74,7 @@ pub(crate) fn commands() -> impl Iterator<Item = (&'static str, Entry)> {
             Command::PutQueue(Box::new(PutQueue {
                 queue: "q".into(),
                 settings: SETTINGS,
-                expected: None,
-                if_absent: false,
-                delay: None,
-                if_annotation: None,
-                retroactive_ttl: false,
+                ..PutQueue::default()
             })),
         ),
         (
@@ -151,12 +147,8 @@ fn enqueue() -> Enqueue {
         options: options(),
         ..NewTask::default()
     };
-    Enqueue {
-        queue: "q".into(),
-        tasks: vec![task, NewTask::default()],
-        create_queue: true,
-        if_annotation: None,
-    }
+    let tasks = vec![task, NewTask::default()];
+    Enqueue { queue: "q".into(), tasks, create_queue: true, if_annotation: None }
 }
 
 /// Returns an enqueue with a time to live, a unique key and dependencies.
@@ -204,9 +196,7 @@ fn dequeue() -> Dequeue {
         lease_ms: Some(22),
         worker: Some("w".into()),
         settle: settlements(),
-        api_key: String::new(),
-        key_batch: false,
-        on_loss: None,
+        ..Dequeue::default()
     }
 }
 

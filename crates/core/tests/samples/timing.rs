@@ -54,7 +54,13 @@ pub(crate) fn commands() -> impl Iterator<Item = (&'static str, Entry)> {
 }
 
 pub(crate) fn rows() -> (QueueRow, PastLeases) {
-    let retimings = vec![Retiming { after: 925, before: 926, delay: DELAY, ttl_ms: Some(927) }];
+    let retimings = vec![Retiming {
+        after: 925,
+        before: 926,
+        delay: DELAY,
+        ttl_ms: Some(927),
+        up_to_ms: Some(930),
+    }];
     (
         QueueRow { retimings, ..QueueRow::default() },
         PastLeases { on_loss: ON_LOSS, place: Some(928), ..PastLeases::default() },

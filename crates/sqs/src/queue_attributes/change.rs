@@ -6,8 +6,8 @@ use ferry_types::limits::CONCURRENCY_MAX;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Attributes, TARGET_ARN, annotation, condition, find, get, integer, invalid, is_fifo,
-    queue_of_arn, redrive_policy, unknown,
+    Attributes, RETENTION_MAX, TARGET_ARN, annotation, condition, find, get, integer, invalid,
+    is_fifo, queue_of_arn, redrive_policy, unknown,
 };
 use crate::error::{self, Error, Result};
 use crate::text;
@@ -124,7 +124,11 @@ impl Change {
     /// Returns the query of the `PATCH`. It applies new times to the messages in the queue, and fails
     /// if the attributes have changed since the queue was read.
     pub(crate) fn query(&self, QueueDocument { queue, settings, .. }: &QueueDocument) -> String {
-        let mut query = format!("?retroactive_ttl=true{}", condition(settings, REVISION));
+        // A queue without a limit reports the maximum, and setting that must remove nothing.
+        let retention = self.values.get("MessageRetentionPeriod");
+        let retimes = retention
+            .is_some_and(|it| settings.ttl_ms.is_some() || it.parse() != Ok(RETENTION_MAX));
+        let mut query = format!("?retroactive_ttl={retimes}{}", condition(settings, REVISION));
         let old = integer(settings, "DelaySeconds");
         let new = self.values.get("DelaySeconds").and_then(|it| it.parse::<u64>().ok());
         if let Some(new) = new.filter(|new| is_fifo(queue) && old > 0 && old != *new) {

@@ -104,7 +104,7 @@ impl Example<'_> {
                 self.put("queues/*", json!({"key_rate": {"per_second": 0.001, "burst": 2}})).await;
                 self.lease_batch().await;
             }
-            "AnnotationConditions" | "LeaseQueues" | "Retiming" => {}
+            "AnnotationConditions" | "LeaseQueues" | "NumberedNodeKeys" | "Retiming" => {}
             "LossRules" | "LateChanges" => {
                 client.enqueue_many(name, 1).await;
                 let options = json!({"on_loss": {"yield_after": 1}});

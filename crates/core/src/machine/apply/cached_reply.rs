@@ -26,12 +26,13 @@ use crate::{Feature, Rejection, Reply};
 const NUMBERED_ROWS_MAX: usize = 8;
 
 /// The replies to numbered keys in the current entry with their retention and kind, by prefix.
-pub(super) type NewNumberedReplies = BTreeMap<String, (NumberedReplies, u64, ReplyKind)>;
+/// Those of clients come first, then those of nodes.
+pub(super) type NewNumberedReplies = [BTreeMap<String, (NumberedReplies, u64, ReplyKind)>; 2];
 
 impl Machine {
     /// Returns the reply that a repetition of this request would get.
     pub fn stored_reply(&self, request: &Idempotency) -> Option<Reply> {
-        self.find_reply(request, &NewNumberedReplies::new())?
+        self.find_reply(request, &NewNumberedReplies::default())?
     }
 
     /// Returns the reply for a key. The inner option is `None` if it belongs to another request.
@@ -43,28 +44,42 @@ impl Machine {
             return Some(is_same_request.then(|| self.with_lists(cached.reply.clone())));
         }
         let key = self.numbered_key(request)?;
-        let new = new.get(key.prefix).map(|(replies, ..)| replies);
+        let new = new[usize::from(request.forwarded)].get(key.prefix).map(|(replies, ..)| replies);
         new.into_iter()
-            .chain(self.earlier_numbered(key.prefix))
+            .chain(self.earlier_numbered(key.prefix, request.forwarded))
             .find_map(|replies| replies.get(key.number, &request.fingerprint))
             .map(|reply| reply.map(|it| self.with_lists(it)))
     }
 
     fn numbered_key<'a>(&self, request: &'a Idempotency) -> Option<NumberedKey<'a>> {
-        let may_share = !request.forwarded && self.has(Feature::NumberedKeys);
+        let may_share = self.has(if request.forwarded {
+            Feature::NumberedNodeKeys
+        } else {
+            Feature::NumberedKeys
+        });
         may_share.then(|| NumberedKey::parse(&request.key)).flatten()
     }
 
     /// Returns the replies of earlier entries to the keys with a prefix.
-    fn earlier_numbered(&self, prefix: &str) -> impl Iterator<Item = &NumberedReplies> {
-        let rows = self.idempotency.namespace(Namespace::Callers).find_numbered(prefix);
+    fn earlier_numbered(
+        &self,
+        prefix: &str,
+        forwarded: bool,
+    ) -> impl Iterator<Item = &NumberedReplies> {
+        let rows =
+            self.idempotency.namespace(Namespace::of_request(forwarded)).find_numbered(prefix);
         rows.filter(|(_, expires_at)| *expires_at > self.now()).map(|(replies, _)| replies)
     }
 
     /// Returns true if the keys with a prefix may get another shared row.
-    fn has_room_for_numbered(&self, prefix: &str) -> bool {
-        let rows = || self.idempotency.namespace(Namespace::Callers).find_numbered(prefix).count();
-        self.earlier_numbered(prefix).next().is_none()
+    fn has_room_for_numbered(&self, prefix: &str, forwarded: bool) -> bool {
+        let rows = || {
+            self.idempotency
+                .namespace(Namespace::of_request(forwarded))
+                .find_numbered(prefix)
+                .count()
+        };
+        self.earlier_numbered(prefix, forwarded).next().is_none()
             || self.has(Feature::SplitRequests) && rows() < NUMBERED_ROWS_MAX
     }
 
@@ -118,12 +133,15 @@ impl ApplyContext<'_> {
         let key = self.machine.numbered_key(request).filter(|_| NumberedReplies::accepts(reply));
         let Some(NumberedKey { prefix, number }) = key else { return false };
         let kind = self.machine.kind_of(reply);
-        if !self.numbered.contains_key(prefix) && self.machine.has_room_for_numbered(prefix) {
+        let rows = &mut self.numbered[usize::from(request.forwarded)];
+        if !rows.contains_key(prefix)
+            && self.machine.has_room_for_numbered(prefix, request.forwarded)
+        {
             let row = (NumberedReplies::default(), request.retention_ms, kind);
-            self.numbered.insert(prefix.into(), row);
+            rows.insert(prefix.into(), row);
             self.work.add(TASK_STEPS);
         }
-        let row = self.numbered.get_mut(prefix).filter(|(_, ms, _)| *ms == request.retention_ms);
+        let row = rows.get_mut(prefix).filter(|(_, ms, _)| *ms == request.retention_ms);
         let Some((replies, _, kind_of_row)) = row else { return false };
         replies.push(number, &request.fingerprint, reply);
         // A row belongs to workers only if all its replies do.
@@ -133,14 +151,20 @@ impl ApplyContext<'_> {
 
     /// Creates the rows for the replies to numbered keys, after the last command of an entry.
     pub(super) fn cache_numbered_replies(&mut self) {
-        for (prefix, (replies, retention_ms, kind)) in std::mem::take(&mut self.numbered) {
-            let key = match self.machine.earlier_numbered(&prefix).next() {
+        [false, true].into_iter().for_each(|forwarded| self.cache_numbered_replies_of(forwarded));
+    }
+
+    fn cache_numbered_replies_of(&mut self, forwarded: bool) {
+        for (prefix, (replies, retention_ms, kind)) in
+            std::mem::take(&mut self.numbered[usize::from(forwarded)])
+        {
+            let key = match self.machine.earlier_numbered(&prefix, forwarded).next() {
                 None => NumberedKey::row_key(&prefix),
                 Some(_) => NumberedKey::further_row_key(&prefix, &replies),
             };
             // The copy has no spare capacity.
             let reply = Reply::Numbered(replies.clone());
-            let request = Idempotency { key, retention_ms, ..Idempotency::default() };
+            let request = Idempotency { key, retention_ms, forwarded, ..Idempotency::default() };
             self.insert_reply(request, kind, reply);
         }
     }

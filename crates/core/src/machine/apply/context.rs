@@ -52,7 +52,7 @@ impl<'a> ApplyContext<'a> {
             events,
             deleted_queues: Vec::new(),
             work: Work::default(),
-            numbered: NewNumberedReplies::new(),
+            numbered: NewNumberedReplies::default(),
             is_importing: false,
             has_new_leader,
         }

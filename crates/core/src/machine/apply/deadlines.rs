@@ -116,7 +116,7 @@ impl ApplyContext<'_> {
             (self.settings(task.queue), self.machine.has(Feature::LostLeases));
         let is_dead =
             if is_lost { task.is_last_loss(settings) } else { task.is_out_of_attempts(settings) };
-        let OnLoss { yield_after, stay, .. } = task.on_loss();
+        let OnLoss { yield_after, stay, .. } = task.on_loss().unwrap_or_default();
         let is_dead = is_dead && !(stay && self.is_dead_letter_queue_closed(task));
         let yields = yield_after.is_some_and(|attempt| task.attempt >= attempt);
         let keeps_token = self.machine.has(Feature::PastLeases);

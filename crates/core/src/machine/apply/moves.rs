@@ -35,15 +35,18 @@ impl ApplyContext<'_> {
         name.is_some_and(|name| self.machine.queues.number(name).is_none_or(is_full))
     }
 
-    /// Returns the time from which a task lives in its dead-letter queue.
-    fn start_of_dead_letter(&self, task: &Task) -> Timestamp {
-        if task.on_loss().restart_ttl {
-            self.machine.now()
-        } else if task.has_moved() && self.machine.has(Feature::Retiming) {
-            task.ttl_start()
-        } else {
-            task.enqueued_at
+    /// Returns the time from which a task lives in its dead-letter queue. Only the rules of a dequeue
+    /// can let it expire on arrival.
+    fn start_of_dead_letter(&self, task: &Task, ttl_ms: Option<u64>) -> Timestamp {
+        if !self.machine.has(Feature::Retiming) {
+            return task.enqueued_at;
         }
+        let (now, start) = (
+            self.machine.now(),
+            if task.has_moved() { task.ttl_start() } else { task.enqueued_at },
+        );
+        let has_ended = ttl_ms.is_some_and(|ttl| start + Duration::from_millis(ttl) <= now);
+        if task.on_loss().map_or(has_ended, |rules| rules.restart_ttl) { now } else { start }
     }
 
     /// Makes a task without a lease ready in another queue after a delay, with all its attempts.
@@ -69,10 +72,13 @@ impl ApplyContext<'_> {
         }
         let due = self.machine.now() + delay;
         let earlier = task.moved().map_or(0, |moved| moved.attempts).saturating_add(task.attempt);
-        let (start, attempts) =
-            if from.is_some() { (self.start_of_dead_letter(&task), earlier) } else { (due, 0) };
-        let moved = Moved { from, attempts, first_token: self.machine.counters.next_token };
         let ttl_ms = self.settings(target).ttl_ms.filter(|_| task.failed().is_none());
+        let (start, attempts) = if from.is_some() {
+            (self.start_of_dead_letter(&task, ttl_ms), earlier)
+        } else {
+            (due, 0)
+        };
+        let moved = Moved { from, attempts, first_token: self.machine.counters.next_token };
         task.change_queue(target);
         task.set_ttl(ttl_ms, start);
         if self.machine.has(Feature::WholeImports) {

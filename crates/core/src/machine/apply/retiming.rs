@@ -53,15 +53,16 @@ impl ApplyContext<'_> {
     fn retime(&mut self, id: TaskId, retiming: Retiming) -> bool {
         match retiming.delay {
             Some(delay) => self.change_delay(id, delay),
-            None => self.change_ttl(id, retiming.ttl_ms),
+            None => self.change_ttl(id, retiming),
         }
     }
 
-    fn change_ttl(&mut self, id: TaskId, ttl_ms: Option<u64>) -> bool {
+    fn change_ttl(&mut self, id: TaskId, Retiming { ttl_ms, up_to_ms, .. }: Retiming) -> bool {
         let differs = |task: &&Task| {
             (task.is_unfinished() || task.is_dead())
                 && task.failed().is_none()
                 && task.ttl_ms() != ttl_ms
+                && up_to_ms.is_none_or(|max| task.ttl_ms().is_some_and(|own| own <= max))
         };
         let Some(task) = self.machine.tasks.get(id).filter(differs) else { return false };
         self.work.add_task(id, task.footprint());
@@ -74,8 +75,10 @@ impl ApplyContext<'_> {
     fn change_delay(&mut self, id: TaskId, DelayChange { old_ms, new_ms }: DelayChange) -> bool {
         let Some(task) = self.machine.tasks.get(id) else { return false };
         let [old, new] = [old_ms, new_ms].map(|ms| task.enqueued_at + Duration::from_millis(ms));
+        // An imported task has only the rest of its delay.
+        let differs = (old.min(new)..=old).contains(&task.due()) && task.due() != new;
         let is_new = task.last_lease().is_none() && !task.has_moved();
-        if !is_new || *task.state() != TaskState::Scheduled || task.due() != old || old == new {
+        if !is_new || *task.state() != TaskState::Scheduled || !differs {
             return false;
         }
         let now = self.machine.now();

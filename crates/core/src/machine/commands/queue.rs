@@ -39,7 +39,10 @@ impl ApplyContext<'_> {
         };
         let queue = self.machine.queues.any(number);
         let (ttl_ms, delay) = (settings.ttl_ms, command.delay);
-        let changes_ttl = command.retroactive_ttl && ttl_ms != queue.settings.ttl_ms;
+        let unfinished = self.machine.queues.retimings_of(number).find(|it| it.delay.is_none());
+        let mut known =
+            [ttl_ms, queue.settings.ttl_ms].into_iter().chain(unfinished.map(|it| it.up_to_ms));
+        let up_to_ms = known.try_fold(0, |longest, ms| Some(ms?.max(longest)));
         if delay.is_some() && queue.changes_delays {
             return Err(Rejection::Deferred(Deferred {}));
         }
@@ -53,8 +56,8 @@ impl ApplyContext<'_> {
             }
         }
         self.change_settings(number, settings);
-        if changes_ttl {
-            self.begin_retiming(number, Retiming { ttl_ms, ..Retiming::default() });
+        if command.retroactive_ttl {
+            self.begin_retiming(number, Retiming { ttl_ms, up_to_ms, ..Retiming::default() });
         }
         if delay.is_some() {
             self.begin_retiming(number, Retiming { delay, ..Retiming::default() });

@@ -19,8 +19,8 @@ impl Task {
         self.change_past(|past| change(past.leases.get_or_insert_default()));
     }
 
-    pub(crate) fn on_loss(&self) -> OnLoss {
-        self.past_leases().and_then(|past| past.on_loss).unwrap_or_default()
+    pub(crate) fn on_loss(&self) -> Option<OnLoss> {
+        self.past_leases()?.on_loss
     }
 
     /// Returns the position of a task that has yielded. It must not change while the task is ready.

@@ -32,6 +32,7 @@ pub(super) fn cases() -> Vec<Case> {
         case("WorkerSettings", "{FIELDS}", "", "", worker),
         case("ScheduleSettings", "{FIELDS}", SCHEDULE, "", schedule),
         case("NackOperation", operation, r#""lease": "l1.1""#, "operations[0].nack.", transaction),
+        case("OnLoss", r#"{"on_loss": {FIELDS}}"#, "", "on_loss.", dequeue),
         case("DequeueRequest", "{FIELDS}", "", "", dequeue),
         case("DequeueFromRequest", "{FIELDS}", r#""queues": ["q"]"#, "", dequeue_from),
         case("AckRequest", "{FIELDS}", "", "", ack),

@@ -5,15 +5,15 @@ use std::time::Duration;
 use ferry_types::LeaseId;
 
 use super::accepted;
-use crate::Rejection;
-use crate::command::{Action, Settlement};
+use crate::command::{Action, Extend, Settlement};
 use crate::event::EventName;
 use crate::machine::apply::ApplyContext;
 use crate::machine::task::{Task, TaskState};
 use crate::reply::Accepted;
+use crate::{Rejection, StateName};
 
 impl ApplyContext<'_> {
-    /// Changes the current lease of the task, unless that belongs to a named worker. A task without
+    /// Changes the current lease of the task, if its dequeue had rules for a loss. A task without
     /// a lease backs off instead, which uses no attempt.
     pub(super) fn change_late(
         &mut self,
@@ -32,7 +32,17 @@ impl ApplyContext<'_> {
         let lost = || self.machine.lease_lost(lease);
         let task = self.machine.late_task(lease).ok_or_else(lost)?;
         let delay_ms = match (task.state(), &action) {
-            (TaskState::Leased(current), _) if current.worker.is_none() => {
+            (TaskState::Leased(current), _) if task.on_loss().is_some() => {
+                let is_longer = matches!(action, Action::Extend(Extend { lease_ms, .. })
+                    if lease_ms.is_none_or(|ms| now + Duration::from_millis(ms) >= current.expires_at));
+                // The task would die while its worker still has the time to complete it.
+                if !is_longer && task.is_last_loss(self.settings(task.queue)) {
+                    let expires_at_ms = Some(current.expires_at.as_millis());
+                    return Ok(Accepted {
+                        expires_at_ms,
+                        ..accepted(id, StateName::Leased, task.attempt)
+                    });
+                }
                 let (task, token) = (id.get(), current.token.get());
                 return self.settle_one(Settlement {
                     task,
