@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::{BLOCK, BLOCK_BYTES, BackupHead, END, HEAD, MAGIC, VERSION, checksum};
 use crate::offline::OfflineError;
-use crate::state::keyspace::{COUNTERS_KEY, HIDDEN_COUNTERS_KEY};
+use crate::state::keyspace::{COUNTERS_KEY, HIDDEN_COUNTERS_KEY, HIDDEN_TYPE_PREFIX};
 
 /// The first bytes of files that are mistaken for backups, and what to do with them.
 const OTHER_FILES: [(&[u8], &str); 7] = [
@@ -68,6 +68,8 @@ impl<'a> BackupReader<'a> {
         }
         if *key == HIDDEN_COUNTERS_KEY {
             *key = COUNTERS_KEY.into();
+        } else if key.starts_with(&HIDDEN_TYPE_PREFIX) {
+            key.drain(..HIDDEN_TYPE_PREFIX.len());
         }
         Ok(true)
     }

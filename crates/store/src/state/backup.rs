@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::State;
 use super::db::{Db, Row};
-use super::keyspace::{APPLIED_KEY, COUNTERS_KEY, HIDDEN_COUNTERS_KEY};
+use super::keyspace::{APPLIED_KEY, COUNTERS_KEY, HIDDEN_COUNTERS_KEY, HIDDEN_TYPE_PREFIX};
 use crate::backup::BackupWriter;
 use crate::{BackupError, BackupHead};
 
@@ -56,6 +56,10 @@ fn write(
     let mut writer = BackupWriter::begin(out, head)?;
     for row in rows {
         let (key, value) = row?;
+        if head.hides_level && key.as_slice() > HIDDEN_TYPE_PREFIX.as_slice() {
+            writer.row(&[HIDDEN_TYPE_PREFIX.as_slice(), key.as_slice()].concat(), &value)?;
+            continue;
+        }
         let is_too_new = |row: CountersRow| row.level > FIRST_BACKUP_LEVEL;
         let is_hidden = head.hides_level
             && key.as_slice() == COUNTERS_KEY

@@ -112,6 +112,10 @@ pub(crate) const COUNTERS_KEY: [u8; 1] = [Keyspace::Counters as u8];
 /// key lies between the two.
 pub(crate) const HIDDEN_COUNTERS_KEY: [u8; 2] = [Keyspace::Meta as u8, 0xff];
 
+/// In such a backup, precedes the keys of all types that release 0.1.0 does not know. They then pass
+/// for its last type, in whose names the second byte cannot occur.
+pub(crate) const HIDDEN_TYPE_PREFIX: [u8; 2] = [Keyspace::ReleasedLock as u8, 0xff];
+
 /// Key of the recent leaders and their first entries.
 pub(crate) const LEADERS_KEY: [u8; 1] = [Keyspace::Leaders as u8];
 
