@@ -170,7 +170,8 @@ def test_a_move_back_brings_no_foreign_payload_and_passes_a_full_queue(ferry):
         ferry.end(queue)
     ferry.enqueue("pay")
     assert ferry.send("PATCH", "/v1/tasks/t2", {"payload": 9}, "repairer").status == 403
-    moved = ferry.must("POST", "queues/failed/move", {}, caller="repairer")
+    assert ferry.send("POST", "/v1/queues/failed/move", {}, "repairer").status == 403
+    moved = ferry.must("POST", "queues/failed/move", {})
     assert moved == {"moved": 1, "stopped": "queue_full"}
     assert [ferry.task(it)["queue"] for it in ("t1", "t2")] == ["failed", "sms"]
 

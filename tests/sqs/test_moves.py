@@ -38,7 +38,7 @@ def test_a_move_runs_at_its_rate(clocked, kind):
         clocked.sqs.cancel_message_move_task(TaskHandle=handle)
 
     with refused("InvalidParameterValue", "already a task running"):
-        letters.move()
+        letters.move(MaxNumberOfMessagesPerSecond=1)
     clocked.pass_time(90)
     assert letters.last_move() == ("COMPLETED", None, 100, 100)
     assert "TaskHandle" not in letters.moves()[0]

@@ -122,3 +122,12 @@ def test_a_standard_dead_letter_counts_from_its_last_move_task(clocked):
     clocked.pass_time(2 * HOUR)
     assert queue.bodies(VisibilityTimeout=0) == ["poison"]
     assert_hours_left(clocked, letters, 2)
+
+
+def test_the_retention_of_a_dead_letter_begins_after_its_delay(clocked):
+    letters = clocked.create(MessageRetentionPeriod="600")
+    queue = clocked.create(MessageRetentionPeriod="600", RedrivePolicy=redrive(letters, 1))
+    queue.send(DelaySeconds=900)
+    clocked.pass_time(901)
+    assert queue.bodies(VisibilityTimeout=0, WaitTimeSeconds=20) == ["body"]
+    assert letters.bodies() == ["body"]

@@ -18,7 +18,7 @@ use crate::{ACCOUNT, DEFAULT_REGION};
 /// The beginning of the annotations that hold attributes. Tags cannot begin with `aws:`.
 const PREFIX: &str = "aws:sqs:";
 /// Holds the ARN of the dead-letter queue as it was set.
-const TARGET_ARN: &str = "DeadLetterTargetArn";
+pub(crate) const TARGET_ARN: &str = "DeadLetterTargetArn";
 /// Maximum length of a value that fits into a query.
 const CONDITION_BYTES_MAX: usize = 1_024;
 pub(crate) const VISIBILITY_MAX: u64 = 43_200;

@@ -28,11 +28,6 @@ pub(super) async fn start(mut params: Params, context: &Context<'_>) -> Result<V
             error::INVALID_VALUE.with("Source queue must be configured as a Dead Letter Queue.")
         );
     }
-    if results(&source).into_iter().any(|it| with_progress(it)["Status"] == "RUNNING") {
-        return Err(error::INVALID_VALUE.with(
-            "There is already a task running. Only one active task is allowed for a source queue.",
-        ));
-    }
     let target_arn = params.text("DestinationArn")?.filter(|arn| !arn.is_empty());
     let target = match &target_arn {
         Some(arn) => Some(find("DestinationArn", arn, Permission::Produce, context).await?.queue),
@@ -47,6 +42,12 @@ pub(super) async fn start(mut params: Params, context: &Context<'_>) -> Result<V
         if !context.node.has_options() {
             return Err(error::UNSUPPORTED.with(
                 "A move with a rate needs format level 3. Finish the upgrade of the cluster.",
+            ));
+        }
+        // Two rates would add up.
+        if results(&source).into_iter().any(|it| with_progress(it)["Status"] == "RUNNING") {
+            return Err(error::INVALID_VALUE.with(
+                "There is already a task running. Wait for its end, or move without a rate.",
             ));
         }
         body["per_second"] = rate.into();

@@ -41,10 +41,9 @@ impl ApplyContext<'_> {
         if !self.machine.has(Feature::Retiming) {
             return task.enqueued_at;
         }
-        let (now, start) = (
-            self.machine.now(),
-            if task.has_moved() { task.ttl_start() } else { task.enqueued_at },
-        );
+        let continues = task.has_moved() || task.on_loss().is_some();
+        let (now, start) =
+            (self.machine.now(), if continues { task.ttl_start() } else { task.enqueued_at });
         let has_ended = ttl_ms.is_some_and(|ttl| start + Duration::from_millis(ttl) <= now);
         if task.on_loss().map_or(has_ended, |rules| rules.restart_ttl) { now } else { start }
     }
