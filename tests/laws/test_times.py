@@ -17,7 +17,7 @@ def test_a_late_change_leaves_an_ordinary_lease_alone(ferry):
     task = ferry.enqueue("mail")
     (old,) = ferry.lease("mail")
     ferry.must("POST", f"leases/{old}/release", {"lost": True})
-    ferry.must("POST", "queues/mail/dequeue", { "lease_ms": HOUR})
+    ferry.must("POST", "queues/mail/dequeue", {"lease_ms": HOUR})
     for action in ("extend", "release"):
         answer = ferry.send("POST", f"/v1/leases/{old}/{action}", {"late": True})
         assert answer.body["code"] == "lease_lost"

@@ -45,12 +45,16 @@ export interface Api {
     };
     /** @description The body of `POST /v1/dequeue` and, without `queues`, of `POST /v1/queues/{queue}/dequeue`. */
     DequeueFromRequest: {
+        /** @description Ends the wait when one of the queues is deleted, and never waits for the creation of one. */
+        ends_on_delete?: boolean | null;
         /** @description Leases the following tasks of a key too, in order, although the key has one lease at a time. Its other tasks wait until all of these leases have ended. */
         key_batch?: boolean | null;
         /** @description The duration of the leases, in milliseconds. By default, the setting of the task or its queue. */
         lease_ms?: number | null;
         /** @description The maximum number of tasks to lease. Default: `1`. */
         max?: number | null;
+        /** @description Rules for a task whose lease expires, or is released as lost. Needs format level 3. */
+        on_loss?: Api["OnLoss"] | null;
         /** @description The queues to lease tasks from, in this order. Queues that do not exist are skipped. */
         queues: Api["QueueName"][];
         /** @description Leases to settle before new tasks are leased. */
@@ -83,6 +87,8 @@ export interface Api {
     ExtendSettlement: {
         /** @constant */
         action: "extend";
+        /** @description If the lease has ended, extends the task's current one, if its dequeue had `on_loss`. A task without a lease is `retrying` for this time. The report is then ignored. Needs format level 3. */
+        late?: boolean | null;
         lease: Api["LeaseId"];
         /** @description The new time until the lease expires, in milliseconds from now. By default, the previous duration of the lease. */
         lease_ms?: number | null;
@@ -100,7 +106,7 @@ export interface Api {
          * @description The time at which the lease expires.
          */
         expires_at: string;
-        /** @description The current state: `leased`, or `cancelled` if the worker can stop. */
+        /** @description The current state: `leased`, `cancelled` if the worker can stop, or `retrying` after a late extend. */
         state: Api["TaskState"];
         /** @description The id of the leased task. */
         task: Api["TaskId"];
@@ -274,6 +280,15 @@ export interface Api {
      * @enum {string}
      */
     OnDependencyFailure: "cancel" | "run";
+    /** @description Rules for a task that loses its lease. */
+    OnLoss: {
+        /** @description If the attempt is its last, its time to live in the dead-letter queue counts from the move. */
+        restart_ttl?: boolean | null;
+        /** @description The task is ready again, and not dead, if its dead-letter queue is missing or full. */
+        stay?: boolean | null;
+        /** @description From this attempt on, the task goes behind the others of its priority. A key with one lease at a time keeps its order. By default, the task keeps its place. */
+        yield_after?: number | null;
+    };
     /**
      * @description The rule for a firing while the schedule's latest task is unfinished.
      *
@@ -455,6 +470,8 @@ export interface Api {
         action: "release";
         /** @description The time until the task is ready again, in milliseconds. Until then, it is `scheduled`, and other tasks with its key can run. Default: `0`. */
         delay_ms?: number | null;
+        /** @description If the lease has ended, releases the task's current one, if its dequeue had `on_loss`. For a task without a lease, the delay replaces its backoff. Needs format level 3. */
+        late?: boolean | null;
         lease: Api["LeaseId"];
         /** @description Ends the lease as if it had expired, so it counts towards `max_lost_leases`. Excludes a delay. */
         lost?: boolean | null;
