@@ -35,10 +35,11 @@ impl State {
         done: impl FnOnce(Result<[u8; 32], BackupError>) + Send + 'static,
     ) -> io::Result<()> {
         let out = Paced { out, db: self.db(), applied: None, resumed_at: Instant::now() };
-        self.read_aside("backup", move |rows| {
+        let read = move |rows: &mut dyn Iterator<Item = Row>| {
             lower_priority();
-            done(write(rows, &head, out));
-        })
+            write(rows, &head, out)
+        };
+        self.read_aside("backup", read, done)
     }
 }
 

@@ -20,14 +20,16 @@ impl State {
         &self,
         done: impl FnOnce(Result<[u8; 32], StoreError>) + Send + 'static,
     ) -> io::Result<()> {
-        self.read_aside("digest", |rows| done(sum(rows, |_, _| Ok(()))))
+        self.read_aside("digest", |rows| sum(rows, |_, _| Ok(())), done)
     }
 
-    /// Passes all rows to `read` on a new thread. Later commits do not affect them.
-    pub(super) fn read_aside(
+    /// Passes all rows to `read` on a new thread. Later commits do not affect them. `done` gets the
+    /// result when the thread no longer keeps the database open.
+    pub(super) fn read_aside<T>(
         &self,
         thread: &str,
-        read: impl FnOnce(&mut dyn Iterator<Item = Row>) + Send + 'static,
+        read: impl FnOnce(&mut dyn Iterator<Item = Row>) -> T + Send + 'static,
+        done: impl FnOnce(T) + Send + 'static,
     ) -> io::Result<()> {
         let db = self.db();
         let (started, is_started) = sync_channel(1);
@@ -37,7 +39,9 @@ impl State {
                 // Cannot fail, because the caller waits for this message.
                 let _ = started.send(());
             };
-            db.read_all(start, read);
+            let result = db.read_all(start, read);
+            drop(db);
+            done(result);
         };
         std::thread::Builder::new().name(thread.into()).spawn(run)?;
         is_started.recv().map_err(io::Error::other)
