@@ -66,3 +66,18 @@ def test_writes_at_a_replaced_leader_happen_once(entries):
         results = [write.result() for write in writes]
         assert (sorted(sent.bodies()), results[-1]) == (["a", "b", "c"], ["body"])
         assert (sent.list_queue_tags()["Tags"], deleted.counts()) == ({"a": "b"}, (0, 0, 0))
+
+
+def test_a_leader_that_resumes_after_a_long_pause_finds_its_successor():
+    with Cluster(**ELECTIONS) as cluster, concurrent.futures.ThreadPoolExecutor(5) as pool:
+        nodes = cluster.native("GET", "/cluster")["nodes"]
+        (leader,) = (node for node in nodes if node["role"] == "leader")
+        queue = new_queue(cluster.client(leader["http"]))
+        send_signal([leader], signal.SIGSTOP)
+        try:
+            writes = [pool.submit(queue.send, body) for body in "abcde"]
+            time.sleep(PATIENCE + 1)
+        finally:
+            send_signal([leader], signal.SIGCONT)
+        assert [write.exception() for write in writes] == [None] * 5
+        assert sorted(queue.bodies()) == list("abcde")

@@ -189,11 +189,11 @@ impl Replica {
     /// one without it.
     pub fn election_time_left(&self) -> Duration {
         let fsync = self.inner.log.last_fsync().max(self.inner.log.disk_wait());
-        let limit =
-            ELECTION_TIMEOUTS_MAX * self.inner.options.election.1 + ELECTION_FSYNCS_MAX * fsync;
+        let timeout = self.inner.options.election.1;
+        let limit = ELECTION_TIMEOUTS_MAX * timeout + ELECTION_FSYNCS_MAX * fsync;
         match self.inner.reads.leader.is_this_node() {
             true => limit,
-            false => limit.saturating_sub(self.inner.contact.time_without_leader()),
+            false => limit.saturating_sub(self.inner.contact.time_without_leader(timeout)),
         }
     }
 

@@ -236,6 +236,8 @@ fn spawn_leadership_loops(
         stop.clone(),
     );
     loops.spawn("failover", failover);
+    let pauses = inner.contact.clone().watch_pauses(inner.options.election.1);
+    loops.spawn("pause watch", stop.clone().run_until_cancelled_owned(pauses));
     let (data_dir, commit) = (inner.options.data_dir.clone(), reads.peers.handshake.commit.clone());
     let store_commit = commit.store(inner.log.clone(), data_dir, inner.fail_stop.clone());
     loops.spawn("known commit", stop.clone().run_until_cancelled_owned(store_commit));

@@ -17,13 +17,25 @@ pub(crate) struct LeaderContact {
     heard: Arc<AtomicU64>,
     /// Time at which a connection from the leader last closed.
     disconnected: Arc<AtomicU64>,
+    /// Time at which the process was last seen running.
+    awake: Arc<AtomicU64>,
+    /// End of the last pause of the process, in which it could not hear any leader.
+    resumed: Arc<AtomicU64>,
 }
 
 impl LeaderContact {
     pub(crate) fn new() -> Self {
         let never = Arc::<AtomicU64>::default;
         let (start, goal) = (Instant::now(), Arc::default());
-        Self { start, caught_up: never(), goal, heard: never(), disconnected: never() }
+        Self {
+            start,
+            caught_up: never(),
+            goal,
+            heard: never(),
+            disconnected: never(),
+            awake: never(),
+            resumed: never(),
+        }
     }
 
     /// Records an append that consensus has accepted, with the commit index of the leader and the
@@ -75,9 +87,26 @@ impl LeaderContact {
         Some(self.silence()?.min(disconnected))
     }
 
-    /// Returns the time since the last append, or since the start if there was none.
-    pub(crate) fn time_without_leader(&self) -> Duration {
-        self.silence().unwrap_or_else(|| self.start.elapsed())
+    /// Returns the time since the last append, the start or the last pause, whichever came last.
+    pub(crate) fn time_without_leader(&self, election_timeout: Duration) -> Duration {
+        self.detect_pause(election_timeout);
+        let silence = self.silence().unwrap_or_else(|| self.start.elapsed());
+        silence.min(self.since(&self.resumed).unwrap_or(Duration::MAX))
+    }
+
+    /// Notices when the process has stood still, as in a migration of its virtual machine.
+    pub(crate) async fn watch_pauses(self, election_timeout: Duration) {
+        loop {
+            self.detect_pause(election_timeout);
+            tokio::time::sleep(election_timeout).await;
+        }
+    }
+
+    fn detect_pause(&self, election_timeout: Duration) {
+        if self.since(&self.awake).is_some_and(|gap| gap > 2 * election_timeout) {
+            self.record(&self.resumed, Instant::now());
+        }
+        self.record(&self.awake, Instant::now());
     }
 
     /// Stores a time, unless a later one is already stored.
