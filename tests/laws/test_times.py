@@ -80,3 +80,13 @@ def test_a_shorter_delay_reaches_imported_tasks(ferry):
     ferry.run("import", ferry.export_and_purge("mail"))
     ferry.must("PATCH", f"queues/mail?old_delay_ms={HOUR}", {})
     assert len(ferry.lease("mail")) == 1
+
+
+def test_a_move_with_a_rate_continues_after_a_restart(ferry):
+    tasks = [ferry.enqueue("first") for _ in range(3)]
+    ferry.must("PUT", "queues/second", {})
+    assert ferry.must("POST", "queues/first/move", {"to": "second", "per_second": 1})["moved"] == 1
+    ferry.restart()
+    wanted = {"wait_ms": 20_000, "lease_ms": HOUR}
+    for task in tasks:
+        assert ferry.must("POST", "queues/second/dequeue", wanted)["tasks"][0]["id"] == task

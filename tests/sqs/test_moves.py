@@ -17,56 +17,77 @@ def with_dead_letters(create, count, **kind):
     return queue, letters
 
 
+def final_result(letters):
+    wait_for("the end of the move", lambda: letters.last_move()[0] != "RUNNING")
+    return letters.last_move()
+
+
 @pytest.mark.parametrize("kind", [{}, FIFO], ids=["standard", "fifo"])
-def test_a_move_runs_at_its_rate(clocked, kind):
-    queue, letters = with_dead_letters(clocked.create, 100, **kind)
+def test_a_move_runs_at_its_rate(create, sqs, kind):
+    queue, letters = with_dead_letters(create, 41, **kind)
     start = time.monotonic()
-    handle = letters.move(MaxNumberOfMessagesPerSecond=1)
-    assert letters.counts() == (0, 0, 0)
-    for passed in (10, 20):
-        clocked.pass_time(10)
-        visible, invisible, delayed = queue.counts()
-        status, reason, moved, total = letters.last_move()
-        most = passed + time.monotonic() - start + 2
-        assert (status, reason, total) == ("RUNNING", None, 100)
-        assert (invisible, visible + delayed) == (0, 100)
-        assert passed <= visible <= most
-        assert passed <= moved <= most
+    handle = letters.move(MaxNumberOfMessagesPerSecond=10)
+    assert final_result(letters) == ("COMPLETED", None, 41, 41)
+    assert time.monotonic() - start > 3.9
+    assert "TaskHandle" not in letters.moves()[0]
+    assert queue.drain() == [str(number) for number in range(41)]
+    with refused("ResourceNotFoundException", status=404):
+        sqs.cancel_message_move_task(TaskHandle=handle)
+
+
+def test_a_cancelled_move_leaves_the_other_messages(create, sqs):
+    queue, letters = with_dead_letters(create, 100)
+    handle = letters.move(MaxNumberOfMessagesPerSecond=1, DestinationArn=queue.arn)
     (result,) = letters.moves()
     assert (result["TaskHandle"], result["MaxNumberOfMessagesPerSecond"]) == (handle, 1)
-    with refused("AWS.SimpleQueueService.UnsupportedOperation"):
-        clocked.sqs.cancel_message_move_task(TaskHandle=handle)
-
+    assert (result["Status"], result["DestinationArn"]) == ("RUNNING", queue.arn)
     with refused("InvalidParameterValue", "already a task running"):
         letters.move(MaxNumberOfMessagesPerSecond=1)
-    clocked.pass_time(90)
-    assert letters.last_move() == ("COMPLETED", None, 100, 100)
-    assert "TaskHandle" not in letters.moves()[0]
-    assert queue.drain() == [str(number) for number in range(100)]
-    with refused("ResourceNotFoundException", status=404):
-        clocked.sqs.cancel_message_move_task(TaskHandle=handle)
+    moved = sqs.cancel_message_move_task(TaskHandle=handle)["ApproximateNumberOfMessagesMoved"]
+    assert letters.last_move() == ("CANCELLED", None, moved, 100)
+    assert (queue.counts(), letters.counts()) == ((moved, 0, 0), (100 - moved, 0, 0))
 
 
-def test_a_large_move_to_a_named_queue_keeps_its_rate(clocked):
-    _, letters = with_dead_letters(clocked.create, 0)
-    target = clocked.create()
-    for _ in range(3):
-        clocked.native("POST", f"/queues/{letters.name}/tasks", {"tasks": [{"payload": 1}] * 1_000})
-    start = time.monotonic()
-    letters.move(DestinationArn=target.arn, MaxNumberOfMessagesPerSecond=3)
-    clocked.pass_time(500)
-    wait_for("half of the messages", lambda: target.counts()[0] >= 1_500)
-    visible, _, delayed = target.counts()
-    assert visible <= 3 * (502 + time.monotonic() - start)
-    assert visible + delayed == 3_000
+@pytest.mark.parametrize("is_named", [False, True])
+def test_a_move_fails_and_keeps_the_rest_if_its_target_is_deleted(create, is_named):
+    queue, letters = with_dead_letters(create, 100)
+    target = {"DestinationArn": queue.arn} if is_named else {}
+    letters.move(MaxNumberOfMessagesPerSecond=1, **target)
+    queue.delete_queue()
+    status, _, moved, total = final_result(letters)
+    assert (status, total, letters.counts()) == ("FAILED", 100, (100 - moved, 0, 0))
 
 
-def test_a_message_does_not_expire_while_it_waits_for_its_turn(clocked):
+def test_a_move_without_a_rate_overtakes_no_message(create):
+    queue, letters = with_dead_letters(create, 30, **FIFO)
+    letters.move(MaxNumberOfMessagesPerSecond=1)
+    letters.send("30", MessageGroupId="a")
+    letters.move(DestinationArn=queue.arn)
+    assert queue.drain() == [str(number) for number in range(31)]
+
+
+def test_a_message_that_fails_again_moves_only_once(create):
+    queue, letters = with_dead_letters(create, 10)
+    letters.move(MaxNumberOfMessagesPerSecond=10)
+    bodies = []
+
+    def fail_all():
+        bodies.extend(it["Body"] for it in queue.receive(VisibilityTimeout=0))
+        return len(bodies) >= 10
+
+    wait_for("ten deliveries", fail_all)
+    assert bodies == [str(number) for number in range(10)]
+    assert final_result(letters) == ("COMPLETED", None, 10, 10)
+
+
+def test_a_move_neither_catches_up_nor_loses_messages_after_an_outage(clocked):
     queue, letters = with_dead_letters(clocked.create, 100)
     queue.set(MessageRetentionPeriod="60")
+    start = time.monotonic()
     letters.move(MaxNumberOfMessagesPerSecond=1)
-    clocked.pass_time(101)
-    assert "99" in queue.drain()
+    clocked.pass_time(200)
+    assert letters.counts()[0] >= 97 - (time.monotonic() - start)
+    assert letters.last_move()[0] == "RUNNING"
 
 
 @pytest.mark.parametrize("source", ["deleted", "none"])

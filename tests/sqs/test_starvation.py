@@ -113,6 +113,13 @@ def test_a_message_stays_until_its_dead_letter_queue_takes_it(create, cluster, s
     assert (queue.counts(), letters.bodies()) == ((0, 0, 0), ["bad"])
 
 
+def test_a_native_queue_with_a_policy_of_release_0_1_keeps_its_messages(create_natively):
+    trace = {"aws:sqs:LastModifiedTimestamp": "1"}
+    queue = create_natively(dead_letter_queue="deleted", max_lost_leases=1, annotations=trace)
+    kill(queue, "bad")
+    assert queue.counts() == (1, 0, 0)
+
+
 def groups(queue):
     return [message["Attributes"]["MessageGroupId"] for message in queue.receive()]
 

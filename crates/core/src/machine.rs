@@ -188,7 +188,8 @@ impl Machine {
             || !self.queues.updating_keys.is_empty()
             || self.queues.next_retiming().is_some()
             || !self.queues.old_key_rates.is_empty();
-        task.into_iter().chain(reply).chain(bucket).chain(has_work.then(|| self.now())).min()
+        let step = self.queues.paced_moves.next_step().map(|(at, _)| at);
+        [task, reply, bucket, step, has_work.then(|| self.now())].into_iter().flatten().min()
     }
 
     /// Returns true while entries process no deadlines, after [`Machine::reject`].

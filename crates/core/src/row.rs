@@ -23,7 +23,7 @@ pub use event::{
 };
 pub use past::{Moved, PastLeases};
 pub use queue::{
-    KeyBucketRow, KeyTurnRow, LimitRow, OldKeyRules, QueueRow, ReleasedLockRow, Retiming,
+    KeyBucketRow, KeyTurnRow, LimitRow, OldKeyRules, PacedMove, QueueRow, ReleasedLockRow, Retiming,
 };
 pub use schedule::{Run, ScheduleRow, Skip, SkipReason};
 pub use time_offset::{OlderOffset, TimeOffset};

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use ferry_api::routes::Access;
 use ferry_api::{Code, QueueSettings, SigningKey};
 use ferry_core::Machine;
-use ferry_sqs::{Error, LeasePlace, ListedQueue, Node, Signature};
+use ferry_core::row::PacedMove;
+use ferry_sqs::{Error, LeasePlace, ListedQueue, MoveTask, Node, Signature};
 use ferry_types::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
 use ferry_types::{LeaseId, Permission, QueueName};
 use futures::FutureExt;
@@ -192,6 +193,12 @@ impl Node for LocalNode<'_> {
         })
     }
 
+    fn paced_moves(&self, queue: &QueueName) -> Vec<MoveTask> {
+        self.services.replica.view(|_, machine| {
+            machine.paced_moves(queue.as_str()).iter().map(|it| move_task(it, machine)).collect()
+        })
+    }
+
     fn format_level(&self) -> u32 {
         self.services.replica.view(|_, machine| machine.format_level())
     }
@@ -203,4 +210,20 @@ impl Node for LocalNode<'_> {
     fn cluster(&self) -> &str {
         self.services.config.cluster.as_str()
     }
+}
+
+fn move_task(paced: &PacedMove, machine: &Machine) -> MoveTask {
+    let reasons = [
+        (paced.lost_target, Code::QueueNotFound),
+        (paced.full, Code::QueueFull),
+        (paced.denied, Code::Forbidden),
+    ];
+    let mut task = MoveTask::default();
+    task.started_at_ms = machine.time_offset().real_of_millis(paced.started_at_ms).as_millis();
+    task.to.clone_from(&paced.change.to);
+    (task.per_second, task.moved) = (paced.change.per_second.map(u64::from), paced.moved());
+    [task.before, task.after] = [&paced.before, &paced.after].map(translate::counts);
+    task.stopped = reasons.into_iter().find_map(|(applies, code)| applies.then_some(code));
+    (task.is_running, task.is_cancelled) = (paced.next_at_ms.is_some(), paced.cancelled);
+    task
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferry_api::QueueSettings;
+use ferry_api::{Code, QueueSettings, StateCounts};
 use ferry_types::{LeaseId, Permission, QueueName};
 use futures::future::BoxFuture;
 use http::{Request, Response};
@@ -36,6 +36,9 @@ pub trait Node: Sync {
     /// # Errors
     /// The API key has ended.
     fn place(&self, lease: LeaseId, queue: &QueueName) -> Result<LeasePlace>;
+
+    /// Returns the latest moves with a rate out of a queue, newest first. Checks no permission.
+    fn paced_moves(&self, queue: &QueueName) -> Vec<MoveTask>;
 
     /// Returns the format level of the cluster.
     fn format_level(&self) -> u32;
@@ -76,4 +79,23 @@ pub enum LeasePlace {
     OtherQueue,
     /// The node does not know the task yet.
     Unknown,
+}
+
+/// A move out of a queue.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct MoveTask {
+    /// In real time.
+    pub started_at_ms: u64,
+    pub to: Option<String>,
+    pub per_second: Option<u64>,
+    pub moved: u64,
+    /// The tasks of the queue at the start.
+    pub before: StateCounts,
+    /// The tasks of the queue at the end.
+    pub after: StateCounts,
+    /// The reason why a target has refused tasks.
+    pub stopped: Option<Code>,
+    pub is_running: bool,
+    pub is_cancelled: bool,
 }

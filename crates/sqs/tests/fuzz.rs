@@ -18,6 +18,10 @@ const REFUSAL: &str = "the request has reached the API";
 struct ReadOnly;
 
 impl Node for ReadOnly {
+    fn paced_moves(&self, _: &QueueName) -> Vec<ferry_sqs::MoveTask> {
+        Vec::new()
+    }
+
     fn call(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
         let queue = request.uri().path().strip_prefix("/v1/queues/");
         let (status, body) = match queue.filter(|_| request.method() == Method::GET) {

@@ -97,9 +97,9 @@ pub struct MoveRequest {
     /// The maximum number of tasks to move, oldest first. By default, all.
     #[schemars(range(min = 1))]
     pub max: Option<u64>,
-    /// The number of tasks that become ready in a second. All move at once, and are `scheduled` until
-    /// their turn. Needs format level 3.
-    #[schemars(range(min = 1))]
+    /// The number of tasks that move in a second. The response counts only the first ones, and the move
+    /// continues until it is done or a target is full. It replaces any such move from this queue, and 0
+    /// only ends that. Needs format level 3.
     pub per_second: Option<u32>,
 }
 
@@ -109,12 +109,6 @@ impl MoveRequest {
     /// # Errors
     /// The first invalid field.
     pub fn check(self) -> Result<Self, InvalidField> {
-        if self.per_second == Some(0) {
-            return Err(InvalidField::new(
-                "per_second",
-                "must be at least 1, or null for no limit",
-            ));
-        }
         if self.filter.queue.is_some() {
             return Err(InvalidField::new(
                 "filter.queue",

@@ -41,7 +41,8 @@ pub struct ChangeTasks {
     /// Queue to which `Move` moves the tasks. By default, each returns to the queue in which it died.
     #[prost(string, optional, tag = "6")]
     pub to: Option<String>,
-    /// Number of moved tasks that become ready in a second. By default, all do at once.
+    /// Lets later entries continue a move with this number of tasks a second. It replaces any such
+    /// move from the same queue; 0 only ends that.
     #[prost(uint32, optional, tag = "7")]
     pub per_second: Option<u32>,
     /// Name of the API key whose permissions limit the targets of a move back, if there is one.

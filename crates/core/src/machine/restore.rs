@@ -201,6 +201,7 @@ impl Machine {
         } else {
             self.queues.insert(id, queue)
         };
+        self.queues.paced_moves.put(id, row.paced_moves);
         row.retimings.into_iter().for_each(|retiming| self.queues.put_retiming(id, retiming));
         if is_new { Ok(()) } else { Err(format!("queue {id} or its name is stored twice")) }
     }

@@ -1,6 +1,7 @@
 //! Rows of queues, and of the rules that order their tasks.
 
-use crate::command::{DelayChange, LimitSettings, QueueSettings, Rate};
+use crate::command::{ChangeTasks, DelayChange, LimitSettings, QueueSettings, Rate};
+use crate::rejection::StateCounts;
 
 /// A queue and its settings. Its tasks refer to it by number.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -36,6 +37,48 @@ pub struct QueueRow {
     /// Changes that have not reached all tasks: at most one of delays, and one of times to live.
     #[prost(message, repeated, tag = "10")]
     pub retimings: Vec<Retiming>,
+    /// The latest moves with a rate out of this queue, newest first. Only the first one can be running.
+    #[prost(message, repeated, tag = "11")]
+    pub paced_moves: Vec<PacedMove>,
+}
+
+/// A move with a rate. Tasks stay in their queue until their turn.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PacedMove {
+    /// The command, with its progress. The filter is dropped at the end.
+    #[prost(message, required, tag = "1")]
+    pub change: ChangeTasks,
+    /// Time of the command.
+    #[prost(uint64, tag = "2")]
+    pub started_at_ms: u64,
+    /// Time of the next step. Not set after the end.
+    #[prost(uint64, optional, tag = "3")]
+    pub next_at_ms: Option<u64>,
+    /// Tasks of the queue before the first step.
+    #[prost(message, required, tag = "4")]
+    pub before: StateCounts,
+    /// Tasks of the queue after the latest step.
+    #[prost(message, required, tag = "5")]
+    pub after: StateCounts,
+    /// True if it has ended at a full target.
+    #[prost(bool, tag = "6")]
+    pub full: bool,
+    /// True if a task stayed, because the API key may not use its target.
+    #[prost(bool, tag = "7")]
+    pub denied: bool,
+    /// True if it has ended because its target was deleted.
+    #[prost(bool, tag = "8")]
+    pub lost_target: bool,
+    /// True if another command has ended it.
+    #[prost(bool, tag = "9")]
+    pub cancelled: bool,
+}
+
+impl PacedMove {
+    /// Returns the number of tasks that have moved.
+    pub fn moved(&self) -> u64 {
+        self.change.from.map_or(0, |from| from.done)
+    }
 }
 
 /// A change of the delays or the times to live in a queue, and the tasks that it has not reached.

@@ -55,7 +55,9 @@ impl Timing {
                     self.make_late(&mut it.settle);
                 }
                 Command::Settle(it) => self.make_late(&mut it.items),
-                Command::ChangeTasks(it) => it.per_second = self.random.bool().then_some(10),
+                Command::ChangeTasks(it) => {
+                    it.per_second = self.random.bool().then_some(self.random.u32(0..20))
+                }
                 _ => {}
             }
         }

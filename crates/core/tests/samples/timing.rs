@@ -61,8 +61,17 @@ pub(crate) fn rows() -> (QueueRow, PastLeases) {
         ttl_ms: Some(927),
         up_to_ms: Some(930),
     }];
+    let paced_moves = vec![ferry_core::row::PacedMove {
+        started_at_ms: 931,
+        next_at_ms: Some(932),
+        full: true,
+        denied: true,
+        lost_target: true,
+        cancelled: true,
+        ..Default::default()
+    }];
     (
-        QueueRow { retimings, ..QueueRow::default() },
+        QueueRow { retimings, paced_moves, ..QueueRow::default() },
         PastLeases { on_loss: ON_LOSS, place: Some(928), ..PastLeases::default() },
     )
 }

@@ -286,7 +286,7 @@ pub(super) async fn move_tasks(
         ..ChangeTasks::default()
     };
     let (applied, swept) = change_tasks(&services, &request, &change).await?;
-    if swept.denied && swept.tasks == 0 {
+    if swept.denied && swept.tasks == 0 && per_second.is_none() {
         let name = request.caller.name();
         let detail = format!(
             "the API key {name} lacks the permission produce for the queues in which the tasks died"

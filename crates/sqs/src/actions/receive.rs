@@ -69,7 +69,9 @@ fn on_loss(queue: &QueueName, settings: &QueueSettings) -> OnLoss {
     // A native queue keeps its order (G4), unless one task could hold it up for good.
     let is_native = queue_attributes::get(settings, "CreatedTimestamp").is_none();
     let yields = !is_native || settings.max_lost_leases == 0;
-    let has_policy = queue_attributes::get(settings, queue_attributes::TARGET_ARN).is_some();
+    // Release 0.1.0 has left only this trace when it set a policy.
+    let has_policy = settings.dead_letter_queue.is_some()
+        && queue_attributes::get(settings, "LastModifiedTimestamp").is_some();
     let mut rules = OnLoss::default();
     rules.yield_after = yields.then_some(if is_fifo(queue) { 1 } else { RECEIVES_IN_PLACE });
     (rules.restart_ttl, rules.stay) = (is_fifo(queue), yields || has_policy);

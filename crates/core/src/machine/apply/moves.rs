@@ -24,7 +24,7 @@ impl ApplyContext<'_> {
             return false;
         };
         let from = self.machine.queues.name(task.queue).map(Into::into);
-        self.move_task(id, target, from, Duration::ZERO).is_ok()
+        self.move_task(id, target, from).is_ok()
     }
 
     /// Returns true if the queue of a task names a dead-letter queue that is missing or full.
@@ -48,7 +48,7 @@ impl ApplyContext<'_> {
         if task.on_loss().map_or(has_ended, |rules| rules.restart_ttl) { now } else { start }
     }
 
-    /// Makes a task without a lease ready in another queue after a delay, with all its attempts.
+    /// Makes a task without a lease ready in another queue, with all its attempts.
     /// `from` is its queue if it has died there.
     ///
     /// # Errors
@@ -58,7 +58,6 @@ impl ApplyContext<'_> {
         id: TaskId,
         target: u32,
         from: Option<String>,
-        delay: Duration,
     ) -> Result<(), Rejection> {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         self.require_capacity(target, 1, self.machine.bytes(Size::of(task)))?;
@@ -69,7 +68,7 @@ impl ApplyContext<'_> {
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(task.queue, key);
         }
-        let due = self.machine.now() + delay;
+        let due = self.machine.now();
         let earlier = task.moved().map_or(0, |moved| moved.attempts).saturating_add(task.attempt);
         let ttl_ms = self.settings(target).ttl_ms.filter(|_| task.failed().is_none());
         let (start, attempts) = if from.is_some() {
@@ -88,7 +87,7 @@ impl ApplyContext<'_> {
             task.reset_attempts();
             task.change_past(|past| past.moved = Some(Box::new(moved)));
             task.set_due(due);
-            task.set_state(if delay.is_zero() { TaskState::Ready } else { TaskState::Scheduled });
+            task.set_state(TaskState::Ready);
         });
         self.count(target, Count::Enqueued { tasks: 1, ready: 0 });
         Ok(())

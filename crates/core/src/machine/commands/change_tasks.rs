@@ -1,5 +1,4 @@
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use ferry_types::limits::{DUE_PER_ENTRY_MAX, SWEPT_TASKS_PER_ENTRY_MAX};
 use ferry_types::{Permission, TaskId};
@@ -22,6 +21,18 @@ impl ApplyContext<'_> {
     /// Retried tasks keep their old positions (I6). If a queue has no space for them, the operation
     /// ends (I7), but a move back skips them. If no task fits, the command is rejected.
     pub(crate) fn change_tasks(&mut self, command: &ChangeTasks) -> Result<Swept, Rejection> {
+        match command.per_second.filter(|_| command.action() == TaskAction::Move) {
+            Some(_) => self.begin_paced_move(command),
+            None => self.change_next_tasks(command, u64::MAX),
+        }
+    }
+
+    /// Does one step of an operation, which also ends once `pause_at` tasks have changed in all steps.
+    pub(super) fn change_next_tasks(
+        &mut self,
+        command: &ChangeTasks,
+        pause_at: u64,
+    ) -> Result<Swept, Rejection> {
         let mut sweep = command.from.unwrap_or_else(|| self.machine.begin_sweep());
         let Found { ids, mut next, examined } = self.machine.find_changeable(command, sweep)?;
         self.work.add(examined);
@@ -51,7 +62,10 @@ impl ApplyContext<'_> {
                     continue;
                 }
             }
-            match self.change_one(id, command, sweep.done, &mut budget) {
+            if sweep.done >= pause_at {
+                budget = 0;
+            }
+            match self.change_one(id, command, &mut budget) {
                 Ok(true) => sweep.done += 1,
                 Ok(false) => {
                     next = Some(TaskId::new(id.get() - 1));
@@ -77,7 +91,6 @@ impl ApplyContext<'_> {
         &mut self,
         id: TaskId,
         command: &ChangeTasks,
-        done: u64,
         budget: &mut usize,
     ) -> Result<bool, Rejection> {
         if *budget == 0 || !self.has_steps_left() {
@@ -89,16 +102,7 @@ impl ApplyContext<'_> {
         match command.action() {
             TaskAction::Move => {
                 let target = self.machine.destination(id, task, command.to.as_deref());
-                let delay_ms = command
-                    .per_second
-                    .and_then(|rate| done.saturating_mul(1_000).checked_div(rate.into()));
-                let delay = Duration::from_millis(delay_ms.unwrap_or(0));
-                self.move_task(
-                    id,
-                    target.expect("the search has found a destination"),
-                    None,
-                    delay,
-                )?;
+                self.move_task(id, target.expect("the search has found a destination"), None)?;
             }
             TaskAction::Cancel => {
                 self.cancel_task(id)?;

@@ -9,6 +9,7 @@ mod dequeue;
 mod enqueue;
 mod import;
 mod limit;
+mod paced_move;
 mod queue;
 mod schedule;
 mod settle;
@@ -54,6 +55,7 @@ impl Machine {
             false => Outcome { result: Err(Rejection::Deferred(Deferred {})), replayed: false },
         };
         let outcomes = entry.proposals.into_iter().map(propose).collect();
+        context.continue_paced_move();
         context.follow_up();
         let steps = context.steps();
         let (mut effects, changes) = context.into_results(counters);

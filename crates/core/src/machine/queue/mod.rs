@@ -21,6 +21,7 @@ mod key_line;
 mod limits;
 mod lock;
 mod locks;
+mod paced_moves;
 mod queues;
 mod ready_index;
 mod reindex;

@@ -7,6 +7,7 @@ use super::Queue;
 use super::key_buckets::KeyBuckets;
 use super::limits::Limits;
 use super::locks::{Locks, Waiter};
+use super::paced_moves::PacedMoves;
 use super::retimings::Time;
 use crate::machine::task::Task;
 use crate::machine::workers::Workers;
@@ -29,6 +30,7 @@ pub(crate) struct Queues {
     /// Active queues in which buckets may have an old `key_rate`, with the first such key.
     pub(crate) old_key_rates: BTreeMap<u32, String>,
     pub(super) retimings: BTreeMap<(Time, u32), Retiming>,
+    pub(crate) paced_moves: PacedMoves,
     pub(crate) key_buckets: KeyBuckets,
     pub(crate) locks: Locks,
     pub(crate) limits: Limits,
@@ -207,6 +209,7 @@ impl Queues {
             old_key_rules: queue.old_key_rules.clone(),
             old_key_rates_from: self.old_key_rates.get(&number).cloned(),
             retimings: self.retimings_of(number).collect(),
+            paced_moves: self.paced_moves.of(number).to_vec(),
         })
     }
 
@@ -228,6 +231,7 @@ impl Queues {
             unlocked: BTreeMap::new(),
             old_key_rates: self.old_key_rates.clone(),
             retimings: self.retimings.clone(),
+            paced_moves: self.paced_moves.clone(),
             key_buckets: self.key_buckets.clone(),
             locks: self.locks.without_tasks(),
             limits: self.limits.without_tasks(),
@@ -261,6 +265,7 @@ impl Queues {
             self.assigning.remove(&number);
             self.updating_keys.remove(&number);
             self.old_key_rates.remove(&number);
+            self.paced_moves.take(number);
             if queue.first_task().is_some() {
                 self.deleted.insert(number, queue);
             }
