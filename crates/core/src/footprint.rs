@@ -33,11 +33,22 @@ pub(crate) const fn counted(bytes: u64) -> u64 {
 
 /// Returns the memory of the labels, locks, dependencies and requirements of a task.
 pub(crate) fn lists_bytes(options: &TaskOptions, requirements: Option<&Requirements>) -> u64 {
+    pairs(&options.labels) + other_lists_bytes(&options.locks, &options.depends_on, requirements)
+}
+
+/// Returns the memory of one label.
+pub(crate) const fn label_bytes((name, value): (&str, &str)) -> u64 {
+    2 * STRING + (name.len() + value.len()) as u64
+}
+
+/// Returns the memory of all lists of a task except its labels.
+pub(crate) fn other_lists_bytes(
+    locks: &[String],
+    depends_on: &[u64],
+    requirements: Option<&Requirements>,
+) -> u64 {
     let required = |of: &Requirements| pairs(&of.selector) + strings(of.resources.keys());
-    pairs(&options.labels)
-        + strings(&options.locks)
-        + ID * options.depends_on.len() as u64
-        + requirements.map_or(0, required)
+    strings(locks) + ID * depends_on.len() as u64 + requirements.map_or(0, required)
 }
 
 pub(crate) fn clear_lists(options: &mut TaskOptions, requirements: &mut Option<Requirements>) {
@@ -50,7 +61,11 @@ fn strings<'a>(strings: impl IntoIterator<Item = &'a String>) -> u64 {
 }
 
 fn pairs(pairs: &BTreeMap<String, String>) -> u64 {
-    if pairs.is_empty() { 0 } else { strings(pairs.iter().flat_map(|(name, value)| [name, value])) }
+    if pairs.is_empty() {
+        0
+    } else {
+        pairs.iter().map(|(name, value)| label_bytes((name, value))).sum()
+    }
 }
 
 impl TaskRow {

@@ -112,7 +112,7 @@ pub struct TaskOptions {
 }
 
 /// Limits of the attempts of a task. If one is missing, that of the queue applies.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct AttemptLimits {
     /// Number of lost leases before the task is dead, or 0 for no limit.
     #[prost(uint32, optional, tag = "1")]
@@ -153,7 +153,7 @@ impl Requirements {
 }
 
 /// A key that only one task of a queue can own at a time.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Unique {
     /// The key. A task of another queue can own the same one.
     #[prost(string, tag = "1")]

@@ -173,7 +173,7 @@ pub struct PauseQueue {
 /// Exponential backoff with jitter: `initial * multiplier^(attempt - 1)`, at most `max`, then
 /// changed randomly by up to `jitter` in either direction. See
 /// <https://aws.amazon.com/builders-library/timeouts-retries-and-backoff-with-jitter/>.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct RetryPolicy {
     /// Backoff after the first attempt.
     #[prost(uint64, tag = "1")]

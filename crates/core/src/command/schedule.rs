@@ -122,7 +122,7 @@ pub struct Fire {
 }
 
 /// The firing that enqueued a task.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Firing {
     /// Schedule that enqueued the task.
     #[prost(string, tag = "1")]

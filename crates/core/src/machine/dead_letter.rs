@@ -45,7 +45,7 @@ impl Task {
 
     /// Returns true if the task has ever changed its queue.
     pub(crate) fn has_moved(&self) -> bool {
-        self.moved().is_some() || self.options().is_some_and(|options| options.has_moved)
+        self.moved().is_some() || self.rules().is_some_and(|rules| rules.has_moved)
     }
 }
 

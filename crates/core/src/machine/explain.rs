@@ -115,6 +115,6 @@ fn hold_of_key(id: TaskId, task: &Task, queue: &Queue) -> Option<Hold> {
     let group = queue.ready_index.key_groups.get(key)?;
     match group.head {
         Some((_, head)) => (head.id != id).then_some(Hold::Behind(head.id)),
-        None => Some(Hold::Key(key.into(), group.leased.first().copied())),
+        None => Some(Hold::Key(key.into(), group.leased.iter().next())),
     }
 }

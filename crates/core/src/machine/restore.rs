@@ -4,9 +4,10 @@ use ferry_types::{QueueName, TaskId, Timestamp};
 
 use crate::Feature;
 use crate::machine::Machine;
+use crate::machine::collections::TaskPages;
 use crate::machine::queue::{Limit, Queue, TokenBucket};
 use crate::machine::tables::{CachedReply, Leaders, Namespace, Schedule};
-use crate::machine::task::{Task, TaskState};
+use crate::machine::task::{OptionsPool, Task, TaskState};
 use crate::machine::workers::Worker;
 use crate::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, FailureRow, IdempotencyRow, KeyBucketRow,
@@ -19,7 +20,8 @@ use crate::row::{
 pub struct RestoreBuilder {
     counters: Option<CountersRow>,
     queues: Vec<QueueRow>,
-    tasks: Vec<(TaskId, Task)>,
+    tasks: TaskPages,
+    options: OptionsPool,
     idempotency: Vec<IdempotencyRow>,
     ended: Vec<EndedRow>,
     leaders: LeadersRow,
@@ -53,7 +55,12 @@ impl RestoreBuilder {
     pub fn task(&mut self, row: TaskRow) {
         let id = TaskId::new(row.id);
         match Task::from_row(row) {
-            Ok(task) => self.tasks.push((id, task)),
+            Ok(mut task) => {
+                self.options.share(&mut task);
+                if !self.tasks.insert(id, task) {
+                    self.fail(format!("task {id} is stored twice"));
+                }
+            }
             Err(error) => self.fail(error),
         }
     }
@@ -143,7 +150,7 @@ impl RestoreBuilder {
             // Counters are only stored when they change, so the first limit may be stored without
             // them.
             None if queues.is_empty()
-                && tasks.is_empty()
+                && tasks.after(None).next().is_none()
                 && idempotency.is_empty()
                 && workers.is_empty() => {}
             None => return Err("the row with counters is missing".into()),
@@ -157,7 +164,6 @@ impl RestoreBuilder {
             machine.queues.bound_lock_classes();
         }
         self.released_locks.iter().for_each(|row| machine.queues.locks.restore(&row.lock));
-        tasks.sort_unstable_by_key(|(id, _)| *id);
         machine.restore_waits(&mut tasks, self.waits)?;
         self.workflows.into_iter().try_for_each(|row| machine.restore_workflow(row))?;
         machine.restore_tasks(tasks)?;
@@ -206,14 +212,9 @@ impl Machine {
         if is_new { Ok(()) } else { Err(format!("queue {id} or its name is stored twice")) }
     }
 
-    /// Restores the tasks, which must be sorted by id.
-    fn restore_tasks(&mut self, tasks: Vec<(TaskId, Task)>) -> Result<(), String> {
-        let mut last = None;
+    fn restore_tasks(&mut self, tasks: TaskPages) -> Result<(), String> {
         let mut tokens = BTreeSet::new();
-        for (id, task) in tasks {
-            if last == Some(id) {
-                return Err(format!("task {id} is stored twice"));
-            }
+        for (id, task) in tasks.into_tasks() {
             if id >= self.next_task() {
                 return Err(format!("task {id} is newer than the counters"));
             }
@@ -248,7 +249,6 @@ impl Machine {
             }
             self.tasks.insert_waits(id, &task);
             self.tasks.insert(id, task, &mut self.queues);
-            last = Some(id);
         }
         match self.queues.deleted().find(|(_, queue)| queue.first_task().is_none()) {
             Some((number, _)) => Err(format!("the deleted queue {number} has no tasks left")),
@@ -364,18 +364,13 @@ impl Machine {
         }
     }
 
-    /// Adds dependencies to tasks, which must be sorted by id.
-    fn restore_waits(
-        &mut self,
-        tasks: &mut [(TaskId, Task)],
-        waits: Vec<WaitRow>,
-    ) -> Result<(), String> {
+    /// Adds dependencies to tasks.
+    fn restore_waits(&mut self, tasks: &mut TaskPages, waits: Vec<WaitRow>) -> Result<(), String> {
         for row in waits {
             let WaitRow { task, dependency, .. } = row;
-            let position = tasks.binary_search_by_key(&task, |(id, _)| id.get());
-            let waiting = position.ok().map(|position| &mut tasks[position].1);
+            let waiting = tasks.get_mut(TaskId::new(task));
             let is_valid = match waiting.filter(|waiting| !waiting.may_have_abandoned_waits()) {
-                Some(waiting) => waiting.add_wait(TaskId::new(dependency)),
+                Some(mut waiting) => waiting.add_wait(TaskId::new(dependency)),
                 None => self.has(Feature::BoundedWork) && self.tasks.waits.insert(row),
             };
             if !is_valid {

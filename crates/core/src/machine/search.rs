@@ -168,7 +168,7 @@ impl Machine {
         let queue = queue.and_then(|name| self.queues.get(self.queues.number(name)?));
         let owns = |task: &Task| task.unique_until().is_none_or(|until| until > self.now());
         let mut owner = IdSet::default();
-        if let Some(id) = queue.and_then(|it| it.last_with_unique_key(key))
+        if let Some(id) = queue.and_then(|it| it.last_with_unique_key(key, self.tasks.table()))
             && self.tasks.get(id).is_some_and(owns)
         {
             owner.insert(id);
@@ -241,13 +241,17 @@ fn attributes(filter: &TaskFilter) -> impl Iterator<Item = Attribute<'_>> {
 fn matches(machine: &Machine, filter: &TaskFilter, task: &Task) -> bool {
     let lease = task.lease().filter(|_| task.has_lease());
     let worker = lease.and_then(|lease| lease.worker.as_deref());
-    let label = |name| task.options().and_then(|options| options.labels.get(name));
+    // Both lists are sorted, so one pass is enough.
+    let mut labels = task.labels();
     let error = || task.last_error().unwrap_or("");
     let since = || machine.aged(task.in_state_since()).as_millis();
     filter.worker.as_deref().is_none_or(|wanted| worker == Some(wanted))
         && filter.task_type.as_deref().is_none_or(|wanted| task.task_type() == Some(wanted))
         && filter.key.as_deref().is_none_or(|wanted| task.key() == Some(wanted))
-        && filter.labels.iter().all(|(name, value)| label(name) == Some(value))
+        && filter
+            .labels
+            .iter()
+            .all(|(name, value)| labels.any(|own| own == (name.as_str(), value.as_str())))
         && filter.error.as_deref().is_none_or(|text| error().contains(text))
         && filter.since_at_most_ms.is_none_or(|most| since() <= most)
         && filter.since_at_least_ms.is_none_or(|least| since() >= least)

@@ -88,7 +88,7 @@ impl Machine {
             && let Some(task) = self.tasks.get(TaskId::new(row.id))
             && counted(task.lists_bytes()) > 0
         {
-            let (options, own) = (task.options().cloned().unwrap_or_default(), &mut row.options);
+            let (options, own) = (task.to_options(), &mut row.options);
             (own.labels, own.locks, own.depends_on) =
                 (options.labels, options.locks, options.depends_on);
             row.requirements = task.requirements().map(|requirements| (**requirements).clone());

@@ -95,8 +95,7 @@ impl ApplyContext<'_> {
         let workflow = task.workflow();
         let is_left =
             workflow.is_none_or(|first| !self.machine.tasks.workflows.is_cancelled(first));
-        let runs =
-            !failed || task.options().is_some_and(|options| options.run_on_dependency_failure);
+        let runs = !failed || task.rules().is_some_and(|rules| rules.run_on_dependency_failure);
         if is_left && runs {
             let now = self.machine.now();
             let others = task.relations().is_some_and(|relations| relations.waits_for.len() > 1);

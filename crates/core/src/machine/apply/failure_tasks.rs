@@ -22,7 +22,7 @@ impl ApplyContext<'_> {
     pub(super) fn enqueue_failure_tasks(&mut self, id: TaskId) {
         let Some(task) = self.machine.known_task(id) else { return };
         // A dead letter has had its failure task in its old queue.
-        let has_own = task.options().is_some_and(|it| it.on_failure) && task.died_in().is_none();
+        let has_own = task.rules().is_some_and(|it| it.on_failure) && task.died_in().is_none();
         let own =
             has_own.then(|| format!("{}{FAILURE_SUFFIX}", task.task_type().unwrap_or_default()));
         let workflows = &self.machine.tasks.workflows;
@@ -54,12 +54,13 @@ impl ApplyContext<'_> {
     ) {
         let Some(failed) = self.machine.tasks.get(failed_id) else { return };
         let (queue, standard) = (failed.queue, QueueSettings::standard());
+        let TaskOptions { labels, traceparent, .. } = failed.to_options();
         let options = TaskOptions {
             task_type: Some(task_type),
             max_attempts: Some(standard.max_attempts),
             attempt_limits: AttemptLimits::new(Some(standard.max_lost_leases), None),
-            labels: failed.options().map(|it| it.labels.clone()).unwrap_or_default(),
-            traceparent: failed.options().and_then(|it| it.traceparent.clone()),
+            labels,
+            traceparent,
             ..TaskOptions::default()
         };
         let new = NewTask {

@@ -186,7 +186,8 @@ impl ApplyContext<'_> {
         let finished_at = self.machine.now();
         let kept_until = retention.map(|millis| {
             let kept_until = finished_at + Duration::from_millis(millis);
-            let unique = task.active_unique_key().filter(|it| it.ends() != UniqueEnd::Death);
+            let unique =
+                task.active_unique_key().filter(|_| task.unique_end() != Some(UniqueEnd::Death));
             unique.and(task.unique_until()).map_or(kept_until, |until| until.max(kept_until))
         });
         self.change_task(id, event, |task| {

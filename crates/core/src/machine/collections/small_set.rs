@@ -7,7 +7,8 @@ pub(crate) enum SmallSet<T> {
     Empty,
     One(T),
     /// At least two elements, so that equal sets compare equal.
-    Many(BTreeSet<T>),
+    #[expect(clippy::box_collection, reason = "most sets are small, and there are many")]
+    Many(Box<BTreeSet<T>>),
 }
 
 impl<T: Copy + Ord> SmallSet<T> {
@@ -19,11 +20,15 @@ impl<T: Copy + Ord> SmallSet<T> {
         }
     }
 
+    pub(crate) const fn is_empty(&self) -> bool {
+        matches!(self, Self::Empty)
+    }
+
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = T> {
         let (one, many) = match self {
             Self::Empty => (None, None),
             Self::One(one) => (Some(one), None),
-            Self::Many(set) => (None, Some(set)),
+            Self::Many(set) => (None, Some(&**set)),
         };
         one.into_iter().chain(many.into_iter().flatten()).copied()
     }
@@ -41,7 +46,7 @@ impl<T: Copy + Ord> SmallSet<T> {
         match self {
             Self::Empty => *self = Self::One(element),
             Self::One(one) if *one == element => {}
-            Self::One(one) => *self = Self::Many(BTreeSet::from([*one, element])),
+            Self::One(one) => *self = Self::Many(Box::new(BTreeSet::from([*one, element]))),
             Self::Many(set) => drop(set.insert(element)),
         }
     }

@@ -66,6 +66,11 @@ impl TaskPages {
         tasks.skip_while(move |(id, _)| Some(*id) <= after)
     }
 
+    /// Returns all tasks in order, and frees each page after its last one.
+    pub(crate) fn into_tasks(self) -> impl Iterator<Item = (TaskId, Task)> {
+        self.pages.into_entries().flat_map(|(number, page)| page.ids.ids(number).zip(page.tasks))
+    }
+
     /// Adds a task. Returns false and changes nothing if the id is taken.
     pub(crate) fn insert(&mut self, id: TaskId, task: Task) -> bool {
         let page = self.pages.get_or_default(Bitmap64::number(id));

@@ -112,7 +112,7 @@ impl ApplyContext<'_> {
 
     /// Notes how a removed task had ended, if it is one of the latest runs of its schedule.
     pub(crate) fn note_removed_run(&mut self, id: TaskId, task: &Task) {
-        let Some(firing) = task.options().and_then(|options| options.firing.as_ref()) else {
+        let Some(firing) = task.links().and_then(|links| links.firing.as_ref()) else {
             return;
         };
         let Some(schedule) = self.machine.schedules.get(&firing.schedule) else { return };

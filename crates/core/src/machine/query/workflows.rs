@@ -39,7 +39,7 @@ impl Machine {
         let first = id.first_task();
         let members = self.tasks_of_workflow(first, page_start(first, after));
         let view = |(id, task): (TaskId, &Task)| {
-            let depends_on = task.options().into_iter().flat_map(|options| &options.depends_on);
+            let depends_on = task.depends_on().iter();
             let depends_on = depends_on.map(|id| self.name_in(first, TaskId::new(*id))).collect();
             let mut task = self.task_view(id, task)?;
             task.clear_lists();
@@ -82,10 +82,10 @@ impl Machine {
     ) -> Result<Vec<OutcomeView>, Rejection> {
         let task = self.leased_task(lease)?;
         let first = task.workflow().filter(|first| self.tasks.workflows.keeps_results(*first));
-        let (Some(first), Some(options)) = (first, task.options()) else { return Ok(Vec::new()) };
+        let (Some(first), all) = (first, task.depends_on()) else { return Ok(Vec::new()) };
         // Older tasks outside the workflow come first. Those within it follow by ascending id.
         let start = page_start(first, after).get();
-        let rest = &options.depends_on[options.depends_on.partition_point(|id| *id <= start)..];
+        let rest = &all[all.partition_point(|id| *id <= start)..];
         let ids = rest.iter().copied().map(TaskId::new);
         let tasks = ids.filter_map(|id| Some((id, self.known_task(id)?)));
         Ok(tasks.filter_map(outcome_view).take(limit).collect())

@@ -1,10 +1,8 @@
-use std::collections::BTreeSet;
-
 use ferry_types::TaskId;
 
 use super::key_line::KeyLine;
-use super::ready_index::{Rank, RankBy};
-use crate::machine::collections::TaskPages;
+use super::rank::{Rank, RankBy};
+use crate::machine::collections::{SmallSet, TaskPages};
 use crate::machine::task::{DispatchState, Task};
 
 /// The ready, leased and retrying tasks of a queue that share a key. At most one of them, the head,
@@ -12,7 +10,7 @@ use crate::machine::task::{DispatchState, Task};
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct KeyGroup {
     pub(crate) ready: KeyLine,
-    pub(crate) leased: BTreeSet<TaskId>,
+    pub(crate) leased: SmallSet<TaskId>,
     pub(crate) backing_off: u64,
     /// True while the token bucket of the key is empty.
     pub(crate) is_limited: bool,
@@ -72,13 +70,13 @@ impl KeyGroup {
             DispatchState::Inactive => {}
             DispatchState::Ready => self.ready.remove(id, task.place()),
             DispatchState::BackingOff => self.backing_off -= 1,
-            DispatchState::Leased => drop(self.leased.remove(&id)),
+            DispatchState::Leased => drop(self.leased.remove(id)),
         }
         match after {
             DispatchState::Inactive => {}
             DispatchState::Ready => self.ready.insert(id, task.place()),
             DispatchState::BackingOff => self.backing_off += 1,
-            DispatchState::Leased => drop(self.leased.insert(id)),
+            DispatchState::Leased => self.leased.insert(id),
         }
     }
 

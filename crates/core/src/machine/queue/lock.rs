@@ -2,7 +2,7 @@
 
 use ferry_types::TaskId;
 
-use super::ready_index::Rank;
+use super::rank::Rank;
 use crate::machine::collections::SmallSet;
 
 /// A lock that at least one task holds or waits for.
@@ -43,7 +43,7 @@ pub(super) type Offer<'a> = &'a mut dyn FnMut(TaskId, Place);
 
 impl Lock {
     pub(super) fn has_waiters(&self) -> bool {
-        self.waiters.len() > 0
+        !self.waiters.is_empty()
     }
 
     pub(super) fn is_surplus(&self, rank: Rank) -> bool {

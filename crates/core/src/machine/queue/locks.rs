@@ -13,7 +13,8 @@ use ferry_types::TaskId;
 use ferry_types::limits::LOCK_CLASSES_MAX;
 
 use super::lock::{Lock, LockState, Place};
-use super::ready_index::{ClassKey, Rank, RankBy};
+use super::rank::{Rank, RankBy};
+use super::ready_index::ClassKey;
 use crate::Change;
 use crate::machine::collections::FixedHash;
 use crate::row::ReleasedLockRow;

@@ -23,6 +23,7 @@ mod lock;
 mod locks;
 mod paced_moves;
 mod queues;
+mod rank;
 mod ready_index;
 mod reindex;
 mod retimings;
@@ -33,7 +34,7 @@ use std::collections::BTreeSet;
 use ferry_types::{Priority, QueueName, TaskId};
 
 use crate::command::QueueSettings;
-use crate::machine::collections::IdSet;
+use crate::machine::collections::{FixedHash, IdSet, TaskPages};
 use crate::machine::task::{Size, Task, TaskState};
 use crate::rejection::StateCounts;
 use crate::row::OldKeyRules;
@@ -44,7 +45,8 @@ pub(crate) use key_buckets::KeyBucket;
 pub(crate) use key_group::GroupUpdate;
 pub(crate) use limits::{Admission, Limit, ScopePart};
 pub(crate) use queues::Queues;
-pub(crate) use ready_index::{ClassKey, Rank, RankBy};
+pub(crate) use rank::{Rank, RankBy};
+pub(crate) use ready_index::ClassKey;
 pub(crate) use reindex::DispatchTransition;
 pub(crate) use token_bucket::TokenBucket;
 
@@ -71,9 +73,9 @@ pub(crate) struct Queue {
     pub(crate) ready_index: ReadyIndex,
     /// Plain ready tasks by priority.
     ready: [IdSet; Priority::COUNT],
-    /// Unique keys with the tasks that own or owned them. Only the newest task of a key can own it
-    /// now.
-    unique: BTreeSet<(String, TaskId)>,
+    /// Hashes of unique keys with the tasks that own or owned them. Only the newest task of a key
+    /// can own it now.
+    unique: BTreeSet<(u64, TaskId)>,
     /// All tasks, in any state.
     tasks: IdSet,
 }
@@ -170,13 +172,19 @@ impl Queue {
     }
 
     /// Returns the newest task with this unique key. The task may have lost the key since.
-    pub(crate) fn last_with_unique_key(&self, unique: &str) -> Option<TaskId> {
-        self.last_with_unique_key_before(unique, TaskId::new(u64::MAX))
+    pub(crate) fn last_with_unique_key(&self, unique: &str, table: &TaskPages) -> Option<TaskId> {
+        self.last_with_unique_key_before(unique, TaskId::new(u64::MAX), table)
     }
 
-    pub(crate) fn last_with_unique_key_before(&self, unique: &str, end: TaskId) -> Option<TaskId> {
-        let key = |id| (unique.to_owned(), id);
-        self.unique.range(key(TaskId::new(0))..key(end)).next_back().map(|(_, id)| *id)
+    pub(crate) fn last_with_unique_key_before(
+        &self,
+        unique: &str,
+        end: TaskId,
+        table: &TaskPages,
+    ) -> Option<TaskId> {
+        let hash = unique_hash(unique);
+        let mut ids = self.unique.range((hash, TaskId::new(0))..(hash, end)).map(|(_, id)| *id);
+        ids.rfind(|id| table.get(*id).and_then(Task::active_unique_key) == Some(unique))
     }
 
     /// Returns the task with the lowest id, in any state.
@@ -210,7 +218,7 @@ impl Queue {
             self.ready[usize::from(task.priority.get())].insert(id);
         }
         if let Some(unique) = task.active_unique_key() {
-            self.unique.insert((unique.key.clone(), id));
+            self.unique.insert((unique_hash(unique), id));
         }
     }
 
@@ -225,11 +233,15 @@ impl Queue {
             self.ready[usize::from(task.priority.get())].remove(id);
         }
         if let Some(unique) = task.active_unique_key() {
-            self.unique.remove(&(unique.key.clone(), id));
+            self.unique.remove(&(unique_hash(unique), id));
         }
     }
 }
 
 pub(crate) fn count_of<'a>(counts: &'a mut StateCounts, state: &TaskState) -> &'a mut u64 {
     counts.of_mut(state.name()).expect("every task has a state")
+}
+
+fn unique_hash(key: &str) -> u64 {
+    FixedHash::default().text(key).finish()
 }

@@ -1,22 +1,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferry_types::{Priority, TaskId};
-
 use super::key_group::KeyGroup;
+use super::rank::{Rank, RankBy, RankSet};
 use crate::command::Requirements;
 use crate::machine::collections::FixedHash;
 use crate::machine::collections::IdSet;
-use crate::machine::task::Task;
 
 /// Index of the ready tasks that are not plain.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct ReadyIndex {
     /// All of these tasks, including the ones that a key, lock or limit blocks.
     pub(crate) ready: IdSet,
-    pub(crate) key_groups: BTreeMap<Box<str>, KeyGroup>,
+    pub(crate) key_groups: BTreeMap<Box<str>, Box<KeyGroup>>,
     /// Candidates of each class, in order. They do not include tasks that wait for a lock. No set
     /// is empty.
-    classes: BTreeMap<ClassKey, BTreeSet<Rank>>,
+    classes: BTreeMap<ClassKey, RankSet>,
     /// First candidate of each class without requirements, ranked by priority.
     heads_by_priority: BTreeSet<Rank>,
     /// First candidate of each class without requirements, ranked by turn.
@@ -47,12 +45,12 @@ impl ReadyIndex {
 
     /// Returns the candidates of a class, in order.
     pub(crate) fn class(&self, key: &ClassKey) -> impl Iterator<Item = Rank> + use<'_> {
-        self.classes.get(key).into_iter().flatten().copied()
+        self.classes.get(key).into_iter().flat_map(RankSet::iter)
     }
 
     /// Returns true if a task is a candidate.
     pub(crate) fn contains(&self, key: &ClassKey, rank: Rank) -> bool {
-        self.classes.get(key).is_some_and(|ranks| ranks.contains(&rank))
+        self.classes.get(key).is_some_and(|ranks| ranks.contains(rank))
     }
 
     /// Changes a key group. Creates the group if necessary.
@@ -66,28 +64,28 @@ impl ReadyIndex {
         }
         let mut group = KeyGroup::default();
         let changed = change(&mut group);
-        self.key_groups.insert(key.into(), group);
+        self.key_groups.insert(key.into(), Box::new(group));
         changed
     }
 
     /// Adds a candidate.
     pub(crate) fn insert(&mut self, key: &ClassKey, rank: Rank) {
         let Some(ranks) = self.classes.get_mut(key) else {
-            self.classes.insert(key.clone(), BTreeSet::from([rank]));
+            self.classes.entry(key.clone()).or_default().insert(rank);
             return self.replace_head(key, None, Some(rank));
         };
-        let before = ranks.first().copied();
+        let before = ranks.first();
         ranks.insert(rank);
-        let after = ranks.first().copied();
+        let after = ranks.first();
         self.replace_head(key, before, after);
     }
 
     /// Removes a candidate.
     pub(crate) fn remove(&mut self, key: &ClassKey, rank: Rank) {
         let Some(ranks) = self.classes.get_mut(key) else { return };
-        let before = ranks.first().copied();
-        ranks.remove(&rank);
-        let after = ranks.first().copied();
+        let before = ranks.first();
+        ranks.remove(rank);
+        let after = ranks.first();
         if after.is_none() {
             self.classes.remove(key);
         }
@@ -128,43 +126,6 @@ impl ReadyIndex {
         };
         before.map(|rank| heads.remove(&rank));
         heads.extend(after);
-    }
-}
-
-/// Position of a task among the candidates; the lowest is first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank {
-    /// Turn of the task's key, or the number of priorities above the task's own.
-    order: u64,
-    /// The id, unless the task has yielded.
-    place: TaskId,
-    pub(crate) id: TaskId,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum RankBy {
-    Priority,
-    Turn,
-}
-
-impl Rank {
-    pub(crate) const LOWEST: Self = Self::below_highest(0, TaskId::new(0));
-
-    pub(crate) fn by_priority(task: &Task, id: TaskId) -> Self {
-        let order = Priority::COUNT as u64 - 1 - u64::from(task.priority.get());
-        Self { order, place: task.place().unwrap_or(id), id }
-    }
-
-    pub(crate) const fn below_highest(below: u64, id: TaskId) -> Self {
-        Self { order: below, place: id, id }
-    }
-
-    pub(crate) const fn by_turn(turn: u64, id: TaskId) -> Self {
-        Self { order: turn, place: id, id }
-    }
-
-    pub(crate) const fn turn(self) -> u64 {
-        self.order
     }
 }
 

@@ -8,7 +8,8 @@ use super::key_group::{GroupUpdate, HeadChange, KeyGroup};
 use super::limits::Limits;
 use super::locks::QueueClass;
 use super::queues::Queues;
-use super::ready_index::{ClassKey, Rank, RankBy};
+use super::rank::{Rank, RankBy};
+use super::ready_index::ClassKey;
 use crate::command::LimitScope;
 use crate::machine::collections::TaskPages;
 use crate::machine::task::{DispatchState, Task};
@@ -253,8 +254,8 @@ impl Queues {
                     .key_groups
                     .get(key)
                     .into_iter()
-                    .flat_map(|group| &group.leased);
-                let tasks = leased.filter_map(|id| table.get(*id));
+                    .flat_map(|group| group.leased.iter());
+                let tasks = leased.filter_map(|id| table.get(id));
                 tasks.filter(|task| scope.matches(queue.name.as_str(), task)).count() as u64
             }
         });

@@ -74,7 +74,7 @@ pub(crate) struct PickupSample {
 
 impl PickupSample {
     pub(crate) fn new(task: &Task) -> Self {
-        let has_dependencies = task.options().is_some_and(|options| !options.depends_on.is_empty());
+        let has_dependencies = !task.depends_on().is_empty();
         let is_known = task.attempt == 0 && !has_dependencies;
         Self { queue: task.queue, due: is_known.then(|| task.due().max(task.enqueued_at)) }
     }

@@ -45,10 +45,9 @@ impl AttributeIndex {
 }
 
 fn attributes(task: &Task) -> impl Iterator<Item = Attribute<'_>> {
-    let labels = task.options().into_iter().flat_map(|options| &options.labels);
     let task_type = task.task_type().map(Attribute::Type);
     let key = task.key().map(Attribute::Key);
-    let labels = labels.map(|(name, value)| Attribute::Label(name, value));
+    let labels = task.labels().map(|(name, value)| Attribute::Label(name, value));
     task_type.into_iter().chain(key).chain(labels)
 }
 

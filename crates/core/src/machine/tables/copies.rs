@@ -34,10 +34,11 @@ impl Copies {
 }
 
 fn for_each_place(task: &Task, mut visit: impl FnMut(u32, TaskIdentity)) {
-    let Some(options) = task.options() else { return };
-    let Some(original) = options.imported_from.as_deref() else { return };
+    let Some(original) = task.links().and_then(|links| links.imported_from.as_deref()) else {
+        return;
+    };
     visit(task.queue, *original);
-    if options.follows_moves {
+    if task.rules().is_some_and(|rules| rules.follows_moves) {
         visit(ANY_QUEUE, *original);
     }
 }

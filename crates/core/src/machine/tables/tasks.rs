@@ -12,7 +12,7 @@ use super::waits::Waits;
 use super::workflows::Workflows;
 use crate::machine::collections::TaskPages;
 use crate::machine::queue::{DispatchTransition, GroupUpdate, Queues};
-use crate::machine::task::{DispatchState, RequirementsPool, Task};
+use crate::machine::task::{DispatchState, OptionsPool, RequirementsPool, Task};
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Tasks {
@@ -23,6 +23,7 @@ pub(crate) struct Tasks {
     /// Pairs of a task, which may have been removed, and a failure task that reads its payload.
     shared_payloads: BTreeSet<(TaskId, TaskId)>,
     requirements: RequirementsPool,
+    options: OptionsPool,
     pub(crate) workflows: Workflows,
     /// Updated by the callers, because most changes of a task leave its many pairs as they are.
     pub(crate) waits: Waits,
@@ -86,6 +87,7 @@ impl Tasks {
         queues: &mut Queues,
     ) -> Option<DispatchTransition> {
         self.requirements.add(&mut task);
+        self.options.share(&mut task);
         queues.add(id, &task);
         self.indexes.insert(id, &task);
         self.attributes.insert(id, &task);
@@ -120,7 +122,7 @@ impl Tasks {
         self.indexes.remove(id, &task);
         queue.unindex_task(id, &task);
         self.workflows.uncount_task(&task);
-        let result = change(&mut task);
+        let result = self.options.change(&mut task, change);
         queue.index_task(id, &task);
         self.workflows.count_task(&task);
         self.indexes.insert(id, &task);

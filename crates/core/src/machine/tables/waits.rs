@@ -62,7 +62,7 @@ impl Waits {
         task: &Task,
         workflows: &Workflows,
     ) -> impl Iterator<Item = WaitRow> {
-        let runs_anyway = task.options().is_some_and(|options| options.run_on_dependency_failure);
+        let runs_anyway = task.rules().is_some_and(|rules| rules.run_on_dependency_failure);
         let first = task.workflow().filter(|it| !runs_anyway && workflows.waits_for_retry(*it));
         task.waits().into_iter().flatten().map(move |dependency| WaitRow {
             task: id.get(),

@@ -3,12 +3,15 @@
 mod backoff;
 mod history;
 mod options;
+mod packed;
 mod past_leases;
+mod pool;
 mod relations;
 mod requirements;
 mod row;
 mod size;
 mod state;
+mod texts;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,11 +23,13 @@ use ferry_types::{LogIndex, Priority, TaskId, Timestamp};
 use crate::command::{AttemptLimits, NewTask, QueueSettings, RetryPolicy};
 use crate::row::Moved;
 use history::History;
-use options::{ActiveOptions, PackedTime};
+use options::Extras;
+use packed::PackedOptions;
 use relations::TaskRelations;
 
 pub(crate) use backoff::backoff_ms;
 pub(crate) use history::{error_line, truncated};
+pub(crate) use pool::OptionsPool;
 pub(crate) use relations::{Retention, WorkflowMembership};
 pub(crate) use requirements::RequirementsPool;
 pub(crate) use size::Size;
@@ -49,7 +54,9 @@ pub(crate) struct Task {
     pub(crate) has_report: bool,
     /// True if the last lease does not belong to the worker that is registered under its name.
     pub(crate) has_namesake: bool,
-    /// `None` for tasks without options that have been ready since they were enqueued.
+    /// `None` if no option is set.
+    options: Option<Arc<PackedOptions>>,
+    /// `None` for most tasks that have been ready since they were enqueued.
     pub(crate) details: Option<Box<TaskDetails>>,
 }
 
@@ -61,8 +68,7 @@ pub(crate) struct TaskDetails {
     pub(crate) due: Timestamp,
     /// `None` if it was never leased.
     pub(crate) last_lease: Option<LastLease>,
-    /// `None` if the task has no options, requirements or relations.
-    pub(crate) options: Option<Box<ActiveOptions>>,
+    extras: Option<Box<Extras>>,
     pub(crate) history: History,
 }
 
@@ -84,13 +90,12 @@ impl Task {
         let mut options = new.options;
         options.locks.sort_unstable();
         options.locks.dedup();
-        let active = ActiveOptions {
-            ttl_ends_at: options.ttl_ms.map(|ttl| PackedTime::new(due.max(now) + millis(ttl))),
+        let extras = Extras {
+            ttl_end: None,
             requirements: new.requirements.map(Arc::new),
             relations: TaskRelations { waits_for, membership: None, failed: None }.boxed(),
-            options,
         };
-        Self {
+        let mut task = Self {
             enqueued_at: now,
             index,
             queue,
@@ -100,9 +105,12 @@ impl Task {
             payload_is_bytes: new.payload_is_bytes,
             has_report: false,
             has_namesake: false,
-            details: TaskDetails { options: active.boxed(), ..TaskDetails::new(state, due) }
+            options: PackedOptions::new(options),
+            details: TaskDetails { extras: extras.boxed(), ..TaskDetails::new(state, due) }
                 .boxed(now),
-        }
+        };
+        task.set_ttl_end(task.ttl_end_from(due.max(now)));
+        task
     }
 
     pub(crate) fn state(&self) -> &TaskState {
@@ -123,7 +131,7 @@ impl Task {
     }
 
     pub(crate) fn is_out_of_attempts(&self, settings: &QueueSettings) -> bool {
-        let own = self.options().and_then(|options| options.max_attempts);
+        let own = self.rules().and_then(|rules| rules.max_attempts);
         let max_attempts = own.unwrap_or(settings.max_attempts);
         max_attempts != 0 && self.failures() >= max_attempts
     }
@@ -147,14 +155,12 @@ impl Task {
 
     /// Returns the retry policy of the task, or by default that of the queue.
     pub(crate) fn retry(&self, settings: &QueueSettings) -> RetryPolicy {
-        self.options()
-            .and_then(|options| options.retry.as_deref().copied())
-            .unwrap_or(settings.retry)
+        self.rules().and_then(|rules| rules.retry.as_deref().copied()).unwrap_or(settings.retry)
     }
 
     /// Returns the lease duration of the task, or by default that of the queue.
     pub(crate) fn lease_ms(&self, settings: &QueueSettings) -> u64 {
-        self.options().and_then(|options| options.lease_ms).unwrap_or(settings.lease_ms)
+        self.rules().and_then(|rules| rules.lease_ms).unwrap_or(settings.lease_ms)
     }
 
     /// Returns the maximum duration of an attempt.
@@ -163,7 +169,7 @@ impl Task {
     }
 
     fn attempt_limits(&self) -> Option<&AttemptLimits> {
-        self.options().and_then(|options| options.attempt_limits.as_deref())
+        self.rules().and_then(|rules| rules.attempt_limits.as_deref())
     }
 
     pub(crate) fn set_state(&mut self, state: TaskState) {
@@ -179,22 +185,23 @@ impl Task {
     pub(crate) fn reschedule(&mut self, state: TaskState, due: Timestamp) {
         let details = self.details_mut();
         (details.state, details.due) = (state, due);
-        if let Some(active) = &mut details.options {
-            active.ttl_ends_at =
-                active.options.ttl_ms.map(|ttl| PackedTime::new(due + millis(ttl)));
-        }
+        self.set_ttl_end(self.ttl_end_from(due));
         self.drop_default_details();
     }
 
+    /// Makes the task equal to the one that is restored from its row.
     fn drop_default_details(&mut self) {
         let enqueued_at = self.enqueued_at;
-        self.details = self.details.take().and_then(|details| details.boxed(enqueued_at));
+        self.details.take_if(|details| {
+            details.extras.take_if(|extras| **extras == Extras::default());
+            details.are_default(enqueued_at)
+        });
     }
 
     /// Starts a lease. The error of the previous attempt is kept.
     pub(crate) fn start_lease(&mut self, lease: Lease, started_at: Timestamp, keeps_first: bool) {
         let details = self.details_mut();
-        details.state = TaskState::Leased(lease);
+        details.state = TaskState::Leased(Box::new(lease));
         details.last_lease =
             Some(LastLease::next(details.last_lease.take(), started_at, keeps_first));
     }
@@ -220,7 +227,7 @@ impl Task {
         let details = self.details_mut();
         let state = std::mem::replace(&mut details.state, TaskState::Ready);
         let lease = if let TaskState::Leased(lease) = state {
-            Some(CancelledLease { lease: Box::new(lease), is_live: true })
+            Some(CancelledLease { lease, is_live: true })
         } else {
             None
         };
@@ -269,19 +276,22 @@ impl Task {
 
 impl TaskDetails {
     pub(crate) fn new(state: TaskState, due: Timestamp) -> Self {
-        Self { state, due, last_lease: None, options: None, history: History::default() }
+        Self { state, due, last_lease: None, extras: None, history: History::default() }
     }
 
     /// Boxes the details. Returns `None` if all of them have default values, so that equal tasks
     /// compare equal.
     pub(crate) fn boxed(self, enqueued_at: Timestamp) -> Option<Box<Self>> {
-        let Self { state, due, last_lease, options, history } = &self;
-        let only_waits = matches!(state, TaskState::Ready)
+        (!self.are_default(enqueued_at)).then(|| Box::new(self))
+    }
+
+    fn are_default(&self, enqueued_at: Timestamp) -> bool {
+        let Self { state, due, last_lease, extras, history } = self;
+        matches!(state, TaskState::Ready)
             && *due == enqueued_at
             && last_lease.is_none()
-            && options.is_none()
-            && history.is_empty();
-        (!only_waits).then(|| Box::new(self))
+            && extras.is_none()
+            && history.is_empty()
     }
 }
 
@@ -307,8 +317,8 @@ mod tests {
 
     #[test]
     fn waiting_tasks_are_small() {
-        assert!(size_of::<Task>() <= 40, "{} bytes", size_of::<Task>());
-        assert!(size_of::<TaskDetails>() <= 128, "{} bytes", size_of::<TaskDetails>());
-        assert!(size_of::<ActiveOptions>() <= 256, "{} bytes", size_of::<ActiveOptions>());
+        assert!(size_of::<Task>() <= 48, "{} bytes", size_of::<Task>());
+        assert!(size_of::<TaskDetails>() <= 112, "{} bytes", size_of::<TaskDetails>());
+        assert!(size_of::<PackedOptions>() <= 32, "{} bytes", size_of::<PackedOptions>());
     }
 }

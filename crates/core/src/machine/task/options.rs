@@ -1,64 +1,82 @@
-use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_types::Timestamp;
-use prost::Message;
 
 use super::Task;
+use super::packed::{Links, PackedOptions, Rules};
 use super::relations::TaskRelations;
 use crate::command::{Requirements, TaskOptions};
 
-/// The options of a task, and the state that depends on them.
+/// The state that follows from options which few tasks have.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct ActiveOptions {
-    pub(crate) options: TaskOptions,
+pub(crate) struct Extras {
     /// Shared between tasks to save memory.
-    pub(crate) requirements: Option<Arc<Requirements>>,
-    /// End of the time to live. Recalculated when a client retries the task or runs it now.
-    pub(crate) ttl_ends_at: Option<PackedTime>,
-    pub(crate) relations: Option<Box<TaskRelations>>,
+    pub(super) requirements: Option<Arc<Requirements>>,
+    /// End of the time to live, unless that counts from the enqueue.
+    pub(super) ttl_end: Option<Option<Timestamp>>,
+    pub(super) relations: Option<Box<TaskRelations>>,
 }
 
-/// A time plus one millisecond. It is never 0, so an `Option` of it needs no further memory.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct PackedTime(NonZeroU64);
-
-impl PackedTime {
-    pub(crate) const fn new(time: Timestamp) -> Self {
-        Self(NonZeroU64::MIN.saturating_add(time.as_millis()))
-    }
-
-    pub(crate) const fn get(self) -> Timestamp {
-        Timestamp::from_millis(self.0.get() - 1)
-    }
-}
-
-impl ActiveOptions {
-    /// Boxes the options, or returns `None` if all are unset.
-    pub(crate) fn boxed(self) -> Option<Box<Self>> {
-        let Self { options, requirements, ttl_ends_at, relations } = &self;
-        let is_unset = requirements.is_none() && ttl_ends_at.is_none() && relations.is_none();
-        // A comparison with the default would call `memcmp`, which is slow for empty lists.
-        (!is_unset || options.encoded_len() > 0).then(|| Box::new(self))
+impl Extras {
+    /// Boxes the extras, or returns `None` if all are unset.
+    pub(super) fn boxed(self) -> Option<Box<Self>> {
+        (self != Self::default()).then(|| Box::new(self))
     }
 }
 
 impl Task {
-    pub(crate) fn options(&self) -> Option<&TaskOptions> {
-        self.active_options().map(|active| &active.options)
+    /// Returns a copy of all options.
+    pub(crate) fn to_options(&self) -> TaskOptions {
+        self.options.as_deref().map(PackedOptions::unpack).unwrap_or_default()
     }
 
-    pub(super) fn active_options(&self) -> Option<&ActiveOptions> {
-        self.details.as_ref().and_then(|details| details.options.as_deref())
+    fn change_options(&mut self, change: impl FnOnce(&mut TaskOptions)) {
+        let mut options = self.to_options();
+        change(&mut options);
+        self.options = PackedOptions::new(options);
+    }
+
+    pub(crate) fn rules(&self) -> Option<&Rules> {
+        Some(&self.options.as_ref()?.rules)
+    }
+
+    pub(crate) fn links(&self) -> Option<&Links> {
+        self.options.as_ref()?.links()
+    }
+
+    /// Returns the labels in the order of their names.
+    pub(crate) fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.options.iter().flat_map(|options| options.labels())
+    }
+
+    pub(crate) fn depends_on(&self) -> &[u64] {
+        self.links().map_or(&[], |links| &links.depends_on)
+    }
+
+    pub(super) fn extras(&self) -> Option<&Extras> {
+        self.details.as_ref()?.extras.as_deref()
     }
 
     pub(crate) fn ttl_end(&self) -> Option<Timestamp> {
-        self.active_options().and_then(|active| active.ttl_ends_at).map(PackedTime::get)
+        let other = self.extras().and_then(|extras| extras.ttl_end);
+        other.unwrap_or_else(|| self.ttl_end_from(self.enqueued_at))
+    }
+
+    pub(super) fn ttl_end_from(&self, start: Timestamp) -> Option<Timestamp> {
+        self.ttl_ms().map(|ttl| start + Duration::from_millis(ttl))
+    }
+
+    pub(super) fn set_ttl_end(&mut self, end: Option<Timestamp>) {
+        let other = (end != self.ttl_end_from(self.enqueued_at)).then_some(end);
+        if other != self.extras().and_then(|extras| extras.ttl_end) {
+            self.details_mut().extras.get_or_insert_default().ttl_end = other;
+            self.drop_default_details();
+        }
     }
 
     pub(crate) fn ttl_ms(&self) -> Option<u64> {
-        self.options()?.ttl_ms
+        self.rules()?.ttl_ms
     }
 
     /// Returns the time from which the time to live counts, or would count if there were one.
@@ -79,47 +97,44 @@ impl Task {
     }
 
     pub(crate) fn set_ttl(&mut self, ttl_ms: Option<u64>, start: Timestamp) {
-        let details = self.details_mut();
-        let mut active = details.options.take().unwrap_or_default();
-        active.options.ttl_ms = ttl_ms;
-        active.ttl_ends_at = ttl_ms.map(|ttl| PackedTime::new(start + Duration::from_millis(ttl)));
-        details.options = active.boxed();
-        self.drop_default_details();
+        if ttl_ms != self.ttl_ms() {
+            self.change_options(|options| options.ttl_ms = ttl_ms);
+        }
+        self.set_ttl_end(self.ttl_end_from(start));
     }
 
     pub(crate) fn give_up_unique_key(&mut self) {
-        let details = self.details_mut();
-        let mut active = details.options.take().unwrap_or_default();
-        active.options.unique = None;
-        details.options = active.boxed();
+        if self.unique_end().is_some() {
+            self.change_options(|options| options.unique = None);
+        }
     }
 
     /// Records a move, which otherwise only the last lease does.
     pub(crate) fn mark_moved(&mut self) {
         if self.last_lease().is_none() {
-            self.details_mut().options.get_or_insert_default().options.has_moved = true;
+            self.change_options(|options| options.has_moved = true);
         }
     }
 
     pub(crate) fn key(&self) -> Option<&str> {
-        self.options().and_then(|options| options.key.as_deref())
+        self.options.as_ref()?.key()
     }
 
     pub(crate) fn task_type(&self) -> Option<&str> {
-        self.options().and_then(|options| options.task_type.as_deref())
+        self.rules()?.task_type.as_deref()
     }
 
     /// Returns the locks that the task needs while it is leased, sorted.
     pub(crate) fn locks(&self) -> &[String] {
-        self.options().map_or(&[], |options| &options.locks)
+        self.links().map_or(&[], |links| &links.locks)
     }
 
     pub(crate) fn requirements(&self) -> Option<&Arc<Requirements>> {
-        self.active_options().and_then(|active| active.requirements.as_ref())
+        self.extras()?.requirements.as_ref()
     }
 
     pub(crate) fn requirements_mut(&mut self) -> Option<&mut Arc<Requirements>> {
-        self.details.as_mut()?.options.as_mut()?.requirements.as_mut()
+        self.details.as_mut()?.extras.as_mut()?.requirements.as_mut()
     }
 
     /// Returns true if only the priority and id decide when the task is leased: no key, lock,
@@ -127,8 +142,8 @@ impl Task {
     pub(crate) fn is_plain(&self) -> bool {
         self.requirements().is_none()
             && self.place().is_none()
-            && self.options().is_none_or(|options| {
-                options.key.is_none() && options.task_type.is_none() && options.locks.is_empty()
-            })
+            && self.task_type().is_none()
+            && self.key().is_none()
+            && self.locks().is_empty()
     }
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use ferry_types::{TaskId, Timestamp};
 
 use super::Task;
-use super::options::ActiveOptions;
+
 use super::state::TaskState;
-use crate::command::{FailedTask, Unique, UniqueEnd};
+use crate::command::{FailedTask, UniqueEnd};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TaskRelations {
@@ -53,9 +53,8 @@ impl Task {
     }
 
     pub(crate) fn join_workflow(&mut self, membership: WorkflowMembership) {
-        let options =
-            self.details_mut().options.get_or_insert_with(|| Box::new(ActiveOptions::default()));
-        options.relations.get_or_insert_default().membership = Some(membership);
+        let extras = self.details_mut().extras.get_or_insert_default();
+        extras.relations.get_or_insert_default().membership = Some(membership);
     }
 
     pub(crate) fn retention(&self) -> Retention {
@@ -75,7 +74,7 @@ impl Task {
         {
             *kept_until = until;
         }
-        let relations = details.options.as_mut().and_then(|options| options.relations.as_mut());
+        let relations = details.extras.as_mut().and_then(|extras| extras.relations.as_mut());
         if let Some(membership) = relations.and_then(|relations| relations.membership.as_mut()) {
             membership.retention = Retention::From(now);
         }
@@ -97,34 +96,35 @@ impl Task {
     /// Returns true if rows may say that the task waits although it does not. An import can make a
     /// blocked task dead, and a retry makes that task unfinished again.
     pub(crate) fn may_have_abandoned_waits(&self) -> bool {
-        let is_imported = self.options().is_some_and(|options| options.imported_from.is_some());
+        let is_imported = self.links().is_some_and(|links| links.imported_from.is_some());
         !self.is_unfinished() || (is_imported && self.waits().is_none())
     }
 
     /// Removes a finished dependency.
     pub(crate) fn remove_wait(&mut self, dependency: TaskId) {
-        let Some(active) = self.details_mut().options.as_mut() else { return };
-        if let Some(relations) = &mut active.relations {
+        let Some(extras) = self.details_mut().extras.as_mut() else { return };
+        if let Some(relations) = &mut extras.relations {
             relations.waits_for.remove(&dependency);
         }
         // A task that is restored from its row has no empty relations, and must equal this one.
-        active.relations.take_if(|relations| **relations == TaskRelations::default());
+        extras.relations.take_if(|relations| **relations == TaskRelations::default());
+        self.drop_default_details();
     }
 
     /// Adds a dependency to a blocked workflow task. Returns false for other tasks and for
     /// duplicates.
     pub(crate) fn add_wait(&mut self, dependency: TaskId) -> bool {
         let may_wait = self.workflow_waits().is_some();
-        let options = may_wait.then(|| self.details_mut().options.as_mut()).flatten();
-        let relations = options.and_then(|options| options.relations.as_mut());
+        let extras = may_wait.then(|| self.details_mut().extras.as_mut()).flatten();
+        let relations = extras.and_then(|extras| extras.relations.as_mut());
         relations.is_some_and(|relations| relations.waits_for.insert(dependency))
     }
 
     /// Returns the remaining dependencies of a task that is no longer blocked. Only a task outside
     /// of a workflow keeps them, in its row.
     pub(crate) fn end_waits(&mut self) -> BTreeSet<TaskId> {
-        let options = self.details.as_mut().and_then(|details| details.options.as_mut());
-        match options.and_then(|options| options.relations.as_deref_mut()) {
+        let extras = self.details.as_mut().and_then(|details| details.extras.as_mut());
+        match extras.and_then(|extras| extras.relations.as_deref_mut()) {
             Some(TaskRelations { waits_for, membership: Some(_), .. }) => std::mem::take(waits_for),
             Some(TaskRelations { waits_for, membership: None, .. }) => waits_for.clone(),
             None => BTreeSet::new(),
@@ -132,7 +132,7 @@ impl Task {
     }
 
     pub(crate) fn relations(&self) -> Option<&TaskRelations> {
-        self.active_options().and_then(|active| active.relations.as_deref())
+        self.extras()?.relations.as_deref()
     }
 
     pub(crate) fn failed(&self) -> Option<&FailedTask> {
@@ -140,9 +140,9 @@ impl Task {
     }
 
     pub(crate) fn set_failed(&mut self, failed: FailedTask) {
-        let options = self.details_mut().options.get_or_insert_default();
-        (options.options.ttl_ms, options.ttl_ends_at) = (None, None);
-        options.relations.get_or_insert_default().failed = Some(Box::new(failed));
+        self.set_ttl(None, self.enqueued_at);
+        let extras = self.details_mut().extras.get_or_insert_default();
+        extras.relations.get_or_insert_default().failed = Some(Box::new(failed));
     }
 
     /// Returns the other task under whose id the payload is stored, if there is one.
@@ -152,28 +152,29 @@ impl Task {
 
     /// Gives up the unique key if it ends at this event.
     pub(crate) fn end_unique_key_at(&mut self, event: UniqueEnd) {
-        if self
-            .options()
-            .and_then(|it| it.unique.as_ref())
-            .is_some_and(|unique| unique.ends() == event)
-        {
+        if self.unique_end() == Some(event) {
             self.give_up_unique_key();
         }
     }
 
+    /// Returns `None` if the task has no unique key.
+    pub(crate) fn unique_end(&self) -> Option<UniqueEnd> {
+        Some(self.rules()?.unique.as_ref()?.ends())
+    }
+
     /// Returns the unique key if the task may still own it, without checking the time.
-    pub(crate) fn active_unique_key(&self) -> Option<&Unique> {
-        let unique = self.options()?.unique.as_deref()?;
+    pub(crate) fn active_unique_key(&self) -> Option<&str> {
+        let unique = self.rules()?.unique.as_deref()?;
         let ends_with_task = unique.until_ms.is_none();
         let has_ended_for_good =
             !self.is_unfinished() && !matches!(self.state(), TaskState::Dead { .. });
-        (!ends_with_task || !has_ended_for_good).then_some(unique)
+        self.options.as_ref()?.unique_key().filter(|_| !ends_with_task || !has_ended_for_good)
     }
 
     /// Returns the time at which the task loses its unique key, if that does not depend on its
     /// state.
     pub(crate) fn unique_until(&self) -> Option<Timestamp> {
-        let until_ms = self.options()?.unique.as_ref()?.until_ms?;
+        let until_ms = self.rules()?.unique.as_ref()?.until_ms?;
         Some(self.enqueued_at + Duration::from_millis(until_ms))
     }
 }

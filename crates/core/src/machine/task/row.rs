@@ -6,7 +6,8 @@ use std::sync::Arc;
 use ferry_types::{LeaseToken, LogIndex, Priority, TaskId, Timestamp};
 
 use super::history::History;
-use super::options::{ActiveOptions, PackedTime};
+use super::options::Extras;
+use super::packed::PackedOptions;
 use super::relations::{Retention, TaskRelations, WorkflowMembership};
 use super::state::{CancelledLease, LastLease, Lease, PastAttempts, TaskState};
 use super::{Task, TaskDetails};
@@ -37,6 +38,9 @@ impl Task {
             enqueued_at_ms: self.enqueued_at.as_millis(),
             index: self.index.get(),
             run_at_ms: due_later.then_some(self.due().as_millis()),
+            options: self.to_options(),
+            requirements: self.requirements().map(|shared| (**shared).clone()),
+            ttl_ends_at_ms: self.ttl_end().map(Timestamp::as_millis),
             ..TaskRow::default()
         };
         if let Some(last) = self.last_lease() {
@@ -48,11 +52,6 @@ impl Task {
                 row.moved.clone_from(&past.moved);
                 row.past_leases.clone_from(&past.leases);
             }
-        }
-        if let Some(active) = self.active_options() {
-            row.options.clone_from(&active.options);
-            row.requirements = active.requirements.as_deref().cloned();
-            row.ttl_ends_at_ms = active.ttl_ends_at.map(|end| end.get().as_millis());
         }
         if let Some(relations) = self.relations() {
             row.failed.clone_from(&relations.failed);
@@ -105,20 +104,19 @@ impl Task {
                 retention,
             }),
         };
-        let active = ActiveOptions {
-            options: row.options,
+        let extras = Extras {
             requirements: row.requirements.map(Arc::new),
-            ttl_ends_at: row.ttl_ends_at_ms.map(Timestamp::from_millis).map(PackedTime::new),
+            ttl_end: None,
             relations: relations.boxed(),
         };
         let details = TaskDetails {
             state,
             due: row.run_at_ms.map_or(enqueued_at, Timestamp::from_millis),
             last_lease: row.started_at_ms.map(last_lease),
-            options: active.boxed(),
+            extras: extras.boxed(),
             history,
         };
-        Ok(Self {
+        let mut task = Self {
             enqueued_at,
             index: LogIndex::new(row.index),
             queue: row.queue,
@@ -129,8 +127,11 @@ impl Task {
             payload_is_bytes: row.payload_is_bytes,
             has_report: row.has_report,
             has_namesake: row.has_namesake,
+            options: PackedOptions::new(row.options),
             details: details.boxed(enqueued_at),
-        })
+        };
+        task.set_ttl_end(row.ttl_ends_at_ms.map(Timestamp::from_millis));
+        Ok(task)
     }
 }
 
@@ -171,7 +172,7 @@ impl TaskState {
             StateName::Blocked => Self::Blocked,
             StateName::Ready => Self::Ready,
             StateName::Retrying => Self::Retrying,
-            StateName::Leased => Self::Leased(Lease::from_row(row)?),
+            StateName::Leased => Self::Leased(Box::new(Lease::from_row(row)?)),
             StateName::Succeeded => Self::Succeeded {
                 token: LeaseToken::new(row.token?),
                 finished_at: time(row.finished_at_ms)?,

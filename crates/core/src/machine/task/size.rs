@@ -6,7 +6,7 @@ use std::ops::{AddAssign, SubAssign};
 
 use super::Task;
 use crate::command::{FailedTask, NewTask};
-use crate::footprint::lists_bytes;
+use crate::footprint::{label_bytes, other_lists_bytes};
 
 /// Bytes of one or more tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,41 +18,44 @@ pub(crate) struct Size {
 
 impl Size {
     pub(crate) fn of(task: &Task) -> Self {
-        let text = task.options().map_or(0, |options| {
-            let selector = task.requirements().map(|requirements| &requirements.selector);
-            text_bytes(&options.labels, selector, &options.locks)
-        });
+        let selector = task.requirements().map(|requirements| &requirements.selector);
+        let labels = task.labels().map(|(name, value)| name.len() + value.len()).sum();
+        let text = text_bytes(labels, selector, task.locks());
         Self { payload: task.payload_bytes.into(), text }
     }
 
     /// Returns the size that a task will have when it is created.
     pub(crate) fn of_new(new: &NewTask) -> Self {
         let selector = new.requirements.as_ref().map(|requirements| &requirements.selector);
+        let labels = pair_bytes(&new.options.labels);
         let text = match &new.options.locks[..] {
-            locks @ ([] | [_]) => text_bytes(&new.options.labels, selector, locks),
-            locks => text_bytes(&new.options.labels, selector, BTreeSet::from_iter(locks)),
+            locks @ ([] | [_]) => text_bytes(labels, selector, locks),
+            locks => text_bytes(labels, selector, BTreeSet::from_iter(locks)),
         };
         Self { payload: new.payload.len() as u64, text }
     }
 }
 
+fn pair_bytes(pairs: &BTreeMap<String, String>) -> usize {
+    match pairs.is_empty() {
+        true => 0,
+        false => pairs.iter().map(|(name, value)| name.len() + value.len()).sum(),
+    }
+}
+
 fn text_bytes<'a>(
-    labels: &BTreeMap<String, String>,
+    label_bytes: usize,
     selector: Option<&BTreeMap<String, String>>,
     locks: impl IntoIterator<Item = &'a String>,
 ) -> u64 {
-    let pairs = |pairs: &BTreeMap<String, String>| match pairs.is_empty() {
-        true => 0,
-        false => pairs.iter().map(|(name, value)| name.len() + value.len()).sum(),
-    };
     let locks: usize = locks.into_iter().map(String::len).sum();
-    (pairs(labels) + selector.map_or(0, pairs) + locks) as u64
+    (label_bytes + selector.map_or(0, pair_bytes) + locks) as u64
 }
 
 impl Task {
     /// Returns the memory of the parts that can be large: lists, history and last error.
     pub(crate) fn footprint(&self) -> u64 {
-        let Some(details) = &self.details else { return 0 };
+        let Some(details) = &self.details else { return self.lists_bytes() };
         let error = details.last_lease.as_ref().and_then(|last| last.error()).map_or(0, str::len);
         self.lists_bytes()
             + (details.history.bytes() + error) as u64
@@ -61,8 +64,9 @@ impl Task {
 
     /// Returns the memory of the labels, locks, dependencies and requirements.
     pub(crate) fn lists_bytes(&self) -> u64 {
-        let active = self.active_options();
-        active.map_or(0, |active| lists_bytes(&active.options, active.requirements.as_deref()))
+        let requirements = self.requirements().map(|shared| &**shared);
+        self.labels().map(label_bytes).sum::<u64>()
+            + other_lists_bytes(self.locks(), self.depends_on(), requirements)
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) enum TaskState {
     /// Can be leased.
     Ready,
     /// Can be settled by the worker that has the token.
-    Leased(Lease),
+    Leased(Box<Lease>),
     /// Backs off after a failure.
     Retrying,
     /// Acked with this token.

@@ -16,7 +16,8 @@ use crate::{Feature, Machine, Reply, StateName};
 impl ApplyContext<'_> {
     /// Returns the task that owns a unique key. It may have been removed.
     pub(crate) fn unique_key_owner(&self, queue: u32, key: &str) -> Option<TaskId> {
-        let last = self.machine.queues.get(queue)?.last_with_unique_key(key);
+        let last =
+            self.machine.queues.get(queue)?.last_with_unique_key(key, self.machine.tasks.table());
         let owns = |task: &Task| {
             // An import undoes a purge, and the cancellations that the purge has caused.
             let is_undone = self.is_importing && task.state().name() == StateName::Cancelled;
@@ -51,7 +52,7 @@ impl ApplyContext<'_> {
         let Some(unique) = task.active_unique_key().filter(|_| until > now) else { return };
         if !self.machine.has(Feature::HeldUniqueKeys)
             || self.machine.queues.get(task.queue).is_none()
-            || self.held(task.queue, &unique.key).is_some_and(|held| held.expires_at > until)
+            || self.held(task.queue, unique).is_some_and(|held| held.expires_at > until)
         {
             return;
         }
@@ -64,7 +65,7 @@ impl ApplyContext<'_> {
             ..Enqueued::default()
         };
         let request = Idempotency {
-            key: row_key(task.queue, &unique.key),
+            key: row_key(task.queue, unique),
             retention_ms: until.as_millis() - now.as_millis(),
             ..Idempotency::default()
         };
@@ -84,12 +85,13 @@ impl ApplyContext<'_> {
                 && matches!(&held.reply, Reply::Enqueued(it) if it.state() != StateName::Succeeded)
         };
         let held = idempotency.namespace_mut(Namespace::UniqueKeys);
-        let key = row_key(task.queue, &unique.key);
+        let key = row_key(task.queue, unique);
         if held.find(&key).is_some_and(is_undone) {
             self.changes.idempotency.extend(held.remove_key(&key));
         }
-        let former =
-            queues.get(task.queue).and_then(|it| it.last_with_unique_key_before(&unique.key, id));
+        let former = queues
+            .get(task.queue)
+            .and_then(|it| it.last_with_unique_key_before(unique, id, tasks.table()));
         if let Some((former, task)) = former.and_then(|id| Some((id, tasks.get(id)?)))
             && task.state().name() == StateName::Cancelled
             && task.unique_until() <= Some(until)
