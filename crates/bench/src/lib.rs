@@ -22,7 +22,7 @@ mod threads;
 mod usage;
 
 pub use bench::{Bench, Findings, Outcome};
-pub use ferry::{Ferry, FerryProducer, FerryWorker, SharedClient, Transport, Workload};
+pub use ferry::{Ferry, FerryProducer, FerryWorker, Shape, SharedClient, Transport, Workload};
 pub use ferry_local_cluster::die_with_parent;
 pub use latencies::Percentiles;
 pub use measurement::{CurvePoint, Failover, FailoverRound, Measurement};

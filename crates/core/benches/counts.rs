@@ -1,6 +1,6 @@
 //! Measures memory and instructions, which do not depend on the load of the computer.
 //!
-//! - Without arguments, prints the resident memory per waiting task.
+//! - `plain` (the default), `job` or `customer` prints the resident memory per waiting task.
 //! - `list` prints the scenarios.
 //! - `<scenario> <waiting>` applies some entries and prints the number of operations.
 //!   `scripts/bench instructions` uses callgrind to count the instructions of [`counted`].
@@ -23,14 +23,16 @@ fn main() {
         std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {
-        [] => print_resident_bytes(WAITING),
+        [] | ["plain"] => print_resident_bytes(WAITING, TaskKind::Plain),
+        ["job"] => print_resident_bytes(WAITING, TaskKind::Job),
+        ["customer"] => print_resident_bytes(WAITING, TaskKind::Customer),
         ["list"] => Scenario::ALL.iter().for_each(|scenario| println!("{}", scenario.name)),
         [name, waiting] => {
             let scenario = Scenario::ALL.into_iter().find(|scenario| scenario.name == *name);
             let scenario = scenario.expect("unknown scenario; `list` prints all of them");
             run(&scenario, waiting.parse().expect("the number of tasks must be an integer"));
         }
-        _ => panic!("expected nothing, `list`, or a scenario and a number of waiting tasks"),
+        _ => panic!("expected a shape, `list`, or a scenario and a number of waiting tasks"),
     }
 }
 
@@ -56,9 +58,9 @@ fn counted(backlog: &mut Backlog, entry: Entry) {
     backlog.apply(entry);
 }
 
-fn print_resident_bytes(waiting: u64) {
+fn print_resident_bytes(waiting: u64, kind: TaskKind) {
     let before = resident_bytes();
-    let backlog = Backlog::new(waiting, TaskKind::Plain);
+    let backlog = Backlog::new(waiting, kind);
     let per_task = (resident_bytes() - before) as f64 / waiting as f64;
     println!("{per_task:.1} resident bytes per waiting task, of {waiting}");
     drop(backlog);

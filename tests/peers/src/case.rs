@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use ferry_bench::Scenario::{Backlog, Batch, Drain, Enqueue, Failover, Mixed};
-use ferry_bench::{Options, Plan, Scenario};
+use ferry_bench::{Options, Plan, Scenario, Shape};
 
 use crate::system::System;
 
@@ -16,6 +16,11 @@ pub(crate) struct Case {
     rate: f64,
     pub(crate) mode: Mode,
     pub(crate) nodes: u16,
+    pub(crate) shape: Shape,
+    /// True if connections use TLS, and requests have an API key.
+    pub(crate) is_secure: bool,
+    /// Replaces the default of Ferry's setting.
+    pub(crate) worker_threads: Option<u16>,
     /// Time that a proxy adds to each round trip between two nodes.
     pub(crate) round_trip: Option<Duration>,
     payload_bytes: usize,
@@ -35,6 +40,8 @@ pub(crate) enum Mode {
     AwaitedAcks,
     /// All producers and workers share one client. They always do this with RabbitMQ and NATS.
     SharedClient,
+    /// The connections go to all nodes in turn.
+    Spread,
 }
 
 /// The size of all runs, as chosen on the command line.
@@ -55,6 +62,9 @@ const fn case(name: &'static str, scenario: Scenario, concurrency: usize, batch:
         rate: 1_000.0,
         mode: Mode::Default,
         nodes: 3,
+        shape: Shape::Plain,
+        is_secure: false,
+        worker_threads: None,
         round_trip: None,
         payload_bytes: 256,
         tasks_max: None,
@@ -75,6 +85,7 @@ pub(crate) const COMMON: &[Case] = &[
     case("drain-by-100", Drain, 16, 100),
     Case { mode: Mode::AwaitedAcks, ..case("drain-by-100-awaited", Drain, 16, 100) },
     case("mixed", Mixed, 16, 1),
+    Case { rate: 2_500.0, ..case("mixed-2500", Mixed, 16, 1) },
     Case { rate: 5_000.0, ..case("mixed-5000", Mixed, 16, 1) },
     case("client-drain-64", Drain, 64, 1).shared(),
     case("client-enqueue-64", Enqueue, 64, 1).shared(),
@@ -89,7 +100,17 @@ pub(crate) const COMMON: &[Case] = &[
     Case { tasks_max: Some(60_000), ..case("five-drain-64", Drain, 64, 1).five_nodes() },
 ];
 
-/// Cases for Ferry and its baseline.
+/// Cases of the comparison that only Ferry and its baseline run.
+pub(crate) const VARIANTS: &[Case] = &[
+    Case { shape: Shape::Job, ..case("job-enqueue-64", Enqueue, 64, 1) },
+    Case { shape: Shape::Job, ..case("job-drain-64", Drain, 64, 1) },
+    Case { shape: Shape::Customer, ..case("customer-enqueue-64", Enqueue, 64, 1) },
+    Case { shape: Shape::Job, is_secure: true, ..case("tls-job-enqueue-64", Enqueue, 64, 1) },
+    Case { mode: Mode::Spread, ..case("spread-enqueue-64", Enqueue, 64, 1) },
+    Case { worker_threads: Some(4), ..case("threads-enqueue-64", Enqueue, 64, 1) },
+];
+
+/// Other cases for Ferry and its baseline.
 pub(crate) const FERRY_ONLY: &[Case] = &[
     case("backlog-1000", Backlog, 16, 1).long(1_000, 20),
     case("backlog-5m", Backlog, 16, 1).long(5_000_000, 30),
@@ -116,7 +137,7 @@ const FILL_ERRORS_MAX: u64 = 100;
 
 impl Case {
     pub(crate) fn all() -> impl Iterator<Item = &'static Self> {
-        COMMON.iter().chain(FERRY_ONLY)
+        COMMON.iter().chain(VARIANTS).chain(FERRY_ONLY)
     }
 
     const fn shared(self) -> Self {

@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-use crate::case::{COMMON, Case};
+use crate::case::{COMMON, Case, VARIANTS};
 use crate::report::SUMMARY;
 use crate::system::System;
 
@@ -33,7 +33,7 @@ const SIZING: [&str; 9] = [
 impl Suite {
     fn contains(self, system: System, case: &Case) -> bool {
         match self {
-            Self::Peers => is_common(case),
+            Self::Peers => is_common(case) || VARIANTS.iter().any(|it| it.name == case.name),
             Self::Summary => SUMMARY.iter().any(|line| line.needs(system, case.name)),
             Self::Sizing => {
                 system.is_ferry() && (case.round_trip.is_some() || SIZING.contains(&case.name))

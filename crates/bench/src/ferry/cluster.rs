@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,9 @@ pub struct Ferry {
     /// The cluster, if it was started by this program.
     dev_cluster: Option<DevCluster>,
     killed: Mutex<Option<u64>>,
-    workload: Arc<Workload>,
+    pub(super) workload: Arc<Workload>,
+    /// Number of connections that were spread over the nodes.
+    spread: AtomicUsize,
     /// Number of workers registered so far. Makes their names unique.
     registered: AtomicU64,
 }
@@ -55,6 +57,7 @@ impl Ferry {
             dev_cluster: None,
             killed: Mutex::default(),
             workload: Arc::default(),
+            spread: AtomicUsize::new(0),
             registered: AtomicU64::new(0),
         };
         for node in ferry.status_with_leader().await?.nodes {
@@ -149,6 +152,19 @@ impl Ferry {
         Connection::open(responding, &self.transport).await
     }
 
+    /// Opens the connection of a producer or worker.
+    async fn open_for_load(&self) -> Result<Connection, RequestError> {
+        if !self.workload.is_spread {
+            return self.open_connection().await;
+        }
+        // `servers` can contain two URLs of one node.
+        let (status, responding) = self.status().await?;
+        let nodes = status.nodes.iter().filter_map(|node| node.http.parse().ok());
+        let nodes: Vec<Server> = nodes.filter(|node| self.servers.contains(node)).collect();
+        let turn = self.spread.fetch_add(1, Ordering::Relaxed).checked_rem(nodes.len());
+        Connection::open(turn.map_or(responding, |turn| &nodes[turn]), &self.transport).await
+    }
+
     async fn send(
         &self,
         method: Method,
@@ -189,16 +205,16 @@ impl Target for Ferry {
     }
 
     async fn producer(&self, queue: &str) -> Result<FerryProducer, RequestError> {
-        Ok(FerryProducer::new(self.open_connection().await?, queue, self.workload.clone()))
+        Ok(FerryProducer::new(self.open_for_load().await?, queue, self.workload.clone()))
     }
 
     async fn worker(&self, queue: &str, max: usize) -> Result<FerryWorker, RequestError> {
-        let connection = self.open_connection().await?;
+        let connection = self.open_for_load().await?;
         if self.workload.settings().assign == AssignPolicy::Pull {
             return Ok(FerryWorker::new(connection, queue, max));
         }
         let number = self.registered.fetch_add(1, Ordering::Relaxed);
-        let connections = [connection, self.open_connection().await?];
+        let connections = [connection, self.open_for_load().await?];
         FerryWorker::register(&format!("{queue}-{number}"), connections, queue, max).await
     }
 

@@ -7,6 +7,7 @@ mod dev_cluster;
 mod leases;
 mod producer;
 mod server;
+mod shape;
 mod shared_client;
 mod transport;
 mod worker;
@@ -14,6 +15,7 @@ mod workload;
 
 pub use cluster::Ferry;
 pub use producer::FerryProducer;
+pub use shape::Shape;
 pub use shared_client::SharedClient;
 pub use transport::Transport;
 pub use worker::FerryWorker;

@@ -28,11 +28,11 @@ impl FerryProducer {
 
 impl Producer for FerryProducer {
     async fn enqueue(&mut self, payload: &Bytes) -> Result<(), RequestError> {
-        self.post(None, task(payload, &self.workload)).await
+        self.post(None, task(payload, &self.workload, None)).await
     }
 
     async fn enqueue_with_key(&mut self, key: &str, payload: &Bytes) -> Result<(), RequestError> {
-        self.post(Some(key), task(payload, &self.workload)).await
+        self.post(Some(key), task(payload, &self.workload, Some(key))).await
     }
 
     async fn enqueue_all(&mut self, source: &TaskSource) -> Result<(), RequestError> {
@@ -52,17 +52,17 @@ impl Producer for FerryProducer {
 /// Space to reserve for a task's JSON in addition to its payload.
 const TASK_BYTES: usize = 16;
 
-fn task(payload: &Bytes, workload: &Workload) -> Bytes {
+fn task(payload: &Bytes, workload: &Workload, key: Option<&str>) -> Bytes {
     let mut body = BytesMut::with_capacity(TASK_BYTES + payload.len());
-    put_task(&mut body, payload, workload);
+    put_task(&mut body, payload, workload, key);
     body.freeze()
 }
 
-fn put_task(body: &mut BytesMut, payload: &Bytes, workload: &Workload) {
+fn put_task(body: &mut BytesMut, payload: &Bytes, workload: &Workload, key: Option<&str>) {
     body.put_slice(b"{\"payload\":\"");
     body.put_slice(payload);
     body.put_u8(b'"');
-    workload.put_fields(body);
+    workload.put_fields(body, key);
     body.put_u8(b'}');
 }
 
@@ -70,10 +70,10 @@ fn batch(tasks: usize, payload: impl Fn() -> Bytes, workload: &Workload) -> Byte
     let first = payload();
     let mut body = BytesMut::with_capacity(TASK_BYTES + tasks * (first.len() + TASK_BYTES));
     body.put_slice(b"{\"tasks\":[");
-    put_task(&mut body, &first, workload);
+    put_task(&mut body, &first, workload, None);
     for _ in 1..tasks {
         body.put_u8(b',');
-        put_task(&mut body, &payload(), workload);
+        put_task(&mut body, &payload(), workload, None);
     }
     body.put_slice(b"]}");
     body.freeze()
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn single_tasks_are_valid_requests() {
-        let body = task(&Bytes::from_static(b"abc"), &Workload::default());
+        let body = task(&Bytes::from_static(b"abc"), &Workload::default(), None);
         let request = serde_json::from_slice(&body).expect("the request is valid");
         assert!(matches!(request, EnqueueRequest::One(_)), "{request:?}");
         assert!(body.len() <= TASK_BYTES + 3);

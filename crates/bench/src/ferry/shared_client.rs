@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::Ferry;
+use super::{Ferry, Workload};
 use crate::{NodeActivity, Producer, RequestError, Target, TaskSource, Worker};
 
 /// Time for which a dequeue waits. Stopping the workers may take as long.
@@ -59,7 +59,11 @@ impl Target for SharedClient {
 
     async fn producer(&self, queue: &str) -> Result<ClientProducer, RequestError> {
         let queue = queue.parse().map_err(RequestError::new)?;
-        Ok(ClientProducer { client: self.client.clone(), queue })
+        Ok(ClientProducer {
+            client: self.client.clone(),
+            queue,
+            workload: self.cluster.workload.clone(),
+        })
     }
 
     async fn worker(&self, queue: &str, max: usize) -> Result<ClientWorker, RequestError> {
@@ -100,23 +104,26 @@ impl Target for SharedClient {
 pub struct ClientProducer {
     client: Client,
     queue: QueueName,
+    workload: Arc<Workload>,
 }
 
 impl Producer for ClientProducer {
     async fn enqueue(&mut self, payload: &Bytes) -> Result<(), RequestError> {
-        self.client.enqueue(&self.queue, task(payload)).await.map(drop).map_err(RequestError::new)
+        let task = task(payload, &self.workload, None);
+        self.client.enqueue(&self.queue, task).await.map(drop).map_err(RequestError::new)
     }
 
     async fn enqueue_with_key(&mut self, key: &str, payload: &Bytes) -> Result<(), RequestError> {
+        let task = task(payload, &self.workload, Some(key));
         let key = key.parse().map_err(RequestError::new)?;
-        let enqueued = self.client.enqueue(&self.queue, task(payload)).key(key).await;
+        let enqueued = self.client.enqueue(&self.queue, task).key(key).await;
         enqueued.map(drop).map_err(RequestError::new)
     }
 
     async fn enqueue_all(&mut self, source: &TaskSource) -> Result<(), RequestError> {
         while let count @ 1.. = source.take(source.batch()) {
             let started = Instant::now();
-            let tasks = (0..count).map(|_| task(&source.payload())).collect();
+            let tasks = (0..count).map(|_| task(&source.payload(), &self.workload, None)).collect();
             self.client.enqueue_many(&self.queue, tasks).await.map_err(RequestError::new)?;
             source.confirmed(started, count);
         }
@@ -124,9 +131,10 @@ impl Producer for ClientProducer {
     }
 }
 
-fn task(payload: &Bytes) -> NewTask {
+fn task(payload: &Bytes, workload: &Workload, key: Option<&str>) -> NewTask {
     let text = std::str::from_utf8(payload).expect("payloads are ASCII");
-    NewTask::json(raw_json(text).expect("a string has a JSON form"))
+    let payload = Some(raw_json(text).expect("a string has a JSON form"));
+    NewTask { payload, ..workload.task(key) }
 }
 
 /// The library's worker for a queue. It starts with the first dequeue, and has the slots of all

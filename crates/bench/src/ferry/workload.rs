@@ -1,10 +1,11 @@
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, BytesMut};
 use ferry_api::{NewTask, QueueSettings};
 use serde_json::{Map, Value};
 
-use crate::RequestError;
+use crate::{RequestError, Shape};
 
 /// Placeholder for a number in the fields of a task.
 const NUMBER: &str = "{n}";
@@ -17,7 +18,10 @@ pub struct Workload {
     settings: QueueSettings,
     /// JSON of the additional task fields, split at the placeholder.
     fields: Vec<String>,
+    shape: Shape,
+    pub(super) is_spread: bool,
     next: AtomicU64,
+    hasher: RandomState,
 }
 
 impl Workload {
@@ -47,22 +51,48 @@ impl Workload {
             "" => Vec::new(),
             text => text.split(NUMBER).map(Into::into).collect(),
         };
-        Ok(Self { settings, fields, next: AtomicU64::new(0) })
+        Ok(Self { settings, fields, ..Self::default() })
+    }
+
+    /// Adds the fields of a shape to the tasks, which must not have these fields already.
+    pub fn with_shape(self, shape: Shape) -> Self {
+        Self { shape, ..self }
+    }
+
+    /// Connects producers and workers to all nodes in turn if `is_spread`, as a load balancer does.
+    pub fn with_spread(self, is_spread: bool) -> Self {
+        Self { is_spread, ..self }
+    }
+
+    /// Returns the next task without its payload. `key` is the idempotency key of its request.
+    pub(super) fn task(&self, key: Option<&str>) -> NewTask {
+        let mut json = BytesMut::new();
+        self.put_fields(&mut json, key);
+        let Some(comma) = json.first_mut() else { return NewTask::default() };
+        *comma = b'{';
+        json.put_u8(b'}');
+        serde_json::from_slice(&json).expect("the fields are those of a task")
     }
 
     pub(super) fn settings(&self) -> QueueSettings {
         self.settings.clone()
     }
 
-    /// Appends the additional fields to a task's JSON.
-    pub(super) fn put_fields(&self, body: &mut BytesMut) {
+    /// Appends the additional fields to a task's JSON. An idempotency key always gets the same
+    /// fields, because a node rejects a repeated request that differs.
+    pub(super) fn put_fields(&self, body: &mut BytesMut, key: Option<&str>) {
+        let number = match key {
+            Some(key) => self.hasher.hash_one(key),
+            None => self.next.fetch_add(1, Ordering::Relaxed),
+        };
+        self.shape.put_fields(body, number);
         let Some((first, others)) = self.fields.split_first() else { return };
         body.put_u8(b',');
         body.put_slice(first.as_bytes());
         if others.is_empty() {
             return;
         }
-        let number = (self.next.fetch_add(1, Ordering::Relaxed) % NUMBERS).to_string();
+        let number = (number % NUMBERS).to_string();
         for text in others {
             body.put_slice(number.as_bytes());
             body.put_slice(text.as_bytes());
@@ -80,7 +110,7 @@ mod tests {
 
     fn written(workload: &Workload) -> String {
         let mut body = BytesMut::new();
-        workload.put_fields(&mut body);
+        workload.put_fields(&mut body, None);
         String::from_utf8(body.to_vec()).expect("JSON is valid UTF-8")
     }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use ferry_bench::{
-    Bench as Runner, Ferry, Options, Plan, Progress, RequestError, Scenario, SharedClient, Target,
-    Transport, Workload,
+    Bench as Runner, Ferry, Options, Plan, Progress, RequestError, Scenario, Shape, SharedClient,
+    Target, Transport, Workload,
 };
 use ferry_client::Client;
 use ferry_types::limits;
@@ -27,13 +27,15 @@ use crate::interrupts::Interrupts;
   ferry bench enqueue --concurrency 1,16,64,256
   ferry bench drain --batch 100 --seconds 30
   ferry bench enqueue drain --client
+  ferry bench enqueue --shape job --spread
   ferry bench pauses --rate 5000 --seconds 60
   ferry bench failover backlog --cluster
   ferry bench enqueue --plot enqueue.svg --json > enqueue.json
   ferry bench drain --queue '{\"fair\": true}' --task '{\"key\": \"k{\x1b[0mn}\"}'
   ferry bench drain --batch 100 --queue '{\"assign\": \"best_fit\"}'
 
-Measures the cluster at --server, or a temporary one with --cluster. Requests go to the leader. \
+Measures the cluster at --server, or a temporary one with --cluster. Requests go to the leader, \
+except with --spread. \
 Tasks are enqueued in temporary queues (bench-...), which are deleted afterwards.
 
 If --queue sets an assignment policy, drain uses registered workers with --batch slots each.
@@ -88,6 +90,13 @@ pub(crate) struct Bench {
                 to 999"
     )]
     task: Option<String>,
+    /// Options of the tasks: plain (none), job (type, attempts and retry policy), or customer (a
+    /// job with its own key, unique key and labels)
+    #[arg(long, default_value = "plain", conflicts_with = "task")]
+    shape: Shape,
+    /// Spread the connections over all nodes, as a load balancer does
+    #[arg(long, conflicts_with = "client")]
+    spread: bool,
     /// Send all requests through one Rust client, as an application does
     #[arg(long, conflicts_with_all = ["http2", "queue", "task"])]
     client: bool,
@@ -143,6 +152,7 @@ impl Bench {
         let plot = self.plot.as_deref().map(create).transpose()?;
         let workload =
             Workload::new(self.queue.as_deref(), self.task.as_deref()).map_err(failed)?;
+        let workload = workload.with_shape(self.shape).with_spread(self.spread);
         let cluster = Arc::new(self.target(global).await?.with_workload(workload));
         if !self.client {
             return self.report(Runner::new(cluster), plot, global).await;

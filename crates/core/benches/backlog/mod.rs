@@ -2,11 +2,13 @@
 
 pub(crate) mod scenario;
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use ferry_core::command::{
     Ack, Action, Assign, AssignPolicy, Assignment, Dequeue, Enqueue, LeastLoaded, NewTask,
-    PutQueue, PutWorker, QueueSettings, Rate, Session, Settle, Settlement, TableLimits,
-    WorkerSettings,
+    PutQueue, PutWorker, QueueSettings, Rate, RetryPolicy, Session, Settle, Settlement,
+    TableLimits, TaskOptions, Unique, WorkerSettings,
 };
 use ferry_core::reply::{AssignedItem, Lease};
 use ferry_core::{Applied, Command, Entry, Machine, Outcome, Proposal, Reply, ScanStep};
@@ -27,12 +29,16 @@ const NAMES: usize = 1_000;
 const WORKERS: usize = 50;
 /// Replicated time between entries.
 const STEP_MS: u64 = 1_000;
+/// An odd factor, which maps consecutive numbers to distinct and unordered ones.
+const UUID_FACTOR: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 
 pub(crate) struct Backlog {
     machine: Machine,
     waiting: u64,
     kind: TaskKind,
     entries: u64,
+    /// Number of tasks created so far.
+    tasks: Cell<usize>,
     payload: Bytes,
     /// Leases since the last call of [`level`](Self::level).
     held: Vec<Lease>,
@@ -48,6 +54,7 @@ impl Backlog {
             waiting,
             kind,
             entries: 0,
+            tasks: Cell::new(0),
             payload: Bytes::from(vec![b'x'; PAYLOAD_BYTES]),
             held: Vec::new(),
             applied: Applied::default(),
@@ -186,8 +193,10 @@ impl Backlog {
             priority: Priority::default().get().into(),
             ..NewTask::default()
         };
+        let created = self.tasks.replace(self.tasks.get() + tasks);
+        let step = if self.kind == TaskKind::LimitedKey { NAMES } else { 1 };
         let first =
-            self.entries as usize * if self.kind == TaskKind::LimitedKey { NAMES } else { 1 };
+            if self.kind == TaskKind::Customer { created } else { self.entries as usize * step };
         let tasks = (first..first + tasks).map(|n| with_kind(task.clone(), self.kind, n));
         let tasks = tasks.collect();
         Command::Enqueue(Enqueue {
@@ -207,9 +216,38 @@ fn with_kind(mut task: NewTask, kind: TaskKind, number: usize) -> NewTask {
         TaskKind::LimitedKey => {
             task.options.key = Some(format!("key-{:016x}", number.reverse_bits()))
         }
+        TaskKind::Job => task.options = job(),
+        TaskKind::Customer => task.options = customer(number),
         TaskKind::Lock => task.options.locks = vec![format!("lock-{name}")],
     }
     task
+}
+
+fn job() -> TaskOptions {
+    let retry = RetryPolicy {
+        initial_ms: 2_000,
+        multiplier_milli: 2_000,
+        max_ms: 600_000,
+        jitter_milli: 200,
+    };
+    TaskOptions {
+        task_type: Some("mail.send_welcome".into()),
+        max_attempts: Some(5),
+        retry: Some(Box::new(retry)),
+        ..TaskOptions::default()
+    }
+}
+
+fn customer(number: usize) -> TaskOptions {
+    let mut uuid = format!("{:032x}", (number as u128).wrapping_mul(UUID_FACTOR));
+    [8, 13, 18, 23].into_iter().for_each(|at| uuid.insert(at, '-'));
+    uuid.shrink_to_fit();
+    TaskOptions {
+        key: Some(format!("customer-{number}")),
+        unique: Some(Box::new(Unique { key: uuid, ..Unique::default() })),
+        labels: [("customer".into(), number.to_string()), ("region".into(), "eu".into())].into(),
+        ..job()
+    }
 }
 
 fn dequeue(max: u32, settle: Vec<Settlement>) -> Command {

@@ -24,6 +24,10 @@ pub(crate) struct Scenario {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum TaskKind {
     Plain,
+    /// Tasks as in `ferry bench --shape job`.
+    Job,
+    /// Tasks as in `ferry bench --shape customer`.
+    Customer,
     /// Tasks with 1,000 different keys.
     Key,
     /// Tasks with 1,000 different keys in a fair queue.
@@ -37,13 +41,18 @@ pub(crate) enum TaskKind {
 }
 
 impl Scenario {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::of("enqueue", COMMANDS, enqueue),
+        Self::of("enqueue-job", COMMANDS, enqueue).with_kind(TaskKind::Job),
+        Self::of("enqueue-customer", COMMANDS, enqueue).with_kind(TaskKind::Customer),
         Self::of("enqueue-keyed", COMMANDS, enqueue_keyed),
         Self::of("enqueue-batch", BATCH_TASKS, enqueue_batch),
         Self::of("dequeue", COMMANDS, dequeue_alone),
         Self::of("dequeue-batch", BATCH_TASKS, dequeue_batch),
         Self::of("dequeue-settle", COMMANDS, dequeue_and_settle),
+        Self::of("dequeue-settle-job", COMMANDS, dequeue_and_settle).with_kind(TaskKind::Job),
+        Self::of("dequeue-settle-customer", COMMANDS, dequeue_and_settle)
+            .with_kind(TaskKind::Customer),
         Self::of("dequeue-settle-key", COMMANDS, dequeue_and_settle).with_kind(TaskKind::Key),
         Self::of("dequeue-settle-fair-key", COMMANDS, dequeue_and_settle)
             .with_kind(TaskKind::FairKey),
@@ -74,8 +83,8 @@ impl Scenario {
 }
 
 fn enqueue(backlog: &mut Backlog) -> Entry {
-    let command = backlog.enqueue(1);
-    backlog.entry(vec![command; COMMANDS])
+    let commands: Vec<_> = (0..COMMANDS).map(|_| backlog.enqueue(1)).collect();
+    backlog.entry(commands)
 }
 
 fn enqueue_keyed(backlog: &mut Backlog) -> Entry {

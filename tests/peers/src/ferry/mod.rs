@@ -2,15 +2,15 @@
 
 mod delay;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use ferry_bench::{Ferry, RequestError, Scenario, Transport};
+use ferry_bench::{Ferry, RequestError, Scenario, Transport, Workload};
 use ferry_local_cluster::{Member, NodeConfig, Ports, ferry_command, is_ready, log_to};
 
-use crate::case::Case;
+use crate::case::{Case, Mode};
 use crate::nodes::{Nodes, retry};
 pub(crate) use delay::Probe;
 use delay::Proxy;
@@ -27,6 +27,8 @@ struct Servers {
     nodes: Nodes,
     _proxies: Vec<Proxy>,
     ports: Ports,
+    /// Folder with the authority and the API key, if the nodes need them.
+    credentials: Option<PathBuf>,
 }
 
 impl FerryCluster {
@@ -40,11 +42,14 @@ impl FerryCluster {
         let (target, servers) = if case.scenario == Scenario::Failover {
             (Ferry::start(executable, false).await?, None)
         } else {
-            let servers = Servers::new(executable, folder, case).map_err(RequestError::new)?;
+            let prepare = if case.is_secure { Servers::secure } else { Servers::new };
+            let servers = prepare(executable, folder, case).map_err(RequestError::new)?;
             (servers.start().await?, Some(servers))
         };
         target.wait_for_format_level().await?;
-        Ok(Self { target: Arc::new(target), _servers: servers })
+        let workload =
+            Workload::default().with_shape(case.shape).with_spread(case.mode == Mode::Spread);
+        Ok(Self { target: Arc::new(target.with_workload(workload)), _servers: servers })
     }
 }
 
@@ -69,15 +74,54 @@ impl Servers {
             fs::write(&path, NodeConfig { members: members.clone(), ..config }.to_toml()?)?;
             let mut command = ferry_command(executable);
             command.args(["serve", "--peer-advertise", &member.peer.to_string()]);
+            command.args(case.worker_threads.map(|threads| format!("--worker-threads={threads}")));
             log_to(command.arg("--config").arg(path), &folder.with_extension("log"))?;
             commands.push(command);
         }
-        Ok(Self { nodes: Nodes::new(commands), _proxies: proxies, ports })
+        Ok(Self { nodes: Nodes::new(commands), _proxies: proxies, ports, credentials: None })
+    }
+
+    /// Prepares nodes with the certificates and the operator's key of `ferry setup`.
+    fn secure(executable: &Path, folder: &Path, case: &Case) -> io::Result<Self> {
+        let ports = Ports::reserve()?;
+        let folder = folder.join("setup");
+        let hosts = (1..=case.nodes).map(|id| ports.addresses.http(id).to_string());
+        let mut setup = ferry_command(executable);
+        let output = setup
+            .args(["setup", "--cluster", "bench", "--to"])
+            .arg(&folder)
+            .args(hosts)
+            .output()?;
+        if !output.status.success() {
+            return Err(io::Error::other(String::from_utf8_lossy(&output.stderr)));
+        }
+        let mut commands = Vec::new();
+        for id in 1..=case.nodes {
+            let path = folder.join(format!("node-{id}/ferry.toml"));
+            let mut command = ferry_command(executable);
+            log_to(command.args(["serve", "--config"]).arg(&path), &path.with_extension("log"))?;
+            commands.push(command);
+        }
+        let credentials = Some(folder.join("client"));
+        Ok(Self { nodes: Nodes::new(commands), _proxies: Vec::new(), ports, credentials })
     }
 
     async fn start(&self) -> Result<Ferry, RequestError> {
         self.nodes.start_all()?;
         let ids = (1..).take(self.nodes.count());
+        if let Some(folder) = &self.credentials {
+            let urls: Vec<_> =
+                ids.map(|id| format!("https://{}", self.ports.addresses.http(id))).collect();
+            let read = |name| fs::read_to_string(folder.join(name)).map_err(RequestError::new);
+            let key = read("operator.key")?.trim().parse().map_err(RequestError::new)?;
+            let authority = read("authority.pem")?;
+            let transport = Transport::new(&urls, false, Some(authority.as_bytes()), Some(&key))?;
+            for url in urls.chunks(1) {
+                retry("starting Ferry", CLUSTER_TIMEOUT, || Ferry::connect(url, transport.clone()))
+                    .await?;
+            }
+            return Ferry::connect(&urls, transport).await;
+        }
         let urls: Vec<_> = ids.map(|id| self.ports.addresses.url(id)).collect();
         for url in &urls {
             retry("starting Ferry", CLUSTER_TIMEOUT, || async {

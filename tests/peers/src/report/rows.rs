@@ -23,6 +23,12 @@ pub(super) const ROUND_TRIP_MS: Value = |outcome| outcome.round_trip_ms;
 pub(super) const CPU_MICROSECONDS: Value = |outcome| Some(CPU_SECONDS(outcome)? * 1_000.0);
 const BUSIEST_THREAD_MICROSECONDS: Value =
     |outcome| Some(outcome.findings.leader_threads.first()?.cpu_seconds_per_1000 * 1_000.0);
+/// Needs several worker threads, because consensus has no thread of its own otherwise.
+const SERIAL_THREAD_MICROSECONDS: Value = |outcome| {
+    let mut threads = outcome.findings.leader_threads.iter();
+    let busiest = threads.find(|thread| matches!(&*thread.name, "consensus" | "apply" | "log"))?;
+    Some(busiest.cpu_seconds_per_1000 * 1_000.0)
+};
 const CPU_SECONDS: Value = |outcome| Some(server(outcome)?.cpu_seconds_per_1000);
 const CLIENT_CPU_SECONDS: Value = |outcome| measurement(outcome)?.client_cpu_seconds_per_1000;
 const CONTEXT_SWITCHES: Value = |outcome| Some(server(outcome)?.context_switches_per_task);
@@ -76,9 +82,17 @@ pub(super) const ROWS: &[Row] = &[
     row("mixed at 1,000 tasks/s, p99 ms", &["mixed"], P99_MS),
     row("mixed at 1,000 tasks/s after a large drain, p99 ms", &["after-drain"], P99_MS),
     row("mixed at 1,000 tasks/s after a large drain, max ms", &["after-drain"], MAX_MS),
+    row("mixed at 2,500 tasks/s, p50 ms", &["mixed-2500"], P50_MS),
+    row("mixed at 2,500 tasks/s, p99 ms", &["mixed-2500"], P99_MS),
     row("mixed at 5,000 tasks/s, p50 ms", &["mixed-5000"], P50_MS),
     row("mixed at 5,000 tasks/s, p99 ms", &["mixed-5000"], P99_MS),
     row("mixed at 5,000 tasks/s, p99.9 ms", &["mixed-5000"], P999_MS),
+    row("jobs: drain C = 64 one at a time, tasks/s", &["job-drain-64"], RATE),
+    row("jobs: enqueue C = 64, tasks/s", &["job-enqueue-64"], RATE),
+    row("jobs with TLS and an API key: enqueue C = 64, tasks/s", &["tls-job-enqueue-64"], RATE),
+    row("customers' jobs: enqueue C = 64, tasks/s", &["customer-enqueue-64"], RATE),
+    row("spread over three nodes: enqueue C = 64, tasks/s", &["spread-enqueue-64"], RATE),
+    row("four threads: enqueue C = 64, tasks/s", &["threads-enqueue-64"], RATE),
     row("16 KiB: enqueue C = 64, tasks/s", &["16k-enqueue-64"], RATE),
     row("16 KiB: batch or pipeline, C = 4, tasks/s", &["16k-batch"], RATE),
     row("16 KiB: drain C = 64 one at a time, tasks/s", &["16k-drain-64"], RATE),
@@ -103,6 +117,7 @@ pub(super) const ROWS: &[Row] = &[
     row("server CPU ms per task, enqueue C = 1", &["enqueue-1"], CPU_SECONDS),
     row("server CPU s per 1,000 tasks, enqueue C = 64", &["enqueue-64"], CPU_SECONDS),
     row("server CPU s per 1,000 tasks, enqueue C = 64 through one client", &["client-enqueue-64"], CPU_SECONDS),
+    row("server CPU s per 1,000 tasks, enqueue C = 64 spread over three nodes", &["spread-enqueue-64"], CPU_SECONDS),
     row("server CPU s per 1,000 tasks, batch or pipeline, C = 16", &["batch"], CPU_SECONDS),
     row("server CPU s per 1,000 tasks, drain C = 64", &["drain-64"], CPU_SECONDS),
     row("leader's busiest thread, us per task, enqueue C = 64", &["enqueue-64"], BUSIEST_THREAD_MICROSECONDS),
@@ -111,6 +126,7 @@ pub(super) const ROWS: &[Row] = &[
     row("leader's busiest thread, us per task, drain C = 64 one at a time", &["drain-64"], BUSIEST_THREAD_MICROSECONDS),
     row("leader's busiest thread, us per task, drain C = 64 through one client", &["client-drain-64"], BUSIEST_THREAD_MICROSECONDS),
     row("leader's busiest thread, us per task, drain C = 16 by 100", &["drain-by-100"], BUSIEST_THREAD_MICROSECONDS),
+    row("leader's busiest serial thread, us per task, enqueue C = 64 with four threads", &["threads-enqueue-64"], SERIAL_THREAD_MICROSECONDS),
     row("client CPU s per 1,000 tasks, enqueue C = 64", &["enqueue-64"], CLIENT_CPU_SECONDS),
     row("context switches per task, enqueue C = 64", &["enqueue-64"], CONTEXT_SWITCHES),
     row("context switches per task, drain C = 64", &["drain-64"], CONTEXT_SWITCHES),
