@@ -68,6 +68,7 @@ const [command, argument] = process.argv.slice(2);
 if (command === "work") {
   worker = ferry.worker(undefined, {
     slots: Number(argument),
+    prefetch: env.PREFETCH && Number(env.PREFETCH),
     name: env.NAME,
     grace: env.GRACE && env.GRACE * 1000,
     session: env.SESSION && env.SESSION * 1000,

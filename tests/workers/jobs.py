@@ -20,7 +20,7 @@ from ferry_queue import App, Context, NonRetryableError, RetryAfter, Snooze
 
 app = App(queue=os.environ["QUEUE"])
 SIDE = f"{app.queue}-side"
-FLAGS = ["name", "grace", "session", "declare", "mode", "health"]
+FLAGS = ["name", "grace", "session", "declare", "mode", "health", "prefetch"]
 workers = []
 
 

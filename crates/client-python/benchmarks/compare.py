@@ -36,9 +36,19 @@ CASES = [
         "with_ferry:produce_in_bulk",
         f"{FERRY} --slots 2 --mode processes",
     ),
+    (
+        "Ferry, bulk, 2 processes, prefetch 100",
+        "with_ferry:produce_in_bulk",
+        f"{FERRY} --slots 2 --mode processes --prefetch 100",
+    ),
     ("Ferry, `DistributedQueue.put`", "with_ferry:put", ""),
     ("Ferry through `http.client`", "with_ferry:post", ""),
     ("Celery, 2 processes", "with_celery:produce", "celery -A with_celery worker -c 2"),
+    (
+        "Celery, 2 processes, prefetch 100",
+        "with_celery:produce",
+        "celery -A with_celery worker -c 2 --prefetch-multiplier 50",
+    ),
     ("Dramatiq, 10 threads", "with_dramatiq:produce", "dramatiq with_dramatiq -p 1 -t 10"),
     (
         "Taskiq, 10 coroutines",
@@ -95,7 +105,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench python")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--jobs", type=int, default=10_000)
+    parser.add_argument("--only", default="", metavar="TEXT", help="run the rows with this text")
     options = parser.parse_args()
+    cases = [case for case in CASES if options.only in case[0]]
+    if not cases:
+        parser.error(f"no row has {options.only!r} in its name")
     results: dict[tuple[str, str], list[float]] = defaultdict(list)
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -109,13 +123,13 @@ def main() -> None:
             BENCH_REDIS=f"redis://127.0.0.1:{REDIS_PORT}",
         )
         for round_number in range(options.rounds):
-            for case, (name, producer, worker) in enumerate(CASES):
+            for case, (name, producer, worker) in enumerate(cases):
                 result = measure(producer, worker, options.jobs, folder / f"q{round_number}_{case}")
                 print(name, {key: round(value) for key, value in result.items()}, file=sys.stderr)
                 for key, value in result.items():
                     results[name, key].append(value)
     print("| | enqueues/s | producer CPU us per job | jobs/s |\n|---|---:|---:|---:|")
-    for name, _, _ in CASES:
+    for name, _, _ in cases:
         values = [results[name, key] for key in ("rate", "cpu", "jobs")]
         cells = [f"{statistics.median(each):,.0f}" if each else "" for each in values]
         print(f"| {name} | {' | '.join(cells)} |")

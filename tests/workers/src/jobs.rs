@@ -96,6 +96,9 @@ fn with_options(mut worker: Worker, queue: &str) -> Worker {
     if let Some(slots) = variable("SIDE_SLOTS") {
         worker = worker.queue_slots(&format!("{queue}-side"), slots);
     }
+    if let Some(jobs) = variable("PREFETCH") {
+        worker = worker.prefetch(jobs);
+    }
     if let Some(address) = variable("HEALTH") {
         worker = worker.health(address);
     }

@@ -63,25 +63,27 @@ export class Dequeues {
 
   async #fill(stopping: AbortSignal): Promise<void> {
     await this.#parts.changes.until(() => {
-      if (this.#slots.free > 0) return true;
+      this.#slots.fill();
+      if (this.#plan().max > 0) return true;
       // An assigned task can take the slot of an ack, which must not wait for another one.
       this.#parts.settlements.confirm(this.#parts.settlements.take(), []);
       return stopping.aborted;
     });
     // Functions that end in the same turn of the event loop share the request.
     await nextTurn();
-    if (stopping.aborted || this.#slots.free <= 0) return;
-    const queues = this.#nextQueues();
-    if (queues.length > 0) return this.#dequeue(queues, stopping);
+    const { queues, max } = this.#plan();
+    if (stopping.aborted || max <= 0) return;
+    this.#turn += 1;
+    if (queues.length > 0) return this.#dequeue(queues, max, stopping);
     this.#setBusy(false);
     await sleep(RETRY_DELAY_MS, stopping);
   }
 
-  async #dequeue(queues: string[], stopping: AbortSignal): Promise<void> {
+  async #dequeue(queues: string[], max: number, stopping: AbortSignal): Promise<void> {
     const { sender, settlements } = this.#parts;
     const acks = settlements.take();
     const waitMs = this.#isBusy ? 0 : WAIT_MS;
-    const fields = { queues, max: this.#slots.free, wait_ms: waitMs, worker: this.#registration.name };
+    const fields = { queues, max, wait_ms: waitMs, worker: this.#registration.name };
     let body = JSON.stringify(fields satisfies Api["DequeueFromRequest"]);
     if (acks.length > 0) body = withField(body, "settle", `[${acks.map((ack) => ack.item).join(",")}]`);
     let response: Api["DequeueResponse"] = { tasks: [] };
@@ -104,11 +106,20 @@ export class Dequeues {
     for (const task of response.tasks) this.#slots.receive(task as LeasedTask);
   }
 
+  /** Returns the queues and the size of the next dequeue. */
+  #plan(): { queues: string[]; max: number } {
+    const { prefetch } = this.#slots;
+    const queues = this.#nextQueues();
+    // A queue that is not fetched ahead keeps its turn until a slot is free.
+    const ahead = this.#isBusy && prefetch.allows(queues[0] ?? "") ? prefetch.size : 0;
+    return { queues: queues.filter((queue) => ahead === 0 || prefetch.allows(queue)), max: this.#slots.room(ahead) };
+  }
+
   /** Each dequeue begins with another queue, so that none of them starves. */
   #nextQueues(): string[] {
     const now = performance.now();
     const queues = this.#registration.pullQueues.filter((queue) => (this.#missing.get(queue) ?? now) <= now);
-    const first = this.#turn++ % queues.length;
+    const first = this.#turn % queues.length;
     return [...queues.slice(first), ...queues.slice(0, first)];
   }
 

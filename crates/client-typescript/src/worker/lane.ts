@@ -27,6 +27,7 @@ export interface Shared {
   ferry: Ferry;
   tasks: ReadonlyMap<string, Declaration>;
   journal: Journal;
+  prefetch: number;
   deployWaitMs: number;
   hungAfterMs: number;
   stopping: AbortSignal;
@@ -85,6 +86,7 @@ export class Lane {
     this.#shared = shared;
     this.registration = new Registration(shared.ferry.cluster, name, settings, shared.journal);
     this.registration.onSession = this.#watchdog.setSession;
+    this.registration.prefetch = shared.prefetch;
     for (const { name: task, batch } of shared.tasks.values()) {
       if (batch === undefined) continue;
       const onSplit = (count: number, error: unknown): void =>
@@ -93,7 +95,9 @@ export class Lane {
           `a batch of ${count} jobs (${task}) failed, so each runs again alone\n${describe(error)}`,
         );
       this.#collectors.set(task, new Collector(batch, () => settings.slots, onSplit));
-      if (batch.size > settings.slots && settings.queues.includes(shared.ferry.named(task).queue))
+      if (!settings.queues.includes(shared.ferry.named(task).queue)) continue;
+      this.registration.prefetch = 0;
+      if (batch.size > settings.slots)
         shared.journal.write(
           "warn",
           `the batches of ${task} have only ${settings.slots} jobs, because each takes a slot`,
@@ -153,7 +157,7 @@ export class Lane {
     return {
       ...this.#shared,
       settings: this.#settings,
-      queues: this.registration.queues,
+      registration: this.registration,
       watchdog: this.#watchdog,
       inContext: journal.inContext,
       run: (attempt) => {

@@ -10,6 +10,8 @@ import type { Logger } from "./journal.js";
 export interface WorkerOptions {
   /** The number of jobs that run at a time, up to 1,000. Default: 10. */
   slots?: number | undefined;
+  /** The number of jobs that may wait for a slot, up to 1,000. Speeds up short jobs without a time limit. Default: 0. */
+  prefetch?: number | undefined;
   /** Gives queues slots of their own. The others share `slots`. */
   queueSlots?: Readonly<Record<string, number>> | undefined;
   /** An address such as `0.0.0.0:8080`, at which the worker answers `/livez` and `/readyz`. */
@@ -42,6 +44,7 @@ export interface WorkerOptions {
 
 const OPTIONS: (keyof WorkerOptions)[] = [
   "slots",
+  "prefetch",
   "queues",
   "queueSlots",
   "health",
@@ -61,8 +64,9 @@ const OPTIONS: (keyof WorkerOptions)[] = [
 /** @internal Throws for an option that cannot work. */
 export function checkOptions(options: WorkerOptions): void {
   checkNames(options, OPTIONS);
-  const { slots = 1, declare = "changes" } = options;
+  const { slots = 1, prefetch = 0, declare = "changes" } = options;
   checkInteger("slots", slots, 1, SLOTS_MAX);
+  checkInteger("prefetch", prefetch, 0, SLOTS_MAX);
   if (typeof (options.queueSlots ?? {}) !== "object") throw new TypeError("queueSlots must be like { mail: 5 }");
   for (const [queue, own] of Object.entries(options.queueSlots ?? {}))
     checkInteger(`queueSlots.${queue}`, own, 1, SLOTS_MAX);

@@ -2,6 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 import { hasCode, RequestRejected } from "../errors.js";
+import { SLOTS_MAX } from "../tasks/checks.js";
 import { sleep } from "../time.js";
 import type { Cluster } from "../transport/cluster.js";
 import { decode, encode } from "../transport/json.js";
@@ -24,6 +25,8 @@ const IDLE_LOOKS_MAX = 10;
 
 export class Registration {
   readonly name: string;
+  /** The number of jobs that may wait for a slot. */
+  prefetch: number = 0;
   /** The queues whose tasks are not assigned, but must be dequeued. */
   pullQueues: string[] = [];
   /** The settings of the queues that exist. */
@@ -52,6 +55,28 @@ export class Registration {
     return performance.now() - this.#confirmedAt < this.#settings.session_ms;
   }
 
+  /** The slots to register for waiting jobs. Assignments would keep them filled. */
+  get extraSlots(): number {
+    const { queues, slots } = this.#settings;
+    return this.pullQueues.length < queues.length ? 0 : Math.min(this.prefetch, SLOTS_MAX - slots);
+  }
+
+  /** Returns the jobs without a cancellation, loss, pause or drain. */
+  async startable(tasks: LeasedTask[]): Promise<LeasedTask[]> {
+    const body = JSON.stringify({ settle: tasks.map(({ lease }) => ({ action: "extend", lease: lease.id })) });
+    const { settled } = await this.#sendOnce<{ settled: Api["SettledItem"][] }>(
+      "POST",
+      pathOf("leases", "settle"),
+      body,
+    );
+    if ((await this.#sendOnce<Api["WorkerDocument"]>("GET", pathOf("workers", this.name))).draining) return [];
+    const held = tasks.filter((_, position) => settled[position]?.status === 200 && !settled[position].cancelled);
+    const queues = new Set(held.map((task) => task.queue));
+    for (const queue of queues)
+      if ((await this.#sendOnce<Api["QueueDocument"]>("GET", pathOf("queues", queue))).paused) queues.delete(queue);
+    return held.filter((task) => queues.has(task.queue));
+  }
+
   /** Ends the leases of an earlier process with this name, which may have started their jobs. */
   async endEarlierSession(signal: AbortSignal): Promise<void> {
     const path = pathOf("workers", this.name);
@@ -75,11 +100,11 @@ export class Registration {
 
   async register(signal: AbortSignal): Promise<void> {
     await this.#readPolicies(signal);
-    const { slots } = this.#settings;
+    const slots = this.#settings.slots + this.extraSlots;
     const { session } = await this.#cluster.send<Api["WorkerDocument"]>({
       method: "PUT",
       path: pathOf("workers", this.name),
-      body: encode(this.#settings),
+      body: encode({ ...this.#settings, slots }),
       signal,
     });
     this.#session = session;
@@ -110,7 +135,8 @@ export class Registration {
         wasDrained = draining;
         this.#confirmedAt = performance.now();
         // A registration would end a drain.
-        if (this.#settings.slots !== this.#knownSlots && !draining && !this.#isLeaving) await this.register(signal);
+        if (this.#settings.slots + this.extraSlots !== this.#knownSlots && !draining && !this.#isLeaving)
+          await this.register(signal);
         if (performance.now() - this.#settingsReadAt > SETTINGS_INTERVAL_MS) await this.#readPolicies(signal);
       } catch (error) {
         if (hasCode(error, "worker_not_found") && !this.#isLeaving) {

@@ -10,7 +10,6 @@ import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { FerryError, Interrupted } from "../errors.js";
 import type { Declaration } from "../tasks/task.js";
 import { TIMER_MAX_MS } from "../time.js";
-import type { Api } from "../transport/openapi.js";
 import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
 import type { Attempt, LeasedTask } from "./attempt.js";
@@ -18,6 +17,8 @@ import type { Changes } from "./changes.js";
 import type { Journal } from "./journal.js";
 import { Lease } from "./lease.js";
 import { type Outcome, ofError, ofRefusal, ofResult, RELEASED, UNSTARTED } from "./outcome.js";
+import { Prefetch } from "./prefetch.js";
+import type { Registration } from "./registration.js";
 import type { Settlements } from "./settlements.js";
 import { Suspects } from "./suspects.js";
 import { PATIENCE_FACTOR, startWaitMs } from "./watchdog/shared.js";
@@ -27,7 +28,7 @@ export interface Setup {
   settings: { readonly slots: number };
   deployWaitMs: number;
   hungAfterMs: number;
-  queues: ReadonlyMap<string, Api["QueueSettings"] | undefined>;
+  registration: Registration;
   watchdog: Watchdog;
   tasks: ReadonlyMap<string, Declaration>;
   run: (attempt: Attempt) => Promise<unknown>;
@@ -52,6 +53,7 @@ const WARN_AFTER_MS = 5_000;
 
 export class Slots {
   readonly running: Set<Lease> = new Set();
+  readonly prefetch: Prefetch;
   readonly #setup: Setup;
   readonly #suspects: Suspects;
   /** The timers of interrupted functions. Those that are no longer in `running` hang. */
@@ -68,13 +70,17 @@ export class Slots {
     this.#setup = setup;
     this.#suspects = new Suspects(parts.settlements);
     this.#parts = parts;
+    this.prefetch = new Prefetch(setup.registration, (task) =>
+      parts.settlements.add(new Lease(parts.sender, task, this.#onLost), UNSTARTED),
+    );
   }
 
-  /** Acks that wait for the next dequeue do not count, because it settles them first. */
-  get free(): number {
+  /** Returns the size of the next dequeue. Acks that wait for it do not count, because it settles them first. */
+  room(ahead: number): number {
     // Later jobs would overtake them.
     if (this.#parts.settlements.returning > 0) return 0;
-    return this.#setup.settings.slots - this.running.size - this.#waiting.size - this.#parts.settlements.inFlight.size;
+    const held = this.running.size + this.#waiting.size + this.prefetch.length + this.#parts.settlements.inFlight.size;
+    return this.#setup.settings.slots + ahead - held;
   }
 
   get holdsLeases(): boolean {
@@ -93,8 +99,21 @@ export class Slots {
       this.#seen = new Set([...this.running, ...this.#parts.settlements.inFlight].map((lease) => lease.id));
     }
     this.#seen.add(task.lease.id);
+    if (this.#isClosed || !this.prefetch.keep(task, this.running.size < this.#setup.settings.slots)) this.#accept(task);
+  }
+
+  /** Starts the jobs that were fetched ahead, after a slot may have become free. */
+  fill(): void {
+    while (this.running.size < this.#setup.settings.slots) {
+      const task = this.prefetch.pop();
+      if (task === undefined) return;
+      this.#accept(task);
+    }
+  }
+
+  #accept(task: LeasedTask): void {
     const lease = new Lease(this.#parts.sender, task, this.#onLost);
-    const queue = this.#setup.queues.get(task.queue);
+    const queue = this.#setup.registration.queues.get(task.queue);
     lease.attempt.attemptsOfQueue = queue?.max_attempts ?? undefined;
     lease.attempt.limitMs = task.time_limit_ms ?? queue?.time_limit_ms ?? Infinity;
     if (this.#isClosed) this.#release(lease);
@@ -112,6 +131,7 @@ export class Slots {
   /** Starts no more functions. */
   close(): void {
     this.#isClosed = true;
+    this.prefetch.releaseAll();
     for (const lease of this.#waiting.keys()) this.#release(lease);
   }
 
@@ -138,7 +158,7 @@ export class Slots {
     this.running.add(lease);
     const { task } = lease.attempt;
     const schedule = (): void => this.#setup.inContext(() => setImmediate(this.#call, lease, performance.now()));
-    const limit = task.max_lost_leases ?? this.#setup.queues.get(task.queue)?.max_lost_leases ?? 0;
+    const limit = task.max_lost_leases ?? this.#setup.registration.queues.get(task.queue)?.max_lost_leases ?? 0;
     if (task.lost_leases) void this.#suspects.admit(lease, limit).then(schedule);
     else schedule();
   }
@@ -175,6 +195,7 @@ export class Slots {
     this.#interrupted.delete(lease);
     const key = this.#setup.watchdog.end(lease, outcome);
     if (lease.isHeld) this.#parts.settlements.add(lease, outcome, key);
+    if (lease.hasStarted) this.prefetch.noteEnd(lease.receivedAt);
     this.#free(lease);
   }
 
@@ -185,6 +206,7 @@ export class Slots {
       this.#stopWaiting(next);
       if (next.isHeld) this.#start(next);
     }
+    this.fill();
     this.#parts.changes.notify();
   }
 

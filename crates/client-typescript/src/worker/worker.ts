@@ -77,6 +77,7 @@ export class Worker {
       ferry,
       tasks: withFailureHandlers(tasks),
       journal: this.#journal,
+      prefetch: options.prefetch ?? 0,
       deployWaitMs: limitOf(options.deployWait ?? "1h", "deployWait"),
       hungAfterMs: limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter"),
       stopping: this.#stopping.signal,

@@ -19,6 +19,7 @@ mod assignment_stream;
 mod input;
 mod lease_renewal;
 mod missing_queues;
+mod prefetch;
 mod pull_loop;
 mod queue_survey;
 mod registered;

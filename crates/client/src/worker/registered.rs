@@ -1,17 +1,20 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use ferry_api::{Code, DequeueRequest, Settlement, TaskDocument};
+use ferry_api::{Action, Code, DequeueRequest, NackRequest, Settlement, TaskDocument};
 use ferry_types::{LeaseId, QueueName};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 
 use super::assignment_stream::AssignmentStream;
+use super::prefetch::{self, Prefetch};
 use super::queue_survey::QueueSurvey;
 use super::registration::{self, Registration};
-
-use super::{Event, Outcome, RETRY_PAUSE, RunningTask, Worker, joined};
+use super::settling::settle_with_retries;
+use super::{Event, Outcome, RETRY_PAUSE, RunningTask, Worker, bounded_millis, joined};
 use crate::Error;
 
 /// Number of settled leases to remember: ten times the maximum number of leases of a worker.
@@ -28,7 +31,17 @@ pub(super) struct Registered<H> {
     known: BTreeSet<LeaseId>,
     /// Settled leases, oldest first.
     settled: VecDeque<LeaseId>,
+    /// Each ends when its lease is settled.
     handlers: JoinSet<LeaseId>,
+    /// With `prefetch`, each ends with the function of a handler, and returns its start.
+    running: JoinSet<Instant>,
+    prefetch: Prefetch,
+    /// Contains at most one check of the waiting tasks.
+    check: JoinSet<BTreeSet<LeaseId>>,
+    /// The number of tasks that the last dequeue has asked for.
+    requested: usize,
+    /// True if it has leased them all.
+    is_busy: bool,
     /// Queues that do not assign their tasks, so that the worker has to send dequeues.
     pull: Vec<QueueName>,
     /// Contains at most one dequeue.
@@ -44,6 +57,8 @@ enum Input {
     Stop,
     Tasks(Vec<TaskDocument>),
     Survey(QueueSurvey),
+    Ended(Instant),
+    Unwanted(BTreeSet<LeaseId>),
     Handled(LeaseId),
     Rejected(Error),
 }
@@ -62,6 +77,11 @@ where
             known: BTreeSet::new(),
             settled: VecDeque::new(),
             handlers: JoinSet::new(),
+            running: JoinSet::new(),
+            prefetch: Prefetch::default(),
+            check: JoinSet::new(),
+            requested: 0,
+            is_busy: false,
             pull: Vec::new(),
             dequeue: JoinSet::new(),
             survey: JoinSet::new(),
@@ -87,6 +107,7 @@ where
         let (worker, registration) = (self.worker.clone(), self.registration.clone());
         self.stream.spawn(AssignmentStream { worker, registration, assigned }.run());
         let outcome = loop {
+            self.serve_waiting();
             self.start_dequeue();
             match self.next_input(&mut assignments, &mut stop).await {
                 Input::Stop => break Ok(()),
@@ -95,6 +116,13 @@ where
                     break Ok(());
                 }
                 Input::Survey(survey) => self.apply_survey(survey),
+                Input::Ended(start) => {
+                    self.prefetch.note_end(start, self.registration.prefetch as usize)
+                }
+                Input::Unwanted(leases) => {
+                    let unwanted = self.prefetch.take(|lease| leases.contains(lease));
+                    self.release(unwanted);
+                }
                 Input::Handled(lease) => self.remember_settled(lease),
                 Input::Rejected(error) => break Err(error),
             }
@@ -108,12 +136,23 @@ where
         assignments: &mut mpsc::Receiver<TaskDocument>,
         stop: &mut Pin<&mut impl Future<Output = ()>>,
     ) -> Input {
+        let due_at = self.prefetch.due_at();
+        let due = async move {
+            sleep_until(due_at?).await;
+            Some(())
+        };
         tokio::select! {
             () = stop => Input::Stop,
+            Some(()) = due => Input::Tasks(Vec::new()),
+            Some(start) = self.running.join_next() => Input::Ended(joined(start)),
+            Some(leases) = self.check.join_next() => Input::Unwanted(joined(leases)),
             Ok(()) = self.slots.changed() => Input::Tasks(Vec::new()),
             Some(task) = assignments.recv() => Input::Tasks(vec![task]),
             Some(dequeued) = self.dequeue.join_next() => match joined(dequeued) {
-                Ok(tasks) => Input::Tasks(tasks),
+                Ok(tasks) => {
+                    self.is_busy = tasks.len() == self.requested;
+                    Input::Tasks(tasks)
+                }
                 Err(error) => Input::Rejected(error),
             },
             Some(surveyed) = self.survey.join_next() => match joined(surveyed) {
@@ -137,7 +176,10 @@ where
         let client = &self.worker.client;
         loop {
             let registered = match self.worker.survey_queues().await {
-                Ok(survey) => self.registration.register(client).await.map(|()| survey),
+                Ok(survey) => {
+                    self.note_policies(&survey);
+                    self.registration.register(client).await.map(|()| survey)
+                }
                 Err(error) => Err(error),
             };
             match registered {
@@ -147,8 +189,15 @@ where
         }
     }
 
+    fn note_policies(&self, survey: &QueueSurvey) {
+        self.registration
+            .has_assignments
+            .send_replace(survey.pull.len() < self.worker.queues.len());
+    }
+
     /// Stores the result of a survey and schedules the next one.
     fn apply_survey(&mut self, survey: QueueSurvey) {
+        self.note_policies(&survey);
         self.pull = survey.pull;
         self.registration.time_limits_ms.send_replace(survey.time_limits_ms);
         self.worker.suspects.set_limits(survey.max_lost_leases);
@@ -167,15 +216,25 @@ where
     /// Sends a dequeue if a queue needs one, a slot is free, and no other dequeue is in progress.
     fn start_dequeue(&mut self) {
         let slots = usize::try_from(*self.slots.borrow_and_update()).unwrap_or(usize::MAX);
-        let free_slots = slots.saturating_sub(self.handlers.len());
-        if self.pull.is_empty() || free_slots == 0 || !self.dequeue.is_empty() {
+        if self.pull.is_empty() || !self.dequeue.is_empty() {
             return;
         }
-        self.pull.rotate_left(self.worker.takes_turns.into());
+        let turn = usize::from(self.worker.takes_turns);
+        // A queue that is not fetched ahead keeps its turn until a slot is free.
+        let may_prefetch = self.is_busy && self.prefetch.allows(&self.pull[turn % self.pull.len()]);
+        let extra = if may_prefetch { self.registration.extra_slots() } else { 0 };
+        let ahead = self.prefetch.size(extra as usize);
+        let free_slots = (slots + ahead).saturating_sub(self.handlers.len() + self.prefetch.len());
+        if free_slots == 0 {
+            return;
+        }
+        self.requested = free_slots;
+        self.pull.rotate_left(turn);
+        let queues = self.pull.iter().filter(|queue| ahead == 0 || self.prefetch.allows(queue));
         let mut request = DequeueRequest {
-            queues: self.pull.clone(),
+            queues: queues.cloned().collect(),
             max: u32::try_from(free_slots).unwrap_or(u32::MAX),
-            wait_ms: self.worker.wait_ms(),
+            wait_ms: if ahead == 0 { self.worker.wait_ms() } else { 0 },
             worker: Some(self.registration.name.clone()),
             ..DequeueRequest::default()
         };
@@ -195,12 +254,76 @@ where
         });
     }
 
-    /// Starts the handler for a task, unless its lease is known.
+    /// Starts a task or lets it wait, unless its lease is known.
     fn handle(&mut self, task: TaskDocument) {
         let Some(lease) = task.lease.as_ref().map(|lease| lease.id) else { return };
         if !self.known.insert(lease) {
             return;
         }
+        if self.registration.prefetch == 0 {
+            return self.start(lease, task);
+        }
+        let has_time_limit = self.registration.time_limit(&task) < Duration::MAX;
+        let may_wait = self.prefetch.admit(&task, has_time_limit);
+        if self.has_free_slot() && self.prefetch.len() == 0 {
+            self.start(lease, task);
+        } else if may_wait {
+            self.prefetch.push(lease, task);
+        } else {
+            self.release(vec![lease]);
+        }
+    }
+
+    fn has_free_slot(&self) -> bool {
+        self.running.len() < *self.slots.borrow() as usize
+    }
+
+    /// Releases, starts or checks the tasks that were fetched ahead.
+    fn serve_waiting(&mut self) {
+        let overdue = self.prefetch.take_overdue();
+        self.release(overdue);
+        while self.has_free_slot()
+            && let Some((lease, task)) = self.prefetch.pop()
+        {
+            self.start(lease, task);
+        }
+        if let Some(leases) = self.prefetch.begin_check()
+            && self.check.is_empty()
+        {
+            let client = self.worker.client.clone();
+            let name = self.registration.name.clone();
+            let all = leases.iter().map(|it| it.0).collect();
+            self.check
+                .spawn(async move { prefetch::check(&client, &name, leases).await.unwrap_or(all) });
+        }
+    }
+
+    /// Returns tasks that have not started. A decline also restores their rate limits.
+    fn release(&mut self, leases: Vec<LeaseId>) {
+        for lease in leases {
+            let worker = self.worker.clone();
+            let action = Action::Nack(NackRequest {
+                delay_ms: Some(0),
+                decline_ms: Some(bounded_millis(Duration::MAX)),
+                ..NackRequest::default()
+            });
+            self.handlers.spawn(async move {
+                settle_with_retries(&worker, Settlement { lease, action }).await;
+                lease
+            });
+        }
+    }
+
+    fn start(&mut self, lease: LeaseId, task: TaskDocument) {
+        let slot = (self.registration.prefetch > 0).then(|| {
+            let (slot, freed) = oneshot::channel::<()>();
+            let start = Instant::now();
+            self.running.spawn(async move {
+                let _ = freed.await;
+                start
+            });
+            slot
+        });
         let (worker, handler) = (self.worker.clone(), self.handler.clone());
         let admission = self.worker.suspects.admit(lease, &task);
         self.handlers.spawn(async move {
@@ -208,8 +331,9 @@ where
                 Ok(()) => worker.handle(task, &*handler).await,
                 Err(action) => Some(Settlement { lease, action }),
             };
+            drop(slot);
             if let Some(settlement) = settlement {
-                settle(&worker, settlement).await;
+                settle_with_retries(&worker, settlement).await;
             }
             lease
         });
@@ -218,6 +342,8 @@ where
     /// Releases tasks that have not been started, waits for the running handlers, and ends the
     /// session.
     async fn shut_down(mut self) -> Result<(), Error> {
+        let waiting = self.prefetch.take(|_| true);
+        self.release(waiting);
         self.stream.shutdown().await;
         let (worker, registration) = (self.worker.clone(), self.registration.clone());
         let mut heartbeats = JoinSet::new();
@@ -257,26 +383,6 @@ where
             && let Some(oldest) = self.settled.pop_front()
         {
             self.known.remove(&oldest);
-        }
-    }
-}
-
-/// Sends a settlement until the cluster accepts or rejects it.
-async fn settle(worker: &Worker, settlement: Settlement) {
-    loop {
-        match worker.settle(settlement.clone(), None).await {
-            Ok(()) => return,
-            // Endless retries would occupy the slot and keep the worker from stopping.
-            Err(Error::Refused(problem)) if problem.code == Code::Unrecognized => {
-                worker.report(Event::Retrying(&Error::Refused(problem)));
-                return;
-            }
-            Err(error) => {
-                if let Err(rejection) = worker.pause_before_retry(error).await {
-                    worker.report(Event::Retrying(&rejection));
-                    return;
-                }
-            }
         }
     }
 }

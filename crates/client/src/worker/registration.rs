@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ferry_api::{Action, Code, ReleaseRequest, Settlement, TaskDocument, WorkerSettings};
+use ferry_types::limits::WORKER_SLOTS_MAX;
 use ferry_types::{LeaseId, QueueName, WorkerName};
 use tokio::sync::watch;
 
@@ -17,6 +18,10 @@ pub(crate) struct Registration {
     pub(crate) settings: WorkerSettings,
     /// Replaces the slots of `settings`, and can change.
     pub(crate) slots: watch::Sender<u32>,
+    /// The number of tasks that may wait for a slot.
+    pub(crate) prefetch: u32,
+    /// True if one of its queues assigns tasks, as of the last survey.
+    pub(super) has_assignments: watch::Sender<bool>,
     /// The slots that the cluster knows, or 0 before the first registration.
     pub(crate) known_slots: watch::Sender<u32>,
     /// The setting `time_limit_ms` of its queues, as of the last survey.
@@ -28,6 +33,8 @@ impl Registration {
         Self {
             name,
             slots: watch::Sender::new(settings.slots),
+            prefetch: 0,
+            has_assignments: watch::Sender::new(false),
             known_slots: watch::Sender::new(0),
             time_limits_ms: watch::Sender::default(),
             settings,
@@ -41,6 +48,16 @@ impl Registration {
         limit.map_or(Duration::MAX, Duration::from_millis)
     }
 
+    /// Returns the slots to register for waiting tasks. Assignments would keep them filled.
+    pub(super) fn extra_slots(&self) -> u32 {
+        let spare = WORKER_SLOTS_MAX.saturating_sub(*self.slots.borrow());
+        if *self.has_assignments.borrow() { 0 } else { self.prefetch.min(spare) }
+    }
+
+    fn all_slots(&self) -> u32 {
+        self.extra_slots() + *self.slots.borrow()
+    }
+
     /// Returns a third of the session's duration.
     pub(crate) fn heartbeat_interval(&self) -> Duration {
         Duration::from_millis(self.settings.session_ms) / 3
@@ -49,7 +66,7 @@ impl Registration {
     /// Sends a heartbeat, and then a change of the slots, unless that would end a drain.
     pub(crate) async fn confirm(&self, client: &Client) -> Result<(), Error> {
         let is_draining = client.heartbeat(&self.name).await?.draining;
-        let has_changed = *self.slots.borrow() != *self.known_slots.borrow();
+        let has_changed = self.all_slots() != *self.known_slots.borrow();
         if has_changed && !is_draining { self.register(client).await } else { Ok(()) }
     }
 
@@ -72,7 +89,7 @@ impl Registration {
 
     /// Starts a session, or updates the settings of the existing one and ends its drain.
     pub(super) async fn register(&self, client: &Client) -> Result<(), Error> {
-        let settings = WorkerSettings { slots: *self.slots.borrow(), ..self.settings.clone() };
+        let settings = WorkerSettings { slots: self.all_slots(), ..self.settings.clone() };
         client.put_worker(&self.name, &settings).await?;
         self.known_slots.send_replace(settings.slots);
         Ok(())

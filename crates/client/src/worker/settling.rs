@@ -92,6 +92,26 @@ impl Worker {
     }
 }
 
+/// Sends a settlement until the cluster accepts or rejects it.
+pub(super) async fn settle_with_retries(worker: &Worker, settlement: Settlement) {
+    loop {
+        match worker.settle(settlement.clone(), None).await {
+            Ok(()) => return,
+            // Endless retries would occupy the slot and keep the worker from stopping.
+            Err(Error::Refused(problem)) if problem.code == Code::Unrecognized => {
+                worker.report(Event::Retrying(&Error::Refused(problem)));
+                return;
+            }
+            Err(error) => {
+                if let Err(rejection) = worker.pause_before_retry(error).await {
+                    worker.report(Event::Retrying(&rejection));
+                    return;
+                }
+            }
+        }
+    }
+}
+
 /// Returns true if a result or a report can be the cause of a rejection.
 pub(super) const fn rejects_content(problem: &Problem) -> bool {
     matches!(problem.code, Code::MalformedJson | Code::InvalidArgument | Code::BodyTooLarge)

@@ -42,6 +42,7 @@ methods! {
     Schedule { cron(&str) -> Schedule; every(Duration) -> Schedule; }
     TaskError { snooze(Duration) -> TaskError; retry_after(Duration, String) -> TaskError; }
     Worker { queue_slots(Worker, &str, u32) -> Worker; handle(&Worker) -> WorkerHandle; }
+    Worker { prefetch(Worker, u32) -> Worker; }
     WorkerHandle { set_slots(&WorkerHandle, u32, Option<&str>) -> Result<(), Error>; }
     DeadLetter { of(&TaskDocument) -> Option<DeadLetter>; }
     ClientBuilder { user_agent(ClientBuilder, &str) -> ClientBuilder; }

@@ -27,6 +27,8 @@ SETTINGS_INTERVAL = 30.0
 EARLIER_INTERVAL = 0.5
 # Number of them after its last lease, because it may be about to delete its name.
 IDLE_LOOKS_MAX = 10
+# The cluster's limit on the leases of a worker.
+LEASES_MAX = 1_000
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -45,6 +47,8 @@ class Registration:
         self._client = client
         self.name = name
         self.settings = settings
+        # The number of tasks that may wait for a slot.
+        self.prefetch = 0
         self._is_leaving = False
         # The last time at which the cluster has confirmed the session, and the slots that it knows.
         self._confirmed_at, self._known_slots = -math.inf, settings.get("slots")
@@ -61,7 +65,7 @@ class Registration:
         if self.is_new:
             await self._end_earlier_session()
             self.is_new = False
-        settings = self.settings.copy()
+        settings = self._document()
         await self._client.write("PUT", "workers", self.name, body=settings)
         self._confirmed_at, self._known_slots = time.monotonic(), settings.get("slots")
 
@@ -69,6 +73,27 @@ class Registration:
     def has_session(self) -> bool:
         """True if the cluster has answered within the duration of a session."""
         return bool(time.monotonic() - self._confirmed_at < self.settings["session_ms"] / 1000)
+
+    @property
+    def extra_slots(self) -> int:
+        """The slots to register for waiting tasks. Assignments would keep them filled."""
+        if not self.prefetch or len(self._pull_queues) < len(self.settings["queues"]):
+            return 0
+        return min(self.prefetch, LEASES_MAX - int(self.settings["slots"]))
+
+    async def startable(self, queues: dict[str, str]) -> set[str]:
+        """Returns the leases without a cancellation, loss, pause or drain, given their queues."""
+        body = {"settle": [{"lease": lease, "action": "extend"} for lease in queues]}
+        items = (await self._client.write("POST", "leases", "settle", body=body)).document
+        if (await self._client.post("workers", self.name, "heartbeat")).document["draining"]:
+            return set()
+        paused = {
+            queue
+            for queue in set(queues.values())
+            if (await self._client.read("queues", queue)).document.get("paused")
+        }
+        held = (it for it in items["settled"] if it["status"] == 200 and not it.get("cancelled"))
+        return {it["lease"] for it in held if queues[it["lease"]] not in paused}
 
     def limit_of(self, task: dict[str, Any], name: str) -> int:
         """Returns a limit of a task, or else that of its queue; 0 if there is none."""
@@ -118,7 +143,7 @@ class Registration:
                 is_drained = (answer.document or {}).get("draining", False)
                 self._confirmed_at = time.monotonic()
                 # A registration would end a drain.
-                if self.settings.get("slots") != self._known_slots and not (
+                if self._document().get("slots") != self._known_slots and not (
                     is_drained or self._is_leaving
                 ):
                     await self.register()
@@ -137,6 +162,12 @@ class Registration:
     async def receive_assignments(self, on_assigned: Callable[[dict[str, Any]], None]) -> None:
         """Calls `on_assigned` with each task that is assigned to this worker, until cancelled."""
         await self._client.read_streams(partial(self._read_stream, on_assigned))
+
+    def _document(self) -> dict[str, Any]:
+        settings = self.settings.copy()
+        if extra := self.extra_slots:
+            settings["slots"] += extra
+        return settings
 
     async def _read_stream(
         self, on_assigned: Callable[[dict[str, Any]], None], server: str

@@ -11,6 +11,7 @@ from functools import partial
 
 from ferry_queue.aio.journal import Journal
 from ferry_queue.aio.lease import Lease
+from ferry_queue.aio.prefetch import Prefetch
 from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.settlements import Settlements
 from ferry_queue.aio.suspects import Suspects
@@ -50,6 +51,9 @@ class Slots:
         self._journal = journal
         self._registration = registration
         self.suspects = Suspects(self.settlements)
+        self.prefetch: Prefetch | None = None
+        if registration is not None and registration.prefetch:
+            self.prefetch = Prefetch(registration, self.settlements)
 
     @property
     def size(self) -> int:
@@ -59,7 +63,8 @@ class Slots:
     @property
     def free(self) -> int:
         """Acks that wait for the next dequeue do not count, because it settles them first."""
-        return self._runner.slots - len(self.running) - len(self.settlements.requests)
+        waiting = len(self.prefetch.waiting) if self.prefetch else 0
+        return self._runner.slots - len(self.running) - len(self.settlements.requests) - waiting
 
     async def until(self, condition: Callable[[], bool], seconds: float | None = None) -> None:
         """Waits until a condition on the slots is true, but at most for some seconds."""
@@ -87,6 +92,12 @@ class Slots:
             self.seen = dict.fromkeys(recent)
         if (outcome := unreadable_outcome(lease.task)) is not None:
             self.settlements.add(lease, outcome)
+        elif (
+            self.prefetch
+            and self.prefetch.is_enabled
+            and self.prefetch.keep(lease, can_start=self._can_start())
+        ):
+            return
         elif lease.task.get("lost_leases") and self._registration is not None:
             if self.suspects.admit(lease, self._limit(lease, "max_lost_leases")):
                 self.settlements.track(self._start_or_release(lease))
@@ -95,11 +106,23 @@ class Slots:
         else:
             self.settlements.track(self._start_or_release(lease))
 
+    def fill(self) -> None:
+        """Starts the tasks that were fetched ahead, after a slot may have become free."""
+        while self.prefetch and self._can_start() and (lease := self.prefetch.pop()):
+            self._start(lease)
+        self.changed.set()
+
+    def close(self) -> None:
+        """Starts no more of the tasks that wait."""
+        self.is_closed = True
+        if self.prefetch:
+            self.prefetch.close()
+
     def abandon(self, lease: Lease) -> None:
         """Frees the slot of a function that hangs."""
         if self.running.pop(lease, None) is not None:
             self.abandoned.add(lease)
-            self.changed.set()
+            self.fill()
 
     async def release_all(self) -> None:
         """Interrupts all functions, and returns their tasks to their queues."""
@@ -169,8 +192,12 @@ class Slots:
             # A function that stops because the worker does has neither failed nor succeeded.
             if outcome.action == "nack" or (outcome.action == "ack" and attempt.has_noticed):
                 outcome = Outcome.released()
+        # A worker that fetches ahead sends the acks itself if it cannot dequeue.
+        if self.prefetch:
+            self.prefetch.note_end(attempt.queued_at)
         if lease.is_held:
-            self.settlements.add(lease, outcome, may_wait=self.is_busy and self.free > 0)
-        if self.free <= 0:
+            may_wait = self.is_busy and (self.prefetch is not None or self.free > 0)
+            self.settlements.add(lease, outcome, may_wait=may_wait)
+        if not self.prefetch and self.free <= 0:
             self.settlements.flush()
-        self.changed.set()
+        self.fill()

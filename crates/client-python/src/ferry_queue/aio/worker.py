@@ -1,7 +1,7 @@
 """Runs tasks: leases them, has a runner call their functions, and settles them.
 
-1. A worker never leases more tasks than it has slots. A registered worker also gets the tasks that
-   the cluster assigns to it.
+1. A worker leases no more tasks than it has slots, unless it fetches ahead. A registered worker
+   also gets the tasks that the cluster assigns to it.
 2. While a function runs, its lease is extended. If the lease is lost, another worker may run the
    task, so the function is interrupted and its outcome discarded.
 3. After `stop`, a worker takes no new tasks and finishes running ones. Tasks that are still running
@@ -19,6 +19,7 @@ from typing import Any
 
 from ferry_queue.aio.consumer import ANSWER_TIME, WAIT_MAX, Consumer
 from ferry_queue.aio.journal import Journal
+from ferry_queue.aio.prefetch import Prefetch
 from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.slots import Slots
 from ferry_queue.errors import FerryError, RequestRejected
@@ -30,6 +31,8 @@ RETRY_DELAY = 0.5
 RELEASE_MAX = WAIT_MAX + ANSWER_TIME
 # Time for which a busy worker waits for more acks to share a dequeue, in seconds.
 GATHER_TIME = 0.001
+# That time while more than half of the tasks that were fetched ahead are left.
+REFILL_TIME = 0.02
 # The cluster's limit on the tasks of one dequeue.
 DEQUEUE_MAX = 1_000
 
@@ -78,7 +81,7 @@ class Worker:
             await self._finish()
 
     async def _receive_tasks(self, prepare: Callable[[], Awaitable[None]]) -> None:
-        await self._runner.open(self.slots.changed.set)
+        await self._runner.open(self.slots.fill)
         await prepare()
         if self._registration is None:
             await self._pull()
@@ -125,9 +128,13 @@ class Worker:
             self._become_idle()
             await asyncio.sleep(RETRY_DELAY)
             return
-        await self.slots.until(lambda: self.slots.free > 0)
+        if self.slots.prefetch:
+            queues, room = await self._wait_for_room(self.slots.prefetch, queues)
+        else:
+            await self.slots.until(lambda: self.slots.free > 0)
+            room = self.slots.free
         # A dequeue that waits would delay the log of the acks that it carries.
-        limit, wait = min(self.slots.free, DEQUEUE_MAX), 0.0 if self.slots.is_busy else WAIT_MAX
+        limit, wait = min(room, DEQUEUE_MAX), 0.0 if self.slots.is_busy else WAIT_MAX
         acks, on_settled = self._settlements.take()
         try:
             leases = await self._consumer.dequeue(queues, limit, wait, acks, on_settled)
@@ -142,10 +149,23 @@ class Worker:
             self.slots.receive(lease)
         if not self.slots.is_busy:
             self._become_idle()
-        elif len(leases) > 1:
+        elif len(leases) > 1 and not (self.slots.prefetch and self.slots.prefetch.waiting):
             await self.slots.until(
                 lambda: not any(map(self.slots.running.get, leases)), GATHER_TIME
             )
+
+    async def _wait_for_room(self, prefetch: Prefetch, queues: list[str]) -> tuple[list[str], int]:
+        """Returns the queues and the size of the next dequeue of a worker that fetches ahead."""
+        half = prefetch.size // 2
+        await self.slots.until(lambda: len(prefetch.waiting) <= half, REFILL_TIME)
+        while True:
+            # A queue that is not fetched ahead keeps its turn until a slot is free.
+            ahead = prefetch.size if self.slots.is_busy and prefetch.allows(queues[0]) else 0
+            if (room := self.slots.free + ahead) > 0:
+                return [queue for queue in queues if not ahead or prefetch.allows(queue)], room
+            self._settlements.flush()
+            self.slots.changed.clear()
+            await self.slots.changed.wait()
 
     def _become_idle(self) -> None:
         self.slots.is_busy = False
@@ -164,7 +184,7 @@ class Worker:
     async def _finish(self) -> None:
         """Finishes running tasks, or releases them when the grace period ends."""
         self._stopping.set()
-        self.slots.is_closed = True
+        self.slots.close()
         self._settlements.keeps_trying = False
         self._become_idle()
         try:

@@ -96,6 +96,8 @@ class Lane:
                     name,
                     settings.slots,
                 )
+        if not any(app.tasks[name].queue in settings.queues for name in batches):
+            self.registration.prefetch = settings.prefetch
         self._runner = (
             BatchRunner(self.caller, batches, settings.slots, share) if batches else self.caller
         )
@@ -109,7 +111,7 @@ class Lane:
         """Changes the slots. The cluster learns of it with the next heartbeat."""
         self.registration.settings["slots"] = slots
         self._runner.resize(slots)
-        self.worker.slots.changed.set()
+        self.worker.slots.fill()
 
     def stop(self, grace: float | None) -> None:
         """Stops the worker, after the jobs that it has."""

@@ -121,6 +121,12 @@ def parser() -> argparse.ArgumentParser:
         help="tasks at a time (default: 10 threads, 100 with asyncio, or a process per core)",
     )
     add(
+        "--prefetch",
+        type=number(int, 0, SLOTS_MAX),
+        metavar="N",
+        help="tasks that may wait for a slot; speeds up short ones without time limit (default: 0)",
+    )
+    add(
         "--queue",
         dest="queues",
         action="extend",

@@ -44,3 +44,4 @@ class Settings:
     health: tuple[str, int] | None = None
     max_jobs: float = math.inf
     max_memory: float = math.inf
+    prefetch: int = 0

@@ -104,6 +104,10 @@ impl Worker {
     }
 
     pub(super) fn lanes(&self) -> Result<Lanes, Error> {
+        if self.prefetch > WORKER_SLOTS_MAX {
+            let rule = format!("must be from 0 to {WORKER_SLOTS_MAX}, not {}", self.prefetch);
+            return Err(invalid("prefetch", rule));
+        }
         let sizes = self.sizes();
         let named =
             self.queues.iter().map(|name| name.parse().map_err(|rule| invalid("queue", rule)));
@@ -158,6 +162,12 @@ impl Worker {
             name =
                 format!("{name:.*}.{}", WorkerName::BYTES_MAX - 11, digest(name.as_str().into()));
         }
-        Ok(Registration::new(name.parse().map_err(|rule| invalid("the worker", rule))?, settings))
+        let sizes = self.sizes();
+        let has_batches =
+            settings.queues.iter().filter_map(|it| sizes.get(it)).flatten().any(Option::is_some);
+        let name = name.parse().map_err(|rule| invalid("the worker", rule))?;
+        let mut registration = Registration::new(name, settings);
+        registration.prefetch = if has_batches { 0 } else { self.prefetch };
+        Ok(registration)
     }
 }

@@ -29,6 +29,7 @@ pub struct Worker {
     settings: WorkerSettings,
     queues: Vec<String>,
     queue_slots: BTreeMap<String, u32>,
+    prefetch: u32,
     grace: Duration,
     deploy_wait: Duration,
     declare: Declare,
@@ -50,6 +51,7 @@ impl App {
             settings: WorkerSettings { slots: 10, ..WorkerSettings::default() },
             queues: Vec::new(),
             queue_slots: BTreeMap::new(),
+            prefetch: 0,
             grace: Duration::from_secs(25),
             deploy_wait: Duration::from_secs(3_600),
             declare: Declare::default(),
@@ -71,6 +73,13 @@ impl Worker {
     /// Sets the number of jobs that run at a time, up to 1,000. Default: 10.
     pub fn slots(mut self, slots: u32) -> Self {
         self.settings.slots = slots;
+        self
+    }
+
+    /// Sets the number of jobs that may wait for a slot, up to 1,000, which speeds up short jobs.
+    /// Jobs with a time limit never wait. Default: 0.
+    pub fn prefetch(mut self, jobs: u32) -> Self {
+        self.prefetch = jobs;
         self
     }
 
