@@ -44,7 +44,10 @@ fn omitted_settings_have_their_defaults() {
     assert_eq!(config.heartbeat, Duration::from_millis(150));
     assert_eq!(config.election, (Duration::from_millis(500), Duration::from_millis(900)));
     assert_eq!(config.idempotency_retention, Duration::from_secs(600));
-    assert_eq!((config.waiters_max, config.worker_threads), (20_000, 1));
+    assert_eq!(
+        (config.waiters_max, config.worker_threads),
+        (20_000, ferry_server::default_worker_threads(1))
+    );
     assert!(config.auto_create_queues);
     assert_eq!(config.log_format, LogFormat::Text);
 }
@@ -288,6 +291,7 @@ fn the_example_file_has_all_settings_with_their_defaults() {
     let text = text.replace("# format_level_max =", "format_level_max =");
     let text = text.replace("# legacy_clients =", "legacy_clients =");
     let text = text.replace("# reject_entry =", "reject_entry =");
+    let text = text.replace("# worker_threads =", "worker_threads =");
     let table: toml::Table = text.parse().expect("the file is valid TOML");
     let names: Vec<&str> = table.keys().map(String::as_str).collect();
     for key in KEYS {

@@ -65,6 +65,8 @@ impl Node {
     pub fn command(&self) -> Command {
         let mut command = ferry_command(&["serve", "--config"]);
         command.arg(self.config());
+        // On any machine, the tests cover nodes with one thread and with several.
+        command.env("FERRY_WORKER_THREADS", if self.id % 2 == 1 { "3" } else { "1" });
         command
     }
 

@@ -189,6 +189,8 @@ impl Cluster {
             ("data_dir", node.data_dir().display().to_string()),
             ("http_listen", format!("{}:7101", address_of(host))),
             ("peer_listen", peer_address(host)),
+            // The default would make a run depend on the machine.
+            ("worker_threads", "1".into()),
             if is_founder { ("members", members.join(";")) } else { ("join", "true".into()) },
         ];
         let flags = own.iter().chain(&self.settings);

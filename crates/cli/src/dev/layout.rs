@@ -120,7 +120,9 @@ impl Layout {
             std::fs::create_dir_all(self.node_directory(node)).map_err(fail)?;
             let text = self.node_config(node).to_toml().map_err(fail)?;
             let head = "# Overwritten by `ferry dev` at each start.\n\n";
-            std::fs::write(&path, format!("{head}{text}")).map_err(fail)?;
+            let threads = ferry_server::default_worker_threads(self.options.nodes.into());
+            std::fs::write(&path, format!("{head}worker_threads = {threads}\n{text}"))
+                .map_err(fail)?;
         }
         Ok(())
     }
@@ -180,6 +182,7 @@ mod tests {
             ferry_server::Config::load(&source, []).expect("the configuration is complete");
         assert_eq!(config.node, ferry_types::NodeId::new(2));
         assert_eq!(config.http_listen, "127.0.0.1:7102");
+        assert_eq!(config.worker_threads, ferry_server::default_worker_threads(3));
         assert!(config.data_dir.starts_with(layout.directory.join("node-2")));
     }
 }

@@ -330,7 +330,12 @@ pub const KEYS: &[ConfigKey] = &[
         default: Fallback::Text("false"),
         meaning: "Reject that entry although a minority of the members does not answer.",
     },
-    integer("worker_threads", (1, 256), 1, "Threads of the asynchronous runtime."),
+    ConfigKey {
+        name: "worker_threads",
+        kind: Kind::Integer { min: 1, max: 256 },
+        default: Fallback::Absent("the cores minus 2, from 1 to 16"),
+        meaning: "Threads for HTTP, TLS, JSON and signatures. In a container, the CPU quota counts as the cores.",
+    },
     ConfigKey {
         name: "log",
         kind: Kind::Text,

@@ -3,12 +3,14 @@
 mod keys;
 mod protection;
 mod source;
+mod threads;
 mod value;
 
 pub use keys::{ConfigKey, Fallback, KEYS, Kind};
 pub use protection::Protection;
 pub(crate) use protection::{Digest, operator_keys_in};
 pub use source::{ConfigProblem, ConfigProblems, ConfigSource};
+pub use threads::default_worker_threads;
 pub(crate) use value::{is_address, is_url};
 
 use std::path::PathBuf;
@@ -185,7 +187,9 @@ impl Config {
                 .get_text("legacy_clients")
                 .and_then(ClientList::parse)
                 .unwrap_or_default(),
-            worker_threads: count("worker_threads"),
+            worker_threads: values
+                .get_integer("worker_threads")
+                .map_or_else(|| default_worker_threads(1), |_| count("worker_threads")),
             log: values.text("log").into(),
             log_format: match values.text("log_format") {
                 "json" => LogFormat::Json,
