@@ -1,27 +1,33 @@
-//! Sends requests to the leader over pooled connections. `operations` decides if they are repeated.
+//! Sends requests to the leader over its port for nodes. `operations` decides if they are repeated.
 
 mod connector;
+pub(crate) mod frames;
+mod shared;
 
 use std::time::Duration;
 
 use axum::body::{self, Body};
 use axum::response::{IntoResponse, Response};
-use ferry_api::{Code, Keys, Problem, headers as names};
+use bytes::Bytes;
+use ferry_api::{Code, Keys, Problem, headers as names, routes};
 use ferry_replica::Replica;
 use ferry_types::{IdempotencyKey, NodeId};
 use futures::StreamExt;
 use futures::future::ready;
 use hyper::header::{
-    ACCEPT, ALLOW, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, LOCATION, RETRY_AFTER,
-    WWW_AUTHENTICATE,
+    ACCEPT, ALLOW, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, LOCATION,
+    RETRY_AFTER, UPGRADE, WWW_AUTHENTICATE,
 };
 use hyper::header::{HeaderName, HeaderValue};
-use hyper::{HeaderMap, Request, StatusCode};
+use hyper::upgrade::Upgraded;
+use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::time::timeout;
 
 use self::connector::Connector;
+use self::frames::Frame;
+use self::shared::SharedConnection;
 use crate::request::ApiRequest;
 use crate::response;
 
@@ -52,9 +58,12 @@ const RESPONSE_HEADERS: [HeaderName; 10] = [
 const NETWORK_TIME: Duration = Duration::from_millis(250);
 /// Time after which an unused connection is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Larger writes use their own connections, so that they delay no others.
+const SHARED_BYTES_MAX: usize = 16 << 10;
 
 pub(crate) struct Forwarder {
     client: Client<Connector, Body>,
+    shared: SharedConnection,
     keys: Keys,
 }
 
@@ -100,7 +109,7 @@ impl Forwarder {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build(Connector(replica));
-        Self { client, keys: Keys::default() }
+        Self { client, shared: SharedConnection::default(), keys: Keys::default() }
     }
 
     pub(crate) fn generate_key(&self) -> IdempotencyKey {
@@ -111,12 +120,31 @@ impl Forwarder {
         self.keys.numbered()
     }
 
+    /// Returns a key for a write that is about to be forwarded.
+    pub(crate) fn generate_key_for(&self, request: &ApiRequest) -> IdempotencyKey {
+        if is_combinable(request) { self.keys.numbered() } else { self.keys.fresh() }
+    }
+
     /// Sends the request once. The leader may continue to process it after the future is dropped.
     pub(crate) async fn send(
         &self,
         forward: &ForwardRequest<'_>,
     ) -> Result<ForwardedResponse, ForwardError> {
-        let exchange = async { read_response(self.request(forward).await?, forward).await };
+        let ForwardRequest { request, leader, .. } = *forward;
+        let shared = is_combinable(request)
+            .then(|| self.shared.get(leader, || upgrade(self.client.clone(), leader)));
+        let exchange = async {
+            let Some(shared) = shared.flatten() else {
+                return Box::pin(async {
+                    read_response(self.request(forward).await?, forward).await
+                })
+                .await;
+            };
+            let frame = shared.send(path(request), &request_headers(forward), &request.body).await;
+            let Frame { head, headers, body, .. } = frame.ok_or(ForwardError::OutcomeUnknown)?;
+            let status = StatusCode::from_bytes(&head).map_err(|_| ForwardError::OutcomeUnknown)?;
+            check_response(status, response_headers(&headers), body, forward)
+        };
         let result = timeout(time_limit(forward), exchange).await;
         result.unwrap_or(Err(ForwardError::OutcomeUnknown))
     }
@@ -132,7 +160,7 @@ impl Forwarder {
         if !stream.status().is_success() {
             return read_response(stream, forward).await;
         }
-        let (status, headers) = (stream.status(), response_headers(&stream));
+        let (status, headers) = (stream.status(), response_headers(stream.headers()));
         // If the connection breaks, the stream ends normally, as it does when the leader changes.
         let chunks = stream.into_body().into_data_stream().take_until(Box::pin(end));
         let body = Body::from_stream(chunks.take_while(|chunk| ready(chunk.is_ok())));
@@ -141,8 +169,8 @@ impl Forwarder {
     }
 
     async fn request(&self, forward: &ForwardRequest<'_>) -> Result<Response, ForwardError> {
-        let ApiRequest { method, uri, body, .. } = forward.request;
-        let path = uri.path_and_query().map_or("/", |path| path.as_str());
+        let ApiRequest { method, body, .. } = forward.request;
+        let path = path(forward.request);
         let mut request = Request::new(Body::from(body.clone()));
         *request.method_mut() = method.clone();
         *request.uri_mut() = format!("http://{}{path}", forward.leader)
@@ -155,6 +183,26 @@ impl Forwarder {
             Err(_) => Err(ForwardError::OutcomeUnknown),
         }
     }
+}
+
+/// Returns true for a small enqueue or settlement.
+fn is_combinable(request: &ApiRequest) -> bool {
+    request.method == Method::POST
+        && request.body.len() <= SHARED_BYTES_MAX
+        && routes::COMBINABLE.iter().any(|route| route.parameter_in(request.uri.path()).is_some())
+}
+
+/// Opens a connection for [`frames`]. An older leader answers as to any check of its health.
+async fn upgrade(client: Client<Connector, Body>, leader: NodeId) -> Option<TokioIo<Upgraded>> {
+    let request = Request::get(format!("http://{leader}{}", routes::LIVEZ.path))
+        .header(CONNECTION, "upgrade")
+        .header(UPGRADE, frames::PROTOCOL);
+    let response = client.request(request.body(Body::empty()).ok()?).await.ok()?;
+    hyper::upgrade::on(response).await.ok().map(TokioIo::new)
+}
+
+fn path(request: &ApiRequest) -> &str {
+    request.uri.path_and_query().map_or("/", |path| path.as_str())
 }
 
 fn request_headers(forward: &ForwardRequest<'_>) -> HeaderMap {
@@ -195,10 +243,10 @@ fn time_limit(forward: &ForwardRequest<'_>) -> Duration {
     forward.timeout + forward.wait.unwrap_or_default() + NETWORK_TIME
 }
 
-fn response_headers(response: &Response) -> HeaderMap {
+fn response_headers(all: &HeaderMap) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for name in RESPONSE_HEADERS {
-        if let Some(value) = response.headers().get(&name) {
+        if let Some(value) = all.get(&name) {
             headers.insert(name, value.clone());
         }
     }
@@ -209,16 +257,25 @@ async fn read_response(
     response: Response,
     forward: &ForwardRequest<'_>,
 ) -> Result<ForwardedResponse, ForwardError> {
-    let (status, headers) = (response.status(), response_headers(&response));
+    let (status, headers) = (response.status(), response_headers(response.headers()));
     let body = body::to_bytes(response.into_body(), usize::MAX).await;
-    let body = body.map_err(|_| ForwardError::OutcomeUnknown)?;
+    check_response(status, headers, body.map_err(|_| ForwardError::OutcomeUnknown)?, forward)
+}
+
+fn check_response(
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Bytes,
+    forward: &ForwardRequest<'_>,
+) -> Result<ForwardedResponse, ForwardError> {
     match status {
         StatusCode::SERVICE_UNAVAILABLE if !is_final(&body) => Err(ForwardError::NotWritten),
         StatusCode::GATEWAY_TIMEOUT => Err(ForwardError::OutcomeUnknown),
         _ => {
             let is_rejected_before_log = is_rejected_before_log(status, &body)
                 || forward.request.caller.may_be_denied(status);
-            let response = (status, headers, body).into_response();
+            let mut response = Response::new(Body::from(body));
+            (*response.status_mut(), *response.headers_mut()) = (status, headers);
             Ok(ForwardedResponse { response, is_rejected_before_log })
         }
     }

@@ -31,6 +31,8 @@ const HEADERS_MAX: usize = 64;
 /// Maximum total length of a header's name and value.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
+type Responding = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+
 /// Serves the requests of one connection.
 #[derive(Clone)]
 pub(super) struct HttpService {
@@ -75,23 +77,27 @@ impl Reserved {
 impl hyper::service::Service<Request<Incoming>> for HttpService {
     type Response = Response;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+    type Future = Responding;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
+        self.respond(request.map(Body::new))
+    }
+}
+
+impl HttpService {
+    pub(super) fn respond(&self, request: Request<Body>) -> Responding {
         self.activity.request_started();
         let service = self.clone();
         Box::pin(async move {
             let guard = InFlightGuard::new(service);
-            let mut response = guard.0.serve(request.map(Body::new)).await;
+            let mut response = guard.0.serve(request).await;
             Ok(match response.extensions_mut().remove::<StreamingBody>() {
                 Some(StreamingBody) => response.map(|body| keep_in_flight(body, guard)),
                 None => response,
             })
         })
     }
-}
 
-impl HttpService {
     pub(super) fn reserved(&self) -> Option<Reserved> {
         match self.sender {
             Sender::Client { reserved, .. } => reserved,

@@ -222,7 +222,9 @@ impl<'a> LeaderRouter<'a> {
     async fn forward(&mut self, leader: NodeId) -> Result<Option<Response>, ApiError> {
         let (services, request) = (self.services, self.request);
         let key = match self.kind {
-            RequestKind::Write => request.key.to_forward(|| services.forwarder.generate_key()),
+            RequestKind::Write => {
+                request.key.to_forward(|| services.forwarder.generate_key_for(request))
+            }
             RequestKind::Read | RequestKind::Stream | RequestKind::Admin => None,
         };
         let wait = self.wait_until.map(|until| until.saturating_duration_since(Instant::now()));

@@ -9,6 +9,8 @@ use ferry_tests::{Client, Cluster, Lease, rounds, wait};
 use serde_json::json;
 use tokio::task::JoinSet;
 
+use crate::security::borders::{SECRET, put_key};
+
 /// Number of producers that use each follower. The number of workers is the same.
 const CLIENTS: usize = 24;
 /// Longer than any run, so that a lease that no worker received does not expire before the check.
@@ -59,6 +61,43 @@ async fn a_forwarded_write_without_a_key_is_applied_once() {
         cluster.restart(leader).await;
     }
     check_tasks(&cluster, &received).await;
+}
+
+#[tokio::test]
+async fn writes_that_share_a_connection_keep_their_credentials_and_outcomes() {
+    let mut cluster = Cluster::builder(3).setting("log", "info,ferry_server=debug").start().await;
+    let follower = cluster.others(cluster.leader().await)[0];
+    let client = cluster.client(follower);
+    put_key(&client, json!({"produce": ["own"]})).await;
+    wait::until("the connection to open", async || {
+        client.enqueue("first", json!({"payload": 1})).await;
+        cluster.node(follower).log().contains("share a connection")
+    })
+    .await;
+    // The queue, the use of the API key, the priority, and the expected status.
+    let cases = [
+        ("own", true, 1, 201),
+        ("other", true, 1, 403),
+        ("other", false, 1, 201),
+        ("own", true, 99, 400),
+    ];
+    let mut writes = JoinSet::new();
+    for (number, (queue, has_key, priority, status)) in (0..200).zip(cases.into_iter().cycle()) {
+        let mut request = client.request("POST", &format!("/v1/queues/{queue}/tasks"));
+        if has_key {
+            request = request.header("authorization", &format!("Bearer {SECRET}"));
+        }
+        let sending = request.json(&json!({"payload": number, "priority": priority})).send();
+        writes.spawn(async move {
+            let body = sending.await.expect(status);
+            assert!(status != 201 || body["payload"] == number, "{number} got {body}");
+        });
+    }
+    writes.join_all().await;
+    assert_eq!(
+        (client.count("own", "ready").await, client.count("other", "ready").await),
+        (50, 50)
+    );
 }
 
 /// Enqueues tasks with unique payloads until the test stops the clients.
