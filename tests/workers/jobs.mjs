@@ -56,6 +56,8 @@ const echo = ferry.task({ name: "echo", run: (value) => value });
 const obey = ferry.task({ name: "obey", run, retryOn: [ConnectionError], onFailure });
 const undo = ferry.task({ name: "undo", run: onFailure });
 if (env.SIDE_SLOTS) ferry.task({ name: "side", queue: side, run });
+const sideOptions = { unique_ends: { uniqueEnds: "start" }, max_lost_leases: { maxLostLeases: 1 } };
+if (env.SIDE_SHARED) ferry.task({ name: "side", queue: side, run, ...sideOptions[env.SIDE_SHARED] });
 if (env.BATCH_WAIT) ferry.batch({ name: "bulk", queue: side, size: 3, wait: env.BATCH_WAIT * 1000, run: bulk });
 
 const { limit, lease, burst, priority = 4, schedules = {} } = JSON.parse(env.DECLARED ?? "{}");

@@ -1,9 +1,11 @@
 """Workers that fetch ahead."""
 
+from itertools import pairwise
+
 import pytest
 
 from cluster import wait_until
-from conftest import only_pull
+from conftest import Queue, only_pull
 
 pytestmark = pytest.mark.usefixtures("typed_tasks")
 
@@ -77,6 +79,79 @@ def test_a_job_with_a_time_limit_is_leased_only_when_it_can_start(queue, owner):
     until_fetched(queue, limited if owner == "job" else slow)
     queue.gate.touch()
     assert queue.until(limited, "succeeded")["started_at"] >= queue.task(slow)["finished_at"]
+
+
+@only_pull
+def test_a_crash_spares_the_jobs_that_may_not_lose_a_lease(queue: Queue) -> None:
+    queue.order_to_wait()
+    queue.order("abort")
+    tasks = [queue.enqueue("echo", number, max_lost_leases=1) for number in range(3)]
+    worker = queue.start_worker(slots=1, PREFETCH=5)
+    until_fetched(queue, tasks[-1])
+    queue.gate.touch()
+    worker.wait(60)
+    assert [queue.task(task)["state"] for task in tasks] == ["ready"] * 3
+
+
+@only_pull
+@pytest.mark.parametrize("cause", ["queue", "max_lost_leases", "unique_ends"])
+def test_a_setting_or_a_declared_option_prevents_fetching_ahead(queue: Queue, cause: str) -> None:
+    queue.request(
+        "PUT", f"/v1/queues/{queue.side}", {"max_lost_leases": 1 if cause == "queue" else 5}
+    )
+    # The jobs themselves could wait.
+    tasks = [queue.enqueue("echo", it, queue=queue.side, max_lost_leases=5) for it in range(10)]
+    queue.start_worker(slots=1, PREFETCH=5, SIDE_SHARED=cause)
+    for earlier, later in pairwise(queue.until(task, "succeeded") for task in tasks):
+        assert later["started_at"] >= earlier["finished_at"]
+
+
+@only_pull
+def test_a_queue_of_jobs_with_a_time_limit_keeps_its_turns(queue: Queue) -> None:
+    for number in range(40):
+        queue.enqueue("echo", number)
+    limited = [
+        queue.enqueue("echo", it, queue=queue.side, time_limit_ms=600_000) for it in range(8)
+    ]
+    queue.start_worker(slots=1, PREFETCH=10, SIDE_SHARED="none")
+    queue.until(limited[-1], "succeeded")
+    # One dequeue can fetch ahead before the worker sees a time limit.
+    assert started(queue).index(limited[-1]) < 32
+
+
+@only_pull
+def test_later_jobs_do_not_overtake_one_that_returns(queue: Queue) -> None:
+    tasks = [queue.order_to_wait(), queue.enqueue("echo", 0, time_limit_ms=600_000)]
+    tasks += [queue.enqueue("echo", number, priority=0) for number in range(3)]
+    queue.start_worker(slots=1, PREFETCH=5)
+    until_fetched(queue, tasks[-1])
+    queue.gate.touch()
+    wait_until(lambda: queue.counts()["succeeded"] == len(tasks), "all jobs have succeeded")
+    assert started(queue) == tasks
+
+
+@only_pull
+def test_a_job_does_not_start_after_its_time_to_live(queue: Queue) -> None:
+    queue.start_worker(slots=1, PREFETCH=5)
+    queue.until(queue.enqueue("echo", 0), "succeeded")
+    queue.request("POST", f"/v1/queues/{queue.name}/pause")
+    queue.order_to_wait()
+    late = queue.enqueue("echo", 1, ttl_ms=500)
+    queue.request("POST", f"/v1/queues/{queue.name}/resume")
+    # No worker serves this job, so it shows when the time has ended in the cluster.
+    queue.until(queue.enqueue("echo", 2, queue=queue.side, ttl_ms=500), "expired")
+    queue.gate.touch()
+    wait_until(lambda: "finished_at" in queue.task(late), f"{late} has ended")
+    assert queue.task(late)["state"] == "expired"
+
+
+@only_pull
+def test_jobs_with_a_long_time_to_live_are_fetched_ahead(queue: Queue) -> None:
+    queue.request("PUT", f"/v1/queues/{queue.name}", {"ttl_ms": 3_600_000})
+    tasks = [queue.enqueue("echo", number) for number in range(30)]
+    queue.start_worker(slots=1, PREFETCH=5)
+    pairs = pairwise(queue.until(task, "succeeded") for task in tasks)
+    assert any(later["started_at"] < earlier["finished_at"] for earlier, later in pairs)
 
 
 def test_each_job_runs_once_and_assigning_queues_get_no_extra_slots(queue, policy):

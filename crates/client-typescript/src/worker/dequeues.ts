@@ -64,16 +64,16 @@ export class Dequeues {
   async #fill(stopping: AbortSignal): Promise<void> {
     await this.#parts.changes.until(() => {
       this.#slots.fill();
-      if (this.#plan().max > 0) return true;
+      if (this.#room() > 0) return true;
       // An assigned task can take the slot of an ack, which must not wait for another one.
       this.#parts.settlements.confirm(this.#parts.settlements.take(), []);
       return stopping.aborted;
     });
     // Functions that end in the same turn of the event loop share the request.
     await nextTurn();
-    const { queues, max } = this.#plan();
+    const max = this.#room();
     if (stopping.aborted || max <= 0) return;
-    this.#turn += 1;
+    const queues = this.#nextQueues();
     if (queues.length > 0) return this.#dequeue(queues, max, stopping);
     this.#setBusy(false);
     await sleep(RETRY_DELAY_MS, stopping);
@@ -103,23 +103,19 @@ export class Dequeues {
       settlements.confirm(acks, response.settled ?? []);
     }
     this.#setBusy(response.tasks.length === fields.max);
-    for (const task of response.tasks) this.#slots.receive(task as LeasedTask);
+    this.#slots.receive(...(response.tasks as LeasedTask[]));
   }
 
-  /** Returns the queues and the size of the next dequeue. */
-  #plan(): { queues: string[]; max: number } {
-    const { prefetch } = this.#slots;
-    const queues = this.#nextQueues();
-    // A queue that is not fetched ahead keeps its turn until a slot is free.
-    const ahead = this.#isBusy && prefetch.allows(queues[0] ?? "") ? prefetch.size : 0;
-    return { queues: queues.filter((queue) => ahead === 0 || prefetch.allows(queue)), max: this.#slots.room(ahead) };
+  /** Returns the size of the next dequeue. */
+  #room(): number {
+    return this.#slots.room(this.#isBusy ? this.#slots.prefetch.size : 0);
   }
 
   /** Each dequeue begins with another queue, so that none of them starves. */
   #nextQueues(): string[] {
     const now = performance.now();
     const queues = this.#registration.pullQueues.filter((queue) => (this.#missing.get(queue) ?? now) <= now);
-    const first = this.#turn % queues.length;
+    const first = this.#turn++ % queues.length;
     return [...queues.slice(first), ...queues.slice(0, first)];
   }
 

@@ -88,6 +88,11 @@ export class Lane {
     this.registration.onSession = this.#watchdog.setSession;
     this.registration.prefetch = shared.prefetch;
     for (const { name: task, batch } of shared.tasks.values()) {
+      const { queue, settings: options } = shared.ferry.named(task);
+      const isServed = settings.queues.includes(queue);
+      // A release would not restore the unique key, and a crash would kill the waiting jobs.
+      const mustNotWait = options.uniqueEnds === "start" || options.maxLostLeases === 1;
+      if (isServed && (batch || mustNotWait)) this.registration.prefetch = 0;
       if (batch === undefined) continue;
       const onSplit = (count: number, error: unknown): void =>
         shared.journal.write(
@@ -95,9 +100,7 @@ export class Lane {
           `a batch of ${count} jobs (${task}) failed, so each runs again alone\n${describe(error)}`,
         );
       this.#collectors.set(task, new Collector(batch, () => settings.slots, onSplit));
-      if (!settings.queues.includes(shared.ferry.named(task).queue)) continue;
-      this.registration.prefetch = 0;
-      if (batch.size > settings.slots)
+      if (isServed && batch.size > settings.slots)
         shared.journal.write(
           "warn",
           `the batches of ${task} have only ${settings.slots} jobs, because each takes a slot`,

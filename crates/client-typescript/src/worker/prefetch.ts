@@ -13,15 +13,17 @@ import type { Registration } from "./registration.js";
 const WAIT_MAX_MS = 1_000;
 // Interval for asking the cluster about jobs that have waited this long.
 const CHECK_INTERVAL_MS = 200;
-// Time without fetching ahead from a queue, after a job that should not wait.
+// Time without fetching ahead, after a job that should not wait.
 const EXCLUSION_MS = 30_000;
+// Time to live that a job needs for waiting. It covers a slow response, too.
+const TTL_LEFT_MIN_MS = 5_000;
 // Period in which the jobs that start and end are counted.
 const RATE_PERIOD_MS = 500;
 
 export class Prefetch {
   readonly #registration: Registration;
   readonly #onRelease: (task: LeasedTask) => void;
-  readonly #excludedUntil = new Map<string, number>();
+  #excludedUntil = 0;
   #waiting: { task: LeasedTask; since: number; deadline: number }[] = [];
   /** The starts of the jobs that ended last. Undefined until a job has waited too long. */
   #recent: number[] | undefined;
@@ -40,31 +42,34 @@ export class Prefetch {
 
   /** The number of jobs that may wait at the moment. */
   get size(): number {
+    if (performance.now() < this.#excludedUntil) return 0;
+    for (const queue of this.#registration.queues.values()) if (queue?.max_lost_leases === 1) return 0;
     while ((this.#recent?.[0] ?? Infinity) < performance.now() - RATE_PERIOD_MS) this.#recent?.shift();
     return Math.min(this.#registration.extraSlots, this.#recent?.length ?? Infinity);
   }
 
-  allows(queue: string): boolean {
-    return (this.#excludedUntil.get(queue) ?? 0) < performance.now();
+  /**
+   * Releases a whole response and returns false if a job can neither start nor wait. So no job of the response
+   * overtakes that one, or crashes the worker while it is leased.
+   */
+  admit(tasks: LeasedTask[], freeSlots: number): boolean {
+    if (this.#registration.extraSlots === 0) return true;
+    const last = tasks.map((task) => this.#mustStart(task)).lastIndexOf(true);
+    if (last < 0) return true;
+    this.#excludedUntil = performance.now() + EXCLUSION_MS;
+    if (last < freeSlots && this.length === 0) return true;
+    for (const task of tasks) this.#onRelease(task);
+    return false;
   }
 
-  /** Lets a job wait or releases it. Returns false if it can start, or the worker does not fetch ahead. */
+  /** Lets a job wait. Returns false if it can start, or the worker does not fetch ahead. */
   keep(task: LeasedTask, canStart: boolean): boolean {
-    if (this.#registration.extraSlots === 0) return false;
+    if (this.#registration.extraSlots === 0 || (canStart && this.length === 0)) return false;
     const since = performance.now();
-    const limitMs = task.time_limit_ms ?? this.#registration.queues.get(task.queue)?.time_limit_ms;
-    const mustStart = limitMs || task.lost_leases;
-    // A release would not restore the unique key.
-    if (mustStart || task.unique_ends === "start") this.#excludedUntil.set(task.queue, since + EXCLUSION_MS);
-    if (canStart && this.length === 0) return false;
-    if (mustStart) {
-      this.#onRelease(task);
-    } else {
-      const leaseMs = Date.parse(task.lease.expires_at) - Date.parse(task.started_at ?? "") || Infinity;
-      const deadline = since + Math.min(WAIT_MAX_MS, leaseMs / 4);
-      this.#waiting.push({ task, since, deadline });
-      this.#schedule(deadline);
-    }
+    const leaseMs = Date.parse(task.lease.expires_at) - Date.parse(task.started_at ?? "") || Infinity;
+    const deadline = since + Math.min(WAIT_MAX_MS, leaseMs / 4);
+    this.#waiting.push({ task, since, deadline });
+    this.#schedule(deadline);
     return true;
   }
 
@@ -82,6 +87,16 @@ export class Prefetch {
 
   releaseAll(): void {
     for (const { task } of this.#waiting.splice(0)) this.#onRelease(task);
+  }
+
+  #mustStart(task: LeasedTask): boolean {
+    const queue = this.#registration.queues.get(task.queue);
+    if (task.lost_leases || (task.time_limit_ms ?? queue?.time_limit_ms)) return true;
+    if ((task.max_lost_leases ?? queue?.max_lost_leases) === 1) return true;
+    if (!task.ttl_ms) return false;
+    // Both times are the cluster's. A retry or a release moves `run_at`, but not the end of the time to live.
+    const ageMs = Date.parse(task.started_at ?? "") - Date.parse(task.enqueued_at);
+    return task.ttl_ms - ageMs < TTL_LEFT_MIN_MS;
   }
 
   #schedule(deadline: number): void {

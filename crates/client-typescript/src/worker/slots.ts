@@ -91,15 +91,25 @@ export class Slots {
     return this.#seen.has(lease) || this.#seenEarlier.has(lease);
   }
 
-  receive(task: LeasedTask): void {
+  /** Takes the jobs of one response. */
+  receive(...tasks: LeasedTask[]): void {
+    const { slots } = this.#setup.settings;
+    const unseen = tasks.filter((task) => this.#remember(task));
+    if (!this.prefetch.admit(unseen, slots - this.running.size)) return;
+    for (const task of unseen)
+      if (this.#isClosed || !this.prefetch.keep(task, this.running.size < slots)) this.#accept(task);
+  }
+
+  /** Returns true if the lease is new. */
+  #remember(task: LeasedTask): boolean {
     // A new stream repeats the current leases, perhaps with tasks that were just settled.
-    if (this.knows(task.lease.id)) return;
+    if (this.knows(task.lease.id)) return false;
     if (this.#seen.size >= SEEN_MAX) {
       this.#seenEarlier = this.#seen;
       this.#seen = new Set([...this.running, ...this.#parts.settlements.inFlight].map((lease) => lease.id));
     }
     this.#seen.add(task.lease.id);
-    if (this.#isClosed || !this.prefetch.keep(task, this.running.size < this.#setup.settings.slots)) this.#accept(task);
+    return true;
   }
 
   /** Starts the jobs that were fetched ahead, after a slot may have become free. */

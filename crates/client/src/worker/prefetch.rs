@@ -5,25 +5,32 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use ferry_api::{Action, ExtendRequest, Settlement, TaskDocument, UniqueEnd};
+use ferry_api::{Action, ExtendRequest, Settlement, TaskDocument};
 use ferry_types::{LeaseId, QueueName, WorkerName};
 use tokio::time::Instant;
 
+use super::registration::Registration;
 use crate::{Client, Error};
 
 /// Longest wait for a slot. A quarter of the lease applies if that is shorter.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Interval for asking the cluster about tasks that have waited this long.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// Time without fetching ahead from a queue, after a task that should not wait.
+/// Time without fetching ahead, after a task that should not wait.
 const EXCLUSION_TIME: Duration = Duration::from_secs(30);
+/// Time to live that a task needs for waiting. It covers a slow response, too.
+const TTL_LEFT_MIN: Duration = Duration::from_secs(5);
 /// Period in which the tasks that start and end are counted.
 const RATE_PERIOD: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct Prefetch {
     waiting: VecDeque<Waiting>,
-    excluded_at: BTreeMap<QueueName, Instant>,
+    /// The releases that the cluster has not confirmed. A dequeue would overtake their tasks.
+    pub(super) returning: BTreeSet<LeaseId>,
+    /// The setting of each queue, as of the last survey.
+    pub(super) max_lost_leases: BTreeMap<QueueName, u32>,
+    excluded_at: Option<Instant>,
     /// The starts of the tasks that ended last. `None` until a task has waited too long.
     recent: Option<VecDeque<Instant>>,
     checked_at: Option<Instant>,
@@ -43,24 +50,29 @@ impl Prefetch {
 
     /// Returns the number of tasks that may wait at the moment.
     pub(super) fn size(&self, max: usize) -> usize {
+        let is_excluded = self.excluded_at.is_some_and(|at| at.elapsed() < EXCLUSION_TIME);
+        if is_excluded || self.max_lost_leases.values().any(|limit| *limit == 1) {
+            return 0;
+        }
         let now = Instant::now();
         self.recent.as_ref().map_or(max, |recent| {
             recent.iter().filter(|start| now - **start < RATE_PERIOD).count().min(max)
         })
     }
 
-    pub(super) fn allows(&self, queue: &QueueName) -> bool {
-        self.excluded_at.get(queue).is_none_or(|at| at.elapsed() > EXCLUSION_TIME)
-    }
-
-    /// Notes the arrival of a task. Returns true if it may wait.
-    pub(super) fn admit(&mut self, task: &TaskDocument, has_time_limit: bool) -> bool {
-        let may_wait = !has_time_limit && task.lost_leases == 0;
-        // A release would not restore the unique key.
-        if !may_wait || task.unique_ends == Some(UniqueEnd::Start) {
-            self.excluded_at.insert(task.queue.clone(), Instant::now());
-        }
-        may_wait
+    /// Notes the arrival of a response. Returns false if a task can neither start nor wait. Then all
+    /// must return, so that none overtakes that task, or crashes the worker while it is leased.
+    pub(super) fn admit(
+        &mut self,
+        tasks: &[(LeaseId, TaskDocument)],
+        free_slots: usize,
+        registration: &Registration,
+    ) -> bool {
+        let Some(last) = tasks.iter().rposition(|it| self.must_start(&it.1, registration)) else {
+            return true;
+        };
+        self.excluded_at = Some(Instant::now());
+        last < free_slots && self.waiting.is_empty()
     }
 
     pub(super) fn push(&mut self, lease: LeaseId, task: TaskDocument) {
@@ -108,6 +120,18 @@ impl Prefetch {
         self.check_due_at().filter(|due| *due <= Instant::now())?;
         self.checked_at = Some(Instant::now());
         Some(self.waiting.iter().map(|it| (it.lease, it.task.queue.clone())).collect())
+    }
+
+    fn must_start(&self, task: &TaskDocument, registration: &Registration) -> bool {
+        let of_queue = self.max_lost_leases.get(&task.queue).copied();
+        // Both times are the cluster's. A retry or a release moves `run_at`, but not the end of the
+        // time to live.
+        let age =
+            task.started_at.map_or(Duration::ZERO, |at| at.saturating_since(task.enqueued_at));
+        task.lost_leases > 0
+            || registration.time_limit(task) < Duration::MAX
+            || task.max_lost_leases.or(of_queue) == Some(1)
+            || task.ttl_ms.is_some_and(|ttl| Duration::from_millis(ttl) < age + TTL_LEFT_MIN)
     }
 
     fn check_due_at(&self) -> Option<Instant> {

@@ -111,7 +111,7 @@ where
             self.start_dequeue();
             match self.next_input(&mut assignments, &mut stop).await {
                 Input::Stop => break Ok(()),
-                Input::Tasks(tasks) => tasks.into_iter().for_each(|task| self.handle(task)),
+                Input::Tasks(tasks) => self.receive(tasks),
                 Input::Survey(survey) if self.worker.until_empty && survey.are_empty => {
                     break Ok(());
                 }
@@ -200,6 +200,7 @@ where
         self.note_policies(&survey);
         self.pull = survey.pull;
         self.registration.time_limits_ms.send_replace(survey.time_limits_ms);
+        self.prefetch.max_lost_leases.clone_from(&survey.max_lost_leases);
         self.worker.suspects.set_limits(survey.max_lost_leases);
         let worker = self.worker.clone();
         self.survey.spawn(async move {
@@ -216,23 +217,19 @@ where
     /// Sends a dequeue if a queue needs one, a slot is free, and no other dequeue is in progress.
     fn start_dequeue(&mut self) {
         let slots = usize::try_from(*self.slots.borrow_and_update()).unwrap_or(usize::MAX);
-        if self.pull.is_empty() || !self.dequeue.is_empty() {
+        if self.pull.is_empty() || !self.dequeue.is_empty() || !self.prefetch.returning.is_empty() {
             return;
         }
-        let turn = usize::from(self.worker.takes_turns);
-        // A queue that is not fetched ahead keeps its turn until a slot is free.
-        let may_prefetch = self.is_busy && self.prefetch.allows(&self.pull[turn % self.pull.len()]);
-        let extra = if may_prefetch { self.registration.extra_slots() } else { 0 };
+        let extra = if self.is_busy { self.registration.extra_slots() } else { 0 };
         let ahead = self.prefetch.size(extra as usize);
         let free_slots = (slots + ahead).saturating_sub(self.handlers.len() + self.prefetch.len());
         if free_slots == 0 {
             return;
         }
         self.requested = free_slots;
-        self.pull.rotate_left(turn);
-        let queues = self.pull.iter().filter(|queue| ahead == 0 || self.prefetch.allows(queue));
+        self.pull.rotate_left(self.worker.takes_turns.into());
         let mut request = DequeueRequest {
-            queues: queues.cloned().collect(),
+            queues: self.pull.clone(),
             max: u32::try_from(free_slots).unwrap_or(u32::MAX),
             wait_ms: if ahead == 0 { self.worker.wait_ms() } else { 0 },
             worker: Some(self.registration.name.clone()),
@@ -254,35 +251,33 @@ where
         });
     }
 
-    /// Starts a task or lets it wait, unless its lease is known.
-    fn handle(&mut self, task: TaskDocument) {
-        let Some(lease) = task.lease.as_ref().map(|lease| lease.id) else { return };
-        if !self.known.insert(lease) {
-            return;
+    /// Starts, keeps or releases the tasks of a response, except those with a known lease.
+    fn receive(&mut self, tasks: Vec<TaskDocument>) {
+        let leased = tasks.into_iter().filter_map(|task| Some((task.lease.as_ref()?.id, task)));
+        let tasks: Vec<_> = leased.filter(|it| self.known.insert(it.0)).collect();
+        let is_enabled = self.registration.prefetch > 0;
+        let free_slots = self.free_slots();
+        if is_enabled && !self.prefetch.admit(&tasks, free_slots, &self.registration) {
+            return self.release(tasks.iter().map(|it| it.0).collect());
         }
-        if self.registration.prefetch == 0 {
-            return self.start(lease, task);
-        }
-        let has_time_limit = self.registration.time_limit(&task) < Duration::MAX;
-        let may_wait = self.prefetch.admit(&task, has_time_limit);
-        if self.has_free_slot() && self.prefetch.len() == 0 {
-            self.start(lease, task);
-        } else if may_wait {
-            self.prefetch.push(lease, task);
-        } else {
-            self.release(vec![lease]);
+        for (lease, task) in tasks {
+            if is_enabled && (self.free_slots() == 0 || self.prefetch.len() > 0) {
+                self.prefetch.push(lease, task);
+            } else {
+                self.start(lease, task);
+            }
         }
     }
 
-    fn has_free_slot(&self) -> bool {
-        self.running.len() < *self.slots.borrow() as usize
+    fn free_slots(&self) -> usize {
+        (*self.slots.borrow() as usize).saturating_sub(self.running.len())
     }
 
     /// Releases, starts or checks the tasks that were fetched ahead.
     fn serve_waiting(&mut self) {
         let overdue = self.prefetch.take_overdue();
         self.release(overdue);
-        while self.has_free_slot()
+        while self.free_slots() > 0
             && let Some((lease, task)) = self.prefetch.pop()
         {
             self.start(lease, task);
@@ -301,6 +296,7 @@ where
     /// Returns tasks that have not started. A decline also restores their rate limits.
     fn release(&mut self, leases: Vec<LeaseId>) {
         for lease in leases {
+            self.prefetch.returning.insert(lease);
             let worker = self.worker.clone();
             let action = Action::Nack(NackRequest {
                 delay_ms: Some(0),
@@ -378,6 +374,7 @@ where
     }
 
     fn remember_settled(&mut self, lease: LeaseId) {
+        self.prefetch.returning.remove(&lease);
         self.settled.push_back(lease);
         if self.settled.len() > SETTLED_MAX
             && let Some(oldest) = self.settled.pop_front()

@@ -11,6 +11,8 @@ import math
 import time
 from collections import deque
 from collections.abc import Iterable
+from datetime import datetime
+from typing import Any
 
 from ferry_queue.aio.lease import Lease
 from ferry_queue.aio.registration import Registration
@@ -22,8 +24,10 @@ from ferry_queue.running.outcome import Outcome
 WAIT_MAX = 1.0
 # Interval for asking the cluster about tasks that have waited this long, in seconds.
 CHECK_INTERVAL = 0.2
-# Seconds without fetching ahead from a queue, after a task that should not wait.
+# Seconds without fetching ahead, after a task that should not wait.
 EXCLUSION_TIME = 30.0
+# Time to live that a task needs for waiting, in seconds. It covers a slow response, too.
+TTL_LEFT_MIN = 5.0
 # Period in which the tasks that start and end are counted, in seconds.
 RATE_PERIOD = 0.5
 
@@ -34,9 +38,11 @@ class Prefetch:
     def __init__(self, registration: Registration, settlements: Settlements) -> None:
         # Oldest first, each with the time at which it has waited too long.
         self.waiting: dict[Lease, float] = {}
+        # The releases that the cluster has not confirmed. A dequeue would overtake their tasks.
+        self.returning = 0
         self._registration = registration
         self._settlements = settlements
-        self._excluded_until: dict[str, float] = {}
+        self._excluded_until = -math.inf
         # The starts of the tasks that ended last. They count once a task has waited too long.
         self._recent: deque[float] = deque(maxlen=registration.prefetch)
         self._was_overdue = False
@@ -52,29 +58,34 @@ class Prefetch:
     @property
     def size(self) -> int:
         """The number of tasks that may wait at the moment."""
+        if time.monotonic() < self._excluded_until or self._registration.has_fatal_losses:
+            return 0
         extra = self._registration.extra_slots
         while self._recent and time.monotonic() - self._recent[0] > RATE_PERIOD:
             self._recent.popleft()
         return min(extra, len(self._recent)) if self._was_overdue else extra
 
-    def allows(self, queue: str) -> bool:
-        """Returns True if the tasks of a queue may be fetched ahead."""
-        return self._excluded_until.get(queue, -math.inf) < time.monotonic()
+    def admit(self, leases: list[Lease], free_slots: int) -> bool:
+        """Releases a whole response and returns False if a task can neither start nor wait.
+
+        So no task of the response overtakes that one, or crashes the worker while it is leased.
+        """
+        urgent = [position for position, it in enumerate(leases) if self._must_start(it.task)]
+        if not urgent:
+            return True
+        self._excluded_until = time.monotonic() + EXCLUSION_TIME
+        if urgent[-1] < free_slots and not self.waiting:
+            return True
+        for lease in leases:
+            self._send_release(lease)
+        return False
 
     def keep(self, lease: Lease, *, can_start: bool) -> bool:
-        """Lets a task wait or releases it, unless it can start. Returns False in that case."""
-        task = lease.task
-        must_start = self._registration.limit_of(task, "time_limit_ms") or task.get("lost_leases")
-        # A release would not restore the unique key.
-        if must_start or task.get("unique_ends") == "start":
-            self._excluded_until[task["queue"]] = time.monotonic() + EXCLUSION_TIME
+        """Lets a task wait, unless it can start. Returns False in that case."""
         if can_start and not self.waiting:
             return False
         self.waiting[lease] = lease.received_at + min(WAIT_MAX, lease.seconds / 4)
-        if must_start:
-            self._release([lease])
-        else:
-            self._schedule(self.waiting[lease])
+        self._schedule(self.waiting[lease])
         return True
 
     def pop(self) -> Lease | None:
@@ -103,6 +114,14 @@ class Prefetch:
         for pending in (self._timer, self._check):
             if pending is not None:
                 pending.cancel()
+
+    def _must_start(self, task: dict[str, Any]) -> bool:
+        return (
+            bool(task.get("lost_leases"))
+            or self._registration.limit_of(task, "time_limit_ms") > 0
+            or self._registration.limit_of(task, "max_lost_leases") == 1
+            or _ttl_left(task) < TTL_LEFT_MIN
+        )
 
     def _schedule(self, deadline: float) -> None:
         if deadline < self._due_at:
@@ -135,10 +154,26 @@ class Prefetch:
         self._release(lease for lease in leases if lease.id not in wanted)
 
     def _release(self, leases: Iterable[Lease]) -> None:
-        async def release(lease: Lease) -> None:
-            with contextlib.suppress(FerryError):
-                await lease.settle(Outcome.unstarted())
-
         for lease in list(leases):
             if self.waiting.pop(lease, None) is not None:
-                self._settlements.track(release(lease))
+                self._send_release(lease)
+
+    def _send_release(self, lease: Lease) -> None:
+        async def release() -> None:
+            with contextlib.suppress(FerryError):
+                await lease.settle(Outcome.unstarted())
+            self.returning -= 1
+
+        self.returning += 1
+        self._settlements.track(release())
+
+
+def _ttl_left(task: dict[str, Any]) -> float:
+    """Returns a lower bound of the seconds left at the lease, by the clock of the cluster."""
+    if not task.get("ttl_ms"):
+        return math.inf
+    # A retry or a release moves `run_at`, but not the end of the time to live.
+    enqueued, leased = (
+        datetime.fromisoformat(task[it][:-1]) for it in ("enqueued_at", "started_at")
+    )
+    return float(task["ttl_ms"]) / 1000 - (leased - enqueued).total_seconds()

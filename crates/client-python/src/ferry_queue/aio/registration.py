@@ -81,6 +81,11 @@ class Registration:
             return 0
         return min(self.prefetch, LEASES_MAX - int(self.settings["slots"]))
 
+    @property
+    def has_fatal_losses(self) -> bool:
+        """True if the tasks of one of its queues die with their first lost lease."""
+        return any(it.get("max_lost_leases") == 1 for it in self._queues.values())
+
     async def startable(self, queues: dict[str, str]) -> set[str]:
         """Returns the leases without a cancellation, loss, pause or drain, given their queues."""
         body = {"settle": [{"lease": lease, "action": "extend"} for lease in queues]}

@@ -80,16 +80,28 @@ class Slots:
             if timer is not None:
                 timer.cancel()
 
-    def receive(self, lease: Lease) -> None:
-        """Starts a task, or settles its lease if that is not possible."""
+    def receive(self, *leases: Lease) -> None:
+        """Starts the tasks of a response, or settles their leases if that is not possible."""
+        new = [lease for lease in leases if self._remember(lease)]
+        free_slots = self.size - len(self.running)
+        if self.prefetch and self.prefetch.is_enabled and not self.prefetch.admit(new, free_slots):
+            return
+        for lease in new:
+            self._accept(lease)
+
+    def _remember(self, lease: Lease) -> bool:
+        """Returns True if the lease is new."""
         # A new stream repeats the current leases, perhaps with tasks that were just settled.
         if lease.id in self.seen:
             lease.stop_extending()
-            return
+            return False
         self.seen[lease.id] = None
         if len(self.seen) > 2 * SEEN_MAX:
             recent = [*list(self.seen)[-SEEN_MAX:], *(running.id for running in self.running)]
             self.seen = dict.fromkeys(recent)
+        return True
+
+    def _accept(self, lease: Lease) -> None:
         if (outcome := unreadable_outcome(lease.task)) is not None:
             self.settlements.add(lease, outcome)
         elif (

@@ -129,7 +129,7 @@ class Worker:
             await asyncio.sleep(RETRY_DELAY)
             return
         if self.slots.prefetch:
-            queues, room = await self._wait_for_room(self.slots.prefetch, queues)
+            room = await self._wait_for_room(self.slots.prefetch)
         else:
             await self.slots.until(lambda: self.slots.free > 0)
             room = self.slots.free
@@ -145,8 +145,7 @@ class Worker:
             self._become_idle()
             return
         self.slots.is_busy = len(leases) == limit
-        for lease in leases:
-            self.slots.receive(lease)
+        self.slots.receive(*leases)
         if not self.slots.is_busy:
             self._become_idle()
         elif len(leases) > 1 and not (self.slots.prefetch and self.slots.prefetch.waiting):
@@ -154,15 +153,14 @@ class Worker:
                 lambda: not any(map(self.slots.running.get, leases)), GATHER_TIME
             )
 
-    async def _wait_for_room(self, prefetch: Prefetch, queues: list[str]) -> tuple[list[str], int]:
-        """Returns the queues and the size of the next dequeue of a worker that fetches ahead."""
+    async def _wait_for_room(self, prefetch: Prefetch) -> int:
+        """Returns the size of the next dequeue of a worker that fetches ahead."""
         half = prefetch.size // 2
         await self.slots.until(lambda: len(prefetch.waiting) <= half, REFILL_TIME)
         while True:
-            # A queue that is not fetched ahead keeps its turn until a slot is free.
-            ahead = prefetch.size if self.slots.is_busy and prefetch.allows(queues[0]) else 0
-            if (room := self.slots.free + ahead) > 0:
-                return [queue for queue in queues if not ahead or prefetch.allows(queue)], room
+            room = self.slots.free + (prefetch.size if self.slots.is_busy else 0)
+            if room > 0 and not prefetch.returning:
+                return room
             self._settlements.flush()
             self.slots.changed.clear()
             await self.slots.changed.wait()

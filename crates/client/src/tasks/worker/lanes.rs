@@ -162,12 +162,20 @@ impl Worker {
             name =
                 format!("{name:.*}.{}", WorkerName::BYTES_MAX - 11, digest(name.as_str().into()));
         }
-        let sizes = self.sizes();
-        let has_batches =
-            settings.queues.iter().filter_map(|it| sizes.get(it)).flatten().any(Option::is_some);
+        let prefetch = if self.allows_prefetch(&settings.queues) { self.prefetch } else { 0 };
         let name = name.parse().map_err(|rule| invalid("the worker", rule))?;
         let mut registration = Registration::new(name, settings);
-        registration.prefetch = if has_batches { 0 } else { self.prefetch };
+        registration.prefetch = prefetch;
         Ok(registration)
+    }
+
+    /// Returns false if a task of some queues takes batches, or an early lease can harm its jobs.
+    fn allows_prefetch(&self, queues: &[QueueName]) -> bool {
+        let declared = &self.app.declared;
+        !declared.tasks.iter().any(|(name, task)| {
+            let fields = declared.defaults.clone().with(&task.options).fields;
+            let must_not_wait = fields["unique_ends"] == "start" || fields["max_lost_leases"] == 1;
+            (task.batch.is_some() || must_not_wait) && queues.contains(&declared.queue_of(name))
+        })
     }
 }
