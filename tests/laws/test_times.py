@@ -90,3 +90,13 @@ def test_a_move_with_a_rate_continues_after_a_restart(ferry):
     wanted = {"wait_ms": 20_000, "lease_ms": HOUR}
     for task in tasks:
         assert ferry.must("POST", "queues/second/dequeue", wanted)["tasks"][0]["id"] == task
+
+
+def test_a_move_with_a_rate_waits_for_room(ferry):
+    tasks = [ferry.enqueue("first") for _ in range(3)]
+    ferry.must("PUT", "queues/second", {"max_tasks": 1})
+    ferry.must("POST", "queues/first/move", {"to": "second", "per_second": 500})
+    for task in tasks:
+        (leased,) = ferry.must("POST", "queues/second/dequeue", {"wait_ms": 20_000})["tasks"]
+        assert leased["id"] == task
+        ferry.must("POST", f"leases/{leased['lease']['id']}/ack")

@@ -54,7 +54,8 @@ CHOICES = {
     "max_tasks": [2, 8, 200],
     "max_bytes": [60, 5000],
     "per_second": [1 / 1800, 1_000_000],
-    "move.per_second": [1_000_000],
+    # A running move would change tasks during other requests. The model test has rates.
+    "move.per_second": [0],
     "multiplier yield_after": [1, 3],
     "?if_annotation": ["team=x", "team="],
     "?old_delay_ms ?new_delay_ms": DURATIONS,

@@ -213,11 +213,7 @@ impl Node for LocalNode<'_> {
 }
 
 fn move_task(paced: &PacedMove, machine: &Machine) -> MoveTask {
-    let reasons = [
-        (paced.lost_target, Code::QueueNotFound),
-        (paced.full, Code::QueueFull),
-        (paced.denied, Code::Forbidden),
-    ];
+    let reasons = [(paced.lost_target, Code::QueueNotFound), (paced.denied, Code::Forbidden)];
     let mut task = MoveTask::default();
     task.started_at_ms = machine.time_offset().real_of_millis(paced.started_at_ms).as_millis();
     task.to.clone_from(&paced.change.to);

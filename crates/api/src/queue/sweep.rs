@@ -98,7 +98,7 @@ pub struct MoveRequest {
     #[schemars(range(min = 1))]
     pub max: Option<u64>,
     /// The number of tasks that move in a second. The response counts only the first ones, and the move
-    /// continues until it is done or a target is full. It replaces any such move from this queue, and 0
+    /// goes on, and waits while a target is full. It replaces any such move from this queue, and 0
     /// only ends that. Needs format level 3.
     pub per_second: Option<u32>,
 }

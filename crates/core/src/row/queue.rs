@@ -60,17 +60,14 @@ pub struct PacedMove {
     /// Tasks of the queue after the latest step.
     #[prost(message, required, tag = "5")]
     pub after: StateCounts,
-    /// True if it has ended at a full target.
-    #[prost(bool, tag = "6")]
-    pub full: bool,
     /// True if a task stayed, because the API key may not use its target.
-    #[prost(bool, tag = "7")]
+    #[prost(bool, tag = "6")]
     pub denied: bool,
     /// True if it has ended because its target was deleted.
-    #[prost(bool, tag = "8")]
+    #[prost(bool, tag = "7")]
     pub lost_target: bool,
     /// True if another command has ended it.
-    #[prost(bool, tag = "9")]
+    #[prost(bool, tag = "8")]
     pub cancelled: bool,
 }
 

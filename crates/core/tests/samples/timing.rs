@@ -64,7 +64,6 @@ pub(crate) fn rows() -> (QueueRow, PastLeases) {
     let paced_moves = vec![ferry_core::row::PacedMove {
         started_at_ms: 931,
         next_at_ms: Some(932),
-        full: true,
         denied: true,
         lost_target: true,
         cancelled: true,

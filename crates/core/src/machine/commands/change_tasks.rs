@@ -1,3 +1,5 @@
+mod paced_move;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::limits::{DUE_PER_ENTRY_MAX, SWEPT_TASKS_PER_ENTRY_MAX};
@@ -28,7 +30,7 @@ impl ApplyContext<'_> {
     }
 
     /// Does one step of an operation, which also ends once `pause_at` tasks have changed in all steps.
-    pub(super) fn change_next_tasks(
+    fn change_next_tasks(
         &mut self,
         command: &ChangeTasks,
         pause_at: u64,
@@ -70,6 +72,11 @@ impl ApplyContext<'_> {
                 Ok(false) => {
                     next = Some(TaskId::new(id.get() - 1));
                     break;
+                }
+                // A move with a rate waits for room, so that no later task overtakes this one.
+                Err(_) if pause_at < u64::MAX => {
+                    let next = Some(Sweep { after: id.get() - 1, ..sweep });
+                    return Ok(Swept { tasks: sweep.done, next, full: true, denied });
                 }
                 Err(rejection) => full = full.or(Some(rejection)),
             }

@@ -9,7 +9,6 @@ mod dequeue;
 mod enqueue;
 mod import;
 mod limit;
-mod paced_move;
 mod queue;
 mod schedule;
 mod settle;

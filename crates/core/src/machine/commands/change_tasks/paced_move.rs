@@ -9,8 +9,10 @@ use crate::rejection::QueueNotFound;
 use crate::reply::Swept;
 use crate::row::PacedMove;
 
-/// Part of the format, as is the next number: a change needs a feature.
+/// Part of the format, as are the next numbers: a change needs a feature.
 const STEPS_PER_SECOND: u64 = 10;
+/// Pause after a step that has ended at a full target.
+const FULL_PAUSE_MS: u64 = 1_000;
 /// Number of moves that a queue remembers.
 const MOVES_MAX: usize = 10;
 
@@ -30,7 +32,7 @@ impl ApplyContext<'_> {
         if has_rate {
             self.move_next_tasks(number, &mut new)?;
         }
-        let reply = Swept { tasks: new.moved(), next: None, full: new.full, denied: new.denied };
+        let reply = Swept { tasks: new.moved(), next: None, full: false, denied: new.denied };
         let mut moves = self.machine.queues.paced_moves.take(number);
         if let Some(previous) = moves.first_mut() {
             previous.cancelled |= previous.next_at_ms.take().is_some();
@@ -43,16 +45,15 @@ impl ApplyContext<'_> {
     }
 
     /// Does one step that is due (I11).
-    pub(super) fn continue_paced_move(&mut self) {
+    pub(crate) fn continue_paced_move(&mut self) {
         let Some((at, number)) = self.machine.queues.paced_moves.next_step() else { return };
         if at > self.machine.now() || self.machine.are_deadlines_held() {
             return;
         }
         let mut moves = self.machine.queues.paced_moves.take(number);
         let running = &mut moves[0];
-        if let Err(rejection) = self.move_next_tasks(number, running) {
-            running.full = matches!(rejection, Rejection::QueueFull(_));
-            (running.lost_target, running.next_at_ms) = (!running.full, None);
+        if self.move_next_tasks(number, running).is_err() {
+            (running.lost_target, running.next_at_ms) = (true, None);
         }
         self.store_paced_moves(number, moves);
     }
@@ -61,13 +62,12 @@ impl ApplyContext<'_> {
         let (rate, done) = (u64::from(paced.change.per_second().max(1)), paced.moved());
         let pause_at = done.saturating_add(rate.div_ceil(STEPS_PER_SECOND));
         let step = self.change_next_tasks(&paced.change, pause_at)?;
-        let next_at_ms =
-            self.machine.now().as_millis() + ((step.tasks - done) * 1_000).div_ceil(rate);
-        // If a full target had room later, the next tasks would overtake those that it has refused.
-        paced.next_at_ms = (step.next.is_some() && !step.full).then_some(next_at_ms);
+        let used_ms = ((step.tasks - done) * 1_000).div_ceil(rate);
+        let pause_ms = if step.full { FULL_PAUSE_MS } else { used_ms };
+        paced.next_at_ms = step.next.map(|_| self.machine.now().as_millis() + pause_ms);
         paced.change.from = Some(Sweep { done: step.tasks, ..step.next.unwrap_or_default() });
         paced.after = self.machine.queues.any(number).counts();
-        paced.full = step.full;
+
         paced.denied |= step.denied;
         Ok(())
     }
