@@ -213,7 +213,12 @@ impl Machine {
     }
 
     fn restore_tasks(&mut self, tasks: TaskPages) -> Result<(), String> {
-        let mut tokens = BTreeSet::new();
+        // Bitmaps, because the memory of a set with every token would stay with the process.
+        let mut tokens = BTreeMap::<u64, u64>::new();
+        let mut is_repeated = |token: u64| {
+            let (word, bit) = (tokens.entry(token / 64).or_default(), 1 << (token % 64));
+            std::mem::replace(word, *word | bit) & bit != 0
+        };
         for (id, task) in tasks.into_tasks() {
             if id >= self.next_task() {
                 return Err(format!("task {id} is newer than the counters"));
@@ -229,7 +234,7 @@ impl Machine {
                 | TaskState::Dead { .. }
                 | TaskState::Expired { .. } => None,
             };
-            if token.is_some_and(|t| t.get() >= self.counters.next_token || !tokens.insert(t)) {
+            if token.is_some_and(|t| t.get() >= self.counters.next_token || is_repeated(t.get())) {
                 return Err(format!(
                     "the lease of task {id} is newer than the counters, or stored twice"
                 ));
