@@ -3,6 +3,8 @@
 import { inspect } from "node:util";
 import type { DurableContext } from "./durable/context.js";
 import { hasCode } from "./errors.js";
+import { type Handler, handlerOf } from "./serve/handler.js";
+import { Receiver, type ServeOptions } from "./serve/receiver.js";
 import { runAlone } from "./tasks/batch.js";
 import { checkInteger, checkValues, SLOTS_MAX } from "./tasks/checks.js";
 import { type Declarations, listSchedules, read, Schedule } from "./tasks/declarations.js";
@@ -35,7 +37,9 @@ import { Cluster, type ConnectionOptions } from "./transport/cluster.js";
 import { encode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
 import { type Method, pathOf, type Sender } from "./transport/request.js";
-import type { WorkerOptions } from "./worker/options.js";
+import { Declaration } from "./worker/declare/declaration.js";
+import { Journal } from "./worker/journal.js";
+import type { DeclareOptions, WorkerOptions } from "./worker/options.js";
 import { Worker } from "./worker/worker.js";
 
 export interface FerryOptions extends ConnectionOptions {
@@ -173,7 +177,23 @@ export class Ferry {
 
   /** Returns a worker for some tasks, by default for all that have a function. Its `run` starts it. */
   worker(tasks?: readonly AnyTask[], options: WorkerOptions = {}): Worker {
-    return new Worker(this, tasks ?? [...this.tasks.values()].filter((task) => task.declaration.run), options);
+    return new Worker(this, tasks ?? this.#runnable(), options);
+  }
+
+  /** Returns a handler for the requests of `ferry push`. With `undefined`, it runs all tasks that have a function. */
+  serve(tasks: readonly AnyTask[] | undefined, options: ServeOptions): Handler {
+    return handlerOf(new Receiver(this, tasks ?? this.#runnable(), options));
+  }
+
+  /** Applies the declared queues and schedules now. Call it in each deploy of an application that has no worker. */
+  async declare(options: DeclareOptions = {}): Promise<void> {
+    checkNames(options, ["declare", "pruneSchedules", "logger"]);
+    checkValues(options);
+    for (const { step } of this.declarations.schedules.values()) await step.check();
+    const queues = this.#runnable().map((task) => task.queue);
+    const declaration = new Declaration(this.sender, new Journal(options.logger), this.declarations, queues);
+    declaration.prunes = options.pruneSchedules === true;
+    await declaration.deploy(options.declare === "always");
   }
 
   /** Runs each attempt inside a hook, for example to report errors. The first hook is the outermost. */
@@ -278,6 +298,10 @@ export class Ferry {
     if (!/^\/[!-~]*$/.test(path))
       throw new TypeError(`the path must be like /v1/queues, and URL-encoded, not ${inspect(path)}`);
     return this.sender.send({ method, path, body: body === undefined ? undefined : encode(body, Infinity) });
+  }
+
+  #runnable(): AnyTask[] {
+    return [...this.tasks.values()].filter((task) => task.declaration.run);
   }
 
   #names(queue: string): boolean {

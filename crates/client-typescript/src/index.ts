@@ -21,9 +21,12 @@ export {
   TaskFailed,
 } from "./errors.js";
 export { Ferry, type FerryOptions, type Hook } from "./ferry.js";
+export type { Handler } from "./serve/handler.js";
+export type { ServeOptions } from "./serve/receiver.js";
 export type { GroupJob, Job, JobStatus } from "./tasks/job.js";
 export type { JobFilter, Jobs } from "./tasks/jobs.js";
 export type { Options, Overrides, QueueOptions, Retry, ScheduleOptions } from "./tasks/options.js";
+export type { DatabaseClient, OutboxOptions, OutboxRow } from "./tasks/relay.js";
 export type { WaitOptions } from "./tasks/results.js";
 export type { Schema, Stored } from "./tasks/schema.js";
 export { type Group, group, type Step, type WorkflowOptions } from "./tasks/steps.js";
@@ -40,5 +43,5 @@ export type {
 export type { Duration } from "./time.js";
 export type { Api } from "./transport/openapi.js";
 export type { JobEvent, JobEventName, Logger } from "./worker/journal.js";
-export type { WorkerOptions } from "./worker/options.js";
+export type { DeclareOptions, WorkerOptions } from "./worker/options.js";
 export type { Worker } from "./worker/worker.js";

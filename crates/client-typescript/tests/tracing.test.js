@@ -4,6 +4,8 @@ import { test } from "node:test";
 import { SpanStatusCode, trace } from "@opentelemetry/api";
 import { HttpInstrumentation } from "@opentelemetry/instrumentation-http";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { Ferry } from "ferry-queue";
+import { pushed, secret } from "./bridges/requests.js";
 import { Cluster, serve } from "./support.js";
 
 const exporter = new InMemorySpanExporter();
@@ -40,6 +42,17 @@ test("each job continues the trace of its own request, although their enqueues a
       ],
     );
   }
+});
+
+test("a served job continues the trace of its row in the outbox", async () => {
+  const ferry = new Ferry();
+  const task = ferry.task({ name: "mail", run: () => trace.getActiveSpan().spanContext().traceId });
+  const [{ traceparent }, { traceId }] = await tracer.startActiveSpan("request", async (span) => [
+    await task.step().row(),
+    span.spanContext(),
+  ]);
+  const response = await ferry.serve([task], { secret })(pushed({ type: "mail", traceparent }));
+  assert.deepEqual(await response.json(), { result: traceId });
 });
 
 test("with the instrumentation of HTTP, no job joins another trace, and a worker adds no spans of its own", async (context) => {

@@ -1,5 +1,6 @@
 // Compiled against the packed package, and never run.
 
+import { createServer } from "node:http";
 import { type Context, type DurableContext, Ferry, group, type Job, type JobContext, type Signal } from "ferry-queue";
 import * as valibot from "valibot";
 import { z } from "zod";
@@ -79,3 +80,9 @@ ferry.task({ name: "wrong", input: z.string(), run: (n: number) => n });
 ferry.schedule("both", tick.step(), { cron: "* * * * *", every: "1m" });
 
 export const contexts = (plain: Context, full: JobContext): [JobContext, Context] => [plain, full];
+
+const handler = ferry.serve([length], { secret: process.env.PUSH_SECRET });
+createServer(handler);
+export const POST: (request: Request, context: { params: Promise<object> }) => Promise<Response> = handler;
+// @ts-expect-error The secret is missing.
+ferry.serve([length], {});

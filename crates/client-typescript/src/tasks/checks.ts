@@ -2,6 +2,7 @@
 
 import { inspect } from "node:util";
 import { type Duration, milliseconds } from "../time.js";
+import type { Api } from "../transport/openapi.js";
 
 export const SLOTS_MAX = 1_000;
 
@@ -27,8 +28,10 @@ const CHOICES: Record<string, unknown[]> = {
   onDependencyFailure: ["cancel", "run"],
   uniqueEnds: ["start", "death"],
   catchUp: ["none", "latest", "all"],
+  declare: ["changes", "always"],
   overlap: ["allow", "skip"],
 };
+const TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
 
 export function checkValues(options: object, prefix = ""): void {
   for (const [key, value] of Object.entries(options).filter(([, each]) => each != null)) {
@@ -44,6 +47,27 @@ export function checkValues(options: object, prefix = ""): void {
       throw new TypeError(`a queue name has 1 to 80 of the characters A-Z a-z 0-9 . _ -, unlike ${inspect(value)}`);
     if (name === "retry") checkValues(value, "retry.");
   }
+}
+
+/** Checks the fields that often come from data, for a task that the cluster sees only later. */
+export function checkFields({ key, unique, locks, labels, run_at, delay_ms }: Api["NewTask"]): void {
+  checkText("key", key, 1, 256);
+  checkText("unique", unique?.key, 1, 256);
+  for (const lock of locks ?? []) checkText("a lock", lock, 1, 256);
+  checkInteger("the number of labels", Object.keys(labels ?? {}).length, 0, 64);
+  for (const [name, value] of Object.entries(labels ?? {})) {
+    checkText("the name of a label", name, 1, 128);
+    checkText(`the label ${name}`, value, 0, 256);
+  }
+  if (run_at != null && delay_ms != null) throw new TypeError("delay and runAt cannot be combined");
+  if (typeof run_at === "string" && !(TIME.test(run_at) && Number.isFinite(Date.parse(run_at))))
+    throw new TypeError(`runAt must be a Date, or a text like 2030-01-31T08:00:00Z, not ${inspect(run_at)}`);
+}
+
+function checkText(name: string, value: unknown, low: number, high: number): void {
+  if (value === undefined) return;
+  if (typeof value !== "string") throw new TypeError(`${name} must be a string, not ${inspect(value)}`);
+  checkRange(`the length of ${name}`, Buffer.byteLength(value), low, high, "a number of bytes");
 }
 
 export function checkInteger(name: string, value: unknown, low: number, high: number): void {

@@ -25,6 +25,10 @@ export function split(definition: AnyDefinition): [Declaration, Options] {
   ];
 }
 
+export function areRunnable(tasks: readonly { declaration: Declaration }[]): boolean {
+  return Array.isArray(tasks) && tasks.length > 0 && tasks.every((task) => task?.declaration?.run);
+}
+
 /** Returns tasks and their failure handlers by the types of their jobs. */
 export function withFailureHandlers(tasks: readonly { declaration: Declaration }[]): Map<string, Declaration> {
   const all = new Map<string, Declaration>();

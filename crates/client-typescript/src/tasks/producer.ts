@@ -60,10 +60,27 @@ export async function submit(
   const { idempotencyKey } =
     options.idempotencyKey == null ? task.settings : task.options({ idempotencyKey: options.idempotencyKey }).settings;
   const positions = positionsOf(last);
+  const body = await encodeWorkflow(task, positions, options, (each) => each.newTask());
+  const { id, tasks } = await post<Api["SubmittedWorkflow"]>(task, positions.size, {
+    path: pathOf("workflows"),
+    body,
+    key: idempotencyKey ?? undefined,
+    expects: "tasks",
+  });
+  return { id, last: last.map((step) => tasks[positions.get(step) as number]?.id as string) };
+}
+
+/** Checks the steps of a workflow that ends with `task`, and returns its JSON. */
+export async function encodeWorkflow(
+  task: AnyTask,
+  positions: ReadonlyMap<AnyStep, number>,
+  options: WorkflowOptions,
+  fieldsOf: (task: AnyTask) => Api["NewTask"],
+): Promise<string> {
   const items: string[] = [];
   for (const step of positions.keys()) {
     await step.check();
-    items.push(encodeInWorkflow(step, positions));
+    items.push(encodeInWorkflow(step, fieldsOf(step.task), positions));
   }
   const { onFailure } = options;
   await onFailure?.check();
@@ -74,13 +91,7 @@ export async function submit(
   // A node would close the connection, which leaves the outcome unknown.
   if (bytes > WORKFLOW_BYTES_MAX)
     throw new RangeError(`the workflow has ${bytes} bytes as JSON, and the limit is ${WORKFLOW_BYTES_MAX}`);
-  const { id, tasks } = await post<Api["SubmittedWorkflow"]>(task, items.length, {
-    path: pathOf("workflows"),
-    body,
-    key: idempotencyKey ?? undefined,
-    expects: "tasks",
-  });
-  return { id, last: last.map((step) => tasks[positions.get(step) as number]?.id as string) };
+  return body;
 }
 
 /** Returns a name with only the characters that the cluster allows in names. */
@@ -128,7 +139,7 @@ export function* batchesOf(steps: readonly AnyStep[]): Generator<Batch> {
 }
 
 /** Numbers the steps of a workflow, each after those that it waits for. A chain can be too long for recursion. */
-function positionsOf(last: readonly AnyStep[]): Map<AnyStep, number> {
+export function positionsOf(last: readonly AnyStep[]): Map<AnyStep, number> {
   const positions = new Map<AnyStep, number>();
   const todo = last.toReversed().map((step) => ({ step, isReady: false }));
   for (let next = todo.pop(); next; next = todo.pop()) {
@@ -143,11 +154,10 @@ function positionsOf(last: readonly AnyStep[]): Map<AnyStep, number> {
   return positions;
 }
 
-function encodeInWorkflow(step: AnyStep, positions: ReadonlyMap<AnyStep, number>): string {
+function encodeInWorkflow(step: AnyStep, own: Api["NewTask"], positions: ReadonlyMap<AnyStep, number>): string {
   const { task, source } = step;
   // Workers read the position of a result from its `ref`.
   const refOf = (each: AnyStep): string => safeName(`${positions.get(each)}-${each.task.name}`);
-  const own = task.newTask();
   const depends_on = [...new Set([...(own.depends_on ?? []), ...step.dependencies.map(refOf)])];
   const fields: Api["WorkflowTask"] = { ...own, ref: refOf(step), queue: task.queue, depends_on };
   if (source === undefined) return step.encode(encode(fields));

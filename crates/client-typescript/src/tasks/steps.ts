@@ -8,6 +8,7 @@ import { warnOfLoss } from "./losses.js";
 import { checkNames } from "./options.js";
 import { callOf, inputOf, payloadOf } from "./payload.js";
 import { enqueue, submit } from "./producer.js";
+import { type DatabaseClient, insert, type OutboxEntry, type OutboxOptions, type OutboxRow, rowOf } from "./relay.js";
 import { validate } from "./schema.js";
 import type { AnyTask, Task } from "./task.js";
 
@@ -89,10 +90,20 @@ export class Step<out Result> {
   /** Enqueues this step and those that it waits for, all or none. Returns the job of this step. */
   async enqueue(options?: WorkflowOptions): Promise<Job<Result>> {
     const { id, existed } =
-      options === undefined && this.source === undefined && this.dependencies.length === 0
+      options === undefined && isAlone(this)
         ? await enqueue(this)
-        : { id: (await submitChecked([this], options)).last[0] as string, existed: false };
+        : { id: (await submit([this], checkedOptions(options))).last[0] as string, existed: false };
     return new Job(this.task.ferry, id, existed);
+  }
+
+  /** Inserts this step and those that it waits for into the outbox, in the open transaction of `client`. Returns the id of the row. */
+  async enqueueIn(client: DatabaseClient, { table, ...options }: OutboxOptions = {}): Promise<string> {
+    return insert(client, table, entryOf(this, options));
+  }
+
+  /** Returns the columns that `enqueueIn` would insert, for other ways to reach the database. */
+  async row(options: Omit<OutboxOptions, "table"> = {}): Promise<OutboxRow> {
+    return rowOf(entryOf(this, options));
   }
 
   /** @internal Checks the input as a worker will get it. The results of other steps are not known yet. */
@@ -128,10 +139,19 @@ export class Group<out Results extends unknown[]> {
 
   /** Enqueues the steps and those that they wait for, all or none, as a workflow. */
   async enqueue(options?: WorkflowOptions): Promise<GroupJob<Results>> {
-    const [first] = this.steps;
-    if (first === undefined) throw new TypeError("an empty group cannot be enqueued without a step after it");
-    const { id, last } = await submitChecked(this.steps, options);
-    return new GroupJob(first.task.ferry, id, last);
+    const { ferry } = firstOf(this).task;
+    const { id, last } = await submit(this.steps, checkedOptions(options));
+    return new GroupJob(ferry, id, last);
+  }
+
+  /** Inserts the workflow into the outbox, in the open transaction of `client`. Returns the id of the row. */
+  async enqueueIn(client: DatabaseClient, { table, ...options }: OutboxOptions = {}): Promise<string> {
+    return insert(client, table, entryOf(this, options));
+  }
+
+  /** Returns the columns that `enqueueIn` would insert, for other ways to reach the database. */
+  async row(options: Omit<OutboxOptions, "table"> = {}): Promise<OutboxRow> {
+    return rowOf(entryOf(this, options));
   }
 }
 
@@ -150,7 +170,23 @@ export function checkedSteps(steps: Iterable<Step<unknown>>): Step<unknown>[] {
   throw new TypeError(`expected an array of steps, such as [resize.step(image)], not ${found}`);
 }
 
-function submitChecked(last: readonly Step<unknown>[], options: WorkflowOptions = {}): ReturnType<typeof submit> {
+function isAlone(step: Step<unknown>): boolean {
+  return step.source === undefined && step.dependencies.length === 0;
+}
+
+function firstOf(earlier: Earlier): Step<unknown> {
+  const [first] = membersOf(earlier);
+  if (first === undefined) throw new TypeError("an empty group cannot be enqueued without a step after it");
+  return first;
+}
+
+function entryOf(last: Earlier, options: WorkflowOptions): OutboxEntry {
+  const isWorkflow =
+    !isAlone(firstOf(last)) || last instanceof Group || Object.values(options).some((value) => value !== undefined);
+  return { last: membersOf(last), options: checkedOptions(options), isWorkflow };
+}
+
+function checkedOptions(options: WorkflowOptions = {}): WorkflowOptions {
   checkNames(options, ["name", "idempotencyKey", "onFailure"]);
   const { onFailure } = options;
   if (
@@ -158,7 +194,7 @@ function submitChecked(last: readonly Step<unknown>[], options: WorkflowOptions 
     !(onFailure instanceof Step && !onFailure.dependencies.length && typeof onFailure.payload === "string")
   )
     throw new TypeError("onFailure must be one step with JSON as its input, such as undo.step(order)");
-  return submit(last, options);
+  return options;
 }
 
 function membersOf(earlier: Earlier): readonly Step<unknown>[] {

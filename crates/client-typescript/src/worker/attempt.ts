@@ -13,9 +13,9 @@ import type { Declaration, Failure } from "../tasks/task.js";
 import { processing } from "../tasks/tracing.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
-import { pathOf, type Sender } from "../transport/request.js";
+import { pathOf } from "../transport/request.js";
 import type { Lease } from "./lease.js";
-import type { Outcome } from "./outcome.js";
+import { type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "./outcome.js";
 
 export type LeasedTask = Api["TaskDocument"] & { lease: Api["LeaseDocument"] };
 
@@ -45,7 +45,7 @@ export class Attempt {
   #progress: string | undefined;
   #log: string[] = [];
   /** Set while a function that may have durable steps runs. */
-  #sender: Sender | undefined;
+  #ferry: Ferry | undefined;
   /** Created by its first step. */
   #pass: Pass | undefined;
   #leave: ((result?: unknown) => void) | undefined;
@@ -79,7 +79,7 @@ export class Attempt {
     return async (...args) => {
       // A hook can call the function again.
       const hasRecords = Boolean(this.task.records) || this.#calls > 1;
-      this.#pass ??= this.#sender && new Pass(this.#sender, this, hasRecords, () => this.#leave?.());
+      this.#pass ??= this.#ferry && new Pass(this.#ferry.sender, this, hasRecords, () => this.#leave?.());
       if (!this.#pass)
         throw new NonRetryableError("durable steps belong in the function of a task, not in a batch or a hook");
       return method(this.#pass, ...args);
@@ -122,6 +122,24 @@ export class Attempt {
     return hadProgress;
   }
 
+  /** Runs the task, and returns how its lease must be settled. Never throws. */
+  perform(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>, deployWaitMs: number): Promise<Outcome> {
+    const { name } = this.context;
+    // A function that stops because the worker does has neither failed nor succeeded.
+    return this.run(ferry, tasks).then(
+      (result) => {
+        if (this.mayHaveStopped) return RELEASED;
+        if (this.refusal) return ofRefusal(this.refusal.error, deployWaitMs);
+        return this.outcome ?? ofResult(result, name);
+      },
+      (error) => {
+        if (this.interruption) return RELEASED;
+        if (this.refusal) return ofRefusal(error, deployWaitMs);
+        return this.outcome?.action === "nack" ? this.outcome : ofError(error, tasks.get(name)?.isRetried);
+      },
+    );
+  }
+
   /** Calls the function of the task within the hooks of the application, and returns its result. */
   run(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
     const enter = async (depth: number): Promise<unknown> => {
@@ -141,7 +159,7 @@ export class Attempt {
       throw error;
     }
     if (this.interruption) this.signal.throwIfAborted();
-    this.#open(tasks.get(this.context.name)?.batch ? undefined : ferry.sender);
+    this.#open(tasks.get(this.context.name)?.batch ? undefined : ferry);
     let result: unknown;
     try {
       const pending = Promise.resolve(call());
@@ -153,14 +171,14 @@ export class Attempt {
       await this.#pass?.close({ error });
       throw error;
     } finally {
-      this.#sender = undefined;
+      this.#ferry = undefined;
     }
     if (this.#pass) await this.#pass.close();
     return result;
   }
 
-  #open(sender: Sender | undefined): void {
-    this.#sender = sender;
+  #open(ferry: Ferry | undefined): void {
+    this.#ferry = ferry;
     this.#pass = undefined;
     this.#calls += 1;
   }

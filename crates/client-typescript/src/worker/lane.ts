@@ -156,7 +156,7 @@ export class Lane {
   }
 
   #setup(): Setup {
-    const { ferry, tasks, journal } = this.#shared;
+    const { ferry, tasks, journal, deployWaitMs } = this.#shared;
     return {
       ...this.#shared,
       settings: this.#settings,
@@ -165,7 +165,7 @@ export class Lane {
       inContext: journal.inContext,
       run: (attempt) => {
         attempt.collector = this.#collectors.get(attempt.context.name);
-        return attempt.run(ferry, tasks);
+        return attempt.perform(ferry, tasks, deployWaitMs);
       },
     };
   }

@@ -33,7 +33,7 @@ export class Lease {
   wasSettledAside: (() => boolean) | undefined;
   /** Called at the end of the extensions. */
   onEnd: (() => void) | undefined;
-  readonly #sender: Sender;
+  readonly #sender: Sender | undefined;
   readonly #onLost: (lease: Lease) => void;
   #extendedAt = this.receivedAt;
   #expiresAt = Infinity;
@@ -41,13 +41,14 @@ export class Lease {
   #timer: NodeJS.Timeout | undefined;
   #limitTimer: NodeJS.Timeout | undefined;
 
-  constructor(sender: Sender, task: LeasedTask, onLost: (lease: Lease) => void) {
+  /** Without a sender, another program extends the lease. */
+  constructor(sender: Sender | undefined, task: LeasedTask, onLost: (lease: Lease) => void) {
     this.id = task.lease.id;
     this.attempt = new Attempt(task, this);
     this.#sender = sender;
     this.#onLost = onLost;
     this.durationMs = this.#sinceStart(task.lease.expires_at) || DURATION_DEFAULT_MS;
-    this.#schedule();
+    if (sender) this.#schedule(sender);
     // The cluster enforces the limit too, but it may be unreachable.
     const limitMs = task.time_limit_ms;
     if (limitMs && limitMs <= TIMER_MAX_MS) this.#limitTimer = setTimeout(() => this.#exceed(limitMs), limitMs);
@@ -69,7 +70,7 @@ export class Lease {
     for (const delayMs of [0, 100, 400, 1_500]) {
       await sleep(delayMs);
       try {
-        await this.#sender.send({ method: "POST", path: pathOf("leases", this.id, "extend"), timeoutMs: INQUIRY_MS });
+        await this.#sender?.send({ method: "POST", path: pathOf("leases", this.id, "extend"), timeoutMs: INQUIRY_MS });
       } catch (error) {
         if (!(error instanceof RequestRejected)) break;
         const { state, attempt } = error.problem;
@@ -98,17 +99,17 @@ export class Lease {
     return Math.min(this.#extendedAt + Math.min(this.durationMs * EXTEND_AFTER, watchMs), this.#expiresAt);
   }
 
-  #schedule(): void {
+  #schedule(sender: Sender): void {
     const delayMs = Math.min(Math.ceil(this.#dueAt() - performance.now()), WATCH_MIN_MS);
-    this.#timer = setTimeout(() => this.#tick(), Math.max(delayMs, 1));
+    this.#timer = setTimeout(() => this.#tick(sender), Math.max(delayMs, 1));
   }
 
-  async #tick(): Promise<void> {
-    if (this.attempt.hasNews || performance.now() + 2 >= this.#dueAt()) await this.#extend();
-    if (this.#timer !== undefined) this.#schedule();
+  async #tick(sender: Sender): Promise<void> {
+    if (this.attempt.hasNews || performance.now() + 2 >= this.#dueAt()) await this.#extend(sender);
+    if (this.#timer !== undefined) this.#schedule(sender);
   }
 
-  async #extend(): Promise<void> {
+  async #extend(sender: Sender): Promise<void> {
     const { attempt } = this;
     const { hasNews } = attempt;
     attempt.hasNews = false;
@@ -116,7 +117,7 @@ export class Lease {
     this.#expiresAt = Infinity;
     try {
       const body = hasNews ? attempt.withReport("{}") : "{}";
-      const extended = await this.#sender.send<Api["Extended"]>({
+      const extended = await sender.send<Api["Extended"]>({
         method: "POST",
         path: pathOf("leases", this.id, "extend"),
         body,

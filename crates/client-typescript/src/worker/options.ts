@@ -42,6 +42,11 @@ export interface WorkerOptions {
   logger?: Logger | undefined;
 }
 
+export interface DeclareOptions extends Pick<WorkerOptions, "pruneSchedules" | "logger"> {
+  /** With `always`, the code also replaces the values that an operator has set. Default: `changes`. */
+  declare?: "changes" | "always" | undefined;
+}
+
 const OPTIONS: (keyof WorkerOptions)[] = [
   "slots",
   "prefetch",
@@ -76,6 +81,11 @@ export function checkOptions(options: WorkerOptions): void {
   if (!["changes", "always", "never"].includes(declare)) {
     throw new TypeError(`declare must be "changes", "always" or "never", not ${inspect(declare)}`);
   }
+}
+
+/** @internal */
+export function deployWaitOf({ deployWait }: Pick<WorkerOptions, "deployWait">): number {
+  return limitOf(deployWait ?? "1h", "deployWait");
 }
 
 /** @internal Returns the milliseconds of a limit that can be `Infinity`. */

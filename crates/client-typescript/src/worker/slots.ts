@@ -8,7 +8,6 @@
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { FerryError, Interrupted } from "../errors.js";
-import type { Declaration } from "../tasks/task.js";
 import { TIMER_MAX_MS } from "../time.js";
 import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
@@ -16,7 +15,7 @@ import type { Attempt, LeasedTask } from "./attempt.js";
 import type { Changes } from "./changes.js";
 import type { Journal } from "./journal.js";
 import { Lease } from "./lease.js";
-import { type Outcome, ofError, ofRefusal, ofResult, RELEASED, UNSTARTED } from "./outcome.js";
+import { type Outcome, RELEASED, UNSTARTED } from "./outcome.js";
 import { Prefetch } from "./prefetch.js";
 import type { Registration } from "./registration.js";
 import type { Settlements } from "./settlements.js";
@@ -26,12 +25,10 @@ import type { Watchdog } from "./watchdog/watchdog.js";
 
 export interface Setup {
   settings: { readonly slots: number };
-  deployWaitMs: number;
   hungAfterMs: number;
   registration: Registration;
   watchdog: Watchdog;
-  tasks: ReadonlyMap<string, Declaration>;
-  run: (attempt: Attempt) => Promise<unknown>;
+  run: (attempt: Attempt) => Promise<Outcome>;
   /** Calls a function in the context in which the application has started the worker. */
   inContext: (call: () => void) => void;
   fail: (error: Error) => void;
@@ -186,25 +183,7 @@ export class Slots {
       return;
     }
     this.#startedAt = now;
-    const refusal = (): Outcome | undefined =>
-      attempt.refusal && ofRefusal(attempt.refusal.error, this.#setup.deployWaitMs);
-    // A function that stops because the worker does has neither failed nor succeeded.
-    this.#setup.run(attempt).then(
-      (result) =>
-        end(
-          attempt.mayHaveStopped ? RELEASED : (refusal() ?? attempt.outcome ?? ofResult(result, attempt.context.name)),
-        ),
-      (error) =>
-        end(
-          attempt.interruption
-            ? RELEASED
-            : attempt.refusal
-              ? ofRefusal(error, this.#setup.deployWaitMs)
-              : attempt.outcome?.action === "nack"
-                ? attempt.outcome
-                : ofError(error, this.#setup.tasks.get(attempt.context.name)?.isRetried),
-        ),
-    );
+    void this.#setup.run(attempt).then(end);
   };
 
   #onEnded(lease: Lease, outcome: Outcome): void {

@@ -12,7 +12,7 @@ import { hostname } from "node:os";
 import { ClusterUnavailable, FerryError, OutcomeUnknown } from "../errors.js";
 import type { Ferry } from "../ferry.js";
 import { checkInteger, SLOTS_MAX } from "../tasks/checks.js";
-import { withFailureHandlers } from "../tasks/definitions.js";
+import { areRunnable, withFailureHandlers } from "../tasks/definitions.js";
 import { checkNames } from "../tasks/options.js";
 import { safeName } from "../tasks/producer.js";
 import type { AnyTask } from "../tasks/task.js";
@@ -23,7 +23,7 @@ import { Declaration } from "./declare/declaration.js";
 import { type Address, addressOf, serveHealth } from "./health.js";
 import { EVENT_NAMES, type JobEvent, type JobEventName, Journal } from "./journal.js";
 import { Lane, laneName, planLanes, RELEASE_MS, type Shared } from "./lane.js";
-import { checkOptions, limitOf, type WorkerOptions } from "./options.js";
+import { checkOptions, deployWaitOf, limitOf, type WorkerOptions } from "./options.js";
 import type { Settings } from "./registration.js";
 import { listen } from "./signals.js";
 
@@ -57,7 +57,7 @@ export class Worker {
   constructor(ferry: Ferry, tasks: readonly AnyTask[], options: WorkerOptions) {
     checkOptions(options);
     const { resources, labels } = options;
-    if (!Array.isArray(tasks) || tasks.length === 0 || !tasks.every((task) => task?.declaration?.run)) {
+    if (!areRunnable(tasks)) {
       throw new TypeError(
         "a worker needs an array of tasks that have run, as in ferry.worker([welcome], { slots: 16 })",
       );
@@ -78,7 +78,7 @@ export class Worker {
       tasks: withFailureHandlers(tasks),
       journal: this.#journal,
       prefetch: options.prefetch ?? 0,
-      deployWaitMs: limitOf(options.deployWait ?? "1h", "deployWait"),
+      deployWaitMs: deployWaitOf(options),
       hungAfterMs: limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter"),
       stopping: this.#stopping.signal,
       graceOver: this.#graceOver.signal,

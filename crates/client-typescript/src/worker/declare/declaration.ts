@@ -82,6 +82,15 @@ export class Declaration {
     return home.stored.versions.length > 0 ? { [LABEL]: this.#version } : {};
   }
 
+  /** Declares without a worker. An earlier version applies at once, because no process stays to roll back later. */
+  async deploy(isForced: boolean): Promise<void> {
+    const [home, records] = await this.#open();
+    this.#version = home.identify(this.#version);
+    if (!(await this.#apply(home, records, isForced)))
+      throw new FerryError("cannot declare all queues and schedules: the API key lacks the permission manage");
+    await this.#warnOfOtherSchedules();
+  }
+
   /** Applies the declarations of an earlier version once the newer workers are gone. Never throws. */
   async rollBack(sessionMs: number, stopping: AbortSignal): Promise<void> {
     let quiet = 0;
@@ -125,7 +134,8 @@ export class Declaration {
     );
   }
 
-  async #apply(home: QueueRecord, records: Records, isForced: boolean): Promise<void> {
+  /** Returns false if a permission was missing. */
+  async #apply(home: QueueRecord, records: Records, isForced: boolean): Promise<boolean> {
     const done: boolean[] = [];
     for (const [name, record] of records) done.push(await this.#declareQueue(name, record, isForced));
     for (const name of this.#schedules.keys()) done.push(await this.#declareSchedule(name, home, isForced));
@@ -141,6 +151,7 @@ export class Declaration {
       if (await this.#write("DELETE", "schedule", name, undefined, true))
         this.#journal.write("info", `deleted the schedule ${name}, which the code no longer declares`);
     }
+    return done.every(Boolean);
   }
 
   async #declareQueue(name: string, record: QueueRecord, isForced: boolean): Promise<boolean> {

@@ -1,0 +1,136 @@
+/** Runs the tasks that `ferry push` sends. The pusher extends each lease, and settles it as the answer says. */
+
+import type { KeyObject } from "node:crypto";
+import type { Ferry } from "../ferry.js";
+import { areRunnable, withFailureHandlers } from "../tasks/definitions.js";
+import { checkNames } from "../tasks/options.js";
+import type { AnyTask, Declaration } from "../tasks/task.js";
+import { decode } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
+import type { LeasedTask } from "../worker/attempt.js";
+import { Journal } from "../worker/journal.js";
+import { Lease } from "../worker/lease.js";
+import { deployWaitOf, type WorkerOptions } from "../worker/options.js";
+import type { Outcome } from "../worker/outcome.js";
+import { requestOf } from "../worker/settlements.js";
+import { keysOf, Refusal, verified } from "./signature.js";
+
+export interface ServeOptions extends Pick<WorkerOptions, "deployWait" | "logger"> {
+  /** The secret of `ferry push`, or several while it is replaced. `undefined` throws, as for an unset variable. */
+  secret: string | readonly string[] | undefined;
+}
+
+/** @internal A request to any kind of server. */
+export interface Delivery {
+  method: string | undefined;
+  header: (name: string) => unknown;
+  /** Missing if something else has read it. */
+  body: AsyncIterable<Uint8Array> | Uint8Array[] | undefined;
+  /** Calls a function when the connection closes, or at once if it is closed. */
+  onClose: (listener: () => void) => void;
+}
+
+/** @internal */
+export interface Answer {
+  status: number;
+  headers: Record<string, string>;
+  body: string | undefined;
+}
+
+const BODY_BYTES_MAX = 4 << 20;
+
+/** @internal */
+export class Receiver {
+  readonly #ferry: Ferry;
+  readonly #tasks: ReadonlyMap<string, Declaration>;
+  readonly #keys: KeyObject[];
+  readonly #deployWaitMs: number;
+  readonly #journal: Journal;
+
+  constructor(ferry: Ferry, tasks: readonly AnyTask[], options: ServeOptions) {
+    if (!areRunnable(tasks))
+      throw new TypeError("serve needs an array of tasks that have run, as in ferry.serve([welcome], { secret })");
+    // This comes first, because the next error would show a secret that is passed in place of the options.
+    this.#keys = keysOf(options?.secret);
+    checkNames(options, ["secret", "deployWait", "logger"]);
+    this.#ferry = ferry;
+    this.#tasks = withFailureHandlers(tasks);
+    this.#deployWaitMs = deployWaitOf(options);
+    this.#journal = new Journal(options.logger);
+  }
+
+  /** Never throws. */
+  async answer({ method, header, body, onClose }: Delivery): Promise<Answer> {
+    try {
+      if (method !== "POST") throw new Refusal(405, "this address takes only the POST requests of ferry push");
+      return await this.#run(taskOf(await verified(this.#keys, header, () => read(body))), onClose);
+    } catch (error) {
+      const { status, reason } = error instanceof Refusal ? error : new Refusal(400, "the request cannot be read");
+      return { status, headers: { "content-type": "text/plain", allow: "POST" }, body: `${reason}\n` };
+    }
+  }
+
+  /** Answers at once after an interruption, even if the function goes on. */
+  #run(task: LeasedTask, onClose: Delivery["onClose"]): Promise<Answer> {
+    return new Promise((resolve) => {
+      const lease = new Lease(undefined, task, (lost) => {
+        const error = lost.attempt.interruption?.message ?? "";
+        this.#journal.write("warn", error);
+        resolve(answerOf(lost, { action: "nack", error, dead: false }));
+      });
+      onClose(() =>
+        lease.lose("lease_lost", "has lost its connection: it was cancelled, took too long, or ferry push has ended"),
+      );
+      lease.hasStarted = true;
+      void lease.attempt.perform(this.#ferry, this.#tasks, this.#deployWaitMs).then((outcome) => {
+        if (!lease.isHeld) return;
+        lease.end();
+        this.#journal.settled(lease, outcome, expectedState(lease, outcome));
+        resolve(answerOf(lease, outcome));
+      });
+    });
+  }
+}
+
+async function read(body: Delivery["body"]): Promise<Buffer> {
+  if (body === undefined)
+    throw new Refusal(
+      500,
+      "the body was already parsed, so it cannot be verified: put this route before parsers such as express.json()",
+    );
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of body) {
+    bytes += chunk.length;
+    if (bytes > BODY_BYTES_MAX) throw new Refusal(413, `the body has more than ${BODY_BYTES_MAX} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
+}
+
+function taskOf(body: Buffer): LeasedTask {
+  try {
+    const task = decode(body.toString()) as LeasedTask;
+    if (
+      [task.id, task.queue, task.lease.id, task.type ?? ""].every(
+        (text) => typeof text === "string" && text.isWellFormed(),
+      )
+    )
+      return task;
+  } catch {
+    // It is no JSON, or has no lease.
+  }
+  throw new Refusal(400, "the body is not a leased task: run ferry push without --raw");
+}
+
+function answerOf(lease: Lease, outcome: Outcome): Answer {
+  const headers = { "content-type": "application/json", "ferry-action": outcome.action };
+  return { status: 200, headers, body: requestOf(lease, outcome, undefined).body };
+}
+
+/** Only the pusher learns the state that the cluster has stored. */
+function expectedState({ attempt }: Lease, outcome: Outcome): Api["TaskState"] | "declined" {
+  if (outcome.action !== "nack") return outcome.action === "ack" ? "succeeded" : "scheduled";
+  if (outcome.declineMs) return "declined";
+  return outcome.dead || attempt.context.isLastAttempt ? "dead" : "retrying";
+}

@@ -1,0 +1,96 @@
+/** Rows of the outbox table, which `ferry relay` moves to the cluster. Nothing here contacts a node. */
+
+import { randomUUID } from "node:crypto";
+import { inspect } from "node:util";
+import { encode } from "../transport/json.js";
+import type { Api } from "../transport/openapi.js";
+import { pathOf } from "../transport/request.js";
+import { checkFields, checkValues } from "./checks.js";
+import { encodeWorkflow, positionsOf } from "./producer.js";
+import type { Step, WorkflowOptions } from "./steps.js";
+import type { AnyTask } from "./task.js";
+import { sending } from "./tracing.js";
+
+/** One connection to PostgreSQL, such as a client of `pg`. */
+export interface DatabaseClient {
+  query(text: string, values: (string | null)[]): PromiseLike<unknown>;
+}
+
+export interface OutboxOptions extends Omit<WorkflowOptions, "idempotencyKey"> {
+  /** The name of the table, also as `schema.table`. Default: `ferry_outbox`. */
+  table?: string | undefined;
+}
+
+export interface OutboxRow {
+  /** A random UUID. The jobs have it as their label `outbox`. */
+  id: string;
+  /** Null for a workflow. */
+  queue: string | null;
+  /** JSON, which must be inserted as it is. */
+  body: string;
+  traceparent: string | null;
+}
+
+/** @internal The steps for one row. */
+export interface OutboxEntry {
+  last: readonly Step<unknown>[];
+  options: WorkflowOptions;
+  isWorkflow: boolean;
+}
+
+const TABLE = /^([a-z_]\w{0,62}\.)?[a-z_]\w{0,62}$/i;
+
+/** @internal Returns the id of the new row. A capture gets its jobs instead. */
+export async function insert(client: DatabaseClient, table: string | undefined, entry: OutboxEntry): Promise<string> {
+  if (typeof client?.query !== "function")
+    throw new TypeError("enqueueIn needs a client with query(text, values); for others, insert row() yourself");
+  if ("idleCount" in client)
+    throw new TypeError("a pool would insert outside your transaction: pass the client from pool.connect()");
+  // Some drivers would encode a parameter of the type json again.
+  const text = `INSERT INTO ${quoted(table)} (id, queue, body, traceparent) VALUES ($1::uuid, $2, $3::text::json, $4)`;
+  const capture = entry.last.at(-1)?.task.ferry.replacement;
+  const row = await rowOf(entry, ({ id, queue, body, traceparent }) =>
+    capture
+      ? capture.send({ method: "POST", path: queue ? pathOf("queues", queue, "tasks") : pathOf("workflows"), body })
+      : client.query(text, [id, queue, body, traceparent]),
+  );
+  return row.id;
+}
+
+/** @internal Checks steps, and returns their row. `store` runs within the span of the enqueue. */
+export async function rowOf(
+  { last, options, isWorkflow }: OutboxEntry,
+  store?: (row: OutboxRow) => unknown,
+): Promise<OutboxRow> {
+  const step = last.at(-1) as Step<unknown>;
+  const { task } = step;
+  if ((options.idempotencyKey ?? task.settings.idempotencyKey) != null)
+    throw new TypeError("a row of the outbox has its id as its idempotencyKey; to prevent duplicates, use unique");
+  const id = randomUUID();
+  const positions = positionsOf(last);
+  const body = isWorkflow
+    ? await encodeWorkflow(task, positions, options, (each) => fieldsOf(each, id))
+    : await step.check().then(() => step.encode(encode(fieldsOf(task, id))));
+  return sending(task.name, task.queue, isWorkflow ? positions.size : 0, async (traceparent) => {
+    const row = { id, queue: isWorkflow ? null : task.queue, body, traceparent: traceparent ?? null };
+    await store?.(row);
+    return row;
+  });
+}
+
+function fieldsOf(task: AnyTask, id: string): Api["NewTask"] {
+  checkValues({ ...task.settings, queue: task.queue });
+  const own = task.newTask();
+  own.labels = { ...own.labels, outbox: id };
+  checkFields(own);
+  // A delay would count from the time at which the row is relayed.
+  const { delay_ms, ...fields } = own;
+  return delay_ms ? { ...fields, run_at: new Date(Date.now() + delay_ms).toISOString() } : fields;
+}
+
+function quoted(table = "ferry_outbox"): string {
+  if (typeof table === "string" && TABLE.test(table)) return table.replace(/\w+/g, '"$&"');
+  throw new TypeError(
+    `table must be like outbox or app.outbox, with up to 63 letters, digits and _ each, not ${inspect(table)}`,
+  );
+}

@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Ferry, group } from "ferry-queue";
+import { capture } from "ferry-queue/testing";
+import { z } from "zod";
+
+const ferry = new Ferry({ queue: "shop", servers: "no url", defaults: { priority: 7 } });
+const upper = ferry.task({
+  name: "upper",
+  input: z.string(),
+  labels: { team: "a" },
+  retry: { attempts: 2 },
+  onFailure: true,
+  run: (text) => text.toUpperCase(),
+});
+const unused = { query: () => assert.fail("a row was inserted") };
+
+test("a row has the declared options, its id as a label, and a time in place of a delay", async () => {
+  const before = Date.now();
+  const { id, body, ...others } = await upper.step("a", { delay: "1m" }).row();
+  const { run_at, ...fields } = JSON.parse(body);
+  assert.deepEqual(others, { queue: "shop", traceparent: null });
+  assert.deepEqual(fields, {
+    type: "upper",
+    priority: 7,
+    labels: { team: "a", outbox: id },
+    max_attempts: 2,
+    on_failure: true,
+    payload: "a",
+  });
+  assert(before + 60_000 <= Date.parse(run_at) && Date.parse(run_at) <= Date.now() + 60_000);
+});
+
+test("chains, groups and steps with options of a workflow have no queue", async () => {
+  const step = upper.step("a");
+  for (const [work, options] of [[step.pipe(upper)], [group([step])], [step, { onFailure: step }]]) {
+    const { id, queue, body } = await work.row(options);
+    const { tasks, on_failure } = JSON.parse(body);
+    assert.deepEqual([queue, on_failure?.type], [null, options && "upper"]);
+    assert(tasks.every((task) => task.labels.outbox === id && task.queue === "shop"));
+  }
+});
+
+test("mistakes are found before the insert", async () => {
+  const labels = Object.fromEntries(Array.from({ length: 63 }, (_, n) => [n, ""]));
+  for (const options of [
+    { priority: 10 },
+    { queue: "a b" },
+    { key: 7 },
+    { unique: "ü".repeat(129) },
+    { labels },
+    { runAt: "tomorrow" },
+    { delay: 1, runAt: new Date() },
+    { idempotencyKey: "k" },
+  ])
+    await assert.rejects(upper.step("a", options).enqueueIn(unused), new RegExp(Object.keys(options)[0]));
+  for (const table of ["", "a.b.c", 'a"b', "1a", "a\n", "a".repeat(64), null])
+    await assert.rejects(upper.step("a").enqueueIn(unused, { table }), /table must be/);
+  for (const work of [upper.step(1), upper.step(1).pipe(upper)])
+    await assert.rejects(work.enqueueIn(unused), /InvalidInput/);
+  await assert.rejects(
+    group(Array.from("abcde", (each) => upper.step(each.repeat(1e6)))).enqueueIn(unused),
+    /the limit/,
+  );
+  await assert.rejects(group([]).enqueueIn(unused), /empty group/);
+  await assert.rejects(upper.step("a").enqueueIn(), /needs a client/);
+});
+
+test("a capture gets the jobs, and the database does not", async (context) => {
+  const enqueued = capture(ferry);
+  context.after(() => enqueued.close());
+  const ids = [await upper.step("a").enqueueIn(unused), await upper.step("b").pipe(upper).enqueueIn(unused)];
+  assert.deepEqual(
+    enqueued.jobs.map(({ fields }) => fields.labels.outbox),
+    [...ids, ids[1]],
+  );
+  await enqueued.run();
+  assert.equal(await ferry.job(enqueued.jobs[2].id).result(), "B");
+});
