@@ -12,6 +12,7 @@ use ferry_api::Secret;
 use ferry_client::{Cause, Client, ClientBuilder, read_api_key};
 
 use crate::bench::Bench;
+use crate::bridges::{Push, Relay};
 use crate::command::{
     Ack, ApiKeys, Audit, Cluster, Dequeue, Enqueue, Events, Extend, Failures, Forecast, Limits,
     Nack, Queues, Release, Schedules, Serve, Tasks, Workers, Workflows,
@@ -152,6 +153,8 @@ pub(crate) enum ClientCommand {
     Extend(Extend),
     Release(Release),
     Work(Work),
+    Push(Push),
+    Relay(Relay),
     Tasks(Tasks),
     Events(Events),
     Failures(Failures),
@@ -290,6 +293,8 @@ impl ClientCommand {
             Self::Extend(extend) => extend.run(global).await,
             Self::Release(release) => release.run(global).await,
             Self::Work(work) => work.run(global).await,
+            Self::Push(push) => push.run(global).await,
+            Self::Relay(relay) => relay.run(global).await,
             Self::Tasks(tasks) => tasks.run(global).await,
             Self::Events(events) => events.run(global).await,
             Self::Queues(queues) => queues.run(global).await,

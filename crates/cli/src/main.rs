@@ -6,10 +6,12 @@
 //! 2. Exit codes: 0 success, 1 failure, 2 invalid command line, 3 outcome unknown.
 //!
 //! `arguments` parses the command line. `command` contains most commands; the larger ones are in
-//! `dev`, `setup`, `work`, `recovery`, `bench` and `history`. `input` reads the files of users.
+//! `dev`, `setup`, `work`, `bridges`, `recovery`, `bench` and `history`.
+//! `input` reads the files of users.
 
 mod arguments;
 mod bench;
+mod bridges;
 mod command;
 mod dev;
 mod document;
@@ -25,6 +27,7 @@ mod recovery;
 mod secret;
 mod setup;
 mod work;
+mod worker;
 
 use std::io::Write;
 

@@ -59,7 +59,7 @@ impl<T: Response> Request<T> {
     }
 
     /// Prevents the write from sharing a request with others.
-    pub(crate) fn alone(mut self) -> Self {
+    pub fn alone(mut self) -> Self {
         self.call.is_combinable = false;
         self
     }

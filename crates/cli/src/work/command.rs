@@ -4,18 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use ferry_api::{Code, WorkerSettings};
+use ferry_api::WorkerSettings;
 use ferry_client::worker::{Outcome, RunningTask, Worker};
-use ferry_client::{Client, Error};
-use ferry_types::{QueueName, WorkerName};
+use ferry_types::WorkerName;
 use tokio::sync::Notify;
 
 use super::processes::{self, Processes, WorkId};
 use super::program::{Options, Program};
-use super::progress::Progress;
-use super::signals::{self, Stage};
 use crate::arguments::{self, Global};
-use crate::failure::{Failure, until_reachable};
+use crate::failure::Failure;
+use crate::worker::{Progress, Run, WorkerOptions, signals};
 
 /// Run a command for each task
 #[derive(Debug, Args)]
@@ -41,9 +39,8 @@ prints the progress that the command writes to the file $FERRY_PROGRESS, for exa
 Press Ctrl-C to stop once the running commands have finished. Press it again to kill them and \
 release their tasks. However `ferry work` ends, its commands and their children end with it.")]
 pub(crate) struct Work {
-    /// Queues, in order of preference
-    #[arg(required = true, value_name = "QUEUE")]
-    queues: Vec<QueueName>,
+    #[command(flatten)]
+    options: WorkerOptions,
     /// Command and its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -85,12 +82,6 @@ pub(crate) struct Work {
         requires = "slots"
     )]
     session_ms: u64,
-    /// Exit when the queues have no unfinished tasks
-    #[arg(long)]
-    drain: bool,
-    /// Lease duration, such as 30s [default: the task's]
-    #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
-    lease_ms: Option<u64>,
     /// Kill a command that runs for longer, such as 5m; the attempt fails [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = arguments::duration)]
     timeout: Option<u64>,
@@ -101,9 +92,6 @@ pub(crate) struct Work {
     /// Store no result, so that stdout may have any size and content
     #[arg(long)]
     no_result: bool,
-    /// Print only warnings, failed tasks and the final count
-    #[arg(long, short)]
-    quiet: bool,
     /// Run as the guardian of another `ferry work`
     #[arg(long, hide = true, exclusive = true)]
     guard: Option<WorkId>,
@@ -114,14 +102,9 @@ impl Work {
         if let Some(id) = self.guard {
             return processes::guard(id).map_err(|error| Failure::new(error.to_string()));
         }
-        let client = until_reachable(|| global.bulk_client()).await?;
-        warn_of_missing_queues(&client, &self.queues).await;
-        let progress = Arc::new(Progress::new(global.output(), self.quiet));
-        progress.start(&self.queues, self.slots.map_or(self.concurrency.get() as u64, u64::from));
-        let listener = progress.clone();
-        let mut worker = Worker::new(client, self.queues)
-            .concurrency(self.concurrency.get())
-            .listener(move |event| listener.handle(&event));
+        let progress = self.options.progress(global);
+        let concurrency = self.slots.map_or(self.concurrency.get(), |slots| slots as usize);
+        let mut worker = self.options.connect(global, progress.clone(), concurrency).await?;
         if let Some(slots) = self.slots {
             let settings = WorkerSettings {
                 slots,
@@ -133,12 +116,6 @@ impl Work {
             worker = worker.registered(self.worker.unwrap_or_else(default_name), settings);
         } else if let Some(name) = self.worker {
             worker = worker.name(name);
-        }
-        if let Some(lease) = self.lease_ms {
-            worker = worker.lease(Duration::from_millis(lease));
-        }
-        if self.drain {
-            worker = worker.until_empty();
         }
         let options = Options {
             command: self.command,
@@ -158,7 +135,8 @@ async fn run_commands(
     let processes =
         Processes::new().map_err(|error| Failure::new(format!("cannot start: {error}")));
     let processes = Arc::new(processes?);
-    let stage = signals::listen(processes.clone())?;
+    let all = processes.clone();
+    let stage = signals::listen(move || all.kill_all())?;
     signals::refuse_prompts();
     let guardian = processes.start_guardian().inspect_err(|error| {
         progress.message(&format!(
@@ -179,53 +157,18 @@ async fn run_commands(
             })
         }
     };
-    let stop = async {
-        let mut stage = stage.clone();
-        tokio::select! {
-            () = start_failed.notified() => {}
-            _ = stage.changed() => {}
-        }
-        if *stage.borrow() == Stage::Finishing {
-            progress.line("finishing running tasks; press Ctrl-C again to kill their commands");
+    let clean_up = || {
+        program.clean_up();
+        if let Ok(mut guardian) = guardian {
+            // An error means that the guardian has already ended.
+            let _ = guardian.kill().and_then(|()| guardian.wait());
         }
     };
-    let gave_up = async {
-        signals::aborted(&stage).await;
-        tokio::time::sleep(signals::RELEASE_TIME).await;
-    };
-    let outcome = tokio::select! {
-        outcome = worker.run(handler, stop) => outcome,
-        () = gave_up => Ok(()),
-        never = progress.summarize() => match never {},
-    };
-    program.clean_up();
-    if let Ok(mut guardian) = guardian {
-        // An error means that the guardian has already ended.
-        let _ = guardian.kill().and_then(|()| guardian.wait());
-    }
-    progress.finish();
-    if let Some(code) = stage.borrow().exit_code() {
-        std::process::exit(code);
-    }
+    let run = Run { worker, progress, stage, abort: "kill their commands" };
+    let outcome = run.until_stopped(handler, start_failed.notified(), clean_up).await;
     match program.start_error() {
         Some(error) => Err(Failure::new(error)),
-        None => Ok(outcome?),
-    }
-}
-
-/// Names the queues that do not exist. The worker waits for them, which would hide a typo.
-async fn warn_of_missing_queues(client: &Client, queues: &[QueueName]) {
-    for queue in queues {
-        match client.queue(queue).await {
-            Ok(_) => {}
-            Err(Error::Refused(problem)) if problem.code == Code::QueueNotFound => {
-                eprintln!(
-                    "ferry: queue {queue} does not exist yet; check its name if no tasks arrive"
-                );
-            }
-            // The worker reports other failures, and retries.
-            Err(_) => return,
-        }
+        None => outcome,
     }
 }
 

@@ -4,8 +4,6 @@ mod capture;
 mod command;
 mod processes;
 mod program;
-mod progress;
 mod report;
-mod signals;
 
 pub(crate) use command::Work;

@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use super::capture::{Capture, Keep};
 use super::processes::{Processes, Running};
 use super::report::{LogWriter, ProgressFile};
-use super::signals::{self, Stage};
 use crate::output;
+use crate::worker::signals::{self, Stage};
 
 /// Time for which the output is still read after the exit of a command, if other processes hold its
 /// pipes. A filter such as `tee` in `exec > >(tee log)` writes its last bytes then.

@@ -9,6 +9,7 @@ use ferry_api::{
     WorkflowRequest, WorkflowResults, WorkflowStatus, routes,
 };
 use ferry_types::{LeaseId, QueueName, TaskId, WorkflowId};
+use serde_json::value::RawValue;
 
 use super::Client;
 use crate::Request;
@@ -25,6 +26,12 @@ impl Client {
         request.without_echo((task.payload, task.payload_base64), |document, payload| {
             (document.payload, document.payload_base64) = payload;
         })
+    }
+
+    /// Enqueues a task or a batch that is JSON already, and returns the response without payloads.
+    pub fn enqueue_json(&self, queue: &QueueName, body: &RawValue) -> Request<Box<RawValue>> {
+        self.write(routes::ENQUEUE, Some(queue.as_str()), &body)
+            .without_echo((None, None), |_, _| {})
     }
 
     /// Enqueues 1 to 1,000 tasks atomically.
@@ -133,6 +140,11 @@ impl Client {
         workflow: &NewWorkflow,
     ) -> Request<SubmittedWorkflow> {
         self.write(routes::SUBMIT_WORKFLOW, None, workflow)
+    }
+
+    /// Submits a workflow that is JSON already.
+    pub fn submit_workflow_json(&self, body: &RawValue) -> Request<Box<RawValue>> {
+        self.write(routes::SUBMIT_WORKFLOW, None, &body)
     }
 
     /// Returns a page of the results of a workflow's tasks.

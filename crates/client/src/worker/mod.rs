@@ -39,6 +39,7 @@ use ferry_api::{
     Settlement, TaskDocument, WorkerSettings,
 };
 use ferry_types::{QueueName, WorkerName};
+use tokio::sync::watch;
 use tokio::task::JoinError;
 
 use crate::{Client, Error};
@@ -114,6 +115,7 @@ pub struct Worker {
     name: Option<WorkerName>,
     registration: Option<Registration>,
     concurrency: usize,
+    throttle: Option<watch::Receiver<usize>>,
     lease: Option<Duration>,
     wait: Duration,
     until_empty: bool,
@@ -133,6 +135,7 @@ impl Worker {
             name: None,
             registration: None,
             concurrency: 1,
+            throttle: None,
             lease: None,
             wait: Duration::from_secs(3),
             until_empty: false,
@@ -173,6 +176,13 @@ impl Worker {
     #[must_use]
     pub fn concurrency(self, concurrency: usize) -> Self {
         Self { concurrency: concurrency.max(1), ..self }
+    }
+
+    /// Lowers the concurrency to a number that can change, also to 0. Running handlers and dequeues
+    /// continue. A registered worker ignores this.
+    #[must_use]
+    pub fn throttle(self, slots: watch::Receiver<usize>) -> Self {
+        Self { throttle: Some(slots), ..self }
     }
 
     /// Sets the duration of the leases. By default, the task or its queue determines it.

@@ -6,7 +6,7 @@ use ferry_api::{Action, DequeueRequest, Settlement, TaskDocument};
 use ferry_types::limits::{BODY_BYTES_MAX, DEQUEUE_MAX, TASKS_PER_REQUEST_MAX};
 use tokio::task::{JoinSet, yield_now};
 
-use super::settling::rejects_content;
+use super::settling::{is_wait, rejects_content};
 use super::{Outcome, RunningTask, Worker, joined};
 use crate::Error;
 
@@ -67,6 +67,7 @@ where
     /// running handlers.
     pub(super) async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let mut stop = std::pin::pin!(stop);
+        let mut throttle = self.worker.throttle.clone();
         loop {
             match self.outcome {
                 None => self.start_dequeue(),
@@ -79,6 +80,7 @@ where
                 Some(dequeued) = self.immediate.join_next() => self.receive(joined(dequeued)),
                 Some(settled) = self.settling.join_next() => self.stop(joined(settled)),
                 Some(handled) = self.handlers.join_next() => self.collect(joined(handled)).await,
+                Some(()) = async { throttle.as_mut()?.changed().await.ok() }, if self.outcome.is_none() => {}
                 else => return self.outcome.unwrap_or(Ok(())),
             }
         }
@@ -92,12 +94,26 @@ where
     fn start_dequeue(&mut self) {
         let may_wait = self.waiting.is_empty();
         let can_send = may_wait || (self.immediate.is_empty() && !self.finished.is_empty());
-        if self.free_slots == 0 || !can_send {
+        if !can_send {
+            return;
+        }
+        let allowed = self.worker.throttle.as_ref().map_or(usize::MAX, |slots| *slots.borrow());
+        let allowed =
+            self.free_slots.saturating_sub(self.worker.concurrency.saturating_sub(allowed));
+        if allowed == 0 {
+            if self.immediate.is_empty() && !self.finished.is_empty() {
+                let (worker, settlements) = (self.worker.clone(), self.take_settlements());
+                self.immediate.spawn(async move { settle_each(&worker, settlements).await });
+            }
             return;
         }
         let settle = self.take_settlements();
         // Each remaining settlement keeps its slot, so that a later dequeue sends it.
-        let slots = (self.free_slots - self.finished.len()).min(DEQUEUE_MAX as usize);
+        let slots = self
+            .free_slots
+            .saturating_sub(self.finished.len())
+            .clamp(1, allowed)
+            .min(DEQUEUE_MAX as usize);
         self.free_slots -= slots;
         let worker = self.worker.clone();
         let request = DequeueRequest {
@@ -176,7 +192,9 @@ async fn dequeue(worker: &Arc<Worker>, mut request: DequeueRequest) -> Dequeued 
         Ok(response) => response,
         // If the settlements are not the cause, the next dequeue is rejected without them.
         Err(Error::Refused(problem))
-            if request.settle.iter().any(|item| rejects_content(&problem) || declines(item)) =>
+            if request.settle.iter().any(|item| {
+                rejects_content(&problem) || declines(item) || is_wait(&item.action)
+            }) =>
         {
             return settle_each(worker, request.settle).await;
         }
@@ -196,7 +214,7 @@ async fn dequeue(worker: &Arc<Worker>, mut request: DequeueRequest) -> Dequeued 
     Dequeued { tasks: response.tasks, outcome, ..Dequeued::default() }
 }
 
-/// Sends the settlements of a rejected dequeue one by one, so that only the invalid ones fail.
+/// Sends settlements without a dequeue, and one by one, so that only the invalid ones fail.
 async fn settle_each(worker: &Arc<Worker>, settlements: Vec<Settlement>) -> Dequeued {
     let mut requests = JoinSet::new();
     for settlement in settlements {

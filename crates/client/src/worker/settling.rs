@@ -65,6 +65,13 @@ impl Worker {
                 Err(Error::Refused(problem)) if rejects_content(&problem) && !is_replaced => {
                     problem
                 }
+                // The cluster is too old for the wait of a durable step.
+                Err(Error::Refused(problem))
+                    if matches!(problem.code, Code::UnknownField | Code::PreconditionFailed)
+                        && is_wait(&settlement.action) =>
+                {
+                    problem
+                }
                 Err(error) => return Err(error),
             };
             let nack = match &mut settlement.action {
@@ -79,6 +86,10 @@ impl Worker {
                     without_retry(format!("the cluster rejected the result: {}", problem.detail))
                 }
                 Action::Nack(nack) => NackRequest { delay_ms: None, ..nack.clone() },
+                Action::Release(release) if release.wake.is_some() => {
+                    let error = Some(format!("the cluster rejected the wait: {}", problem.detail));
+                    NackRequest { error, ..NackRequest::default() }
+                }
                 Action::Extend(_) | Action::Release(_) => return Err(Error::Refused(problem)),
             };
             self.report_settled(&[rejected(&settlement, &problem)]);
@@ -115,6 +126,10 @@ pub(super) async fn settle_with_retries(worker: &Worker, settlement: Settlement)
 /// Returns true if a result or a report can be the cause of a rejection.
 pub(super) const fn rejects_content(problem: &Problem) -> bool {
     matches!(problem.code, Code::MalformedJson | Code::InvalidArgument | Code::BodyTooLarge)
+}
+
+pub(super) const fn is_wait(action: &Action) -> bool {
+    matches!(action, Action::Release(release) if release.wake.is_some())
 }
 
 /// Replaces a decline, which an older cluster rejects. Returns false for other actions.

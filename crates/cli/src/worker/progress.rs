@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use ferry_api::{SettledItem, TaskDocument, error_summary};
+use ferry_api::{SettledItem, TaskDocument, TaskState, error_summary};
 use ferry_client::worker::{Event, Outcome};
 use ferry_types::{LeaseId, QueueName};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -14,13 +14,13 @@ use serde_json::value::RawValue;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
-/// Maximum number of lines per second about tasks that are done, and about tasks that have failed.
+/// Maximum number of lines per second about tasks with the same outcome.
 const LINES_PER_SECOND_MAX: u64 = 10;
 /// Maximum number of characters of a result that a line shows.
 const RESULT_CHARACTERS_MAX: usize = 60;
 
 /// Reports the events of a worker: messages and a progress bar on stderr, JSON on stdout.
-pub(super) struct Progress {
+pub(crate) struct Progress {
     output: Output,
     is_quiet: bool,
     /// True for a terminal. Results may be confidential, so they stay out of log files.
@@ -43,6 +43,9 @@ struct Counts {
     /// Numbers of lines in the current second, including those that were left out.
     done_lines: u64,
     failed_lines: u64,
+    released_lines: u64,
+    /// The last line about a declined task. An outage would repeat it after each pause.
+    last_decline: String,
 }
 
 /// A line of `--json` output about a finished command. The response to its settlement is printed as
@@ -58,16 +61,11 @@ struct Finished<'a> {
 }
 
 impl Progress {
-    pub(super) fn new(output: Output, is_quiet: bool) -> Self {
-        // Nothing is drawn if stderr is not a terminal.
-        let target = match is_quiet {
-            true => ProgressDrawTarget::hidden(),
-            false => ProgressDrawTarget::stderr_with_hz(10),
-        };
-        let bar = ProgressBar::with_draw_target(None, target);
+    pub(crate) fn new(output: Output, is_quiet: bool) -> Self {
+        let bar = ProgressBar::hidden();
         let style = ProgressStyle::with_template("{spinner} {msg}, {per_sec}");
         bar.set_style(style.expect("the template is valid"));
-        bar.enable_steady_tick(Duration::from_millis(100));
+
         let progress = Self {
             output,
             is_quiet,
@@ -81,8 +79,12 @@ impl Progress {
     }
 
     /// Says which queues the worker serves, and where the results are.
-    pub(super) fn start(&self, queues: &[QueueName], concurrency: u64) {
+    pub(crate) fn start(&self, queues: &[QueueName], concurrency: u64) {
         if !self.is_quiet {
+            // Nothing is drawn if stderr is not a terminal.
+            self.bar.set_draw_target(ProgressDrawTarget::stderr_with_hz(10));
+            self.bar.reset_elapsed();
+            self.bar.enable_steady_tick(Duration::from_millis(100));
             let queues = queues.iter().map(QueueName::as_str).collect::<Vec<_>>().join(", ");
             let tasks = output::tasks(concurrency);
             self.message(&format!(
@@ -91,7 +93,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn handle(&self, event: &Event<'_>) {
+    pub(crate) fn handle(&self, event: &Event<'_>) {
         match event {
             Event::Started(_) => self.last_failure().clear(),
             Event::Handled(task, Outcome::Done(ack)) => {
@@ -101,6 +103,14 @@ impl Progress {
                     None => format!("{} done", task.id),
                 };
                 self.await_confirmation(task, Some(line));
+            }
+            Event::Handled(task, Outcome::Failed(nack)) if nack.decline_ms.is_some() => {
+                let error = nack.error.as_deref().unwrap_or_default();
+                let line = format!("{} declined: {}", task.id, error_summary(error));
+                if std::mem::replace(&mut self.counts().last_decline, line.clone()) != line {
+                    self.limited_message(|counts| &mut counts.released_lines, &line);
+                }
+                self.print(task, "declined", Some(error));
             }
             Event::Handled(task, Outcome::Failed(nack)) => {
                 let error = nack.error.as_deref().unwrap_or_default();
@@ -114,7 +124,10 @@ impl Progress {
                 self.await_confirmation(task, None);
             }
             Event::Handled(task, Outcome::Released) => {
-                self.message(&format!("released {}", task.id));
+                self.limited_message(
+                    |counts| &mut counts.released_lines,
+                    &format!("released {}", task.id),
+                );
             }
             Event::Settled(item) => self.settled(item),
             Event::LeaseLost(task) => {
@@ -143,7 +156,7 @@ impl Progress {
     }
 
     /// Prints the number of tasks whose lines were left out, once per second.
-    pub(super) async fn summarize(&self) -> Infallible {
+    pub(crate) async fn summarize(&self) -> Infallible {
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.end_second();
@@ -151,7 +164,7 @@ impl Progress {
     }
 
     /// Stops the progress bar and prints a summary.
-    pub(super) fn finish(&self) {
+    pub(crate) fn finish(&self) {
         self.end_second();
         self.bar.finish_and_clear();
         let Counts { done, failed, unconfirmed, .. } = &*self.counts();
@@ -168,7 +181,8 @@ impl Progress {
         let mut counts = self.counts();
         let done = std::mem::take(&mut counts.done_lines);
         let failed = std::mem::take(&mut counts.failed_lines);
-        for (lines, outcome) in [(done, "done"), (failed, "failed")] {
+        let released = std::mem::take(&mut counts.released_lines);
+        for (lines, outcome) in [(done, "done"), (failed, "failed"), (released, "released")] {
             if lines > LINES_PER_SECOND_MAX {
                 self.message(&format!("{} more {outcome}", lines - LINES_PER_SECOND_MAX));
             }
@@ -186,7 +200,16 @@ impl Progress {
         if let Some(detail) = item.code.and(item.detail.as_ref()) {
             self.message(&format!("cannot settle lease {}: {detail}", item.lease));
         }
-        let Some(line) = self.counts().unconfirmed.remove(&item.lease) else { return };
+        let Some(line) = self.counts().unconfirmed.remove(&item.lease) else {
+            // A decline after its time limit is an attempt, and can be the last.
+            return self.count(|counts| {
+                counts.failed += u64::from(
+                    item.code.is_none()
+                        && item.state == Some(TaskState::Dead)
+                        && !counts.last_decline.is_empty(),
+                )
+            });
+        };
         let Some(line) = line.filter(|_| item.code.is_none()) else {
             return self.count(|counts| counts.failed += 1);
         };
@@ -233,11 +256,11 @@ impl Progress {
         }
     }
 
-    pub(super) fn message(&self, line: &str) {
+    pub(crate) fn message(&self, line: &str) {
         self.line(&format!("ferry: {line}"));
     }
 
-    pub(super) fn line(&self, line: &str) {
+    pub(crate) fn line(&self, line: &str) {
         let line = format!("{}\n", output::escape(line));
         // Work continues even if stderr is closed, as it is after a hangup of the terminal.
         let _ = self.bar.suspend(|| std::io::stderr().write_all(line.as_bytes()));

@@ -1,6 +1,5 @@
 //! Turns signals into the stages in which the worker ends.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use nix::libc;
@@ -8,17 +7,16 @@ use nix::sys::signal::{SigHandler, Signal};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::processes::Processes;
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 
 /// Time in which a worker that has killed its commands tries to release their tasks.
-pub(super) const RELEASE_TIME: Duration = Duration::from_millis(700);
+pub(crate) const RELEASE_TIME: Duration = Duration::from_millis(700);
 /// Time after which such a worker exits even if its main thread is blocked.
 const EXIT_TIME: Duration = Duration::from_millis(900);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     Working,
     /// The running commands may finish.
     Finishing,
@@ -28,7 +26,7 @@ pub(super) enum Stage {
 
 impl Stage {
     /// Returns the code that shells use for a process that the signal has ended.
-    pub(super) const fn exit_code(self) -> Option<i32> {
+    pub(crate) const fn exit_code(self) -> Option<i32> {
         match self {
             Self::Working | Self::Finishing => None,
             Self::Aborting(signal) => Some(128 + signal as i32),
@@ -37,7 +35,7 @@ impl Stage {
 }
 
 /// Waits until the worker has to kill its commands.
-pub(super) async fn aborted(stage: &watch::Receiver<Stage>) {
+pub(crate) async fn aborted(stage: &watch::Receiver<Stage>) {
     if stage.clone().wait_for(|stage| stage.exit_code().is_some()).await.is_err() {
         std::future::pending().await
     }
@@ -45,7 +43,9 @@ pub(super) async fn aborted(stage: &watch::Receiver<Stage>) {
 
 /// Starts to handle SIGINT, SIGTERM and SIGHUP. This has its own thread, because the main thread
 /// blocks while nothing reads its output.
-pub(super) fn listen(processes: Arc<Processes>) -> Result<watch::Receiver<Stage>, Failure> {
+pub(crate) fn listen(
+    on_abort: impl FnOnce() + Send + 'static,
+) -> Result<watch::Receiver<Stage>, Failure> {
     let fail = |error| Failure::new(format!("cannot listen for signals: {error}"));
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_io().build().map_err(fail)?;
@@ -78,7 +78,7 @@ pub(super) fn listen(processes: Arc<Processes>) -> Result<watch::Receiver<Stage>
         }));
         let aborted_at = std::time::Instant::now();
         stage.send_replace(aborting);
-        processes.kill_all();
+        on_abort();
         std::thread::sleep(EXIT_TIME.saturating_sub(aborted_at.elapsed()));
         std::process::exit(aborting.exit_code().unwrap_or(1));
     });
@@ -88,7 +88,7 @@ pub(super) fn listen(processes: Arc<Processes>) -> Result<watch::Receiver<Stage>
 /// Makes a command fail if it reads from the terminal, for example a password. The kernel would
 /// otherwise stop it for ever, because it runs in the background. Commands inherit this setting.
 #[expect(unsafe_code, reason = "there is no safe function that ignores a signal")]
-pub(super) fn refuse_prompts() {
+pub(crate) fn refuse_prompts() {
     for signal in [Signal::SIGTTIN, Signal::SIGTTOU] {
         // SAFETY: no handler is installed, and the previous one is not used.
         let ignored = unsafe { nix::sys::signal::signal(signal, SigHandler::SigIgn) };

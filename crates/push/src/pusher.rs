@@ -1,0 +1,354 @@
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
+
+use ferry_api::{NackRequest, TaskDocument, headers};
+use ferry_client::worker::{Outcome, RunningTask};
+use ferry_tls::Authorities;
+use ferry_types::limits::DELAY_MAX;
+use ferry_types::values::format_duration;
+use reqwest::RequestBuilder;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use ring::hmac;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::credentials::{read_headers, read_keys, sign};
+use crate::response::Response;
+use crate::target::Target;
+use crate::throttle::{Health, Throttle};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Shorter than that of common servers. A request would fail if it met the end of its connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The options of `ferry push`, whose help explains them.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Options {
+    pub secret_file: Option<PathBuf>,
+    pub headers_file: Option<PathBuf>,
+    pub authority: Option<PathBuf>,
+    pub is_raw: bool,
+    pub concurrency: usize,
+    pub dead_on: Vec<u16>,
+    pub timeout_ms: u64,
+    pub decline_ms: u64,
+    pub pause_max_ms: u64,
+}
+
+/// Sends tasks to the target.
+pub struct Pusher {
+    target: Target,
+    options: Options,
+    /// Separate from the client of the cluster, which has its API key.
+    http: reqwest::Client,
+    state: Mutex<State>,
+    slots: watch::Sender<usize>,
+    notify: Box<dyn Fn(&str) + Send + Sync>,
+}
+
+struct State {
+    keys: Vec<hmac::Key>,
+    headers: HeaderMap,
+    throttle: Throttle,
+    /// The statuses for which advice has been given.
+    advised: BTreeSet<u16>,
+}
+
+/// Counts a request as long, until it ends or is dropped.
+struct LongRequest<'a>(&'a Pusher);
+
+impl Pusher {
+    /// Checks the URL and reads the files. `notify` gets the messages for people.
+    ///
+    /// # Errors
+    /// One of them is invalid.
+    pub fn new(
+        url: &str,
+        options: Options,
+        notify: impl Fn(&str) + Send + Sync + 'static,
+    ) -> Result<Self, String> {
+        let target = Target::new(url)?;
+        let authorities = match &options.authority {
+            Some(path) => Authorities::File(path),
+            None if target.uses_tls() => Authorities::System,
+            None => Authorities::None,
+        };
+        let http = reqwest::Client::builder()
+            .tls_backend_preconfigured(
+                authorities
+                    .client_config()
+                    .map_err(|error| format!("{error}; check --target-authority"))?,
+            )
+            .user_agent(concat!("ferry-push/", env!("CARGO_PKG_VERSION")))
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            // It must come first, because only this timeout shows that nothing was sent.
+            .connect_timeout(CONNECT_TIMEOUT.min(Duration::from_millis(options.timeout_ms) / 2))
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build()
+            .map_err(|error| format!("cannot create an HTTP client: {error}"))?;
+        let state = State {
+            keys: options.secret_file.as_deref().map(read_keys).transpose()?.unwrap_or_default(),
+            headers: options
+                .headers_file
+                .as_deref()
+                .map(read_headers)
+                .transpose()?
+                .unwrap_or_default(),
+            throttle: Throttle::new(
+                options.concurrency,
+                Duration::from_millis(options.pause_max_ms),
+            ),
+            advised: BTreeSet::new(),
+        };
+        let slots = watch::Sender::new(state.throttle.slots(Instant::now()));
+        Ok(Self {
+            target,
+            options,
+            http,
+            state: Mutex::new(state),
+            slots,
+            notify: Box::new(notify),
+        })
+    }
+
+    fn origin(&self) -> String {
+        self.target.origin()
+    }
+
+    /// Returns the number of requests that may run, which changes.
+    pub fn slots(&self) -> watch::Receiver<usize> {
+        self.slots.subscribe()
+    }
+
+    /// Ends pauses, and reads changed files. It must run beside the worker.
+    pub async fn maintain(&self) -> Infallible {
+        let end_pauses = async {
+            let mut slots = self.slots();
+            loop {
+                let end = self.adjust(|throttle| throttle.pause_end());
+                let is_paused = *slots.borrow_and_update() == 0;
+                tokio::select! {
+                    () = sleep_until(end.unwrap_or_else(Instant::now)), if is_paused => {}
+                    _ = slots.changed() => {}
+                }
+            }
+        };
+        tokio::select! {
+            never = end_pauses => never,
+            never = self.reload_files() => never,
+        }
+    }
+
+    async fn reload_files(&self) -> Infallible {
+        // A pipe can be read only once.
+        let [secrets, headers] = [&self.options.secret_file, &self.options.headers_file]
+            .map(|path| path.as_deref().filter(|path| path.is_file()));
+        let mut reported = Ok(());
+        loop {
+            sleep(RELOAD_INTERVAL).await;
+            let keys =
+                secrets.map_or(Ok(()), |path| read_keys(path).map(|new| self.state().keys = new));
+            let result =
+                keys.and(headers.map_or(Ok(()), |path| {
+                    read_headers(path).map(|new| self.state().headers = new)
+                }));
+            if let Err(error) = &result
+                && result != reported
+            {
+                (self.notify)(&format!("{error}; the previous content stays in use"));
+            }
+            reported = result;
+        }
+    }
+
+    /// Sends a task. Dropping the future closes its connection.
+    pub async fn deliver(&self, task: &RunningTask) -> Outcome {
+        let request = match self.request(task) {
+            Ok(request) => request,
+            Err(error) => return Outcome::Failed(NackRequest { dead: true, ..nack(error) }),
+        };
+        let start = Instant::now();
+        let (patience, is_probe) = self.adjust(|it| (it.patience(), it.pause_end().is_some()));
+        let exchange = async { Response::read(request.send().await?).await };
+        let become_long = async {
+            sleep(patience).await;
+            let _long = LongRequest::new(self);
+            std::future::pending::<Infallible>().await
+        };
+        let result = tokio::select! {
+            result = timeout(Duration::from_millis(self.options.timeout_ms), exchange) => result,
+            never = become_long => match never {},
+        };
+        let (health, outcome) = match result {
+            Ok(Ok(response)) if response.status.is_success() => accepted(task, &response),
+            Ok(Ok(response)) => self.refused(&response),
+            Ok(Err(error)) => self.disconnected(error, is_probe),
+            Err(_) => {
+                let limit = format_duration(self.options.timeout_ms);
+                let error = format!("no response within {limit}, the --timeout of `ferry push`");
+                (Health::Overloaded, Outcome::Failed(nack(error)))
+            }
+        };
+        let pauses = self.adjust(|throttle| {
+            let before = throttle.pause_end();
+            throttle.note(task.id, health, start, Instant::now());
+            (before, throttle.pause_end())
+        });
+        match pauses {
+            (None, Some(_)) if health != Health::Unreachable => {
+                (self.notify)(&format!(
+                    "{} keeps failing; slowing down until a task succeeds",
+                    self.origin()
+                ));
+            }
+            (Some(_), None) => (self.notify)(&format!("{} works again", self.origin())),
+            _ => {}
+        }
+        outcome
+    }
+
+    fn request(&self, task: &TaskDocument) -> Result<RequestBuilder, String> {
+        let (content_type, body) = match &task.payload {
+            _ if !self.options.is_raw => {
+                ("application/json", serde_json::to_vec(task).expect("a task has a JSON form"))
+            }
+            Some(json) => ("application/json", json.get().into()),
+            None => ("application/octet-stream", task.payload_bytes().unwrap_or_default()),
+        };
+        // Ids of tasks repeat in another cluster.
+        let id = format!("{}_{}", task.id, task.enqueued_at.as_millis());
+        let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let mut request =
+            self.http.post(self.target.url_of(task)?).header(CONTENT_TYPE, content_type);
+        let State { keys, headers, .. } = &*self.state();
+        if !keys.is_empty() {
+            request = request.header("webhook-signature", sign(keys, &id, timestamp, &body));
+        }
+        if let Some(parent) =
+            task.traceparent.as_ref().and_then(|it| HeaderValue::from_str(it).ok())
+        {
+            request = request.header(headers::TRACEPARENT, parent);
+        }
+        Ok(request
+            .header("webhook-id", id)
+            .header("webhook-timestamp", timestamp)
+            .headers(headers.clone())
+            .body(body))
+    }
+
+    fn refused(&self, response: &Response) -> (Health, Outcome) {
+        let status = response.status.as_u16();
+        let mut secrets = self.target.secrets();
+        let headers = self.state().headers.clone();
+        // The last word is the token in `Bearer TOKEN`.
+        secrets.extend(
+            headers
+                .values()
+                .filter_map(|value| Some(value.to_str().ok()?.rsplit(' ').next()?.into())),
+        );
+        let failure = nack(response.error(&secrets));
+        if self.options.dead_on.contains(&status) {
+            return (Health::Unknown, Outcome::Failed(NackRequest { dead: true, ..failure }));
+        }
+        if let Some(advice) = advice(status).filter(|_| self.state().advised.insert(status)) {
+            (self.notify)(&format!("{} answers with HTTP {status}; {advice}", self.origin()));
+        }
+        let health =
+            if matches!(status, 429 | 502..=504) { Health::Overloaded } else { Health::Failing };
+        let decline_ms = self.decline_ms(matches!(status, 429 | 502 | 503));
+        (
+            health,
+            Outcome::Failed(NackRequest {
+                delay_ms: response.retry_after_ms(),
+                decline_ms,
+                ..failure
+            }),
+        )
+    }
+
+    fn disconnected(&self, error: reqwest::Error, is_probe: bool) -> (Health, Outcome) {
+        let (origin, error) = (self.origin(), error.without_url());
+        let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
+        let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+        if !error.is_connect() {
+            // A balancer without a server accepts connections, and closes them.
+            let failure = nack(format!("the connection to {origin} was lost: {cause}"));
+            return (
+                Health::Failing,
+                Outcome::Failed(NackRequest { decline_ms: self.decline_ms(is_probe), ..failure }),
+            );
+        }
+        let advice = if cause.contains("UnknownIssuer") { "; set --target-authority" } else { "" };
+        let failure = nack(format!("cannot connect to {origin}: {cause}{advice}"));
+        // Unlike a release, a decline records the error, and returns the tokens of rate limits.
+        let decline_ms = Some(DELAY_MAX.as_secs() * 1_000);
+        (
+            Health::Unreachable,
+            Outcome::Failed(NackRequest { delay_ms: Some(0), decline_ms, ..failure }),
+        )
+    }
+
+    fn decline_ms(&self, is_outage: bool) -> Option<u64> {
+        Some(self.options.decline_ms).filter(|limit| is_outage && *limit > 0)
+    }
+
+    /// Uses the throttle, and tells the worker its result.
+    fn adjust<T>(&self, change: impl FnOnce(&mut Throttle) -> T) -> T {
+        let throttle = &mut self.state().throttle;
+        let result = change(throttle);
+        let slots = throttle.slots(Instant::now());
+        self.slots.send_if_modified(|old| std::mem::replace(old, slots) != slots);
+        result
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<'a> LongRequest<'a> {
+    fn new(pusher: &'a Pusher) -> Self {
+        pusher.adjust(|throttle| throttle.long_requests += 1);
+        Self(pusher)
+    }
+}
+
+impl Drop for LongRequest<'_> {
+    fn drop(&mut self) {
+        self.0.adjust(|throttle| throttle.long_requests -= 1);
+    }
+}
+
+fn accepted(task: &RunningTask, response: &Response) -> (Health, Outcome) {
+    let invalid = |rule| {
+        Outcome::Failed(nack(format!("the Ferry-Action of the response is invalid: {rule}")))
+    };
+    let outcome = response.outcome(task).unwrap_or_else(invalid);
+    let health = match &outcome {
+        Outcome::Done(_) | Outcome::Released => Health::Working,
+        Outcome::Failed(nack) if nack.dead || nack.decline_ms.is_some() => Health::Unknown,
+        Outcome::Failed(_) => Health::Failing,
+    };
+    (health, outcome)
+}
+
+const fn advice(status: u16) -> Option<&'static str> {
+    match status {
+        300..=399 => Some("no redirect is followed, so check the URL, also its last slash"),
+        401 | 403 => Some("check the secret, the headers and the clocks of both sides"),
+        404 | 405 => Some("check that the path of the URL takes a POST"),
+        413 => Some("raise its limit for the size of a body"),
+        _ => None,
+    }
+}
+
+fn nack(error: String) -> NackRequest {
+    NackRequest { error: Some(error), ..NackRequest::default() }
+}

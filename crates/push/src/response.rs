@@ -1,0 +1,153 @@
+//! Reads the response of the target with bounded memory, and interprets its content.
+
+use std::time::{Duration, SystemTime};
+
+use ferry_api::{
+    AckRequest, InvalidField, NackRequest, ReleaseRequest, Report, Wake, payload_check,
+};
+use ferry_client::worker::{Outcome, RunningTask};
+use ferry_types::limits::{ERROR_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use reqwest::StatusCode;
+use reqwest::header::{HeaderMap, LOCATION, RETRY_AFTER};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+/// Enough for the largest result and a report.
+const BODY_BYTES_MAX: usize = PAYLOAD_BYTES_MAX + (64 << 10);
+/// Time for the body of a failure, which only explains its status.
+const ERROR_BODY_TIME: Duration = Duration::from_secs(2);
+/// Number of bytes of a body that an error quotes.
+const QUOTED_BYTES_MAX: usize = 1_000;
+/// A shorter text is no secret, and replacing it would garble an error.
+const SECRET_BYTES_MIN: usize = 6;
+/// Nesting of a result that leaves three levels for the request around it.
+const RESULT_DEPTH_MAX: usize = 61;
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+
+pub(crate) struct Response {
+    pub(crate) status: StatusCode,
+    headers: HeaderMap,
+    /// The body, or its beginning.
+    body: Vec<u8>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Release {
+    delay_ms: Option<u64>,
+    wake: Option<Wake>,
+    report: Option<Report>,
+}
+
+impl Response {
+    pub(crate) async fn read(mut response: reqwest::Response) -> reqwest::Result<Self> {
+        let (status, headers, mut body) =
+            (response.status(), std::mem::take(response.headers_mut()), Vec::new());
+        let mut read = async |limit| {
+            while body.len() <= limit
+                && let Some(chunk) = response.chunk().await?
+            {
+                body.extend_from_slice(&chunk);
+            }
+            reqwest::Result::Ok(())
+        };
+        match status.is_success() {
+            true => read(BODY_BYTES_MAX).await?,
+            false => _ = tokio::time::timeout(ERROR_BODY_TIME, read(ERROR_BYTES_MAX)).await,
+        }
+        Ok(Self { status, headers, body })
+    }
+
+    /// Returns the outcome of a 2xx response.
+    ///
+    /// # Errors
+    /// Its action is invalid.
+    pub(crate) fn outcome(&self, task: &RunningTask) -> Result<Outcome, String> {
+        let Some(action) = self.headers.get("ferry-action") else {
+            let result = self.result().unwrap_or_else(|reason| {
+                task.log(format!("the response was dropped, and is not the result: {reason}"));
+                None
+            });
+            return Ok(Outcome::Done(AckRequest { result, ..AckRequest::default() }));
+        };
+        let text = |invalid: InvalidField| invalid.to_string();
+        let (report, outcome) = match action.as_bytes().to_ascii_lowercase().as_slice() {
+            b"ack" => {
+                let AckRequest { result, report, .. } = self.parse()?;
+                (report, Outcome::Done(AckRequest { result, ..AckRequest::default() }))
+            }
+            b"nack" => {
+                let mut nack = self.parse::<NackRequest>()?.check().map_err(text)?;
+                (nack.report.take(), Outcome::Failed(nack))
+            }
+            b"release" => {
+                let Release { delay_ms, wake, report } = self.parse()?;
+                let delay_ms = delay_ms.unwrap_or(0);
+                ReleaseRequest { delay_ms, wake, ..ReleaseRequest::default() }
+                    .check()
+                    .map_err(text)?;
+                let delay = Duration::from_millis(delay_ms);
+                let timeout = (delay_ms > 0).then_some(delay);
+                (
+                    report,
+                    wake.map_or_else(|| task.snooze(delay), |wake| task.suspend(timeout, wake)),
+                )
+            }
+            _ => return Err("it must be ack, nack or release".into()),
+        };
+        let Report { progress, log } = report.unwrap_or_default().check().map_err(text)?;
+        log.into_iter().for_each(|line| task.log(line));
+        progress.map_or(Ok(()), |it| task.progress(&it)).map_err(|error| error.to_string())?;
+        Ok(outcome)
+    }
+
+    fn parse<T: DeserializeOwned>(&self) -> Result<T, String> {
+        match self.body.trim_ascii() {
+            _ if self.body.len() > BODY_BYTES_MAX => Err("the body is too large".into()),
+            [] => serde_json::from_str("{}").map_err(|error| error.to_string()),
+            body @ [b'{', ..] => serde_json::from_slice(body).map_err(|error| error.to_string()),
+            _ => Err("the body must be a JSON object".into()),
+        }
+    }
+
+    fn result(&self) -> Result<Option<Box<RawValue>>, String> {
+        let body = self.body.trim_ascii();
+        if body.len() > PAYLOAD_BYTES_MAX || self.body.len() > BODY_BYTES_MAX {
+            return Err(format!("it has more than {PAYLOAD_BYTES_MAX} bytes"));
+        }
+        if body.is_empty() {
+            return Ok(None);
+        }
+        let result: Box<RawValue> = serde_json::from_slice(body).map_err(|_| "it is not JSON")?;
+        payload_check::check_json(result.get(), RESULT_DEPTH_MAX).map(|()| Some(result))
+    }
+
+    /// Describes a failure. Everyone who can read the task sees this.
+    pub(crate) fn error(&self, secrets: &[String]) -> String {
+        let mut detail = match self.headers.get(LOCATION).filter(|_| self.status.is_redirection()) {
+            Some(location) => {
+                let location = String::from_utf8_lossy(location.as_bytes());
+                format!("redirects to {}", location.split(['?', '#']).next().unwrap_or_default())
+            }
+            None => String::from_utf8_lossy(self.body.trim_ascii()).into_owned(),
+        };
+        for secret in secrets.iter().filter(|secret| secret.len() >= SECRET_BYTES_MIN) {
+            detail = detail.replace(secret, "***");
+        }
+        detail.truncate(detail.floor_char_boundary(QUOTED_BYTES_MAX));
+        format!("HTTP {}\n{detail}", self.status.as_u16()).trim_end().into()
+    }
+
+    /// Returns `None` for a time that has passed, because a retry without a backoff would spin.
+    pub(crate) fn retry_after_ms(&self) -> Option<u64> {
+        let text = self.headers.get(RETRY_AFTER)?.to_str().ok()?;
+        let delay = match text.parse::<f64>() {
+            Ok(seconds) => Duration::from_millis((seconds * 1_000.0) as u64),
+            Err(_) => {
+                httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok()?
+            }
+        };
+        u64::try_from(delay.min(RETRY_AFTER_MAX).as_millis()).ok().filter(|delay| *delay > 0)
+    }
+}

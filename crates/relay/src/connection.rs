@@ -1,0 +1,176 @@
+//! Connects to PostgreSQL, and explains its failures. No message quotes the URL.
+
+use std::error::Error as _;
+use std::fs::File;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fmt, io};
+
+use ferry_types::encoding;
+use percent_encoding::percent_decode_str;
+use tokio::task::JoinSet;
+use tokio_postgres::config::{Host, TargetSessionAttrs};
+use tokio_postgres::{Client, Config};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use crate::tls::TlsOptions;
+
+/// Time for each host of a URL.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The place of a database URL.
+#[non_exhaustive]
+pub enum UrlSource {
+    /// A file, which is read again for each connection.
+    File(PathBuf),
+    Text(String),
+}
+
+/// A failure of the database, or of the way to it.
+#[derive(Debug)]
+pub struct DatabaseError {
+    pub(crate) message: String,
+    /// True if it can pass without a change of the configuration.
+    pub(crate) is_temporary: bool,
+}
+
+pub(crate) struct Connection {
+    pub(crate) client: Client,
+    /// Dropping this closes the socket, even while a query waits.
+    _socket: JoinSet<Result<(), tokio_postgres::Error>>,
+}
+
+impl UrlSource {
+    pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
+        let url = match self {
+            Self::Text(url) => url.clone(),
+            Self::File(path) if path.to_string_lossy().contains("://") => {
+                return Err(
+                    "--database-url-file takes a file; a URL belongs in FERRY_DATABASE_URL"
+                        .to_owned()
+                        .into(),
+                );
+            }
+            Self::File(path) => File::open(path).and_then(encoding::decode).map_err(|error| {
+                format!("cannot read the database URL in {}: {error}", path.display())
+            })?,
+        };
+        let (mut config, tls) =
+            parse(url.trim()).map_err(|rule| format!("the database URL is invalid: {rule}"))?;
+        let (mode, tls) = tls.load()?;
+        let (client, connection) =
+            config.ssl_mode(mode).connect(MakeRustlsConnect::new(tls)).await.map_err(|error| {
+                let (place, error) = (place(&config), DatabaseError::new(&error));
+                DatabaseError {
+                    message: format!("cannot connect to the database at {place}: {error}"),
+                    ..error
+                }
+            })?;
+        let mut socket = JoinSet::new();
+        socket.spawn(connection);
+        Ok(Connection { client, _socket: socket })
+    }
+}
+
+fn parse(url: &str) -> Result<(Config, TlsOptions), String> {
+    const FORM: &str =
+        "it must be one line of the form postgresql://USER:PASSWORD@HOST:PORT/DATABASE";
+    // SQLAlchemy adds its driver to the scheme.
+    let is_known =
+        |scheme: &str| matches!(scheme.split('+').next(), Some("postgres" | "postgresql"));
+    let (_, rest) = url
+        .split_once("://")
+        .filter(|it| is_known(it.0) && !url.contains(char::is_control))
+        .ok_or(FORM)?;
+    // Otherwise, a part of the password would become a name, which messages show.
+    if rest.rsplit_once('@').is_some_and(|(credentials, _)| credentials.contains(['@', '?'])) {
+        return Err("in a user or password, write @ as %40 and ? as %3F".into());
+    }
+    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (mut tls, mut others) = (TlsOptions::default(), Vec::new());
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        match pair.split_once('=').and_then(|(name, value)| Some((tls.option(name)?, value))) {
+            Some((option, value)) => {
+                *option = Some(percent_decode_str(value).decode_utf8_lossy().into())
+            }
+            None => others.push(pair),
+        }
+    }
+    let config = format!("postgresql://{address}?{}", others.join("&")).parse::<Config>();
+    let mut config = config.map_err(|error| DatabaseError::new(&error).message)?;
+    match config.get_hosts().len() {
+        0 => return Err(FORM.into()),
+        1 => {}
+        _ => _ = config.target_session_attrs(TargetSessionAttrs::ReadWrite),
+    }
+    if config.get_connect_timeout().is_none() {
+        config.connect_timeout(CONNECT_TIMEOUT);
+    }
+    if config.get_application_name().is_none() {
+        config.application_name("ferry relay");
+    }
+    Ok((config, tls))
+}
+
+fn place(config: &Config) -> String {
+    let name = |(index, host): (usize, &Host)| match (host, config.get_ports().get(index)) {
+        (Host::Tcp(name), Some(port)) => format!("{name}:{port}"),
+        (Host::Tcp(name), None) => name.clone(),
+        (Host::Unix(path), _) => path.display().to_string(),
+    };
+    config.get_hosts().iter().enumerate().map(name).collect::<Vec<_>>().join(", ")
+}
+
+impl DatabaseError {
+    pub(crate) fn new(error: &tokio_postgres::Error) -> Self {
+        let Some(reply) = error.as_db_error() else {
+            let kind = error.source().and_then(|source| source.downcast_ref()).map(io::Error::kind);
+            let message = error.source().map_or_else(|| error.to_string(), ToString::to_string);
+            let advice = if message.contains("certificate") {
+                "; check sslmode and sslrootcert"
+            } else {
+                ""
+            };
+            // TLS reports a wrong certificate as invalid data.
+            let is_temporary =
+                error.is_closed() || kind.is_some_and(|kind| kind != io::ErrorKind::InvalidData);
+            return Self { message: message + advice, is_temporary };
+        };
+        let (code, message) = (reply.code().code(), reply.message());
+        let advice = match code {
+            "42P01" | "3F000" => {
+                "; check --table, or create it with the SQL of `ferry relay --print-schema`"
+            }
+            "42703" => "; compare the table with `ferry relay --print-schema`",
+            _ => "",
+        };
+        let is_temporary = match code {
+            // PgBouncer uses this code for all its errors.
+            "08P01" => {
+                !["authentication", "no such", "unsupported"].iter().any(|it| message.contains(it))
+            }
+            // The classes of connections, transactions, resources, locks and shutdowns.
+            _ => ["08", "25", "40", "53", "55", "57"].iter().any(|class| code.starts_with(class)),
+        };
+        Self { message: [message, advice].concat(), is_temporary }
+    }
+}
+
+impl From<String> for DatabaseError {
+    fn from(message: String) -> Self {
+        Self { message, is_temporary: false }
+    }
+}
+
+impl From<tokio_postgres::Error> for DatabaseError {
+    fn from(error: tokio_postgres::Error) -> Self {
+        let error = Self::new(&error);
+        Self { message: format!("cannot use the outbox table: {error}"), ..error }
+    }
+}
+
+impl fmt::Display for DatabaseError {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.message.fmt(out)
+    }
+}

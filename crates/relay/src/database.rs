@@ -1,0 +1,213 @@
+//! The statements of the relay. Only a checked [`Table`] and constants become a part of their text.
+
+use std::time::Duration;
+
+use ferry_types::limits::BODY_BYTES_MAX;
+use serde::Serialize;
+use tokio::time::{Instant, timeout};
+use tokio_postgres::types::Type;
+
+use crate::connection::Connection;
+use crate::holds::Holds;
+use crate::row::{Row, RowId};
+use crate::{DatabaseError, Table, UrlSource};
+
+/// Time after which the database takes the lock from a silent relay, and a relay gives up on a
+/// silent database.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(15);
+const PAGE_ROWS: usize = 1_000;
+/// Size of the bodies after which a page ends.
+const PAGE_BYTES: i64 = 4 << 20;
+/// The first half of the advisory lock; the second is the table. Relays of all releases share it.
+const LOCK_CLASS: i32 = i32::from_be_bytes(*b"ferr");
+
+/// The oldest rows that are not held.
+#[derive(Default)]
+pub(crate) struct Page {
+    pub(crate) rows: Vec<Row>,
+    /// True if more rows may follow.
+    pub(crate) is_full: bool,
+}
+
+/// The content of an outbox table.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Status {
+    pub waiting: u64,
+    /// The age of the oldest waiting row, or 0.
+    pub oldest_age_ms: u64,
+    /// The number of rows with an error.
+    pub failed: u64,
+}
+
+/// Counts the rows of a table.
+///
+/// # Errors
+/// The table cannot be read.
+pub async fn status(url: &UrlSource, table: &Table) -> Result<Status, DatabaseError> {
+    let query = format!(
+        "SELECT count(*) - count(error),
+                greatest(0, 1000 * extract(epoch FROM now() - min(created_at) FILTER (WHERE error IS NULL)))::int8,
+                count(error)
+         FROM {}",
+        table.sql()
+    );
+    in_time(async {
+        let connection = url.connect().await?;
+        connection.client.batch_execute("BEGIN; SET LOCAL row_security = off").await?;
+        let row = connection.client.query_typed_one(&query, &[]).await?;
+        connection.commit().await?;
+        let number = |column: usize| row.try_get(column).map(i64::unsigned_abs);
+        Ok(Status { waiting: number(0)?, oldest_age_ms: number(1)?, failed: number(2)? })
+    })
+    .await
+}
+
+/// Limits the time of statements. A late result is dropped too: if this process was frozen, another
+/// relay has sent its rows.
+pub(crate) async fn in_time<T>(
+    work: impl Future<Output = Result<T, DatabaseError>>,
+) -> Result<T, DatabaseError> {
+    let start = Instant::now();
+    let result = timeout(SILENCE_MAX, work).await.ok().filter(|_| start.elapsed() < SILENCE_MAX);
+    result.unwrap_or_else(|| {
+        let message =
+            format!("the database has not answered within {} seconds", SILENCE_MAX.as_secs());
+        Err(DatabaseError { message, is_temporary: true })
+    })
+}
+
+impl Connection {
+    pub(crate) async fn begin(&self) -> Result<(), DatabaseError> {
+        let silence = SILENCE_MAX.as_millis();
+        // A session is not idle while it sends rows to a frozen relay, hence the timeout of TCP.
+        // Row security would hide rows without an error. The statistics of an outbox mostly describe
+        // an empty table, for which the planner would use no index.
+        let statements = format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE;
+             SET LOCAL idle_in_transaction_session_timeout = {silence};
+             SET LOCAL tcp_user_timeout = {silence};
+             SET LOCAL statement_timeout = {silence};
+             SET LOCAL lock_timeout = '5s';
+             SET LOCAL row_security = off;
+             SET LOCAL enable_seqscan = off;
+             SET LOCAL enable_bitmapscan = off;
+             SET LOCAL jit = off"
+        );
+        Ok(self.client.batch_execute(&statements).await?)
+    }
+
+    pub(crate) async fn commit(&self) -> Result<(), DatabaseError> {
+        Ok(self.client.batch_execute("COMMIT").await?)
+    }
+
+    /// Returns false if another relay has the lock. Also checks that rows can be deleted, before any
+    /// is sent.
+    pub(crate) async fn lock(&self, table: &Table) -> Result<bool, DatabaseError> {
+        let query = format!(
+            "SELECT pg_try_advisory_xact_lock({LOCK_CLASS}, $1::regclass::oid::int4),
+                    has_table_privilege($1, 'DELETE') AND has_column_privilege($1, 'error', 'UPDATE')"
+        );
+        let row = self.client.query_typed_one(&query, &[(&table.sql(), Type::TEXT)]).await?;
+        match row.try_get(1)? {
+            true => Ok(row.try_get(0)?),
+            false => Err(format!(
+                "permission denied: the role needs SELECT, UPDATE and DELETE on {table}"
+            )
+            .into()),
+        }
+    }
+
+    pub(crate) async fn read(&self, table: &Table, holds: &Holds) -> Result<Page, DatabaseError> {
+        // The recursion stops at the limit of the bytes, while a window would unpack all bodies.
+        // Texts travel as bytes, because one invalid text in SQL_ASCII would fail the whole query.
+        let query = format!(
+            "WITH RECURSIVE page (number, bytes, position, id, queue, body, traceparent) AS (
+               SELECT 0, 0::int8, '{}'::int8, '', ''::bytea, ''::bytea, ''::bytea
+               UNION ALL
+               SELECT number + 1, bytes + coalesce(length(next.body), 0), next.*
+               FROM page, LATERAL (
+                 SELECT position::int8, id::text, convert_to(left(queue, 512), {ENCODING}),
+                        substr(convert_to(body::text, {ENCODING}), 1, {BODY_BYTES_MAX} + 1) AS body,
+                        convert_to(left(traceparent, 512), {ENCODING})
+                 FROM {} AS outbox
+                 WHERE position > page.position AND error IS NULL
+                   AND coalesce(queue, '') <> ALL ($1) AND position <> ALL ($2)
+                 ORDER BY outbox.position LIMIT 1
+               ) AS next
+               WHERE number < {PAGE_ROWS} AND bytes < {PAGE_BYTES}
+             )
+             SELECT * FROM page WHERE number > 0",
+            i64::MIN,
+            table.sql(),
+            ENCODING = "(SELECT CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END::name)",
+        );
+        let (queues, positions) = holds.skipped();
+        let mut page = Page::default();
+        for row in self
+            .client
+            .query_typed(&query, &[(&queues, Type::TEXT_ARRAY), (&positions, Type::INT8_ARRAY)])
+            .await?
+        {
+            let bytes = |column: &str| row.try_get::<_, Option<&[u8]>>(column);
+            let uuid = row.try_get::<_, Option<_>>("id")?.unwrap_or_default();
+            let id = RowId { position: row.try_get("position")?, uuid };
+            page.rows.push(Row::new(
+                id,
+                bytes("queue")?,
+                bytes("body")?.unwrap_or_default(),
+                bytes("traceparent")?,
+            ));
+            page.is_full |=
+                page.rows.len() == PAGE_ROWS || row.try_get::<_, i64>("bytes")? >= PAGE_BYTES;
+        }
+        page.rows.sort_by_key(|row| row.id.position);
+        Ok(page)
+    }
+
+    /// Also compares the ids, because positions repeat after a restore of the database.
+    pub(crate) async fn delete(&self, table: &Table, rows: &[RowId]) -> Result<(), DatabaseError> {
+        if !rows.is_empty() {
+            let (positions, ids): (Vec<_>, Vec<_>) =
+                rows.iter().map(|row| (row.position, &row.uuid)).unzip();
+            let query = format!(
+                "DELETE FROM {} WHERE position = ANY ($1) AND id::text = ANY ($2)",
+                table.sql()
+            );
+            self.client
+                .execute_typed(&query, &[(&positions, Type::INT8_ARRAY), (&ids, Type::TEXT_ARRAY)])
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn set_errors(
+        &self,
+        table: &Table,
+        rows: &[(i64, String)],
+    ) -> Result<(), DatabaseError> {
+        if !rows.is_empty() {
+            let (positions, errors): (Vec<_>, Vec<_>) =
+                rows.iter().map(|it| (it.0, ascii(&it.1))).unzip();
+            let query = format!(
+                "UPDATE {} SET error = $2[array_position($1, position::int8)] WHERE position = ANY ($1)",
+                table.sql()
+            );
+            self.client
+                .execute_typed(
+                    &query,
+                    &[(&positions, Type::INT8_ARRAY), (&errors, Type::TEXT_ARRAY)],
+                )
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// An error can quote characters that the encoding of the database lacks.
+fn ascii(text: &str) -> String {
+    let escape = |it: char| {
+        if matches!(it, ' '..='~') { it.into() } else { it.escape_default().to_string() }
+    };
+    text.chars().map(escape).collect()
+}

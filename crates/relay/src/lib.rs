@@ -1,0 +1,23 @@
+//! Moves rows from an outbox table in PostgreSQL to a cluster. `docs/guides/outbox.md` has the rules.
+//!
+//! 1. A pass is one transaction: it takes the lock of the table, reads the oldest rows, sends them,
+//!    and deletes those that the cluster has confirmed.
+//! 2. Each pass begins at the lowest position. Positions do not commit in order, so a cursor would
+//!    lose rows.
+//! 3. A row is sent only after the earlier rows of its keys have their answers.
+//! 4. Nothing outlasts a transaction in the database, because a pooler may change the session.
+
+mod connection;
+mod database;
+mod delivery;
+mod holds;
+mod pass;
+mod relay;
+mod row;
+mod table;
+mod tls;
+
+pub use connection::{DatabaseError, UrlSource};
+pub use database::{Status, status};
+pub use relay::{Event, Relay};
+pub use table::Table;

@@ -1,0 +1,124 @@
+//! Reads as much of a row as its order needs. The cluster checks the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ferry_api::{OnConflict, raw_json};
+use ferry_types::limits::BODY_BYTES_MAX;
+use ferry_types::{IdempotencyKey, QueueName};
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+#[derive(Clone)]
+pub(crate) struct RowId {
+    pub(crate) position: i64,
+    pub(crate) uuid: String,
+}
+
+pub(crate) struct Row {
+    pub(crate) id: RowId,
+    /// Its request, or the reason why it has none.
+    pub(crate) write: Result<Write, String>,
+}
+
+pub(crate) struct Write {
+    /// `None` for a workflow.
+    pub(crate) queue: Option<QueueName>,
+    pub(crate) idempotency_key: IdempotencyKey,
+    pub(crate) body: Box<RawValue>,
+    pub(crate) traceparent: Option<String>,
+    pub(crate) keys: BTreeSet<Key>,
+    pub(crate) shape: Shape,
+}
+
+/// Rows that share a key are sent one after another.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub(crate) queue: QueueName,
+    is_unique: bool,
+    name: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    Task,
+    UniqueTask(OnConflict),
+    /// A batch, a workflow, or a body that the cluster will reject.
+    Other,
+}
+
+/// A task, or a list of them.
+#[derive(Deserialize)]
+struct Fields {
+    queue: Option<QueueName>,
+    key: Option<String>,
+    unique: Option<Unique>,
+    tasks: Option<Vec<Fields>>,
+}
+
+#[derive(Deserialize)]
+struct Unique {
+    key: String,
+    on_conflict: Option<OnConflict>,
+}
+
+impl Row {
+    pub(crate) fn new(
+        id: RowId,
+        queue: Option<&[u8]>,
+        body: &[u8],
+        traceparent: Option<&[u8]>,
+    ) -> Self {
+        Self { write: Write::new(&id.uuid, queue, body, traceparent), id }
+    }
+}
+
+impl Write {
+    fn new(
+        id: &str,
+        queue: Option<&[u8]>,
+        body: &[u8],
+        traceparent: Option<&[u8]>,
+    ) -> Result<Self, String> {
+        let queue = queue.map(|name| String::from_utf8_lossy(name).parse::<QueueName>());
+        let queue = queue.transpose().map_err(|rule| format!("the queue is invalid: {rule}"))?;
+        let idempotency_key = id.parse().map_err(|rule| format!("the id is invalid: {rule}"))?;
+        if body.len() > BODY_BYTES_MAX {
+            return Err(format!("the body is too large: the limit is {BODY_BYTES_MAX} bytes"));
+        }
+        let body: Box<RawValue> = serde_json::from_slice(body)
+            .map_err(|error| format!("the body is not JSON: {error}"))?;
+        if !body.get().starts_with('{') {
+            return Err(r#"the body must be a JSON object, such as {"payload": 1}"#.into());
+        }
+        // It can become a header. Nodes also ignore an invalid one.
+        let traceparent = traceparent.filter(|text| text.iter().all(u8::is_ascii_graphic));
+        let traceparent = traceparent.map(|text| String::from_utf8_lossy(text).into());
+        let (shape, tasks) = match serde_json::from_str(body.get()) {
+            Ok(Fields { tasks: Some(tasks), .. }) => (Shape::Other, tasks),
+            Ok(task) if queue.is_some() => {
+                let on_conflict = task.unique.as_ref().map(|it| it.on_conflict.unwrap_or_default());
+                (on_conflict.map_or(Shape::Task, Shape::UniqueTask), vec![task])
+            }
+            Ok(_) | Err(_) => (Shape::Other, Vec::new()),
+        };
+        let mut keys = BTreeSet::new();
+        for task in tasks {
+            let Some(queue) = queue.as_ref().or(task.queue.as_ref()) else { continue };
+            for (is_unique, name) in [(false, task.key), (true, task.unique.map(|it| it.key))] {
+                keys.extend(name.map(|name| Key { queue: queue.clone(), is_unique, name }));
+            }
+        }
+        Ok(Self { queue, idempotency_key, body, traceparent, keys, shape })
+    }
+
+    /// Returns the body with the id as its unique key, if it can have one. Values keep their bytes.
+    pub(crate) fn unique_body(&self, until_ms: u64) -> Option<Box<RawValue>> {
+        let body = (self.shape == Shape::Task).then_some(self.body.get())?;
+        let unique =
+            raw_json(&json!({"key": self.idempotency_key.as_str(), "until": until_ms})).ok()?;
+        let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(body).ok()?;
+        fields.insert("unique".into(), &unique);
+        raw_json(&fields).ok()
+    }
+}

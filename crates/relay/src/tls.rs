@@ -1,0 +1,152 @@
+//! The TLS options of a database URL, with the meanings that they have for `psql`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ferry_tls::Authorities;
+use ferry_tls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use ferry_tls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use ferry_tls::rustls::pki_types::pem::PemObject;
+use ferry_tls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use ferry_tls::rustls::server::ParsedCertificate;
+use ferry_tls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use ferry_tls::rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, client,
+};
+use ferry_types::encoding;
+use tokio_postgres::config::SslMode;
+
+#[derive(Default)]
+pub(crate) struct TlsOptions {
+    mode: Option<String>,
+    authority: Option<String>,
+    certificate: Option<String>,
+    key: Option<String>,
+}
+
+impl TlsOptions {
+    /// Returns the place of an option, if it concerns TLS.
+    pub(crate) fn option(&mut self, name: &str) -> Option<&mut Option<String>> {
+        match name {
+            "sslmode" => Some(&mut self.mode),
+            "sslrootcert" => Some(&mut self.authority),
+            "sslcert" => Some(&mut self.certificate),
+            "sslkey" => Some(&mut self.key),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn load(&self) -> Result<(SslMode, ClientConfig), String> {
+        let file = self.authority.as_deref().filter(|file| *file != "system");
+        let names_system = self.authority.is_some() && file.is_none();
+        let name =
+            self.mode.as_deref().unwrap_or(if names_system { "verify-full" } else { "prefer" });
+        let mode = match name {
+            "disable" => SslMode::Disable,
+            "allow" | "prefer" => SslMode::Prefer,
+            "require" | "verify-ca" | "verify-full" => SslMode::Require,
+            _ => {
+                return Err(
+                    "sslmode must be disable, prefer, require, verify-ca or verify-full".into()
+                );
+            }
+        };
+        let uses_system = names_system || file.is_none() && name.starts_with("verify-");
+        let authorities = if uses_system { Authorities::System } else { Authorities::None };
+        let mut config = authorities.client_config().map_err(
+            |_| "the certificates of the system cannot be loaded; install them, or set sslrootcert",
+        )?;
+        if !uses_system {
+            let verifier = Verifier {
+                authorities: file.map(|file| read(file, "certificate")).transpose()?,
+                checks_name: name == "verify-full",
+                algorithms: config.crypto_provider().signature_verification_algorithms,
+            };
+            config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        }
+        if let Some(file) = &self.certificate {
+            let key =
+                read::<PrivateKeyDer>(self.key.as_ref().unwrap_or(file), "private key")?.remove(0);
+            let identity =
+                CertifiedKey::from_der(read(file, "certificate")?, key, config.crypto_provider())
+                    .map_err(|error| format!("cannot use sslcert with sslkey: {error}"))?;
+            config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
+        }
+        config.alpn_protocols = vec![b"postgresql".into()];
+        Ok((mode, config))
+    }
+}
+
+/// Reads at least one item from a file.
+fn read<T: PemObject>(file: &str, kind: &str) -> Result<Vec<T>, String> {
+    let pem =
+        encoding::read(Path::new(file)).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let items = T::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>().ok();
+    items
+        .filter(|items| !items.is_empty())
+        .ok_or_else(|| format!("{file} contains no {kind} in PEM format"))
+}
+
+#[derive(Debug)]
+struct Verifier {
+    /// Without them, the connection is encrypted, but any server is accepted.
+    authorities: Option<Vec<CertificateDer<'static>>>,
+    checks_name: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Some(authorities) = &self.authorities else {
+            return Ok(ServerCertVerified::assertion());
+        };
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        // A self-signed certificate is its own authority, which rustls does not allow.
+        if !authorities.iter().any(|authority| authority == certificate) {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(authorities.iter().cloned());
+            client::verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+        }
+        if self.checks_name {
+            client::verify_server_name(&parsed, server)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
