@@ -47,6 +47,7 @@ from ferry_queue.executor import Executor
 from ferry_queue.future import TaskFuture
 from ferry_queue.options import Retry, TaskOptions
 from ferry_queue.queue import DistributedQueue
+from ferry_queue.relay.rows import OutboxRow
 from ferry_queue.scheduler import DistributedTaskScheduler
 
 __all__ = [
@@ -70,6 +71,7 @@ __all__ = [
     "LossyConversionWarning",
     "NonRetryableError",
     "Options",
+    "OutboxRow",
     "OutcomeUnknown",
     "PartlyEnqueued",
     "RemoteTraceback",

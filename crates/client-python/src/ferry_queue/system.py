@@ -119,3 +119,9 @@ def session_processes() -> list[tuple[int, int]]:
                 if os.getsid(process) == os.getsid(0):
                     found.append((process, parent))
     return found
+
+
+def has_gevent() -> bool:
+    """Returns True if gevent has replaced the threads, without which tasks would hang."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and any(map(monkey.is_module_patched, ("threading", "queue")))

@@ -30,7 +30,8 @@ log = logging.getLogger("ferry_queue.worker")
 class Journal:
     """The log of a worker."""
 
-    def __init__(self, client: Client, success_level: int = logging.DEBUG) -> None:
+    def __init__(self, client: Client | None, success_level: int = logging.DEBUG) -> None:
+        """Without a client, it does not know the `max_attempts` of queues."""
         self._client = client
         self._success_level = success_level
         # The `max_attempts` of queues, each with the time at which it was read.
@@ -145,7 +146,7 @@ class Journal:
     async def _max_attempts(self, task: dict[str, Any]) -> int | None:
         """Returns the maximum number of attempts: 0 if unlimited, None if it cannot be read."""
         limit: int | None = task.get("max_attempts")
-        if limit is not None:
+        if limit is not None or self._client is None:
             return limit
         limit, read_at = self._limits.get(task["queue"], (None, 0.0))
         if limit is None or time.monotonic() - read_at > SETTINGS_AGE_MAX:

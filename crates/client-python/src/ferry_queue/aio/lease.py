@@ -82,7 +82,7 @@ class Lease:
         outcome = Outcome.failed(reason, dead=True)
         return outcome, await self._send(outcome)
 
-    def settlement(self, outcome: Outcome, **fields: str) -> bytes:
+    def settlement(self, outcome: Outcome, **fields: Any) -> bytes:
         """Ends the extension, and returns the JSON that settles the lease, with more fields."""
         self.is_held = False
         self.stop_extending()

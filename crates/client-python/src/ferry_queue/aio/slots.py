@@ -92,7 +92,7 @@ class Slots:
         if self.prefetch and self.prefetch.is_enabled and not self.prefetch.admit(new, free_slots):
             return
         for lease in new:
-            self._accept(lease)
+            self.accept(lease)
 
     def _remember(self, lease: Lease) -> bool:
         """Returns True if the lease is new."""
@@ -106,7 +106,8 @@ class Slots:
             self.seen = dict.fromkeys(recent)
         return True
 
-    def _accept(self, lease: Lease) -> None:
+    def accept(self, lease: Lease) -> None:
+        """Starts a task like `receive`, even if its lease has been seen before."""
         if (outcome := unreadable_outcome(lease.task)) is not None:
             self.settlements.add(lease, outcome)
         elif (

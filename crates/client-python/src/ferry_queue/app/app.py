@@ -11,8 +11,10 @@ from functools import partial
 from os import PathLike
 from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
+from ferry_queue import threads
 from ferry_queue.app.batch import BatchDecorator, batch_of, for_one_item
 from ferry_queue.app.context import Context
+from ferry_queue.app.handler import DEPLOY_WAIT
 from ferry_queue.app.hooks import EventName, Hooks, JobEvent, RunningWorker
 from ferry_queue.app.job import Job
 from ferry_queue.app.jobs import JobFilter, Jobs
@@ -30,7 +32,11 @@ from ferry_queue.app.origin import Origin
 from ferry_queue.app.producer import Producer
 from ferry_queue.app.steps import Step, group, safe_name
 from ferry_queue.app.task import Decorator, RetryOn, TaskFunction, predicate_of
+from ferry_queue.command.declare import Declaration
 from ferry_queue.options import Duration
+from ferry_queue.push.asgi import AsgiHandler
+from ferry_queue.push.messages import Secrets
+from ferry_queue.push.wsgi import WsgiHandler
 from ferry_queue.running.batches import Batch
 from ferry_queue.transport.cluster import Cluster, Operation
 
@@ -147,6 +153,34 @@ class App:
         """Makes workers serve a queue, and give it these settings when they start."""
         check_values({"queue": name})
         self._queues[name] = queue_fields(settings)
+
+    def declare(self, *, always: bool = False, prune_schedules: bool = False) -> None:
+        """Creates and updates the queues and schedules now, as the start of a worker does.
+
+        The options stand for its flags `--declare always` and `--prune-schedules`.
+        """
+        self._load()
+        queues, schedules = self._queue_documents(), self._schedule_documents()
+
+        async def apply() -> None:
+            declaration = Declaration(self._producer.client(), self.queue, queues, schedules)
+            declaration.prunes = prune_schedules
+            await declaration.apply_once(always)
+
+        threads.run(apply())
+
+    def asgi(self, *, secret: Secrets, deploy_wait: Duration = DEPLOY_WAIT) -> AsgiHandler:
+        """Returns an ASGI application that runs the tasks which `ferry push` sends to it.
+
+        Args:
+            secret: The secret of `ferry push`, or several. Raises ValueError if one is invalid.
+            deploy_wait: Time for which a job that this code cannot run uses no attempts.
+        """
+        return AsgiHandler(self, secret, deploy_wait)
+
+    def wsgi(self, *, secret: Secrets, deploy_wait: Duration = DEPLOY_WAIT) -> WsgiHandler:
+        """Returns a WSGI application like that of `asgi`."""
+        return WsgiHandler(self, secret, deploy_wait)
 
     def around(self, hook: Hook) -> Hook:
         """Runs each attempt inside the context manager that `hook` returns. Is a decorator."""

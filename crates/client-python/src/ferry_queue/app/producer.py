@@ -19,11 +19,12 @@ from ferry_queue.options import Duration, milliseconds
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.batches import NewTask, enqueue_all
 from ferry_queue.transport.cluster import Cluster, Operation
-from ferry_queue.transport.documents import encode, encode_strictly
+from ferry_queue.transport.documents import encode_strictly
 
 if TYPE_CHECKING:
     from ferry_queue.app.steps import Plan, Step
     from ferry_queue.app.task import TaskFunction
+    from ferry_queue.relay.rows import OutboxRow
 
 T = TypeVar("T")
 
@@ -92,14 +93,16 @@ class Producer:
 
     def submit(self, plan: Plan) -> Operation[tuple[str, list[str]]]:
         """Submits a workflow. Returns its id, and those of the tasks of its last steps."""
-        head = encode(plan.options)
-        body = b'%s,"tasks":[%s]}' % (head[:-1], b",".join(plan.tasks()))
-        request = Request.write("POST", "workflows", body=body)
+        request = Request.write("POST", "workflows", body=plan.encode())
         request.use_key(plan.idempotency_key)
         with tracing.sending(plan.name, plan.steps[0].task.queue, len(plan.steps)) as send:
             request.headers, request.expects = send.headers, "tasks"
             document = (yield request).document
         return document["id"], [document["tasks"][position]["id"] for position in plan.last]
+
+    def capture_row(self, plan: Plan, row: OutboxRow) -> bool:
+        """Returns True if a test has taken a row, so that it must not be inserted."""
+        return False
 
     def document(self, task_id: str, wait: int = 0) -> Operation[dict[str, Any]]:
         """Returns the document of a task, after waiting up to `wait` seconds for its end."""

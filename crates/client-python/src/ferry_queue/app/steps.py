@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from ferry_queue.app.context import FAILED
 from ferry_queue.app.databases import on_commit
 from ferry_queue.app.job import GroupJob, Job
 from ferry_queue.app.signature import INPUT
+from ferry_queue.options import given
+from ferry_queue.relay.methods import Insertable
 from ferry_queue.transport.cluster import Operation
-from ferry_queue.transport.documents import encode_strictly
+from ferry_queue.transport.documents import encode, encode_strictly
 
 if TYPE_CHECKING:
     from ferry_queue.app.task import TaskFunction
@@ -23,8 +25,11 @@ S = TypeVar("S")
 
 NAME_CHARACTERS_MAX = 80
 
+# Returns more fields for the task of a step.
+MoreFields = Callable[["Step[Any]"], Mapping[str, Any]]
 
-class Step(Generic[R]):
+
+class Step(Insertable, Generic[R]):
     """A call of a task, with the steps that it waits for. Steps never change.
 
     A step that is used several times in one workflow runs once.
@@ -114,14 +119,16 @@ class Step(Generic[R]):
         return (*members(self._source), *self._after) if self._source is not None else self._after
 
     def encode(self, payload: bytes | None = None, **fields: Any) -> bytes:
-        """Returns the JSON of a new task, with more fields."""
+        """Returns the JSON of a new task, with more fields. None leaves one out."""
         fields = {"type": self.task.name, **self.task.fields, **fields}
         if self.task.name + FAILED in self.task.app.tasks:
             fields.setdefault("on_failure", True)
-        head = encode_strictly(fields)
+        head = encode_strictly(given(**fields))
         return b'%s,"payload":%s}' % (head[:-1], payload or self._payload)
 
-    def encode_in(self, position: int, positions: Mapping[int, int], refs: Sequence[str]) -> bytes:
+    def encode_in(
+        self, position: int, positions: Mapping[int, int], refs: Sequence[str], **fields: Any
+    ) -> bytes:
         """Returns the JSON of a task of a workflow. `positions` are keyed by the `id` of steps.
 
         The payload has the position of the source in `input`, or those of a group in `inputs`.
@@ -136,21 +143,27 @@ class Step(Generic[R]):
         inside = dict.fromkeys(refs[positions[id(step)]] for step in self.dependencies)
         depends_on = [*self.task.fields.get("depends_on", ()), *inside]
         return self.encode(
-            payload, ref=refs[position], queue=self.task.queue, depends_on=depends_on
+            payload, ref=refs[position], queue=self.task.queue, depends_on=depends_on, **fields
         )
+
+    def _plan(self, name: str | None, on_failure: Step[Any] | None) -> Plan:
+        return Plan([self], name, on_failure)
+
+    def _is_workflow(self, name: str | None, on_failure: Step[Any] | None) -> bool:
+        return bool(self._source or self._after) or name is not None or on_failure is not None
 
     def _enqueue(self, name: str | None, on_failure: Step[Any] | None) -> Operation[Job[R]]:
         producer = self.task.app._producer
-        if self._source is None and not self._after and name is None and on_failure is None:
+        if not self._is_workflow(name, on_failure):
             document = yield from producer.enqueue(self)
             job = Job(producer, document["id"], self.task)
             job._enqueued_at = document.get("enqueued_at")
             return job
-        _, (task_id,) = yield from producer.submit(Plan([self], name, on_failure))
+        _, (task_id,) = yield from producer.submit(self._plan(name, on_failure))
         return Job(producer, task_id, self.task)
 
 
-class Group(Generic[R]):
+class Group(Insertable, Generic[R]):
     """Steps that can run at the same time. `group` creates it."""
 
     def __init__(self, steps: Iterable[Step[R]]) -> None:
@@ -202,9 +215,13 @@ class Group(Generic[R]):
             raise ValueError("an empty group cannot be enqueued without a step after it")
         return self.steps[0]
 
+    def _plan(self, name: str | None, on_failure: Step[Any] | None) -> Plan:
+        self._first()
+        return Plan(self.steps, name, on_failure)
+
     def _enqueue(self, name: str | None, on_failure: Step[Any] | None) -> Operation[GroupJob[R]]:
         producer = self._first().task.app._producer
-        workflow, ids = yield from producer.submit(Plan(self.steps, name, on_failure))
+        workflow, ids = yield from producer.submit(self._plan(name, on_failure))
         jobs = [Job(producer, id_, step.task) for id_, step in zip(ids, self.steps, strict=True)]
         return GroupJob(producer, workflow, jobs)
 
@@ -255,10 +272,13 @@ class Plan:
         # The positions of the steps whose jobs the caller gets.
         self.last = [self._positions[id(step)] for step in last]
 
-    def tasks(self) -> list[bytes]:
-        """Returns the JSON of each task. Its `ref` begins with its position."""
+    def encode(self, more: MoreFields = lambda _: {}) -> bytes:
+        """Returns the JSON of the workflow. The `ref` of each task begins with its position."""
         refs = [safe_name(f"{at}-{step.task.name}") for at, step in enumerate(self.steps)]
-        return [step.encode_in(at, self._positions, refs) for at, step in enumerate(self.steps)]
+        tasks = (
+            it.encode_in(at, self._positions, refs, **more(it)) for at, it in enumerate(self.steps)
+        )
+        return b'%s,"tasks":[%s]}' % (encode(self.options)[:-1], b",".join(tasks))
 
 
 def has_json(argument: Any) -> bool:

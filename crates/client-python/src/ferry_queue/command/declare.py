@@ -49,6 +49,8 @@ class Declaration:
         self._has_successors = False
         # True to delete the schedules that only earlier versions declare.
         self.prunes = False
+        # False if the API key was not allowed to apply a change.
+        self._is_complete = True
 
     async def start(self, mode: str, is_brief: bool) -> dict[str, str]:
         """Declares as `--declare` says, and returns the labels for the worker.
@@ -73,6 +75,12 @@ class Declaration:
             await self._warn_of_other_schedules()
         self._has_successors = self._version in home.versions[:-1]
         return {LABEL: self._version} if home.versions else {}
+
+    async def apply_once(self, is_forced: bool) -> None:
+        """Declares without a worker. Raises DeclarationRejected where that would only warn."""
+        await self.start("always" if is_forced else "changes", is_brief=True)
+        if not self._is_complete:
+            raise DeclarationRejected("cannot declare: the API key lacks the permission `manage`")
 
     async def roll_back(self, session: float) -> None:
         """Applies the declarations of an earlier version once the newer workers are gone."""
@@ -112,6 +120,7 @@ class Declaration:
             is_complete &= await self._declare_queue(name, record, is_forced)
         for name in self._schedules:
             is_complete &= await self._declare_schedule(name, home, is_forced)
+        self._is_complete = is_complete
         existing: set[str] = set()
         if is_complete and (home.versions or not self._is_empty):
             existing = {it["schedule"] async for it in self._list("schedules")}

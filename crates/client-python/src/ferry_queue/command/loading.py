@@ -11,6 +11,7 @@ from ferry_queue.aio.report import TaskLogHandler
 from ferry_queue.app import App
 from ferry_queue.escape import escape_record
 from ferry_queue.running.attempt import current
+from ferry_queue.system import has_gevent
 
 
 class AppNotFound(Exception):
@@ -37,8 +38,7 @@ def load(path: str, log_level: str) -> App:
         hint = f"; did you mean {others[0]}?" if others else ""
         raise AppNotFound(f"{name}:{attribute or 'app'} is not a ferry_queue.App{hint}")
     app._load()
-    monkey = sys.modules.get("gevent.monkey")
-    if monkey is not None and any(map(monkey.is_module_patched, ("threading", "queue"))):
+    if has_gevent():
         raise AppNotFound(
             f"{name} calls gevent.monkey.patch_all(), which would make the worker hang; "
             "patch only in the module that starts your web server"

@@ -9,6 +9,7 @@ import secrets
 import socket
 from collections.abc import Sequence
 
+from ferry_queue.app.handler import DEPLOY_WAIT
 from ferry_queue.app.steps import safe_name
 
 
@@ -35,7 +36,7 @@ class Settings:
     drain: bool = False
     reload: bool = False
     grace: float = 25.0
-    deploy_wait: float = 3600.0
+    deploy_wait: float = DEPLOY_WAIT
     hung_after: float = 10.0
     declare: str = "changes"
     prune_schedules: bool = False

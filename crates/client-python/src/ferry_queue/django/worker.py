@@ -14,10 +14,13 @@ def load_app(alias: str) -> App:
     """Returns the `App` of a backend, with all tasks of the project."""
     try:
         set_up()
-        return declare_tasks(alias)
+        app = declare_tasks(alias)
     except AttributeError as error:
         # The command would take it for a module without an `App`, and hide the traceback.
         raise ImportError("cannot import the Django project") from error
+    # Imports may have opened connections in this thread, which need not run tasks.
+    db.connections.close_all()
+    return app
 
 
 def declare_tasks(alias: str) -> App:
@@ -45,6 +48,4 @@ def declare_tasks(alias: str) -> App:
         )
     for task in registry.tasks.values():
         configuration.declare(task)
-    # Imports may have opened connections in this thread, which need not run tasks.
-    db.connections.close_all()
     return configuration.app

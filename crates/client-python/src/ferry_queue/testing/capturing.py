@@ -24,6 +24,7 @@ from ferry_queue.app.producer import Producer
 from ferry_queue.app.steps import Plan
 from ferry_queue.errors import JobNotFound
 from ferry_queue.options import Duration
+from ferry_queue.relay.rows import OutboxRow
 from ferry_queue.running.attempt import Attempt, current
 from ferry_queue.running.exceptions import format_error
 from ferry_queue.running.outcome import Outcome
@@ -184,11 +185,22 @@ class Recorder(Producer):
 
     def submit(self, plan: Plan) -> Operation[tuple[str, list[str]]]:
         """Records the steps of a workflow."""
+        return done(self._add_workflow(plan, plan.encode()))
+
+    def capture_row(self, plan: Plan, row: OutboxRow) -> bool:
+        """Records the steps of a row, whatever becomes of its transaction."""
+        if row["queue"] is None:
+            self._add_workflow(plan, row["body"].encode())
+        else:
+            self._captured._add(plan.steps[0], row["body"].encode())
+        return True
+
+    def _add_workflow(self, plan: Plan, body: bytes) -> tuple[str, list[str]]:
         workflow = f"captured-workflow-{len(self._captured._tasks) + 1}"
         self._captured._workflow_handlers[workflow] = plan.options.get("on_failure")
-        steps = zip(plan.steps, plan.tasks(), strict=True)
+        steps = zip(plan.steps, map(encode_strictly, json.loads(body)["tasks"]), strict=True)
         tasks = [self._captured._add(step, task, workflow=workflow) for step, task in steps]
-        return done((workflow, [tasks[position]["id"] for position in plan.last]))
+        return workflow, [tasks[position]["id"] for position in plan.last]
 
     def document(self, task_id: str, wait: int = 0) -> Operation[dict[str, Any]]:
         """Returns a recorded task."""

@@ -1,0 +1,1 @@
+"""An entry for `INSTALLED_APPS`, whose migration creates the table of `ferry relay`."""

@@ -1,0 +1,1 @@
+"""Serves the tasks of an application to `ferry push`, inside a web server."""

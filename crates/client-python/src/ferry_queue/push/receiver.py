@@ -1,0 +1,99 @@
+"""The parts of a worker, for leases that arrive in requests and are settled by responses."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import logging
+import math
+import sys
+from typing import TYPE_CHECKING, Any
+
+from ferry_queue.aio.client import Client
+from ferry_queue.aio.journal import Journal
+from ferry_queue.aio.lease import DECLINED, Lease
+from ferry_queue.aio.slots import Slots
+from ferry_queue.app.handler import AppHandler
+from ferry_queue.command.listeners import Listeners
+from ferry_queue.push.messages import Refusal, Response
+from ferry_queue.running.outcome import Outcome
+from ferry_queue.running.threads import ThreadRunner
+from ferry_queue.threads import BackgroundLoop
+
+if TYPE_CHECKING:
+    from ferry_queue.app.app import App
+
+# `ferry push` declines the task, so that its attempt does not count.
+STOPPED = Refusal(503, "the server has stopped the request before its task ended").response
+
+
+class PushedLease(Lease):
+    """A lease that `ferry push` extends and settles. It sends no request."""
+
+    def __init__(self, client: Client, task: dict[str, Any]) -> None:
+        super().__init__(client, task, math.inf)
+        self.stop_extending()
+        self.response = STOPPED
+        self.has_ended = asyncio.Event()
+        self._state: str | None = None
+
+    def lose(self, reason: str) -> None:
+        """Fails the attempt at its time limit, even if its function goes on."""
+        if self.is_held:
+            super().lose(reason)
+            self._answer(Outcome.failed(f"the task {reason}"))
+
+    def abandon(self) -> None:
+        """Interrupts the function, unless it has ended, because its request is over."""
+        super().lose("was cancelled, or its request has ended")
+        self.has_ended.set()
+
+    async def state_after_loss(self) -> str | None:
+        """Returns the state after a time limit. The reason for a closed connection is unknown."""
+        return self._state
+
+    async def _send(self, outcome: Outcome) -> str:
+        return self._answer(outcome)
+
+    def _answer(self, outcome: Outcome) -> str:
+        """Sets the response, and returns the state that it should give the task."""
+        report = self.report.fields() if "wake" in outcome.fields else {}
+        self.response = Response(200, self.settlement(outcome, **report), outcome.action)
+        self.has_ended.set()
+        if outcome.action != "nack":
+            self._state = "succeeded" if outcome.action == "ack" else "scheduled"
+        elif "decline_ms" in outcome.fields:
+            self._state = DECLINED
+        else:
+            is_dead = outcome.fields["dead"] or self.task.get("last_attempt")
+            self._state = "dead" if is_dead else "retrying"
+        return self._state
+
+
+class Receiver:
+    """Runs tasks for the current event loop. `ferry push` limits their number."""
+
+    def __init__(self, app: App, deploy_wait: float, background: BackgroundLoop | None) -> None:
+        """Coroutines run on `background`, or else on the current loop."""
+        handler, journal = AppHandler(app, deploy_wait), Journal(None, logging.INFO)
+        self._client = app._producer.client()
+        self._runner = ThreadRunner(handler, sys.maxsize, background=background)
+        self._slots = Slots(self._runner, journal, None)
+        self._listeners = Listeners(app._hooks, self._slots.settlements)
+        journal.on_event = self._listeners.emit
+
+    def start(self, task: dict[str, Any]) -> PushedLease:
+        """Starts an attempt. As in a worker, it sees no context variables of a request."""
+        lease = PushedLease(self._client, task)
+        contextvars.Context().run(self._slots.accept, lease)
+        return lease
+
+    async def wait_for_listeners(self) -> None:
+        """Waits for the listeners that are running, as long as a worker would."""
+        if running := self._slots.settlements.requests:
+            await asyncio.wait(running)
+
+    async def aclose(self) -> None:
+        """Ends the threads once they are idle."""
+        self._listeners.threads.shutdown()
+        await self._runner.aclose()

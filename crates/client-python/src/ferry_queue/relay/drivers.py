@@ -1,0 +1,108 @@
+"""Inserts a row with the driver of the application, which is recognized without importing it."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from ferry_queue.relay.rows import OutboxRow
+
+TABLE = "ferry_outbox"
+TABLE_PART = "[A-Za-z_][A-Za-z0-9_]{0,62}"
+# Values travel as text, so that no codec of the application encodes the body again.
+INSERT = (
+    "INSERT INTO {} (id, queue, body, traceparent) "
+    "VALUES (CAST(CAST({} AS text) AS uuid), {}, CAST(CAST({} AS text) AS json), {})"
+)
+
+# Takes a connection, a quoted table and a row. For asyncio, it returns an awaitable.
+Insert = Callable[[Any, str, OutboxRow], Any]
+
+
+def quoted(table: str) -> str:
+    """Returns the name of a table as SQL, or raises ValueError."""
+    if not re.fullmatch(rf"({TABLE_PART}\.)?{TABLE_PART}", table):
+        raise ValueError(
+            "a table is `name` or `schema.name`, each with up to 63 letters, digits and "
+            f"underscores, and no digit first: {table!r}"
+        )
+    return ".".join(f'"{part}"' for part in table.split("."))
+
+
+def with_psycopg(connection: Any, table: str, row: OutboxRow) -> Any:
+    """Inserts with a connection of psycopg 3, or with any cursor."""
+    return connection.execute(INSERT.format(table, *["%s"] * len(row)), list(row.values()))
+
+
+def with_new_cursor(connection: Any, table: str, row: OutboxRow) -> None:
+    """Inserts with a connection of psycopg2."""
+    with connection.cursor() as cursor:
+        with_psycopg(cursor, table, row)
+
+
+def with_django(connection: Any, table: str, row: OutboxRow) -> None:
+    """Inserts with a connection of Django."""
+    if connection.vendor != "postgresql":
+        raise TypeError(
+            f"enqueue_in needs PostgreSQL, but the database {connection.alias!r} is "
+            f"{connection.display_name}"
+        )
+    with_new_cursor(connection, table, row)
+
+
+def with_asyncpg(connection: Any, table: str, row: OutboxRow) -> Any:
+    """Inserts with a connection of asyncpg."""
+    return connection.execute(INSERT.format(table, "$1", "$2", "$3", "$4"), *row.values())
+
+
+def with_sqlalchemy(connection: Any, table: str, row: OutboxRow) -> Any:
+    """Inserts with a connection or a session of SQLAlchemy."""
+    statement = INSERT.format(table, *(f":{column}" for column in row))
+    return connection.execute(sys.modules["sqlalchemy"].text(statement), row)
+
+
+# By the package and the name of a class.
+BLOCKING: dict[str, Insert] = {
+    "psycopg.Connection": with_psycopg,
+    "psycopg2.connection": with_new_cursor,
+    "django.BaseDatabaseWrapper": with_django,
+    "django.ConnectionProxy": with_django,
+    "sqlalchemy.Connection": with_sqlalchemy,
+    "sqlalchemy.Session": with_sqlalchemy,
+    "sqlalchemy.scoped_session": with_sqlalchemy,
+}
+ASYNC: dict[str, Insert] = {
+    "psycopg.AsyncConnection": with_psycopg,
+    "asyncpg.Connection": with_asyncpg,
+    "asyncpg.PoolConnectionProxy": with_asyncpg,
+    "sqlalchemy.AsyncConnection": with_sqlalchemy,
+    "sqlalchemy.AsyncSession": with_sqlalchemy,
+    "sqlalchemy.async_scoped_session": with_sqlalchemy,
+}
+
+
+def insert_for(connection: object, drivers: Mapping[str, Insert]) -> Insert:
+    """Returns one of the drivers. An unknown class fails only at the insert: it may be a mock."""
+    # Unlike `type`, this sees through the proxies of tracing libraries.
+    for kind in connection.__class__.__mro__:
+        name = f"{kind.__module__.partition('.')[0]}.{kind.__name__}"
+        if name in drivers:
+            return drivers[name]
+        if name in BLOCKING or name in ASYNC:
+            method = "`await aenqueue_in(...)`" if name in ASYNC else "`enqueue_in(...)`"
+            raise TypeError(f"{name} needs {method}")
+        if name.endswith(("Pool", "Engine", "sessionmaker")):
+            raise TypeError(
+                f"{name} would insert outside your transaction: pass its connection or session"
+            )
+    return with_unknown
+
+
+def with_unknown(connection: Any, table: str, row: OutboxRow) -> None:
+    """Raises TypeError."""
+    raise TypeError(
+        "expected a connection or session of psycopg, asyncpg, SQLAlchemy or Django, not "
+        f"{type(connection).__name__}; with another library, insert row() yourself"
+    )

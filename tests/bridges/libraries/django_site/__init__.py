@@ -1,0 +1,1 @@
+"""A Django project that enqueues in transactions, and serves its tasks."""
