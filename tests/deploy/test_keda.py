@@ -1,9 +1,10 @@
-"""Sends the requests of KEDA to a node, and runs the worker of deploy/kubernetes/workers.yaml."""
+"""Sends the requests of KEDA to a node, and runs the pods of workers.yaml and bridges.yaml."""
 
 import functools
 import json
 import math
 import os
+import re
 import ssl
 import subprocess
 from pathlib import Path
@@ -15,11 +16,14 @@ import yaml
 from containers import PATIENCE, Mount, wait_for
 from image import REPOSITORY
 from manual import commands
+from postgres_in_network import PostgresInNetwork
 
 MANIFEST = (REPOSITORY / "deploy/kubernetes/workers.yaml").read_text()
 OBJECTS = {document["kind"]: document for document in yaml.safe_load_all(MANIFEST)}
 POD = OBJECTS["Deployment"]["spec"]["template"]["spec"]
 TRIGGERS = {trigger["name"]: trigger for trigger in OBJECTS["ScaledObject"]["spec"]["triggers"]}
+BRIDGES = (REPOSITORY / "deploy/kubernetes/bridges.yaml").read_text()
+PUSH, RELAY = (it["spec"]["template"]["spec"] for it in yaml.safe_load_all(BRIDGES))
 SERVICE = "ferry.ferry.svc"
 
 # Stores a Secret as the folder NAMESPACE/NAME.
@@ -42,7 +46,8 @@ class Example:
         arguments = ["setup", "--cluster", "test", "node", "--name", SERVICE, "--to", "/setup"]
         engine.run(arguments, mounts=[Mount(setup, "/setup")])
         network = engine.attach()
-        engine.set_names({"node": [network.address], SERVICE: [network.address]})
+        self.names = {"node": [network.address], SERVICE: [network.address]}
+        engine.set_names(self.names)
         engine.share_names()
         mounts = [Mount(setup / "node-1", "/etc/ferry")]
         engine.start(["serve", "--config", "/etc/ferry/ferry.toml"], mounts=mounts, network=network)
@@ -93,13 +98,16 @@ class Example:
         targets = {name: float(it["metadata"]["targetValue"]) for name, it in TRIGGERS.items()}
         return max(math.ceil(self.metric(name) / target) for name, target in targets.items())
 
-    def start_worker(self):
-        (container,) = POD["containers"]
+    def start(self, pod, network):
+        (container,) = pod["containers"]
         volumes = {}
-        for volume in POD["volumes"]:
+        for volume in pod["volumes"]:
             folder = volumes[volume["name"]] = self.engine.volume(like="/tmp")
-            for item in volume.get("secret", {}).get("items", []):
-                text = self.secret("Deployment", volume["secret"]["secretName"], item["key"])
+            if not (secret := volume.get("secret")):
+                continue
+            keys = [path.name for path in self.folder.glob(f"*/{secret['secretName']}/*")]
+            for item in secret.get("items", [{"key": key, "path": key} for key in keys]):
+                text = self.secret("Deployment", secret["secretName"], item["key"])
                 (folder / item["path"]).write_text(text)
                 (folder / item["path"]).chmod(0o644)
         return self.engine.start(
@@ -109,8 +117,8 @@ class Example:
                 Mount(volumes[it["name"]], it["mountPath"], it.get("readOnly", False))
                 for it in container["volumeMounts"]
             ],
-            network=self.engine.attach(),
-            user="{runAsUser}:{runAsGroup}".format(**POD["securityContext"]),
+            network=network,
+            user="{runAsUser}:{runAsGroup}".format(**pod["securityContext"]),
             read_only=container["securityContext"]["readOnlyRootFilesystem"],
         )
 
@@ -138,7 +146,7 @@ def test_the_workers_scale_from_zero_and_finish_their_tasks_after_sigterm(engine
     example.shell("for _ in {1..2000}; do echo 1; done | ferry enqueue mail -")
     assert (example.metric("forecast"), example.pods()) == (1, 1)
 
-    worker = example.start_worker()
+    worker = example.start(POD, engine.attach())
     wait_for("ten running tasks", lambda: example.metric("running") == 10)
     wait_for("a finished task", lambda: " done" in worker.logs())
     assert worker.stop() == 0
@@ -152,3 +160,32 @@ def test_the_workers_scale_from_zero_and_finish_their_tasks_after_sigterm(engine
     assert example.pods() >= counts["ready"] / 30 / 8 > 1
     example.shell("ferry queues pause mail")
     assert example.pods() > 1
+
+
+def test_the_pod_of_push_outlasts_its_requests():
+    command = PUSH["containers"][0]["command"]
+    minutes = int(command[command.index("--timeout") + 1].removesuffix("m"))
+    assert PUSH["terminationGracePeriodSeconds"] > minutes * 60
+
+
+def test_the_bridges_take_a_row_to_a_url(engine, tmp_path):
+    example = Example(engine, tmp_path)
+    network = engine.attach()
+    engine.set_names(example.names | {"web.shop.svc": [network.address]})
+    respond = r"printf 'HTTP/1.1 204 No Content\r\n\r\n'"
+    target = ["busybox", "nc", "-l", "-p", "8000", "-e", "sh", "-c", f"read _; {respond}; cat >&2"]
+    engine.start(entrypoint=target, network=network)
+    push_secret, relay_secret = re.findall("kubectl create .*", BRIDGES)
+    with PostgresInNetwork(["nsenter", f"--net=/run/netns/{network.name}"]) as database:
+        sql = example.shell(f"""{KUBECTL}
+            cp "$FERRY_AUTHORITY" authority.pem
+            ferry push --new-secret > push.key
+            echo {database.url} > database.url
+            ferry api-keys create push --consume mail > api.key; {push_secret}
+            ferry api-keys create relay --produce mail > api.key; {relay_secret}
+            ferry relay --print-schema""")
+        sql += """INSERT INTO ferry_outbox (queue, body) VALUES ('mail', '{"payload": 1}')"""
+        database.execute(sql)
+        pods = [example.start(pod, network) for pod in [PUSH, RELAY]]
+        wait_for("the task", lambda: example.shell("ferry tasks --state succeeded --json"))
+        assert [pod.stop() for pod in pods] == [0, 0]

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from cluster import Cluster
+from postgres import Postgres, reserve_port
 from transcript import Block, Example, Shell, read_blocks
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -71,8 +72,23 @@ def shell(tmp_path, stop_in_background):
         stop_in_background(cluster)
 
 
+@pytest.fixture
+def other_ports(page):
+    """Maps the ports of the other servers on a page to real ones."""
+    if page == "docs/guides/outbox.md":
+        with Postgres() as database:
+            yield {5432: database.port}
+    elif page == "docs/guides/push.md":
+        reservation, port = reserve_port()
+        with reservation:
+            yield {8000: port}
+    else:
+        yield {}
+
+
 @pytest.mark.parametrize("page", [page for page in [*GUIDES, "README.md"] if transcripts_of(page)])
-def test_the_commands_print_what_the_page_shows(page, shell):
+def test_the_commands_print_what_the_page_shows(page, shell, other_ports):
+    shell.other_ports = other_ports
     shell.write_files(blocks_of(page))
     for block in transcripts_of(page):
         shell.check(block, page)

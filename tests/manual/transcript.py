@@ -123,6 +123,7 @@ class Shell:
         self.cluster = cluster
         self.folder = folder
         self.commands_run = 0
+        self.other_ports: dict[int, int] = {}
         (folder / "ferry-data").symlink_to(cluster.folder / "data")
         programs = folder / "bin"
         programs.mkdir()
@@ -176,7 +177,9 @@ class Shell:
         return status, move_ports(output.read_text(), self.cluster.port, DOCUMENTED_PORT)
 
     def with_real_ports(self, text: str) -> str:
-        """Replaces the ports of `ferry dev` with those of the cluster."""
+        """Replaces the ports of `ferry dev` with those of the cluster, and the `other_ports`."""
+        for documented, real in self.other_ports.items():
+            text = re.sub(rf"\b{documented}\b", str(real), text)
         return move_ports(text, DOCUMENTED_PORT, self.cluster.port)
 
     def close(self) -> None:

@@ -59,6 +59,11 @@ class Machine:
         """Runs shell commands as root, and returns true if none fails."""
         return self._run(script).returncode == 0
 
+    @property
+    def in_network(self) -> list[str]:
+        """The prefix that gives a program of the host the loopback interface of the machine."""
+        return ["nsenter", "--target", self._init, "--net"]
+
     def close(self) -> None:
         """Shuts the machine down, and deletes its files."""
         self._process.terminate()

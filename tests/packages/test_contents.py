@@ -71,6 +71,13 @@ def test_all_packages_have_the_licences(packages, with_binary):
         assert "GNU GENERAL PUBLIC LICENSE" not in others
 
 
+def test_the_tarball_and_the_debian_package_have_all_services(with_binary):
+    tarball, deb, _ = with_binary
+    for unit in REPOSITORY.glob("deploy/*.service"):
+        assert b"/usr/local/bin/ferry " in one(tarball, f"systemd/system/{unit.name}")
+        assert b"/usr/bin/ferry " in one(deb, f"systemd/system/{unit.name}")
+
+
 def test_the_extra_names_the_version_of_the_binary(packages):
     metadata = one(files_in(*packages.glob("ferry_queue-*.whl")), "METADATA").decode()
     (server,) = packages.glob("ferry_queue_server-*.whl")

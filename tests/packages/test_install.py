@@ -6,6 +6,7 @@ import sys
 import time
 
 from machine import commands, until
+from postgres_in_network import PostgresInNetwork
 
 CLIENT = ". /root/ferry-setup/client/ferry.env\n"
 TEST_WITH_FIXTURE = """
@@ -54,6 +55,28 @@ def back_up_with_the_timer(machine):
     machine.run(CLIENT + commands("recovery.md", "Every hour"))
     assert "mail" in machine.run("ferry inspect /var/lib/private/ferry-backup/*.ferry")
     assert machine.run("systemctl is-active ferry-backup.timer") == "active"
+
+
+def relay_and_push_a_task(machine):
+    """Starts both services with the commands of their guides, and leaves them running."""
+    target = commands("../guides/push.md", "Push tasks to a URL", "python")
+    (machine.root / "target.py").write_text(target.replace("hello", "{self.headers['Greeting']}"))
+    machine.run("systemd-run python3 /target.py")
+    machine.run(CLIENT + commands("../guides/push.md", "Run it as a service"))
+    machine.run(r"""
+        echo 'Greeting: welcome' > /etc/ferry-push/mail/headers
+        sed -i '/^OPTIONS/s/$/ --headers-file headers/' /etc/ferry-push/mail/environment
+        mkdir /run/systemd/system/ferry-push@mail.service.d && cd "$_"
+        printf '%s\n' [Service] LoadCredential=headers:/etc/ferry-push/%i/headers > override.conf
+        systemctl daemon-reload && systemctl restart ferry-push@mail""")
+    with PostgresInNetwork(machine.in_network) as database:
+        sql = machine.run("ferry relay --print-schema")
+        sql += """INSERT INTO ferry_outbox (queue, body) VALUES ('mail', '{"payload": "row"}')"""
+        database.execute(sql)
+        settings = f"{CLIENT}FERRY_DATABASE_URL={database.url}\n"
+        machine.run(settings + commands("../guides/outbox.md", "Run it as a service"))
+        tasks = CLIENT + "ferry tasks --queue mail --json"
+        until("the result", lambda: "welcome, row" in machine.run(tasks))
 
 
 def pid(machine):
@@ -119,6 +142,7 @@ def test_the_debian_package_keeps_configuration_and_data(machine):
     start_cluster(machine)
     finish_a_task(machine, CLIENT)
     back_up_with_the_timer(machine)
+    relay_and_push_a_task(machine)
     machine.run("echo 'log = \"debug\"' >> /etc/ferry/ferry.toml && systemctl reload ferry")
     configuration = machine.run("sha256sum /etc/ferry/*")
     running = pid(machine)
@@ -132,12 +156,15 @@ def test_the_debian_package_keeps_configuration_and_data(machine):
         apt install --yes /next.deb""")
     assert "1 upgraded" in upgrade
     assert "the old version is still running" in upgrade
+    assert re.findall(r"try-restart 'ferry-(\w+)@", upgrade) == ["push", "relay"]
     assert pid(machine) == running
     assert not machine.succeeds("systemctl is-enabled ferry")
 
     machine.run("apt remove --yes ferry")
     assert not machine.succeeds(f"test -e /proc/{running} || command -v ferry")
     assert not machine.succeeds("systemctl is-active ferry-backup.timer")
+    states = machine.run("systemctl is-active ferry-push@mail ferry-relay@shop || true")
+    assert states == "inactive\ninactive"
     assert "kept /var/lib/ferry\n" in machine.run("apt purge --yes ferry")
     assert machine.run("find /etc/systemd -name 'ferry*'") == ""
     assert machine.run("sha256sum /etc/ferry/*") == configuration
