@@ -2,17 +2,15 @@
 
 import contextlib
 import os
-import shutil
-import subprocess
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from dbos import DBOS, DBOSClient, SetWorkflowID
-from harness import STEPS, free_port, mark
+from harness import STEPS, mark
+
+from postgres import Postgres
 
 POLL_SECONDS = float(os.environ.get("BENCH_DBOS_POLL", "0.02"))
 
@@ -49,26 +47,12 @@ def launch(slots):
 
 @contextlib.contextmanager
 def server():
-    programs = max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parent
-    user, port = "nobody" if os.getuid() == 0 else None, free_port()
-    with TemporaryDirectory(prefix="postgres-") as folder:
-        shutil.chown(folder, user or os.getuid())
-
-        def run(program, *arguments):
-            command = [programs / program, "-D", folder, *arguments]
-            subprocess.check_call(command, user=user, cwd="/", stdout=subprocess.DEVNULL)
-
-        run("initdb", "--no-sync", "--auth=trust", "--username=postgres", "--encoding=UTF8")
-        settings = f"-h 127.0.0.1 -p {port} -k '' -c max_connections=300 -c shared_buffers=512MB"
-        run("pg_ctl", "start", "--log=/dev/null", f"--options={settings}")
-        try:
-            os.environ["BENCH_POSTGRES"] = f"postgresql://postgres@127.0.0.1:{port}/postgres"
-            # Creates the tables.
-            launch(1)
-            DBOS.destroy()
-            yield
-        finally:
-            run("pg_ctl", "stop", "--mode=immediate")
+    with Postgres(max_connections=300, shared_buffers="512MB") as postgres:
+        os.environ["BENCH_POSTGRES"] = postgres.url
+        # Creates the tables.
+        launch(1)
+        DBOS.destroy()
+        yield
 
 
 @contextlib.contextmanager

@@ -1,0 +1,130 @@
+"""Prints the table of docs/benchmarks/bridges.md, which describes the method."""
+
+import argparse
+import os
+import re
+import subprocess
+import time
+from datetime import datetime, timezone
+from pathlib import Path
+from statistics import median
+
+from standardwebhooks import Webhook
+
+from cluster import Cluster, binary
+from databases import Database
+from postgres import Postgres, program
+from processes import Process
+from queues import Queue
+from targets import SECRET, Application
+
+BODY = '{"payload": "' + "x" * 100 + '"}'
+
+
+def figure(pattern, text):
+    return float(re.search(pattern, text)[1])
+
+
+def ferry(queue, *arguments, **variables):
+    servers = ",".join(queue.cluster.servers)
+    return Process(binary(), *arguments, "--quiet", FERRY_SERVER=servers, **variables)
+
+
+def measure(process, count, is_done):
+    """Returns the tasks per second, the CPU microseconds per task, and the peak memory in MB."""
+    folder = Path(f"/proc/{process.pid}")
+
+    def sample():
+        assert process.poll() is None, process.messages
+        ticks = (folder / "stat").read_text().rpartition(")")[2].split()[11:13]
+        return count(), time.monotonic(), sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+
+    start = sample()
+    while process.poll() is None and not is_done(time.monotonic() - start[1]):
+        time.sleep(0.2)
+    tasks, seconds, cpu = (after - before for before, after in zip(start, sample(), strict=True))
+    peak = figure(r"VmHWM:\s*(\d+)", (folder / "status").read_text()) * 1024 / 1e6
+    process.stop()
+    return tasks / seconds, cpu / tasks * 1e6, peak
+
+
+def print_row(name, references, runs):
+    rates, cpu, peaks = zip(*runs, strict=True)
+    rate, reference = median(rates), median(references)
+    cells = f"{rate:,.0f} | {reference:,.0f} | {rate / reference:.2f} | {median(cpu):.0f}"
+    print(f"| {name} | {cells} | {max(peaks):.0f} |", flush=True)
+
+
+def relay(queue, database, options):
+    insert = f"INSERT INTO ferry_outbox (queue, body) SELECT '{queue.name}', '{BODY}'"
+    command = [program("pgbench"), "--no-vacuum", "--client=8", "--protocol=prepared", "--file=-"]
+    command += [f"--time={options.seconds}", database.url]
+    references = [
+        figure(r"tps = ([\d.]+)", subprocess.check_output(command, input=insert, text=True))
+        for _ in range(options.rounds)
+    ]
+    database.execute("TRUNCATE ferry_outbox")
+    database.execute(f"{insert} FROM generate_series(1, {options.backlog})")
+    database.execute("CHECKPOINT")
+    with ferry(queue, "relay", FERRY_DATABASE_URL=database.url) as process:
+        run = measure(
+            process, lambda: queue.count("ready"), lambda _: queue.count("ready") >= options.backlog
+        )
+    assert (database.waiting(), queue.count("ready")) == (0, options.backlog)
+    print_row("relay, beside pgbench", references, [run])
+
+
+def wrk(url, document, concurrency, seconds, folder):
+    script, now = folder / "request.lua", datetime.now(timezone.utc)
+    script.write_text(f'wrk.method = "POST"\nwrk.body = [[{document}]]\n')
+    headers = {
+        "content-type": "application/json",
+        "webhook-id": "t1",
+        "webhook-timestamp": int(now.timestamp()),
+        "webhook-signature": Webhook(SECRET).sign("t1", now, document),
+    }
+    command = ["wrk", "-t1", f"-c{concurrency}", f"-d{seconds}", f"--script={script}", url]
+    command += [f"--header={name}: {value}" for name, value in headers.items()]
+    report = subprocess.check_output(command, text=True)
+    assert "Non-2xx" not in report, report
+    return figure(r"Requests/sec:\s*([\d.]+)", report)
+
+
+def push(queue, url, options):
+    folder = queue.cluster.folder
+    (folder / "push.key").write_text(SECRET)
+    command = ["push", queue.name, "--url", url, "--secret-file", folder / "push.key"]
+    [task] = queue.request("POST", f"{queue.path}/dequeue").json()["tasks"]
+    document = queue.request("GET", f"/v1/tasks/{task['id']}").text
+    # Lets Node.js compile the handler.
+    wrk(url, document, 10, options.seconds, folder)
+    for concurrency in (10, 32, 128):
+        references, runs = [], []
+        for _ in range(options.rounds):
+            references.append(wrk(url, document, concurrency, options.seconds, folder))
+            with ferry(queue, *command, "--concurrency", concurrency) as process:
+                run = measure(
+                    process, lambda: queue.count("succeeded"), lambda it: it >= options.seconds
+                )
+            assert queue.count("ready"), "the backlog is too small"
+            runs.append(run)
+        print_row(f"push with concurrency {concurrency}, beside wrk", references, runs)
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    for name, default in {"--backlog": 1_000_000, "--seconds": 5, "--rounds": 3}.items():
+        parser.add_argument(name, type=int, default=default)
+    options = parser.parse_args()
+    print("| | tasks/s | reference/s | ratio | CPU µs per task | peak MB |")
+    print("|---|---:|---:|---:|---:|---:|")
+    with Cluster() as cluster:
+        queue, application = Queue(cluster), Application(Process)
+        with Postgres() as server:
+            relay(queue, Database(server), options)
+        with application.start("express"):
+            push(queue, application.url, options)
+
+
+if __name__ == "__main__":
+    main()

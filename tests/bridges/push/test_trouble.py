@@ -1,0 +1,83 @@
+"""How it slows down. A busy machine only delays requests, so most bounds are lower ones."""
+
+from itertools import pairwise
+
+import pytest
+
+from cluster import wait_until
+from queues import seconds
+from targets import Request, Target
+
+
+def test_it_begins_with_one_request_and_a_slow_one_lets_another_start(queue, target, push):
+    queue.fill(10)
+    target.answer = Request.hold
+    push()
+    first, second = (seconds(it.task["started_at"]) for it in target.until_requests(2))
+    assert second - first > 0.9
+
+
+@pytest.mark.parametrize("status", [429, 502, 503, 504])
+def test_successes_raise_the_concurrency_and_overload_lowers_it(status, queue, target, push):
+    queue.fill(10)
+    push("--concurrency=8")
+    queue.until_count("succeeded", 10)
+    target.requests.clear()
+    target.answer = Request.hold
+    queue.fill(30)
+    running = target.until_requests(8)
+    assert queue.count("leased") == 8
+    for request in running:
+        request.reply(status, b"", {"Retry-After": 600})
+    queue.until_count("retrying", 8)
+    target.until_requests(9)
+    assert queue.count("leased") <= 4
+
+
+def test_an_outage_uses_no_attempt_and_keeps_the_positions(queue, push):
+    queue.configure(max_attempts=1)
+    queue.fill(20)
+    target, first = Target(), queue.tasks()[0]["id"]
+    options = ["--drain", "--max-pause=100ms", "--decline-for=1ms", "--concurrency=1"]
+    pusher = push(*options, url=target.url)
+    wait_until(lambda: len(queue.history(first, "leased")) > 12, "it has tried many times")
+    assert "refused" in queue.task(first)["last_error"]
+    with target:
+        pusher.succeeds()
+    assert [it.task["payload"] for it in target.requests] == list(range(20))
+    assert {it.task["attempt"] for it in target.requests} == {1}
+
+
+def test_a_broken_deploy_cannot_use_up_the_attempts_of_a_backlog(queue, target, push):
+    queue.configure(max_attempts=1)
+    queue.fill(60)
+    target.answer = lambda request: request.reply(500 if len(target.requests) < 14 else 200)
+    push("--drain").succeeds()
+    for number, (before, after) in enumerate(pairwise(target.requests[9:14])):
+        assert after.time - before.time > 0.08 * 2**number
+    assert queue.count("dead") == 13
+
+
+def test_a_connection_that_is_lost_during_a_pause_is_declined(queue, target, push):
+    queue.configure(max_attempts=1)
+    queue.fill(15)
+    target.answer = lambda request: len(target.requests) > 13 and request.reply()
+    push("--drain", "--max-pause=100ms", "--concurrency=1").succeeds()
+    assert (queue.count("dead"), queue.count("succeeded")) == (10, 5)
+
+
+@pytest.mark.parametrize(
+    ("tasks", "response"),
+    [
+        (2, [500]),
+        (40, [422]),
+        (40, [200, {"dead": True}, {"Ferry-Action": "nack"}]),
+        (40, [200, {"decline_ms": 600_000}, {"Ferry-Action": "nack"}]),
+    ],
+)
+def test_the_faults_of_tasks_cause_no_pause(tasks, response, queue, target, push):
+    queue.fill(tasks)
+    target.always(*response)
+    push("--dead-on=422")
+    # With pauses, this would take ten minutes.
+    target.until_requests(40)

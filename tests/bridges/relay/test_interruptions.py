@@ -1,0 +1,178 @@
+"""Faults between the enqueue of a row and its deletion. `target` is a proxy for the node."""
+
+import signal
+
+import pytest
+
+from cluster import Cluster, create_key, wait_until
+from postgres import USER, reserve_port
+from queues import HTTP, Queue
+
+
+@pytest.fixture(scope="module")
+def forgetful():
+    with Cluster(1, idempotency_retention_ms="1000") as cluster:
+        yield cluster
+
+
+def until_forgotten(cluster):
+    probe = Queue(cluster)
+    request = ({"payload": 0}, {"Idempotency-Key": probe.name})
+    first = probe.post(*request)["id"]
+    wait_until(lambda: probe.post(*request)["id"] != first, "earlier keys are forgotten")
+
+
+@pytest.fixture
+def interrupt(database, target, relay):
+    """Starts a relay, and causes a fault when Ferry has its rows, before the response arrives."""
+
+    def start(queue, fault, *options, **variables):
+        def answer(request):
+            response = request.forward(queue.cluster)
+            if request.command == "POST" and not faults:
+                faults.append(fault(process))
+            request.reply(*response)
+
+        faults, target.answer = [], answer
+        process = relay(*options, FERRY_SERVER=target.url, **variables)
+        database.fill(queue.name, 5)
+        wait_until(lambda: faults, "the fault has happened")
+        return process
+
+    return start
+
+
+@pytest.fixture
+def pgbouncer(database, postgres, spawn):
+    reservation, port = reserve_port()
+
+    def start(mode):
+        settings = f"""
+            [databases]
+            pooled = host=127.0.0.1 port={postgres.port} dbname={database.name} user=postgres
+            [pgbouncer]
+            listen_addr = 127.0.0.1
+            listen_port = {port}
+            unix_socket_dir =
+            auth_type = any
+            pool_mode = {mode}
+            server_round_robin = 1
+            ; Nothing of a session outlasts a transaction.
+            server_reset_query_always = 1
+        """
+        path = postgres.write("pgbouncer.ini", settings)
+        spawn("pgbouncer", *(["--user", USER] if USER else []), path).until_listening(port)
+        return f"postgresql://postgres@127.0.0.1:{port}/pooled"
+
+    with reservation:
+        yield start
+
+
+def test_a_frozen_relay_loses_its_turn(database, queue, relay, interrupt, pgbouncer):
+    url = pgbouncer("transaction")
+    frozen = interrupt(queue, lambda it: it.send_signal(signal.SIGSTOP), url=url)
+    relay("--drain", url=url).succeeds()
+    assert database.waiting() == 0
+    frozen.send_signal(signal.SIGCONT)
+    database.insert(queue.name, {"payload": 5})
+    database.until_waiting(0)
+    assert sorted(queue.payloads()) == list(range(6))
+
+
+@pytest.mark.parametrize("mode", ["session", "transaction"])
+def test_relays_take_turns_behind_pgbouncer(mode, database, queue, relay, pgbouncer):
+    url, cluster = pgbouncer(mode), queue.cluster
+    # With different API keys, only the lock prevents copies.
+    keys = [{}, {"FERRY_API_KEY": create_key(cluster, queue.name, "produce")}]
+    relays = [relay("--interval=10ms", "--quiet", url=url, **key) for key in keys]
+    for _ in range(5):
+        database.fill(queue.name, 500)
+        database.until_waiting(0)
+    assert queue.count("ready") == 2500
+    assert [(it.poll(), it.messages) for it in relays] == [(None, "")] * 2
+
+
+def test_a_killed_relay_leaves_at_most_a_thousand_sent_rows(database, queue, relay):
+    database.fill(queue.name, 3000)
+    with database.connect() as connection:
+        connection.execute("SELECT FROM ferry_outbox FOR SHARE")
+        process = relay()
+        blocked = "SELECT FROM pg_locks WHERE NOT granted"
+        wait_until(lambda: connection.execute(blocked).rowcount, "the relay tries to delete rows")
+        process.kill()
+        assert 0 < queue.count("ready") <= 1000
+    relay("--drain").succeeds()
+    assert queue.count("ready") == 3000
+
+
+def test_the_rows_of_a_killed_relay_become_one_task_each(database, queue, relay, interrupt):
+    interrupt(queue, lambda it: it.kill())
+    assert database.waiting() == 5
+    relay("--drain").succeeds()
+    assert queue.count("ready") == 5 and not database.errors()
+
+
+def test_sigterm_lets_it_finish_the_rows_that_it_has_sent(database, queue, interrupt):
+    interrupt(queue, lambda it: it.terminate()).succeeds()
+    assert (database.waiting(), queue.count("ready")) == (0, 5)
+
+
+@pytest.mark.parametrize(("options", "copies"), [([], 5), (["--unique-for=1d"], 0)])
+def test_unique_for_prevents_late_copies(options, copies, forgetful, database, relay, interrupt):
+    queue = Queue(forgetful)
+    interrupt(queue, lambda it: it.kill(), *options)
+    queue.request("POST", f"{queue.path}/purge", {"state": "all"})
+    until_forgotten(forgetful)
+    relay("--drain", *options, cluster=forgetful).succeeds()
+    assert queue.count("ready") == copies and not database.errors()
+
+
+def test_a_relay_remembers_its_rows_through_an_outage(forgetful, postgres, database, interrupt):
+    queue = Queue(forgetful)
+    interrupt(queue, lambda _: postgres.stop())
+    try:
+        until_forgotten(forgetful)
+    finally:
+        postgres.start()
+    database.until_waiting(0)
+    assert queue.count("ready") == 5
+
+
+@pytest.mark.parametrize("status", [None, 502])
+def test_rows_stay_if_their_response_is_lost(status, cluster, database, queue, target, relay):
+    def answer(request):
+        response = request.forward(cluster)
+        if request.command == "GET" or len(target.requests) > 3:
+            request.reply(*response)
+        elif status:
+            request.reply(status, b"<p>", {"Content-Type": "text/html"})
+
+    target.answer = answer
+    database.fill(queue.name, 5, key="k")
+    relay("--drain", FERRY_SERVER=target.url).succeeds()
+    assert queue.payloads() == list(range(5)) and not database.errors()
+
+
+def test_rows_stay_while_the_disk_is_full(cluster, database, queue, target, relay):
+    with Cluster(1, disk_free_min_bytes=str(1 << 60)) as full:
+        probe = f"{full.url(1)}/v1/queues/probe/tasks"
+        wait_until(lambda: HTTP.post(probe, json={"payload": 0}).status_code == 507, "it is full")
+        target.answer = lambda request: request.reply(*request.forward(full))
+        database.fill(queue.name, 5)
+        relay(FERRY_SERVER=target.url).until_printed("disk")
+        target.answer = lambda request: request.reply(*request.forward(cluster))
+        database.until_waiting(0)
+    assert queue.count("ready") == 5
+
+
+def test_rows_stay_while_the_api_key_is_unknown(cluster, database, queue, relay):
+    key = create_key(cluster, queue.name, "produce")
+    process = relay(FERRY_API_KEY=key)
+    database.fill(queue.name, 1)
+    database.until_waiting(0)
+    queue.request("DELETE", f"/v1/api-keys/{key}")
+    database.fill(queue.name, 5)
+    process.until_printed("API key")
+    create_key(cluster, queue.name, "produce")
+    database.until_waiting(0)
+    assert queue.count("ready") == 6 and key not in process.messages
