@@ -11,7 +11,7 @@ use ferry_tls::Authorities;
 use ferry_types::limits::DELAY_MAX;
 use ferry_types::values::format_duration;
 use reqwest::RequestBuilder;
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue};
 use ring::hmac;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -60,8 +60,15 @@ struct State {
     advised: BTreeSet<u16>,
 }
 
-/// Counts a request as long, until it ends or is dropped.
-struct LongRequest<'a>(&'a Pusher);
+/// A running request. Dropping it informs the throttle.
+struct Delivery<'a> {
+    pusher: &'a Pusher,
+    task: &'a TaskDocument,
+    start: Instant,
+    is_long: bool,
+    /// Begins as that of a timeout, because the time limit of a task drops its request.
+    health: Health,
+}
 
 impl Pusher {
     /// Checks the URL and reads the files. `notify` gets the messages for people.
@@ -174,12 +181,19 @@ impl Pusher {
             Ok(request) => request,
             Err(error) => return Outcome::Failed(NackRequest { dead: true, ..nack(error) }),
         };
-        let start = Instant::now();
-        let (patience, is_probe) = self.adjust(|it| (it.patience(), it.pause_end().is_some()));
+        let mut delivery = Delivery {
+            pusher: self,
+            task,
+            start: Instant::now(),
+            is_long: false,
+            health: Health::Overloaded,
+        };
+        let (patience, is_probe) = self.adjust(|it| (it.patience(), it.is_failing()));
         let exchange = async { Response::read(request.send().await?).await };
         let become_long = async {
             sleep(patience).await;
-            let _long = LongRequest::new(self);
+            self.adjust(|throttle| throttle.long_requests += 1);
+            delivery.is_long = true;
             std::future::pending::<Infallible>().await
         };
         let result = tokio::select! {
@@ -196,21 +210,7 @@ impl Pusher {
                 (Health::Overloaded, Outcome::Failed(nack(error)))
             }
         };
-        let pauses = self.adjust(|throttle| {
-            let before = throttle.pause_end();
-            throttle.note(task.id, health, start, Instant::now());
-            (before, throttle.pause_end())
-        });
-        match pauses {
-            (None, Some(_)) if health != Health::Unreachable => {
-                (self.notify)(&format!(
-                    "{} keeps failing; slowing down until a task succeeds",
-                    self.origin()
-                ));
-            }
-            (Some(_), None) => (self.notify)(&format!("{} works again", self.origin())),
-            _ => {}
-        }
+        delivery.health = health;
         outcome
     }
 
@@ -240,6 +240,7 @@ impl Pusher {
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
             .headers(headers.clone())
+            .header(CONTENT_LENGTH, body.len())
             .body(body))
     }
 
@@ -247,12 +248,9 @@ impl Pusher {
         let status = response.status.as_u16();
         let mut secrets = self.target.secrets();
         let headers = self.state().headers.clone();
-        // The last word is the token in `Bearer TOKEN`.
-        secrets.extend(
-            headers
-                .values()
-                .filter_map(|value| Some(value.to_str().ok()?.rsplit(' ').next()?.into())),
-        );
+        // The words include the token of `Bearer TOKEN`, and the values of cookies.
+        let values = headers.values().filter_map(|value| value.to_str().ok());
+        secrets.extend(values.flat_map(|value| value.split([' ', ';', ',', '='])).map(Into::into));
         let failure = nack(response.error(&secrets));
         if self.options.dead_on.contains(&status) {
             return (Health::Unknown, Outcome::Failed(NackRequest { dead: true, ..failure }));
@@ -262,7 +260,8 @@ impl Pusher {
         }
         let health =
             if matches!(status, 429 | 502..=504) { Health::Overloaded } else { Health::Failing };
-        let decline_ms = self.decline_ms(matches!(status, 429 | 502 | 503));
+        // Not 429: a decline returns its token, so the target would get more than the rate of the queue.
+        let decline_ms = self.decline_ms(matches!(status, 502 | 503));
         (
             health,
             Outcome::Failed(NackRequest {
@@ -313,16 +312,27 @@ impl Pusher {
     }
 }
 
-impl<'a> LongRequest<'a> {
-    fn new(pusher: &'a Pusher) -> Self {
-        pusher.adjust(|throttle| throttle.long_requests += 1);
-        Self(pusher)
-    }
-}
-
-impl Drop for LongRequest<'_> {
+impl Drop for Delivery<'_> {
     fn drop(&mut self) {
-        self.0.adjust(|throttle| throttle.long_requests -= 1);
+        let pauses = self.pusher.adjust(|throttle| {
+            let before = throttle.pause_end();
+            throttle.long_requests -= usize::from(self.is_long);
+            throttle.note(
+                (self.task.id, self.task.task_type.as_deref()),
+                self.health,
+                self.start,
+                Instant::now(),
+            );
+            (before, throttle.pause_end())
+        });
+        let news = match pauses {
+            (None, Some(_)) if self.health != Health::Unreachable => {
+                "keeps failing; slowing down until a task succeeds (see --max-pause)"
+            }
+            (Some(_), None) => "works again",
+            _ => return,
+        };
+        (self.pusher.notify)(&format!("{} {news}", self.pusher.origin()));
     }
 }
 

@@ -78,8 +78,8 @@ impl Response {
                 (report, Outcome::Done(AckRequest { result, ..AckRequest::default() }))
             }
             b"nack" => {
-                let mut nack = self.parse::<NackRequest>()?.check().map_err(text)?;
-                (nack.report.take(), Outcome::Failed(nack))
+                let mut nack = self.parse::<NackRequest>()?;
+                (nack.report.take(), Outcome::Failed(nack.check().map_err(text)?))
             }
             b"release" => {
                 let Release { delay_ms, wake, report } = self.parse()?;
@@ -96,9 +96,11 @@ impl Response {
             }
             _ => return Err("it must be ack, nack or release".into()),
         };
-        let Report { progress, log } = report.unwrap_or_default().check().map_err(text)?;
+        let Report { progress, log } = report.unwrap_or_default();
         log.into_iter().for_each(|line| task.log(line));
-        progress.map_or(Ok(()), |it| task.progress(&it)).map_err(|error| error.to_string())?;
+        if let Some(Err(error)) = progress.map(|it| task.progress(&it)) {
+            task.log(error.to_string());
+        }
         Ok(outcome)
     }
 

@@ -1,5 +1,7 @@
 //! The URL of the target. Any part but its origin may be a secret.
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD_NO_PAD;
 use ferry_api::TaskDocument;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use reqwest::Url;
@@ -8,6 +10,9 @@ use reqwest::Url;
 const QUEUE: &str = "%7Bqueue%7D";
 const TYPE: &str = "%7Btype%7D";
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Length from which a segment of the path may be a token.
+const TOKEN_BYTES_MIN: usize = 12;
 
 pub(crate) struct Target(Url);
 
@@ -44,10 +49,13 @@ impl Target {
             .into_iter()
             .flat_map(|query| query.split('&'))
             .map(|pair| pair.split_once('=').map_or(pair, |it| it.1));
-        let parts = self.0.query().into_iter().chain(values).chain(self.0.password());
-        parts
-            .flat_map(|part| [part.into(), percent_decode_str(part).decode_utf8_lossy().into()])
-            .collect()
+        let segments = self.0.path().split('/').filter(|segment| segment.len() >= TOKEN_BYTES_MIN);
+        let (user, password) = (self.0.username(), self.0.password().unwrap_or_default());
+        let decode = |part| percent_decode_str(part).decode_utf8_lossy().into_owned();
+        let basic = BASE64_STANDARD_NO_PAD.encode(format!("{}:{}", decode(user), decode(password)));
+        let parts =
+            self.0.query().into_iter().chain(values).chain(segments).chain([user, password]);
+        parts.flat_map(|part| [part.into(), decode(part)]).chain([basic]).collect()
     }
 
     /// # Errors

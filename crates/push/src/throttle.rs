@@ -7,6 +7,8 @@ use ferry_types::TaskId;
 use tokio::time::Instant;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Longest pause while tasks of a single type fail, unless others are known. They may wait behind.
+const TYPE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Number of different tasks that must fail in a row before the pauses begin.
 const FAILURES_MAX: usize = 10;
 /// Number of successes for each further request, after an overload.
@@ -27,6 +29,24 @@ pub(crate) enum Health {
     Unreachable,
 }
 
+/// The types of some tasks.
+enum Types {
+    None,
+    One(String),
+    /// Several, or tasks without a type.
+    Any,
+}
+
+impl Types {
+    fn add(&mut self, task_type: Option<&str>) {
+        *self = match (&*self, task_type) {
+            (Self::None, Some(name)) => Self::One(name.into()),
+            (Self::One(known), Some(name)) if known == name => return,
+            _ => Self::Any,
+        };
+    }
+}
+
 pub(crate) struct Throttle {
     concurrency: usize,
     pause_max: Duration,
@@ -39,6 +59,10 @@ pub(crate) struct Throttle {
     pub(crate) long_requests: usize,
     /// Number of tasks that have failed for the first time since the last success.
     failures: usize,
+    /// The types of these tasks.
+    failing_types: Types,
+    /// The types of all tasks.
+    types: Types,
     /// The retries of these tasks cause no pause. They are first in their queue, so a few that always
     /// fail would otherwise take every turn.
     failed: HashSet<TaskId>,
@@ -55,6 +79,8 @@ impl Throttle {
             careful: None,
             long_requests: 0,
             failures: 0,
+            failing_types: Types::None,
+            types: Types::None,
             failed: HashSet::new(),
             pause: None,
         }
@@ -74,19 +100,27 @@ impl Throttle {
 
     /// Returns the time after which a new request counts as long.
     pub(crate) fn patience(&self) -> Duration {
-        match (self.pause, self.careful) {
-            (Some((pause, _)), None) => LONG_REQUEST.max(pause),
-            (_, Some(0)) => LONG_REQUEST.max(self.pause_max),
-            _ => LONG_REQUEST,
-        }
+        self.pause.map_or(LONG_REQUEST, |(pause, _)| LONG_REQUEST.max(pause))
+    }
+
+    /// Returns true if so many tasks have failed in a row that the next failure is hardly its task's fault.
+    pub(crate) const fn is_failing(&self) -> bool {
+        self.failures >= FAILURES_MAX
     }
 
     /// Notes the end of a request that began at `start`.
-    pub(crate) fn note(&mut self, task: TaskId, health: Health, start: Instant, now: Instant) {
+    pub(crate) fn note(
+        &mut self,
+        (task, task_type): (TaskId, Option<&str>),
+        health: Health,
+        start: Instant,
+        now: Instant,
+    ) {
+        self.types.add(task_type);
         match health {
             Health::Working => {
                 self.failed.remove(&task);
-                (self.failures, self.pause) = (0, None);
+                (self.failures, self.failing_types, self.pause) = (0, Types::None, None);
                 self.careful = self.careful.map(|successes| successes + 1);
                 if self.careful.is_none_or(|successes| successes.is_multiple_of(CAREFUL_SUCCESSES))
                 {
@@ -96,7 +130,7 @@ impl Throttle {
             Health::Unknown => {}
             Health::Unreachable => {
                 self.careful = None;
-                self.begin_pause(start, now);
+                self.begin_pause(self.pause_max, start, now);
             }
             Health::Failing | Health::Overloaded => {
                 if health == Health::Overloaded {
@@ -107,20 +141,27 @@ impl Throttle {
                 }
                 if self.failed.insert(task) {
                     self.failures += 1;
-                    if self.failures >= FAILURES_MAX {
-                        self.begin_pause(start, now);
+                    self.failing_types.add(task_type);
+                    // A bug in one type must not hold up the others for hours.
+                    let limit = match (health, &self.failing_types, &self.types) {
+                        (Health::Failing, Types::One(_), Types::Any) => PAUSE_MIN,
+                        (Health::Failing, Types::One(_), _) => TYPE_PAUSE_MAX,
+                        _ => self.pause_max,
+                    };
+                    if self.is_failing() {
+                        self.begin_pause(limit.min(self.pause_max), start, now);
                     }
                 }
             }
         }
     }
 
-    fn begin_pause(&mut self, start: Instant, now: Instant) {
+    fn begin_pause(&mut self, limit: Duration, start: Instant, now: Instant) {
         let pause = match self.pause {
             // The request was on its way already, so it is no news.
             Some((_, end)) if start < end => return,
-            Some((pause, _)) => self.pause_max.min(2 * pause),
-            None => self.pause_max.min(PAUSE_MIN),
+            Some((pause, _)) => limit.min(2 * pause),
+            None => limit.min(PAUSE_MIN),
         };
         (self.window, self.pause) = (1, Some((pause, now + pause)));
     }
@@ -131,6 +172,7 @@ mod tests {
     use super::*;
 
     /// Ends one request after another, each as early as allowed. Returns the pauses in milliseconds.
+    /// Tasks from 100 on have a type.
     fn pauses(
         throttle: &mut Throttle,
         tasks: impl Iterator<Item = u64>,
@@ -138,7 +180,7 @@ mod tests {
     ) -> Vec<u128> {
         let request = |task| {
             let now = throttle.pause_end().unwrap_or_else(Instant::now);
-            throttle.note(TaskId::new(task), health, now, now);
+            throttle.note((TaskId::new(task), (task >= 100).then_some("mail")), health, now, now);
             throttle.pause_end().map_or(0, |end| (end - now).as_millis())
         };
         tasks.map(request).collect()
@@ -152,6 +194,15 @@ mod tests {
         assert_eq!(pauses(throttle, 1..15, Health::Failing), [0; 14]);
         assert_eq!(pauses(throttle, 20..21, Health::Working), [0]);
         assert_eq!(pauses(throttle, [1, 1].into_iter(), Health::Unreachable), [100, 200]);
+    }
+
+    #[test]
+    fn the_failures_of_one_type_cause_short_pauses() {
+        let throttle = &mut Throttle::new(8, Duration::from_secs(30));
+        assert_eq!(pauses(throttle, 100..130, Health::Failing).last(), Some(&1_000));
+        pauses(throttle, 1..2, Health::Working);
+        assert_eq!(pauses(throttle, 130..160, Health::Failing).last(), Some(&100));
+        assert_eq!(pauses(throttle, 2..20, Health::Failing).last(), Some(&30_000));
     }
 
     #[test]

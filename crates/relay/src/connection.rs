@@ -97,7 +97,11 @@ fn parse(url: &str) -> Result<(Config, TlsOptions), String> {
         }
     }
     let config = format!("postgresql://{address}?{}", others.join("&")).parse::<Config>();
-    let mut config = config.map_err(|error| DatabaseError::new(&error).message)?;
+    let mut config = config.map_err(|error| match query.contains("password=") {
+        // The name of an unknown option may be the rest of the password.
+        true => "check its port and options; in a password, write & as %26".into(),
+        false => DatabaseError::new(&error).message,
+    })?;
     match config.get_hosts().len() {
         0 => return Err(FORM.into()),
         1 => {}

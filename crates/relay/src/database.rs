@@ -1,15 +1,16 @@
 //! The statements of the relay. Only a checked [`Table`] and constants become a part of their text.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferry_types::limits::BODY_BYTES_MAX;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
 
 use crate::connection::Connection;
 use crate::holds::Holds;
-use crate::row::{Row, RowId};
+use crate::row::{Row, RowId, Write};
 use crate::{DatabaseError, Table, UrlSource};
 
 /// Time after which the database takes the lock from a silent relay, and a relay gives up on a
@@ -122,14 +123,15 @@ impl Connection {
         // The recursion stops at the limit of the bytes, while a window would unpack all bodies.
         // Texts travel as bytes, because one invalid text in SQL_ASCII would fail the whole query.
         let query = format!(
-            "WITH RECURSIVE page (number, bytes, position, id, queue, body, traceparent) AS (
-               SELECT 0, 0::int8, '{}'::int8, '', ''::bytea, ''::bytea, ''::bytea
+            "WITH RECURSIVE page (number, bytes, position, version, id, queue, body, traceparent) AS (
+               SELECT 0, 0::int8, '{}'::int8, '', '', ''::bytea, ''::bytea, ''::bytea
                UNION ALL
                SELECT number + 1, bytes + coalesce(length(next.body), 0), next.*
                FROM page, LATERAL (
-                 SELECT position::int8, id::text, convert_to(left(queue, 512), {ENCODING}),
-                        substr(convert_to(body::text, {ENCODING}), 1, {BODY_BYTES_MAX} + 1) AS body,
-                        convert_to(left(traceparent, 512), {ENCODING})
+                 SELECT outbox.position::int8, ctid::text, outbox.id::text,
+                        convert_to(left(outbox.queue, 512), {ENCODING}),
+                        substr(convert_to(outbox.body::text, {ENCODING}), 1, {BODY_BYTES_MAX} + 1) AS body,
+                        convert_to(left(outbox.traceparent, 512), {ENCODING})
                  FROM {} AS outbox
                  WHERE position > page.position AND error IS NULL
                    AND coalesce(queue, '') <> ALL ($1) AND position <> ALL ($2)
@@ -144,20 +146,23 @@ impl Connection {
         );
         let (queues, positions) = holds.skipped();
         let mut page = Page::default();
-        for row in self
+        let rows = self
             .client
             .query_typed(&query, &[(&queues, Type::TEXT_ARRAY), (&positions, Type::INT8_ARRAY)])
-            .await?
-        {
+            .await?;
+        let versions = self.lock_rows(table, &rows).await?;
+        for row in rows {
             let bytes = |column: &str| row.try_get::<_, Option<&[u8]>>(column);
             let uuid = row.try_get::<_, Option<_>>("id")?.unwrap_or_default();
             let id = RowId { position: row.try_get("position")?, uuid };
-            page.rows.push(Row::new(
-                id,
+            let is_busy = versions.get(&id.position) != Some(&row.try_get("version")?);
+            let write = Write::new(
+                &id.uuid,
                 bytes("queue")?,
                 bytes("body")?.unwrap_or_default(),
                 bytes("traceparent")?,
-            ));
+            );
+            page.rows.push(Row { id, write, is_busy });
             page.is_full |=
                 page.rows.len() == PAGE_ROWS || row.try_get::<_, i64>("bytes")? >= PAGE_BYTES;
         }
@@ -165,18 +170,47 @@ impl Connection {
         Ok(page)
     }
 
+    /// Keeps others from changing rows while they are sent. Returns the versions of the rows that
+    /// were free, by position.
+    async fn lock_rows(
+        &self,
+        table: &Table,
+        rows: &[tokio_postgres::Row],
+    ) -> Result<BTreeMap<i64, String>, tokio_postgres::Error> {
+        if rows.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let positions =
+            rows.iter().map(|row| row.try_get("position")).collect::<Result<Vec<i64>, _>>()?;
+        let query = format!(
+            "SELECT position::int8, ctid::text FROM {} WHERE position = ANY ($1) FOR UPDATE SKIP LOCKED",
+            table.sql()
+        );
+        let locked = self.client.query_typed(&query, &[(&positions, Type::INT8_ARRAY)]).await?;
+        locked.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    }
+
     /// Also compares the ids, because positions repeat after a restore of the database.
     pub(crate) async fn delete(&self, table: &Table, rows: &[RowId]) -> Result<(), DatabaseError> {
         if !rows.is_empty() {
             let (positions, ids): (Vec<_>, Vec<_>) =
                 rows.iter().map(|row| (row.position, &row.uuid)).unzip();
-            let query = format!(
-                "DELETE FROM {} WHERE position = ANY ($1) AND id::text = ANY ($2)",
-                table.sql()
-            );
-            self.client
-                .execute_typed(&query, &[(&positions, Type::INT8_ARRAY), (&ids, Type::TEXT_ARRAY)])
-                .await?;
+            let source =
+                format!("FROM {} WHERE position = ANY ($1) AND id::text = ANY ($2)", table.sql());
+            let values: [(&(dyn ToSql + Sync), _); _] =
+                [(&positions, Type::INT8_ARRAY), (&ids, Type::TEXT_ARRAY)];
+            let deleted = self.client.execute_typed(&format!("DELETE {source}"), &values).await?;
+            if deleted < rows.len() as u64
+                && !self
+                    .client
+                    .query_typed(&format!("SELECT 1 {source}"), &values)
+                    .await?
+                    .is_empty()
+            {
+                return Err(
+                    format!("a trigger or rule keeps rows of {table} from being deleted").into()
+                );
+            }
         }
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! Sends one row, and decides what the answer means for it.
 
-use ferry_api::{Code, OnConflict, Problem, TaskState};
+use ferry_api::{Code, Problem, TaskState};
 use ferry_client::{Client, Error};
+use tokio::sync::Semaphore;
 
 use crate::row::{Shape, Write};
 
@@ -20,9 +21,13 @@ const INVALID: [Code; 8] = [
 const OF_QUEUE: [Code; 4] =
     [Code::QueueFull, Code::QueueNotFound, Code::QuotaExceeded, Code::Forbidden];
 
+/// Limits the reads of tasks, each of which needs a connection and returns a payload.
+static READS: Semaphore = Semaphore::const_new(8);
+
 pub(crate) enum Answer {
-    /// The cluster has the task, or one with its unique key.
     Confirmed,
+    /// Another task has its unique key.
+    Duplicate,
     Invalid(String),
     Held {
         reason: String,
@@ -58,6 +63,10 @@ pub(crate) async fn send(
     let Err(Error::Refused(problem)) = result else { return result.map(|_| Answer::Confirmed) };
     match problem.status {
         _ if problem.code == Code::AlreadyExists => Ok(conflict(client, write, *problem).await),
+        _ if problem.code == Code::UnknownField && write.has_known_fields() => {
+            let reason = format!("it needs a newer cluster: {}", problem.detail);
+            Ok(Answer::Held { reason, by_queue: false })
+        }
         _ if INVALID.contains(&problem.code) => Ok(Answer::Invalid(problem.detail)),
         401 | 500.. => Err(Error::Refused(problem)),
         _ => {
@@ -67,16 +76,21 @@ pub(crate) async fn send(
 }
 
 async fn conflict(client: &Client, write: &Write, problem: Problem) -> Answer {
-    match (write.shape, problem.task) {
-        (Shape::UniqueTask(OnConflict::Replace), Some(owner)) => match client.task(owner).await {
-            Ok(task) if task.state == TaskState::Dead => Answer::Invalid(problem.detail),
-            Ok(_) | Err(_) => {
-                let reason = format!("task {owner} has its unique key, and cannot be replaced now");
-                Answer::Held { reason, by_queue: false }
-            }
-        },
-        (Shape::Task | Shape::UniqueTask(_), Some(_)) => Answer::Confirmed,
+    let (owner, replaces) = match (write.shape, problem.task) {
         // The other tasks of the row are no duplicates.
-        (Shape::Other, _) | (_, None) => Answer::Invalid(problem.detail),
+        (Shape::Other, _) | (_, None) => return Answer::Invalid(problem.detail),
+        (Shape::Task | Shape::UniqueTask { replaces: false, has_time: true }, _) => {
+            return Answer::Duplicate;
+        }
+        (Shape::UniqueTask { replaces, .. }, Some(owner)) => (owner, replaces),
+    };
+    let _permit = READS.acquire().await;
+    match client.task(owner).await {
+        // It does not do the work of the row, and nobody else would learn of that.
+        Ok(task) if task.state == TaskState::Dead => Answer::Invalid(problem.detail),
+        Ok(_) | Err(Error::Refused(_)) if !replaces => Answer::Duplicate,
+        Ok(_) | Err(_) => {
+            Answer::Held { reason: format!("task {owner} has its unique key"), by_queue: false }
+        }
     }
 }

@@ -57,6 +57,12 @@ impl Holds {
         }
     }
 
+    /// Holds a row that has no request.
+    pub(crate) fn skip(&mut self, position: i64) {
+        self.since.get_or_insert_with(Instant::now);
+        self.queues.entry(String::new()).or_default().positions.push(position);
+    }
+
     /// Returns true if a row must wait behind a held one.
     pub(crate) fn blocks(&self, write: &Write) -> bool {
         let is_held = |queue: &str| self.queues.get(queue).is_some_and(Held::is_whole);

@@ -27,6 +27,7 @@ pub(crate) struct Sent {
     /// The position and the reason of the first refusal in each queue.
     pub(crate) refused: BTreeMap<Option<QueueName>, (i64, String)>,
     pub(crate) held: usize,
+    pub(crate) duplicates: usize,
     pub(crate) failure: Option<Error>,
 }
 
@@ -46,8 +47,9 @@ pub(crate) async fn send(
         {
             let position = rows[index].id.position;
             match &rows[index].write {
+                Err(_) if rows[index].is_busy => holds.skip(position),
                 Err(error) => sent.invalid.push((position, error.clone())),
-                Ok(write) if holds.blocks(write) => {
+                Ok(write) if rows[index].is_busy || holds.blocks(write) => {
                     holds.add(position, write, false);
                     sent.held += 1;
                     order.finish(index);
@@ -72,6 +74,10 @@ pub(crate) async fn send(
         let id = &rows[index].id;
         match answer {
             Ok(Answer::Confirmed) => sent.confirmed.push(id.clone()),
+            Ok(Answer::Duplicate) => {
+                sent.confirmed.push(id.clone());
+                sent.duplicates += 1;
+            }
             Ok(Answer::Invalid(error)) => sent.invalid.push((id.position, error)),
             Ok(Answer::Held { reason, by_queue }) => {
                 holds.add(id.position, write, by_queue);

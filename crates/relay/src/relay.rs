@@ -25,8 +25,11 @@ pub enum Event<'a> {
     Started,
     /// A pass has worked after a failure.
     Recovered,
-    /// The cluster has confirmed this many rows.
-    Relayed(usize),
+    /// The cluster has confirmed rows, or rejected some of them as duplicates.
+    Relayed {
+        rows: usize,
+        duplicates: usize,
+    },
     Invalid {
         position: i64,
         error: &'a str,
@@ -163,7 +166,7 @@ impl Relay {
             self.holds.is_empty() && page.as_ref().is_some_and(|page| page.rows.is_empty());
         let Page { rows, is_full } = page.unwrap_or_default();
         let sent = pass::send(&self.client, &rows, &mut self.holds, self.unique_ms).await;
-        report(Event::Relayed(sent.confirmed.len()));
+        report(Event::Relayed { rows: sent.confirmed.len(), duplicates: sent.duplicates });
         self.undeleted = sent.confirmed;
         let store = async {
             connection.set_errors(&self.table, &sent.invalid).await?;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferry_api::{OnConflict, raw_json};
+use ferry_api::{NewTask, NewWorkflow, OnConflict, TaskBatch, raw_json};
 use ferry_types::limits::BODY_BYTES_MAX;
 use ferry_types::{IdempotencyKey, QueueName};
 use serde::Deserialize;
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 #[derive(Clone)]
 pub(crate) struct RowId {
@@ -19,6 +19,8 @@ pub(crate) struct Row {
     pub(crate) id: RowId,
     /// Its request, or the reason why it has none.
     pub(crate) write: Result<Write, String>,
+    /// True if another transaction has locked or just changed it.
+    pub(crate) is_busy: bool,
 }
 
 pub(crate) struct Write {
@@ -42,7 +44,10 @@ pub(crate) struct Key {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     Task,
-    UniqueTask(OnConflict),
+    UniqueTask {
+        replaces: bool,
+        has_time: bool,
+    },
     /// A batch, a workflow, or a body that the cluster will reject.
     Other,
 }
@@ -60,21 +65,12 @@ struct Fields {
 struct Unique {
     key: String,
     on_conflict: Option<OnConflict>,
-}
-
-impl Row {
-    pub(crate) fn new(
-        id: RowId,
-        queue: Option<&[u8]>,
-        body: &[u8],
-        traceparent: Option<&[u8]>,
-    ) -> Self {
-        Self { write: Write::new(&id.uuid, queue, body, traceparent), id }
-    }
+    #[serde(default)]
+    until: Value,
 }
 
 impl Write {
-    fn new(
+    pub(crate) fn new(
         id: &str,
         queue: Option<&[u8]>,
         body: &[u8],
@@ -97,8 +93,11 @@ impl Write {
         let (shape, tasks) = match serde_json::from_str(body.get()) {
             Ok(Fields { tasks: Some(tasks), .. }) => (Shape::Other, tasks),
             Ok(task) if queue.is_some() => {
-                let on_conflict = task.unique.as_ref().map(|it| it.on_conflict.unwrap_or_default());
-                (on_conflict.map_or(Shape::Task, Shape::UniqueTask), vec![task])
+                let shape = task.unique.as_ref().map_or(Shape::Task, |unique| Shape::UniqueTask {
+                    replaces: unique.on_conflict == Some(OnConflict::Replace),
+                    has_time: unique.until.is_number(),
+                });
+                (shape, vec![task])
             }
             Ok(_) | Err(_) => (Shape::Other, Vec::new()),
         };
@@ -110,6 +109,18 @@ impl Write {
             }
         }
         Ok(Self { queue, idempotency_key, body, traceparent, keys, shape })
+    }
+
+    /// Returns true if a node of this version would know all fields of the body.
+    pub(crate) fn has_known_fields(&self) -> bool {
+        let body = self.body.get();
+        match self.queue {
+            Some(_) => {
+                serde_json::from_str::<NewTask>(body).is_ok()
+                    || serde_json::from_str::<TaskBatch>(body).is_ok()
+            }
+            None => serde_json::from_str::<NewWorkflow>(body).is_ok(),
+        }
     }
 
     /// Returns the body with the id as its unique key, if it can have one. Values keep their bytes.

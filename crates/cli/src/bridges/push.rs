@@ -25,7 +25,7 @@ use crate::worker::{Run, WorkerOptions, signals};
 Each request is a POST of the task as JSON, with the signature of Standard Webhooks. Any 2xx status \
 completes the task, and a JSON body becomes its result. Leases are extended while requests run.
 
-While the target cannot be reached, tasks wait and keep their attempts. That also holds for 429, 502 \
+While the target cannot be reached, tasks wait and keep their attempts. That also holds for 502 \
 and 503; see --decline-for. Any other status fails the attempt. A target in trouble gets fewer requests.
 
 Press Ctrl-C to stop once the running requests have finished. Press it again to close their \
@@ -68,7 +68,7 @@ pub(crate) struct Push {
     /// Statuses that make a task dead at once, separated by commas
     #[arg(long, value_name = "STATUS", value_delimiter = ',', value_parser = value_parser!(u16).range(300..=599))]
     dead_on: Vec<u16>,
-    /// Time for which 429, 502 and 503 use no attempts of a task
+    /// Time for which 502 and 503 use no attempts of a task
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::<0>)]
     decline_for: u64,
     /// Longest pause between two tasks while the target keeps failing

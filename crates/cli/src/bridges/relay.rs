@@ -89,8 +89,12 @@ impl Relay {
         (relay.unique_ms, relay.until_empty) = (self.unique_for, self.drain);
         let mut stage = signals::listen(|| {})?;
         relay.run(|event| messages.handle(&event), async { _ = stage.changed().await }).await?;
-        let Messages { relayed, failed, .. } = messages;
-        print(&format!("{relayed} relayed, {failed} failed"));
+        let Messages { relayed, duplicates, failed, .. } = messages;
+        let dropped = match duplicates {
+            0 => String::new(),
+            count => format!("; {count} added no task because of a unique key"),
+        };
+        print(&format!("{relayed} relayed, {failed} failed{dropped}"));
         if output.json {
             output.document(&json!({"relayed": relayed, "failed": failed}))?;
         }
@@ -102,6 +106,7 @@ impl Relay {
 struct Messages {
     start: Option<String>,
     relayed: usize,
+    duplicates: usize,
     failed: usize,
     last_failure: String,
     /// The rows and queues that were named since `since`.
@@ -117,7 +122,10 @@ impl Messages {
                 self.last_failure.clear();
                 say("relaying again");
             }
-            Event::Relayed(count) => self.relayed += count,
+            Event::Relayed { rows, duplicates } => {
+                self.relayed += rows;
+                self.duplicates += duplicates;
+            }
             Event::Invalid { position, error } => {
                 self.failed += 1;
                 let line = format!("row {position} failed: {error}");

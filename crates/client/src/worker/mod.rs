@@ -179,7 +179,7 @@ impl Worker {
     }
 
     /// Lowers the concurrency to a number that can change, also to 0. Running handlers and dequeues
-    /// continue. A registered worker ignores this.
+    /// continue. After each 0, one dequeue begins with the next queue. A registered worker ignores this.
     #[must_use]
     pub fn throttle(self, slots: watch::Receiver<usize>) -> Self {
         Self { throttle: Some(slots), ..self }

@@ -20,6 +20,10 @@ pub(super) struct PullLoop<H> {
     handler: Arc<H>,
     /// Slots that neither run a handler nor are reserved by a dequeue.
     free_slots: usize,
+    /// True if the throttle was at 0 after the last dequeue.
+    was_paused: bool,
+    /// Number of dequeues after such a pause.
+    probes: usize,
     /// Settlements that are not sent yet, oldest first.
     finished: VecDeque<Settlement>,
     handlers: JoinSet<Option<Settlement>>,
@@ -52,6 +56,8 @@ where
     pub(super) fn new(worker: Worker, handler: H) -> Self {
         Self {
             free_slots: worker.concurrency,
+            was_paused: false,
+            probes: 0,
             worker: Arc::new(worker),
             handler: Arc::new(handler),
             finished: VecDeque::new(),
@@ -94,10 +100,11 @@ where
     fn start_dequeue(&mut self) {
         let may_wait = self.waiting.is_empty();
         let can_send = may_wait || (self.immediate.is_empty() && !self.finished.is_empty());
+        let allowed = self.worker.throttle.as_ref().map_or(usize::MAX, |slots| *slots.borrow());
+        self.was_paused |= allowed == 0;
         if !can_send {
             return;
         }
-        let allowed = self.worker.throttle.as_ref().map_or(usize::MAX, |slots| *slots.borrow());
         let allowed =
             self.free_slots.saturating_sub(self.worker.concurrency.saturating_sub(allowed));
         if allowed == 0 {
@@ -116,8 +123,14 @@ where
             .min(DEQUEUE_MAX as usize);
         self.free_slots -= slots;
         let worker = self.worker.clone();
+        let mut queues = worker.queues.clone();
+        if std::mem::take(&mut self.was_paused) {
+            // The tasks of one queue may be the cause of the pauses.
+            self.probes += 1;
+            queues.rotate_left(self.probes % worker.queues.len().max(1));
+        }
         let request = DequeueRequest {
-            queues: worker.queues.clone(),
+            queues,
             max: slots as u32,
             wait_ms: if may_wait && self.finished.is_empty() { worker.wait_ms() } else { 0 },
             lease_ms: worker.lease.map(millis),
