@@ -24,7 +24,8 @@ RESPONSES = [
     ([200, b"{", {"Ferry-Action": "ack"}], 1, None),
     ([200, {"delay_ms": 20}, {"Ferry-Action": "nack"}], 1, None),
     ([200, {}, {"Ferry-Action": "release"}], 0, None),
-    ([429, b"", {"Retry-After": 0}], 0, None),
+    ([429, b"", {"Retry-After": 0}], 1, None),
+    ([503, b"", {"Retry-After": 0.02}], 0, None),
 ]
 
 

@@ -122,3 +122,14 @@ def test_a_second_interrupt_ends_running_requests(queue, target, push):
     pusher.send_signal(signal.SIGINT)
     assert pusher.wait(TIMEOUT) == 130
     queue.until(task, "ready")
+
+
+def test_an_error_hides_the_secrets_that_a_response_quotes(queue, target, push, tmp_path):
+    (tmp_path / "headers").write_text(f"Cookie: session=c{PRIVATE}; a=b\n")
+    target.answer = lambda it: it.reply(
+        404, [it.path, it.headers["Cookie"], it.headers["Authorization"]]
+    )
+    task = queue.enqueue(max_attempts=1)
+    url = target.url.replace("//", "//user:letmein@") + f"/hook/token{PRIVATE}"
+    push("--drain", "--headers-file", tmp_path / "headers", url=url).succeeds()
+    assert '["/hook/***", "***=***; a=b", "Basic ***"]' in queue.task(task)["last_error"]

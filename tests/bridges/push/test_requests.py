@@ -165,3 +165,9 @@ def test_secrets_and_headers_change_while_it_runs(queue, target, push, cli, secr
     wait_until(lambda: signatures() == 1, "one secret signs")
     assert verify(deliver(), new)
     pusher.stop()
+
+
+def test_an_empty_raw_body_has_a_length(queue, target, push):
+    queue.post({"payload_base64": ""})
+    push("--raw")
+    assert target.until_requests(1)[0].headers["Content-Length"] == "0"

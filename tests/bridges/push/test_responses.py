@@ -103,7 +103,7 @@ def test_an_invalid_action_fails_the_attempt(status, action, body, target, outco
     assert task["state"] == "dead" and task["last_error"] and "lost_leases" not in task
 
 
-@pytest.mark.parametrize(("status", "attempts"), [(422, 1), (503, 1), (400, 2), (500, 2), (504, 2)])
+@pytest.mark.parametrize(("status", "attempts"), [(422, 1), (503, 1), (429, 2), (500, 2), (504, 2)])
 def test_each_failure_is_in_the_history(status, attempts, queue, target, outcome):
     target.always(status, b"no such user\xff" + b"." * 10_000)
     task = outcome("--dead-on=422,503")
@@ -121,7 +121,7 @@ def test_a_redirect_to_a_login_page_is_no_success(status, target, outcome):
     assert [request.path for request in target.requests] == ["/", "/"]
 
 
-@pytest.mark.parametrize("status", [429, 502, 503])
+@pytest.mark.parametrize("status", [502, 503])
 def test_a_decline_uses_no_attempt_and_keeps_the_order_of_keys(status, queue, target, push):
     queue.configure(max_attempts=1)
     queue.fill(6, keys=2)
@@ -194,3 +194,9 @@ def test_a_cancellation_and_a_time_limit_close_the_connection(queue, target, pus
     requests = target.until_requests(2)
     wait_until(lambda: all(it.is_closed for it in requests), "the connections are closed")
     assert "time limit" in queue.until(limited, "dead")["last_error"]
+
+
+def test_too_much_progress_does_not_repeat_a_success(target, outcome):
+    target.always(200, {"result": 1, "report": {"progress": "x" * 30_000}}, {"Ferry-Action": "ack"})
+    task = outcome()
+    assert (task["state"], task["attempt"]) == ("succeeded", 1) and task["report"]["log"]

@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from cluster import wait_until
-from queues import seconds
+from queues import Queue, seconds
 from targets import Request, Target
 
 
@@ -81,3 +81,79 @@ def test_the_faults_of_tasks_cause_no_pause(tasks, response, queue, target, push
     push("--dead-on=422")
     # With pauses, this would take ten minutes.
     target.until_requests(40)
+
+
+def test_a_429_counts_towards_the_rate_limit(cli, queue, target, push):
+    cli("queues", "set", queue.name, "--rate=4/s", "--burst=1").succeeds()
+    queue.fill(5)
+    target.always(429, b"", {"Retry-After": 600})
+    push()
+    first, *_, last = (seconds(it.task["started_at"]) for it in target.until_requests(5))
+    assert last - first > 0.9
+
+
+@pytest.mark.parametrize("first", [200, 404])
+def test_a_broken_type_does_not_stall_the_others(first, queue, target, push):
+    queue.configure(max_attempts=1)
+    queue.post({"tasks": [{"payload": it, "type": str(it)} for it in [first, *[500] * 19, 200]]})
+    target.answer = lambda request: request.reply(request.task["payload"])
+    push()
+    target.until_requests(21)
+
+
+def test_a_wrong_secret_cannot_use_up_a_backlog_of_one_type(queue, target, push):
+    queue.configure(max_attempts=1)
+    push("--concurrency=1")
+    queue.until(queue.enqueue(type="other"), "succeeded")
+    target.always(401)
+    queue.post({"tasks": [{"payload": 0, "type": "mail"}] * 14})
+    *_, before, last = target.until_requests(15)
+    assert last.time - before.time > 0.7
+
+
+def test_after_a_pause_the_next_queue_has_its_turn(cluster, queue, target, push):
+    other = Queue(cluster)
+    other.enqueue()
+    queue.configure(max_attempts=1)
+    queue.fill(30)
+    target.always(500)
+    push(other.name, "--concurrency=1")
+    wait_until(lambda: other.tasks()[0]["attempt"], "the other queue has its turn")
+
+
+def test_requests_that_reach_their_time_limit_cause_a_pause(queue, target, push):
+    queue.fill(10)
+    pusher = push("--lease=2s")
+    queue.until_count("succeeded", 10)
+    target.answer = Request.hold
+    queue.post({"tasks": [{"payload": 0, "time_limit_ms": 1000, "max_attempts": 1}] * 12})
+    pusher.until_printed("keeps failing")
+
+
+def test_a_task_that_crashes_the_target_after_an_outage_uses_its_attempts(queue, push):
+    target, task = Target(), queue.enqueue(max_attempts=2)
+    target.answer = lambda request: None
+    push("--max-pause=100ms", url=target.url)
+    wait_until(lambda: "last_error" in queue.task(task), "it has tried")
+    with target:
+        assert [it.task["attempt"] for it in target.until_requests(2)] == [1, 2]
+
+
+def test_a_slow_request_after_an_overload_lets_another_start(queue, target, push):
+    queue.fill(3)
+    target.answer = lambda it: it.reply(503) if it is target.requests[0] else it.hold()
+    push("--max-pause=1h")
+    target.until_requests(3)
+
+
+def test_cancellations_are_no_failures_of_the_target(queue, target, push):
+    queue.fill(10)
+    pusher = push("--lease=2s")
+    queue.until_count("succeeded", 10)
+    target.answer = Request.hold
+    queue.fill(10)
+    running = target.until_requests(20)[10:]
+    for request in running:
+        queue.request("DELETE", f"/v1/tasks/{request.task['id']}")
+    wait_until(lambda: all(it.is_closed for it in running), "the connections are closed")
+    assert "keeps failing" not in pusher.stop().messages

@@ -95,7 +95,7 @@ def test_relays_take_turns_behind_pgbouncer(mode, database, queue, relay, pgboun
 def test_a_killed_relay_leaves_at_most_a_thousand_sent_rows(database, queue, relay):
     database.fill(queue.name, 3000)
     with database.connect() as connection:
-        connection.execute("SELECT FROM ferry_outbox FOR SHARE")
+        connection.execute("LOCK ferry_outbox IN SHARE MODE")
         process = relay()
         blocked = "SELECT FROM pg_locks WHERE NOT granted"
         wait_until(lambda: connection.execute(blocked).rowcount, "the relay tries to delete rows")
