@@ -63,7 +63,7 @@ struct State {
 /// A running request. Dropping it informs the throttle.
 struct Delivery<'a> {
     pusher: &'a Pusher,
-    task: &'a TaskDocument,
+    task: &'a RunningTask,
     start: Instant,
     is_long: bool,
     /// Begins as that of a timeout, because the time limit of a task drops its request.
@@ -258,8 +258,11 @@ impl Pusher {
         if let Some(advice) = advice(status).filter(|_| self.state().advised.insert(status)) {
             (self.notify)(&format!("{} answers with HTTP {status}; {advice}", self.origin()));
         }
-        let health =
-            if matches!(status, 429 | 502..=504) { Health::Overloaded } else { Health::Failing };
+        let health = match status {
+            429 | 502..=504 => Health::Overloaded,
+            300..=399 | 401 | 403 => Health::Misconfigured,
+            _ => Health::Failing,
+        };
         // Not 429: a decline returns its token, so the target would get more than the rate of the queue.
         let decline_ms = self.decline_ms(matches!(status, 502 | 503));
         (
@@ -314,6 +317,9 @@ impl Pusher {
 
 impl Drop for Delivery<'_> {
     fn drop(&mut self) {
+        if self.task.was_cancelled() {
+            self.health = Health::Unknown;
+        }
         let pauses = self.pusher.adjust(|throttle| {
             let before = throttle.pause_end();
             throttle.long_requests -= usize::from(self.is_long);

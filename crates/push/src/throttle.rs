@@ -1,6 +1,6 @@
 //! Decides how many requests the target gets at a time.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::time::Duration;
 
 use ferry_types::TaskId;
@@ -25,26 +25,10 @@ pub(crate) enum Health {
     /// The outcome concerns only its task.
     Unknown,
     Failing,
+    /// It would refuse any task, for example because of a wrong secret.
+    Misconfigured,
     Overloaded,
     Unreachable,
-}
-
-/// The types of some tasks.
-enum Types {
-    None,
-    One(String),
-    /// Several, or tasks without a type.
-    Any,
-}
-
-impl Types {
-    fn add(&mut self, task_type: Option<&str>) {
-        *self = match (&*self, task_type) {
-            (Self::None, Some(name)) => Self::One(name.into()),
-            (Self::One(known), Some(name)) if known == name => return,
-            _ => Self::Any,
-        };
-    }
 }
 
 pub(crate) struct Throttle {
@@ -57,12 +41,10 @@ pub(crate) struct Throttle {
     /// Number of running requests that do not count towards the window. One slow task would
     /// otherwise hold up all others.
     pub(crate) long_requests: usize,
-    /// Number of tasks that have failed for the first time since the last success.
-    failures: usize,
-    /// The types of these tasks.
-    failing_types: Types,
-    /// The types of all tasks.
-    types: Types,
+    /// The types of the last tasks that have failed for the first time, since the last success.
+    failures: VecDeque<Option<String>>,
+    /// The first two types of any tasks.
+    types: BTreeSet<Option<String>>,
     /// The retries of these tasks cause no pause. They are first in their queue, so a few that always
     /// fail would otherwise take every turn.
     failed: HashSet<TaskId>,
@@ -78,9 +60,8 @@ impl Throttle {
             window: 1,
             careful: None,
             long_requests: 0,
-            failures: 0,
-            failing_types: Types::None,
-            types: Types::None,
+            failures: VecDeque::new(),
+            types: BTreeSet::new(),
             failed: HashSet::new(),
             pause: None,
         }
@@ -104,8 +85,8 @@ impl Throttle {
     }
 
     /// Returns true if so many tasks have failed in a row that the next failure is hardly its task's fault.
-    pub(crate) const fn is_failing(&self) -> bool {
-        self.failures >= FAILURES_MAX
+    pub(crate) fn is_failing(&self) -> bool {
+        self.failures.len() >= FAILURES_MAX
     }
 
     /// Notes the end of a request that began at `start`.
@@ -116,11 +97,14 @@ impl Throttle {
         start: Instant,
         now: Instant,
     ) {
-        self.types.add(task_type);
+        if self.types.len() < 2 {
+            self.types.insert(task_type.map(Into::into));
+        }
         match health {
             Health::Working => {
                 self.failed.remove(&task);
-                (self.failures, self.failing_types, self.pause) = (0, Types::None, None);
+                self.failures.clear();
+                self.pause = None;
                 self.careful = self.careful.map(|successes| successes + 1);
                 if self.careful.is_none_or(|successes| successes.is_multiple_of(CAREFUL_SUCCESSES))
                 {
@@ -132,7 +116,7 @@ impl Throttle {
                 self.careful = None;
                 self.begin_pause(self.pause_max, start, now);
             }
-            Health::Failing | Health::Overloaded => {
+            Health::Failing | Health::Overloaded | Health::Misconfigured => {
                 if health == Health::Overloaded {
                     (self.window, self.careful) = (self.window.div_ceil(2), Some(0));
                 }
@@ -140,19 +124,24 @@ impl Throttle {
                     self.failed.clear();
                 }
                 if self.failed.insert(task) {
-                    self.failures += 1;
-                    self.failing_types.add(task_type);
-                    // A bug in one type must not hold up the others for hours.
-                    let limit = match (health, &self.failing_types, &self.types) {
-                        (Health::Failing, Types::One(_), Types::Any) => PAUSE_MIN,
-                        (Health::Failing, Types::One(_), _) => TYPE_PAUSE_MAX,
-                        _ => self.pause_max,
-                    };
+                    self.failures.push_front(task_type.map(Into::into));
+                    self.failures.truncate(FAILURES_MAX);
                     if self.is_failing() {
-                        self.begin_pause(limit.min(self.pause_max), start, now);
+                        self.begin_pause(self.pause_limit(health, task_type), start, now);
                     }
                 }
             }
+        }
+    }
+
+    /// A bug in one type must not hold up the others for hours.
+    fn pause_limit(&self, health: Health, task_type: Option<&str>) -> Duration {
+        let of_type =
+            self.failures.iter().flatten().filter(|name| Some(name.as_str()) == task_type).count();
+        match health == Health::Failing && of_type > FAILURES_MAX * 3 / 4 {
+            true if self.types.len() > 1 => self.pause_max.min(PAUSE_MIN),
+            true => self.pause_max.min(TYPE_PAUSE_MAX),
+            false => self.pause_max,
         }
     }
 

@@ -48,7 +48,8 @@ pub struct Status {
 pub async fn status(url: &UrlSource, table: &Table) -> Result<Status, DatabaseError> {
     let query = format!(
         "SELECT count(*) - count(error),
-                greatest(0, 1000 * extract(epoch FROM now() - min(created_at) FILTER (WHERE error IS NULL)))::int8,
+                greatest(0, 1000 * extract(epoch FROM now() - min(created_at)
+                  FILTER (WHERE error IS NULL AND isfinite(created_at))))::int8,
                 count(error)
          FROM {}",
         table.sql()

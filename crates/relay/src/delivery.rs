@@ -2,6 +2,9 @@
 
 use ferry_api::{Code, Problem, TaskState};
 use ferry_client::{Client, Error};
+use ferry_types::TaskId;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
 
 use crate::row::{Shape, Write};
@@ -35,6 +38,12 @@ pub(crate) enum Answer {
     },
 }
 
+#[derive(Deserialize)]
+struct Owner {
+    id: TaskId,
+    state: TaskState,
+}
+
 /// # Errors
 /// The outcome is unknown, or the cluster takes no rows at all.
 pub(crate) async fn send(
@@ -60,7 +69,9 @@ pub(crate) async fn send(
     if matches!(&result, Err(Error::Refused(problem)) if problem.code == Code::BodyTooLarge) {
         result = request().alone().await;
     }
-    let Err(Error::Refused(problem)) = result else { return result.map(|_| Answer::Confirmed) };
+    let Err(Error::Refused(problem)) = result else {
+        return result.map(|response| accepted(write, &response));
+    };
     match problem.status {
         _ if problem.code == Code::AlreadyExists => Ok(conflict(client, write, *problem).await),
         _ if problem.code == Code::UnknownField && write.has_known_fields() => {
@@ -75,19 +86,37 @@ pub(crate) async fn send(
     }
 }
 
+fn accepted(write: &Write, response: &RawValue) -> Answer {
+    // With `on_conflict: return`, the response can describe another task.
+    let is_unique = matches!(write.shape, Shape::UniqueTask { has_time: false, .. });
+    match is_unique.then(|| serde_json::from_str(response.get())) {
+        Some(Ok(Owner { id, state: TaskState::Dead })) => blocked_by(id),
+        Some(_) | None => Answer::Confirmed,
+    }
+}
+
+/// A dead task does not do the work of the row, and nobody else would learn of that.
+fn blocked_by(owner: TaskId) -> Answer {
+    Answer::Invalid(format!("the dead task {owner} has its unique key; retry or delete that task"))
+}
+
 async fn conflict(client: &Client, write: &Write, problem: Problem) -> Answer {
-    let (owner, replaces) = match (write.shape, problem.task) {
+    let (owner, replaces, has_time) = match (write.shape, problem.task) {
         // The other tasks of the row are no duplicates.
         (Shape::Other, _) | (_, None) => return Answer::Invalid(problem.detail),
         (Shape::Task | Shape::UniqueTask { replaces: false, has_time: true }, _) => {
             return Answer::Duplicate;
         }
-        (Shape::UniqueTask { replaces, .. }, Some(owner)) => (owner, replaces),
+        (Shape::UniqueTask { replaces, has_time }, Some(owner)) => (owner, replaces, has_time),
     };
     let _permit = READS.acquire().await;
     match client.task(owner).await {
-        // It does not do the work of the row, and nobody else would learn of that.
-        Ok(task) if task.state == TaskState::Dead => Answer::Invalid(problem.detail),
+        Ok(task) if task.state == TaskState::Dead => blocked_by(owner),
+        // The key outlasts its task, so waiting would only stall the rows behind.
+        Ok(task) if has_time && task.state.is_finished() => Answer::Duplicate,
+        Err(Error::Refused(problem)) if has_time && problem.code == Code::TaskNotFound => {
+            Answer::Duplicate
+        }
         Ok(_) | Err(Error::Refused(_)) if !replaces => Answer::Duplicate,
         Ok(_) | Err(_) => {
             Answer::Held { reason: format!("task {owner} has its unique key"), by_queue: false }

@@ -50,6 +50,10 @@ pub(crate) async fn send(
                 Err(_) if rows[index].is_busy => holds.skip(position),
                 Err(error) => sent.invalid.push((position, error.clone())),
                 Ok(write) if rows[index].is_busy || holds.blocks(write) => {
+                    if rows[index].is_busy {
+                        let reason = || (position, "another transaction has locked it".into());
+                        sent.refused.entry(write.queue.clone()).or_insert_with(reason);
+                    }
                     holds.add(position, write, false);
                     sent.held += 1;
                     order.finish(index);

@@ -55,7 +55,7 @@ async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocu
         let report = if has_new_report { task.report() } else { None };
         let request = ExtendRequest { report, ..ExtendRequest::default() };
         match client.extend(lease.id, &request).timeout(duration).await {
-            Ok(extended) if extended.cancelled => return,
+            Ok(extended) if extended.cancelled => return task.note_cancellation(),
             // The lease is not lost. It is extended without the report.
             Err(Error::Refused(problem))
                 if request.report.is_some() && rejects_content(&problem) =>

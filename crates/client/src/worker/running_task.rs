@@ -1,4 +1,5 @@
 use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,17 +17,19 @@ use crate::Error;
 pub struct RunningTask {
     document: Arc<TaskDocument>,
     report: watch::Sender<Report>,
-    release: Arc<Mutex<ReleaseRequest>>,
+    end: Arc<End>,
+}
+
+#[derive(Debug, Default)]
+struct End {
+    release: Mutex<ReleaseRequest>,
+    is_cancelled: AtomicBool,
 }
 
 impl RunningTask {
     /// Creates a task for a test of a handler. A [`Worker`](super::Worker) creates its own.
     pub fn new(document: TaskDocument) -> Self {
-        Self {
-            document: Arc::new(document),
-            report: watch::Sender::default(),
-            release: Arc::default(),
-        }
+        Self { document: Arc::new(document), report: watch::Sender::default(), end: Arc::default() }
     }
 
     /// Reports the progress: any value whose JSON form has up to 1 KiB.
@@ -79,8 +82,17 @@ impl RunningTask {
         Outcome::Failed(NackRequest { error, decline_ms, ..NackRequest::default() })
     }
 
+    /// Returns true if the handler is being dropped because its task was cancelled.
+    pub fn was_cancelled(&self) -> bool {
+        self.end.is_cancelled.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_cancellation(&self) {
+        self.end.is_cancelled.store(true, Ordering::Relaxed);
+    }
+
     pub(super) fn release(&self) -> MutexGuard<'_, ReleaseRequest> {
-        self.release.lock().unwrap_or_else(PoisonError::into_inner)
+        self.end.release.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the last report, or `None` if the handler has reported nothing.
