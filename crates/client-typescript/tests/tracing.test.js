@@ -88,3 +88,11 @@ test("with the instrumentation of HTTP, no job joins another trace, and a worker
   assert.equal(first("process mail")["error.type"], "RangeError");
   for (const [job, traceId] of sent) assert.equal((await cluster.task(job)).traceparent.split("-")[1], traceId);
 });
+
+test("a traced insert reaches its client before any later statement", async () => {
+  const sent = [];
+  const step = new Ferry().named("mail").step(1);
+  const inserted = step.enqueueIn({ query: async (_, values) => sent.push(values.at(-1)) });
+  assert.match(String(sent), /^00-/);
+  await inserted;
+});

@@ -81,6 +81,7 @@ async def with_async_sqlalchemy(driver, is_session, url, step):
 
 DRIVERS = {
     "psycopg": lambda url, step: twice(psycopg.connect(url), step),
+    "raw": lambda url, step: twice(psycopg.connect(url, cursor_factory=psycopg.RawCursor), step),
     "async psycopg": with_async_psycopg,
     "psycopg2": with_psycopg2,
     "asyncpg": with_asyncpg,

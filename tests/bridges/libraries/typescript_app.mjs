@@ -12,6 +12,7 @@ const [started, stopped, handled, declined] = Array.from({ length: 4 }, () => Pr
 const calls = { charge: 0, moody: 0 };
 
 const echo = ferry.task({ name: "echo", run: (input, task) => task.log("echoed") ?? input });
+const checked = ferry.task({ name: "checked", input: { "~standard": { validate: (value) => ({ value }) } }, run() {} });
 const moody = ferry.task({
   name: "moody",
   run(_, task) {
@@ -79,6 +80,13 @@ async function insert() {
   const client = await pool.connect();
   await assert.rejects(echo.step(1).enqueueIn(pool), /pool\.connect/);
   await client.query('CREATE TABLE "Order" (LIKE ferry_outbox INCLUDING ALL)');
+  // After the rollback, an insert would commit itself.
+  await client.query("BEGIN");
+  const steps = [group(Array.from({ length: 10 }, (_, n) => checked.step(n))), echo.step(3, { key: 7 })];
+  const inserts = steps.map((step) => step.enqueueIn(client));
+  await Promise.all(inserts).catch(() => client.query("ROLLBACK"));
+  await Promise.allSettled(inserts);
+  assert.equal((await client.query("TABLE ferry_outbox")).rowCount, 0);
   for (const end of ["ROLLBACK", "COMMIT"]) {
     await client.query("BEGIN");
     const ids = [

@@ -56,6 +56,8 @@ def test_wrong_sizes_tables_and_connections():
     for steps in (echo.step("x" * 2**20), group(echo.step("x" * 10**6) for _ in range(5)), group()):
         with pytest.raises(ValueError, match=r"bytes|empty"):
             steps.row()
+    with pytest.raises(ValueError, match="nesting"):
+        echo.step(json.loads("[" * 62 + "]" * 62)).row()
     for table in ("", 'a"b', "a;b", "1a", "a.b.c", "a\n", "ä", "a" * 64):
         with pytest.raises(ValueError, match="a table is"):
             echo.step(1).enqueue_in(None, table=table)

@@ -60,7 +60,8 @@ export async function submit(
   const { idempotencyKey } =
     options.idempotencyKey == null ? task.settings : task.options({ idempotencyKey: options.idempotencyKey }).settings;
   const positions = positionsOf(last);
-  const body = await encodeWorkflow(task, positions, options, (each) => each.newTask());
+  for (const step of [...positions.keys(), options.onFailure]) await step?.check();
+  const body = encodeWorkflow(task, positions, options, (each) => each.newTask());
   const { id, tasks } = await post<Api["SubmittedWorkflow"]>(task, positions.size, {
     path: pathOf("workflows"),
     body,
@@ -70,20 +71,15 @@ export async function submit(
   return { id, last: last.map((step) => tasks[positions.get(step) as number]?.id as string) };
 }
 
-/** Checks the steps of a workflow that ends with `task`, and returns its JSON. */
-export async function encodeWorkflow(
+/** Returns the JSON of a workflow that ends with `task`. */
+export function encodeWorkflow(
   task: AnyTask,
   positions: ReadonlyMap<AnyStep, number>,
   options: WorkflowOptions,
   fieldsOf: (task: AnyTask) => Api["NewTask"],
-): Promise<string> {
-  const items: string[] = [];
-  for (const step of positions.keys()) {
-    await step.check();
-    items.push(encodeInWorkflow(step, fieldsOf(step.task), positions));
-  }
+): string {
+  const items = Array.from(positions.keys(), (step) => encodeInWorkflow(step, fieldsOf(step.task), positions));
   const { onFailure } = options;
-  await onFailure?.check();
   const on_failure = onFailure && { type: onFailure.task.name, payload_json: onFailure.payload };
   const head = encode({ name: options.name ?? task.name, keep_results: true, wait_for_retry: true, on_failure });
   const body = withField(head, "tasks", `[${items.join(",")}]`);

@@ -1,7 +1,7 @@
 /** Rows of the outbox table, which `ferry relay` moves to the cluster. Nothing here contacts a node. */
 
 import { randomUUID } from "node:crypto";
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 import { encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf } from "../transport/request.js";
@@ -38,6 +38,7 @@ export interface OutboxEntry {
   isWorkflow: boolean;
 }
 
+const DEPTH_MAX = 64;
 const TABLE = /^([a-z_]\w{0,62}\.)?[a-z_]\w{0,62}$/i;
 
 /** @internal Returns the id of the new row. A capture gets its jobs instead. */
@@ -68,9 +69,15 @@ export async function rowOf(
     throw new TypeError("a row of the outbox has its id as its idempotencyKey; to prevent duplicates, use unique");
   const id = randomUUID();
   const positions = positionsOf(last);
+  for (const each of [...positions.keys(), options.onFailure]) {
+    const checked = each?.check();
+    // Any `await` lets a ROLLBACK overtake the insert, which would then commit itself.
+    if (types.isPromise(checked)) await checked;
+  }
   const body = isWorkflow
-    ? await encodeWorkflow(task, positions, options, (each) => fieldsOf(each, id))
-    : await step.check().then(() => step.encode(encode(fieldsOf(task, id))));
+    ? encodeWorkflow(task, positions, options, (each) => fieldsOf(each, id))
+    : step.encode(encode(fieldsOf(task, id)));
+  if (isDeeper(JSON.parse(body), DEPTH_MAX)) throw new RangeError(`a row has at most ${DEPTH_MAX} levels of nesting`);
   return sending(task.name, task.queue, isWorkflow ? positions.size : 0, async (traceparent) => {
     const row = { id, queue: isWorkflow ? null : task.queue, body, traceparent: traceparent ?? null };
     await store?.(row);
@@ -86,6 +93,11 @@ function fieldsOf(task: AnyTask, id: string): Api["NewTask"] {
   // A delay would count from the time at which the row is relayed.
   const { delay_ms, ...fields } = own;
   return delay_ms ? { ...fields, run_at: new Date(Date.now() + delay_ms).toISOString() } : fields;
+}
+
+function isDeeper(value: unknown, levels: number): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return levels === 0 || Object.values(value).some((each) => isDeeper(each, levels - 1));
 }
 
 function quoted(table = "ferry_outbox"): string {

@@ -23,9 +23,13 @@ export type Stored<T> = T extends { toJSON(): infer Json }
 
 const ISSUES_SHOWN = 5;
 
-/** @internal Returns the output of a schema, or throws InvalidInput. */
-export async function validate(task: string, schema: Schema, input: unknown): Promise<unknown> {
-  const verdict = await schema["~standard"].validate(input);
+/** @internal Returns the output of a schema, or throws InvalidInput. Only an asynchronous schema makes it a promise. */
+export function validate(task: string, schema: Schema, input: unknown): unknown {
+  const verdict = schema["~standard"].validate(input);
+  return "then" in verdict ? Promise.resolve(verdict).then((it) => outputOf(task, it)) : outputOf(task, verdict);
+}
+
+function outputOf(task: string, verdict: Verdict<unknown>): unknown {
   if (!verdict.issues) return verdict.value;
   const reason = verdict.issues.slice(0, ISSUES_SHOWN).map(describe).join("; ");
   const hint = /expected date/i.test(reason)

@@ -106,13 +106,13 @@ export class Step<out Result> {
     return rowOf(entryOf(this, options));
   }
 
-  /** @internal Checks the input as a worker will get it. The results of other steps are not known yet. */
-  async check(): Promise<void> {
+  /** @internal Calls `validate` with the input as a worker will get it. The results of other steps are not known yet. */
+  check(): unknown {
     const { name, input: schema, spread } = this.task.declaration;
     if (schema === undefined || this.source !== undefined) return;
-    if (typeof this.payload !== "string") return void (await validate(name, schema, this.payload));
+    if (typeof this.payload !== "string") return validate(name, schema, this.payload);
     const call = callOf({ payload: decode(this.payload) });
-    await validate(name, schema, spread ? (call.args.length > 0 ? call.args : call.kwargs) : inputOf(call));
+    return validate(name, schema, spread ? (call.args.length > 0 ? call.args : call.kwargs) : inputOf(call));
   }
 
   /** @internal Returns the JSON of a new task. */

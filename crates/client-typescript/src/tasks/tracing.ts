@@ -11,6 +11,8 @@ import { registry } from "../transport/untraced.js";
 
 type Telemetry = typeof OpenTelemetry;
 
+const PRODUCER: OpenTelemetry.SpanKind.PRODUCER = 3;
+const ERROR: OpenTelemetry.SpanStatusCode.ERROR = 2;
 const TRACEPARENT = /^[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/;
 
 let telemetry: Promise<Telemetry | undefined> | undefined;
@@ -23,19 +25,18 @@ export function sending<T>(
   send: (traceparent?: string) => Promise<T>,
 ): Promise<T> {
   if (!isInUse()) return send();
-  return load().then((api) => {
-    if (api === undefined) return send();
-    const options = { kind: api.SpanKind.PRODUCER, attributes: attributes("send", queue) };
-    return inSpan(api, `send ${name}`, options, api.context.active(), async (span) => {
+  // This does not wait for `load`, because the insert of a row must start at once.
+  const options = { kind: PRODUCER, attributes: attributes("send", queue) };
+  return tracer().startActiveSpan(`send ${name}`, options, (span) =>
+    inSpan(span, async () => {
       if (count > 0) span.setAttribute("messaging.batch.message_count", count);
-      const own = span.spanContext();
-      const sent = await send(
-        api.isSpanContextValid(own) ? `00-${own.traceId}-${own.spanId}-0${own.traceFlags & 1}` : undefined,
-      );
+      const { traceId, spanId, traceFlags } = span.spanContext();
+      const isValid = [traceId, spanId].every((id) => /[^0]/.test(id));
+      const sent = await send(isValid ? `00-${traceId}-${spanId}-0${traceFlags & 1}` : undefined);
       if (count === 0) span.setAttribute("messaging.message.id", (sent as Api["EnqueuedTask"]).id);
       return sent;
-    });
-  });
+    }),
+  );
 }
 
 /** Records a span for an attempt, which is the active span while it runs. */
@@ -51,7 +52,8 @@ export function processing<T>(task: Api["TaskDocument"], run: () => Promise<T>):
       "messaging.message.id": task.id,
       "ferry.attempt": task.attempt,
     };
-    return inSpan(api, `process ${task.type}`, { kind: api.SpanKind.CONSUMER, attributes: own }, parent, run);
+    const options = { kind: api.SpanKind.CONSUMER, attributes: own };
+    return tracer(api.trace).startActiveSpan(`process ${task.type}`, options, parent, (span) => inSpan(span, run));
   });
 }
 
@@ -73,29 +75,25 @@ async function importApi(): Promise<Telemetry | undefined> {
   }
 }
 
-function inSpan<T>(
-  api: Telemetry,
-  name: string,
-  options: OpenTelemetry.SpanOptions,
-  parent: OpenTelemetry.Context,
-  run: (span: OpenTelemetry.Span) => Promise<T>,
-): Promise<T> {
-  return api.trace.getTracer("ferry-queue").startActiveSpan(name, options, parent, async (span) => {
-    try {
-      return await run(span);
-    } catch (error) {
-      recordFailure(api, span, error);
-      throw error;
-    } finally {
-      span.end();
-    }
-  });
+function tracer(provider = registry()?.trace as OpenTelemetry.TracerProvider): OpenTelemetry.Tracer {
+  return provider.getTracer("ferry-queue");
 }
 
-function recordFailure(api: Telemetry, span: OpenTelemetry.Span, error: unknown): void {
+async function inSpan<T>(span: OpenTelemetry.Span, run: () => Promise<T>): Promise<T> {
+  try {
+    return await run();
+  } catch (error) {
+    recordFailure(span, error);
+    throw error;
+  } finally {
+    span.end();
+  }
+}
+
+function recordFailure(span: OpenTelemetry.Span, error: unknown): void {
   try {
     if (error instanceof Snooze) return;
-    span.setStatus({ code: api.SpanStatusCode.ERROR });
+    span.setStatus({ code: ERROR });
     span.setAttribute("error.type", error instanceof Error ? error.name : "_OTHER");
     span.recordException(error instanceof Error ? error : String(error));
   } catch {

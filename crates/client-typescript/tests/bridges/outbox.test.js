@@ -62,6 +62,12 @@ test("mistakes are found before the insert", async () => {
     group(Array.from("abcde", (each) => upper.step(each.repeat(1e6)))).enqueueIn(unused),
     /the limit/,
   );
+  const nested = (levels) => ferry.named("any").step(JSON.parse("[".repeat(levels) + "]".repeat(levels)));
+  await nested(60).row();
+  await assert.rejects(nested(64).row(), /nesting/);
+  const slow = ferry.task({ name: "slow", input: z.string().refine(async (text) => text), run() {} });
+  for (const work of [slow.step(""), group([slow.step("a"), upper.step(1)])])
+    await assert.rejects(work.enqueueIn(unused), /InvalidInput/);
   await assert.rejects(group([]).enqueueIn(unused), /empty group/);
   await assert.rejects(upper.step("a").enqueueIn(), /needs a client/);
 });

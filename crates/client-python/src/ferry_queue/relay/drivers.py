@@ -16,6 +16,7 @@ INSERT = (
     "INSERT INTO {} (id, queue, body, traceparent) "
     "VALUES (CAST(CAST({} AS text) AS uuid), {}, CAST(CAST({} AS text) AS json), {})"
 )
+NUMBERED = "$1", "$2", "$3", "$4"
 
 # Takes a connection, a quoted table and a row. For asyncio, it returns an awaitable.
 Insert = Callable[[Any, str, OutboxRow], Any]
@@ -33,7 +34,10 @@ def quoted(table: str) -> str:
 
 def with_psycopg(connection: Any, table: str, row: OutboxRow) -> Any:
     """Inserts with a connection of psycopg 3, or with any cursor."""
-    return connection.execute(INSERT.format(table, *["%s"] * len(row)), list(row.values()))
+    kinds = getattr(getattr(connection, "cursor_factory", None), "__mro__", ())
+    is_raw = any(kind.__name__ in ("RawCursor", "AsyncRawCursor") for kind in kinds)
+    places = NUMBERED if is_raw else ["%s"] * len(row)
+    return connection.execute(INSERT.format(table, *places), list(row.values()))
 
 
 def with_new_cursor(connection: Any, table: str, row: OutboxRow) -> None:
@@ -54,7 +58,7 @@ def with_django(connection: Any, table: str, row: OutboxRow) -> None:
 
 def with_asyncpg(connection: Any, table: str, row: OutboxRow) -> Any:
     """Inserts with a connection of asyncpg."""
-    return connection.execute(INSERT.format(table, "$1", "$2", "$3", "$4"), *row.values())
+    return connection.execute(INSERT.format(table, *NUMBERED), *row.values())
 
 
 def with_sqlalchemy(connection: Any, table: str, row: OutboxRow) -> Any:

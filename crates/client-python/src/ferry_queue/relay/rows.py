@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import uuid
 from datetime import datetime, timedelta, timezone
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypedDict
 from ferry_queue.app import tracing
 from ferry_queue.app.options import check_values
 from ferry_queue.options import timestamp
+from ferry_queue.transport.documents import depth
 
 if TYPE_CHECKING:
     from ferry_queue.app.steps import Plan, Step
@@ -23,6 +25,7 @@ FAILURE_PAYLOAD_BYTES_MAX = 4 << 10
 NAME_BYTES_MAX = 256
 LABEL_KEY_BYTES_MAX = 128
 LABELS_MAX = 64
+DEPTH_MAX = 64
 STEPS_MAX = 20_000
 TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)", re.IGNORECASE)
 
@@ -45,6 +48,8 @@ def row_of(plan: Plan, is_workflow: bool) -> OutboxRow:
     fields = partial(fields_of, row_id, datetime.now(timezone.utc))
     body = plan.encode(fields) if is_workflow else first.encode(**fields(first))
     check_size("a row", body, BODY_BYTES_MAX)
+    if depth(json.loads(body)) > DEPTH_MAX:
+        raise ValueError(f"a row has at most {DEPTH_MAX} levels of nesting")
     with tracing.sending(plan.name, first.task.queue, len(plan.steps) * is_workflow) as send:
         return {
             "id": row_id,
