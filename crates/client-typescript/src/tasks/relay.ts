@@ -72,7 +72,8 @@ export async function rowOf(
   for (const each of [...positions.keys(), options.onFailure]) {
     const checked = each?.check();
     // Any `await` lets a ROLLBACK overtake the insert, which would then commit itself.
-    if (types.isPromise(checked)) await checked;
+    if (store === undefined) await checked;
+    else if (types.isPromise(checked)) checked.catch(() => {});
   }
   const body = isWorkflow
     ? encodeWorkflow(task, positions, options, (each) => fieldsOf(each, id))

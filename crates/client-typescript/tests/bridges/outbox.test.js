@@ -83,3 +83,11 @@ test("a capture gets the jobs, and the database does not", async (context) => {
   await enqueued.run();
   assert.equal(await ferry.job(enqueued.jobs[2].id).result(), "B");
 });
+
+test("an asynchronous schema does not let a later statement overtake the insert", async () => {
+  const task = ferry.task({ name: "looked-up", input: z.string().refine(async (text) => text), run() {} });
+  const sent = [];
+  const inserted = task.step("").enqueueIn({ query: async (text) => sent.push(text) });
+  assert.match(String(sent), /^INSERT/);
+  await inserted;
+});
