@@ -1,6 +1,8 @@
 """Faults between the enqueue of a row and its deletion. `target` is a proxy for the node."""
 
 import signal
+import socket
+import threading
 
 import pytest
 
@@ -29,11 +31,12 @@ def interrupt(database, target, relay):
     def start(queue, fault, *options, **variables):
         def answer(request):
             response = request.forward(queue.cluster)
-            if request.command == "POST" and not faults:
-                faults.append(fault(process))
+            with lock:
+                if request.command == "POST" and not faults:
+                    faults.append(fault(process))
             request.reply(*response)
 
-        faults, target.answer = [], answer
+        faults, lock, target.answer = [], threading.Lock(), answer
         process = relay(*options, FERRY_SERVER=target.url, **variables)
         database.fill(queue.name, 5)
         wait_until(lambda: faults, "the fault has happened")
@@ -176,3 +179,24 @@ def test_rows_stay_while_the_api_key_is_unknown(cluster, database, queue, relay)
     create_key(cluster, queue.name, "produce")
     database.until_waiting(0)
     assert queue.count("ready") == 6 and key not in process.messages
+
+
+@pytest.mark.parametrize("rows", [1, 5])
+def test_a_success_of_another_server_deletes_no_row(rows, cluster, database, queue, target, relay):
+    def answer(request):
+        is_wrong = request.body and next(wrong, False)
+        request.reply(*((200, {"status": "maintenance"}) if is_wrong else request.forward(cluster)))
+
+    wrong, target.answer = iter([True]), answer
+    database.fill(queue.name, rows)
+    relay("--drain", FERRY_SERVER=target.url).succeeds()
+    assert queue.count("ready") == rows
+
+
+def test_a_frozen_host_of_the_database_is_skipped(database, queue, relay):
+    database.fill(queue.name, 1)
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        url = database.url.replace("@", f"@127.0.0.1:{frozen.getsockname()[1]},")
+        process = relay(url=f"{url}?connect_timeout=2")
+        wait_until(lambda: queue.count("ready") or "15 seconds" in process.messages, "it has tried")
+    assert "15 seconds" not in process.messages

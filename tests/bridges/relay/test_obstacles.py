@@ -83,3 +83,24 @@ def test_a_replacement_does_not_await_a_task_that_has_ended(database, queue, rel
     process = relay("--drain")
     wait_until(lambda: process.poll() == 0 or "held" in process.messages, "it has decided")
     assert queue.payloads() == [0, "later"]
+
+
+@pytest.mark.parametrize("on_conflict", ["reject", "return"])
+def test_a_row_can_be_retried_once_the_dead_task_is_gone(on_conflict, database, queue, relay):
+    queue.enqueue("dead", unique={"key": "u"})
+    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
+    database.fill(queue.name, 1, unique={"key": "u", "on_conflict": on_conflict})
+    relay("--drain").succeeds()
+    queue.request("POST", f"{queue.path}/purge", {"state": "dead"})
+    database.execute("UPDATE ferry_outbox SET error = NULL")
+    relay("--drain").succeeds()
+    assert (database.errors(), queue.payloads()) == ({}, [0])
+
+
+def test_a_batch_is_not_dropped_for_a_dead_task(database, queue, relay):
+    unique = {"key": "u", "on_conflict": "return"}
+    queue.enqueue(unique=unique)
+    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
+    database.insert(queue.name, {"tasks": [{"payload": 1, "unique": unique}]})
+    relay("--drain").succeeds()
+    assert len(database.errors()) == 1
