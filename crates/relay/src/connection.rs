@@ -9,14 +9,16 @@ use std::{fmt, io};
 use ferry_types::encoding;
 use percent_encoding::percent_decode_str;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tokio_postgres::config::{Host, TargetSessionAttrs};
 use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::tls::TlsOptions;
 
-/// Time for each host of a URL.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+const FORM: &str = "it must be one line of the form postgresql://USER:PASSWORD@HOST:PORT/DATABASE";
+/// Time for TCP to each address. The handshake gets as much again.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The place of a database URL.
 #[non_exhaustive]
@@ -55,26 +57,40 @@ impl UrlSource {
                 format!("cannot read the database URL in {}: {error}", path.display())
             })?,
         };
-        let (mut config, tls) =
+        let (configs, tls) =
             parse(url.trim()).map_err(|rule| format!("the database URL is invalid: {rule}"))?;
         let (mode, tls) = tls.load()?;
-        let (client, connection) =
-            config.ssl_mode(mode).connect(MakeRustlsConnect::new(tls)).await.map_err(|error| {
-                let (place, error) = (place(&config), DatabaseError::new(&error));
-                DatabaseError {
-                    message: format!("cannot connect to the database at {place}: {error}"),
-                    ..error
+        let mut failures = Vec::new();
+        for mut config in configs {
+            // The library limits only the time of TCP, which a frozen server still accepts.
+            let limit = 2 * config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
+            let failure = match timeout(
+                limit,
+                config.ssl_mode(mode).connect(MakeRustlsConnect::new(tls.clone())),
+            )
+            .await
+            {
+                Ok(Ok((client, connection))) => {
+                    let mut socket = JoinSet::new();
+                    socket.spawn(connection);
+                    return Ok(Connection { client, _socket: socket });
                 }
-            })?;
-        let mut socket = JoinSet::new();
-        socket.spawn(connection);
-        Ok(Connection { client, _socket: socket })
+                Ok(Err(error)) => DatabaseError::new(&error),
+                Err(_) => DatabaseError { message: "no response".into(), is_temporary: true },
+            };
+            failures.push((format!("{}: {failure}", place(&config)), failure.is_temporary));
+        }
+        let is_temporary = failures.iter().all(|it| it.1);
+        let reasons: Vec<_> = failures.into_iter().map(|it| it.0).collect();
+        Err(DatabaseError {
+            message: format!("cannot connect to the database at {}", reasons.join("; ")),
+            is_temporary,
+        })
     }
 }
 
-fn parse(url: &str) -> Result<(Config, TlsOptions), String> {
-    const FORM: &str =
-        "it must be one line of the form postgresql://USER:PASSWORD@HOST:PORT/DATABASE";
+/// Returns the settings for each host.
+fn parse(url: &str) -> Result<(Vec<Config>, TlsOptions), String> {
     // SQLAlchemy adds its driver to the scheme.
     let is_known =
         |scheme: &str| matches!(scheme.split('+').next(), Some("postgres" | "postgresql"));
@@ -96,7 +112,16 @@ fn parse(url: &str) -> Result<(Config, TlsOptions), String> {
             None => others.push(pair),
         }
     }
-    let config = format!("postgresql://{address}?{}", others.join("&")).parse::<Config>();
+    let (credentials, rest) = address.split_at(address.find('@').map_or(0, |at| at + 1));
+    let (hosts, database) = rest.split_once('/').unwrap_or((rest, ""));
+    let of_host = |host| {
+        settings(&format!("{credentials}{host}/{database}"), &others.join("&"), hosts.contains(','))
+    };
+    Ok((hosts.split(',').map(of_host).collect::<Result<_, _>>()?, tls))
+}
+
+fn settings(address: &str, query: &str, has_other_hosts: bool) -> Result<Config, String> {
+    let config = format!("postgresql://{address}?{query}").parse::<Config>();
     let mut config = config.map_err(|error| match query.contains("password=") {
         // The name of an unknown option may be the rest of the password.
         true => "check its port and options; in a password, write & as %26".into(),
@@ -104,7 +129,7 @@ fn parse(url: &str) -> Result<(Config, TlsOptions), String> {
     })?;
     match config.get_hosts().len() {
         0 => return Err(FORM.into()),
-        1 => {}
+        1 if !has_other_hosts => {}
         _ => _ = config.target_session_attrs(TargetSessionAttrs::ReadWrite),
     }
     if config.get_connect_timeout().is_none() {
@@ -113,7 +138,7 @@ fn parse(url: &str) -> Result<(Config, TlsOptions), String> {
     if config.get_application_name().is_none() {
         config.application_name("ferry relay");
     }
-    Ok((config, tls))
+    Ok(config)
 }
 
 fn place(config: &Config) -> String {

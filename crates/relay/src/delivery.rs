@@ -1,7 +1,9 @@
 //! Sends one row, and decides what the answer means for it.
 
+use std::time::{Duration, Instant};
+
 use ferry_api::{Code, Problem, TaskState};
-use ferry_client::{Client, Error};
+use ferry_client::{Cause, Client, Error};
 use ferry_types::TaskId;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -26,6 +28,8 @@ const OF_QUEUE: [Code; 4] =
 
 /// Limits the reads of tasks, each of which needs a connection and returns a payload.
 static READS: Semaphore = Semaphore::const_new(8);
+/// Time for the reads of one row, which must not outlast its pass.
+const READ_TIME: Duration = Duration::from_secs(3);
 
 pub(crate) enum Answer {
     Confirmed,
@@ -38,10 +42,19 @@ pub(crate) enum Answer {
     },
 }
 
+/// The response for a task, or for a batch or workflow.
 #[derive(Deserialize)]
-struct Owner {
+#[serde(untagged)]
+enum Enqueued {
+    One(Item),
+    Many { tasks: Vec<Item> },
+}
+
+#[derive(Deserialize)]
+struct Item {
     id: TaskId,
-    state: TaskState,
+    #[serde(default)]
+    existed: bool,
 }
 
 /// # Errors
@@ -51,7 +64,7 @@ pub(crate) async fn send(
     write: &Write,
     unique_ms: Option<u64>,
 ) -> Result<Answer, Error> {
-    let unique_body = unique_ms.and_then(|until| write.unique_body(until));
+    let unique_body = write.unique_body(unique_ms);
     let body = unique_body.as_ref().unwrap_or(&write.body);
     let request = || {
         let request = match &write.queue {
@@ -69,8 +82,9 @@ pub(crate) async fn send(
     if matches!(&result, Err(Error::Refused(problem)) if problem.code == Code::BodyTooLarge) {
         result = request().alone().await;
     }
-    let Err(Error::Refused(problem)) = result else {
-        return result.map(|response| accepted(write, &response));
+    let problem = match result {
+        Err(Error::Refused(problem)) => problem,
+        result => return accepted(client, &result?).await,
     };
     match problem.status {
         _ if problem.code == Code::AlreadyExists => Ok(conflict(client, write, *problem).await),
@@ -86,13 +100,38 @@ pub(crate) async fn send(
     }
 }
 
-fn accepted(write: &Write, response: &RawValue) -> Answer {
-    // With `on_conflict: return`, the response can describe another task.
-    let is_unique = matches!(write.shape, Shape::UniqueTask { has_time: false, .. });
-    match is_unique.then(|| serde_json::from_str(response.get())) {
-        Some(Ok(Owner { id, state: TaskState::Dead })) => blocked_by(id),
-        Some(_) | None => Answer::Confirmed,
+async fn accepted(client: &Client, response: &RawValue) -> Result<Answer, Error> {
+    let tasks = match serde_json::from_str(response.get()) {
+        Ok(Enqueued::One(task)) => vec![Item { existed: false, ..task }],
+        Ok(Enqueued::Many { tasks }) if !tasks.is_empty() => tasks,
+        Ok(Enqueued::Many { .. }) | Err(_) => {
+            let cause = Cause::Malformed {
+                url: "a proxy or another server".into(),
+                message: "it names no task".into(),
+            };
+            return Err(Error::Unknown { key: None, cause });
+        }
+    };
+    // With `on_conflict: return`, an item can describe another task.
+    let start = Instant::now();
+    for (index, owner) in tasks.iter().enumerate() {
+        if owner.existed
+            && start.elapsed() < READ_TIME
+            && state_of(client, owner.id).await.is_ok_and(|state| state == TaskState::Dead)
+        {
+            return Ok(Answer::Invalid(format!(
+                "the dead task {} has the unique key of tasks[{index}]; the others were \
+                 accepted, so enqueue this one in a new row",
+                owner.id
+            )));
+        }
     }
+    Ok(Answer::Confirmed)
+}
+
+async fn state_of(client: &Client, task: TaskId) -> Result<TaskState, Error> {
+    let _permit = READS.acquire().await;
+    Ok(client.task(task).await?.state)
 }
 
 /// A dead task does not do the work of the row, and nobody else would learn of that.
@@ -109,11 +148,10 @@ async fn conflict(client: &Client, write: &Write, problem: Problem) -> Answer {
         }
         (Shape::UniqueTask { replaces, has_time }, Some(owner)) => (owner, replaces, has_time),
     };
-    let _permit = READS.acquire().await;
-    match client.task(owner).await {
-        Ok(task) if task.state == TaskState::Dead => blocked_by(owner),
+    match state_of(client, owner).await {
+        Ok(TaskState::Dead) => blocked_by(owner),
         // The key outlasts its task, so waiting would only stall the rows behind.
-        Ok(task) if has_time && task.state.is_finished() => Answer::Duplicate,
+        Ok(state) if has_time && state.is_finished() => Answer::Duplicate,
         Err(Error::Refused(problem)) if has_time && problem.code == Code::TaskNotFound => {
             Answer::Duplicate
         }

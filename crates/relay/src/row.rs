@@ -123,12 +123,22 @@ impl Write {
         }
     }
 
-    /// Returns the body with the id as its unique key, if it can have one. Values keep their bytes.
-    pub(crate) fn unique_body(&self, until_ms: u64) -> Option<Box<RawValue>> {
-        let body = (self.shape == Shape::Task).then_some(self.body.get())?;
-        let unique =
-            raw_json(&json!({"key": self.idempotency_key.as_str(), "until": until_ms})).ok()?;
-        let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(body).ok()?;
+    /// Returns the body with another `unique`, if it needs one. Other values keep their bytes.
+    pub(crate) fn unique_body(&self, until_ms: Option<u64>) -> Option<Box<RawValue>> {
+        let fields = || serde_json::from_str::<BTreeMap<String, &RawValue>>(self.body.get()).ok();
+        let unique = match self.shape {
+            Shape::Task => until_ms
+                .map(|until| json!({"key": self.idempotency_key.as_str(), "until": until}))?,
+            // `return` would store its response, and repeat it when a failed row is retried.
+            Shape::UniqueTask { replaces: false, .. } => {
+                let mut unique: Value =
+                    serde_json::from_str(fields()?.get("unique")?.get()).ok()?;
+                unique.as_object_mut()?.remove("on_conflict")?;
+                unique
+            }
+            Shape::UniqueTask { replaces: true, .. } | Shape::Other => return None,
+        };
+        let (unique, mut fields) = (raw_json(&unique).ok()?, fields()?);
         fields.insert("unique".into(), &unique);
         raw_json(&fields).ok()
     }

@@ -67,7 +67,7 @@ test("mistakes are found before the insert", async () => {
   await assert.rejects(nested(64).row(), /nesting/);
   const slow = ferry.task({ name: "slow", input: z.string().refine(async (text) => text), run() {} });
   for (const work of [slow.step(""), group([slow.step("a"), upper.step(1)])])
-    await assert.rejects(work.enqueueIn(unused), /InvalidInput/);
+    await assert.rejects(work.row(), /InvalidInput/);
   await assert.rejects(group([]).enqueueIn(unused), /empty group/);
   await assert.rejects(upper.step("a").enqueueIn(), /needs a client/);
 });
