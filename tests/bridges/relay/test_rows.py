@@ -161,7 +161,7 @@ def test_a_missing_queue_and_a_newer_feature_hold_their_rows(database, relay):
 def test_rows_wait_for_the_permissions_of_the_api_key(cluster, database, queue, relay):
     other, key = Queue(cluster), create_key(cluster, queue.name, "produce")
     database.insert(other.name, {"payload": 1})
-    database.insert(queue.name, unique(3, "return"), {"payload": 2})
+    database.insert(queue.name, unique(3, "replace"), {"payload": 2})
     relay(FERRY_API_KEY=key)
     database.until_waiting(2)
     assert queue.payloads() == [2]
@@ -171,7 +171,7 @@ def test_rows_wait_for_the_permissions_of_the_api_key(cluster, database, queue, 
     assert other.payloads() + queue.payloads() == [1, 2, 3]
 
 
-@pytest.mark.parametrize(("on_conflict", "kept"), [("reject", 0), ("return", 0), ("replace", 9)])
+@pytest.mark.parametrize(("on_conflict", "kept"), [("reject", 0), ("replace", 0), ("replace", 9)])
 def test_rows_with_one_unique_key_become_one_task(on_conflict, kept, database, queue, relay):
     database.insert(queue.name, *(unique(number, on_conflict) for number in range(10)))
     relay("--drain").succeeds()
