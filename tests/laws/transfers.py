@@ -121,6 +121,8 @@ class Inverse(Law):
                 self.require(name not in present or "failed" in task, f"{task} exists twice")
 
     def round_trip(self):
+        # Their outcomes add to the bytes of the parents.
+        self.end_children()
         for name, queue in self.queues().items():
             self.subject.must("PATCH", f"queues/{name}", room_for_own_tasks(queue))
         queues, lines = self.queues(), self.export()
