@@ -171,7 +171,7 @@ def test_rows_wait_for_the_permissions_of_the_api_key(cluster, database, queue, 
     assert other.payloads() + queue.payloads() == [1, 2, 3]
 
 
-@pytest.mark.parametrize(("on_conflict", "kept"), [("reject", 0), ("replace", 0), ("replace", 9)])
+@pytest.mark.parametrize(("on_conflict", "kept"), [("reject", 0), ("return", 0), ("replace", 9)])
 def test_rows_with_one_unique_key_become_one_task(on_conflict, kept, database, queue, relay):
     database.insert(queue.name, *(unique(number, on_conflict) for number in range(10)))
     relay("--drain").succeeds()
