@@ -84,7 +84,7 @@ impl Throttle {
         self.pause.map_or(LONG_REQUEST, |(pause, _)| LONG_REQUEST.max(pause))
     }
 
-    /// Returns true if so many tasks have failed in a row that the next failure is hardly its task's fault.
+    /// Returns true after `FAILURES_MAX` consecutive failures, which suggest an outage.
     pub(crate) fn is_failing(&self) -> bool {
         self.failures.len() >= FAILURES_MAX
     }

@@ -1,4 +1,4 @@
-"""What the target receives."""
+"""Tests the requests that `ferry push` sends."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""What a response does to its task."""
+"""Tests the outcome of each kind of response."""
 
 import time
 from email.utils import formatdate

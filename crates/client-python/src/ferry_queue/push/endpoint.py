@@ -1,4 +1,4 @@
-"""What the handlers for ASGI and WSGI share."""
+"""Code shared by the ASGI and WSGI handlers."""
 
 from __future__ import annotations
 
