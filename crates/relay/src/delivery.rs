@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use ferry_api::{Code, Problem, TaskState};
 use ferry_client::{Cause, Client, Error};
 use ferry_types::TaskId;
+use futures::stream::{self, StreamExt};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
@@ -27,9 +28,10 @@ const OF_QUEUE: [Code; 4] =
     [Code::QueueFull, Code::QueueNotFound, Code::QuotaExceeded, Code::Forbidden];
 
 /// Limits the reads of tasks, each of which needs a connection and returns a payload.
-static READS: Semaphore = Semaphore::const_new(8);
+static READS: Semaphore = Semaphore::const_new(READS_MAX);
+const READS_MAX: usize = 16;
 /// Time for the reads of one row, which must not outlast its pass.
-const READ_TIME: Duration = Duration::from_secs(3);
+const READ_TIME: Duration = Duration::from_secs(5);
 
 pub(crate) enum Answer {
     Confirmed,
@@ -113,25 +115,53 @@ async fn accepted(client: &Client, response: &RawValue) -> Result<Answer, Error>
         }
     };
     // With `on_conflict: return`, an item can describe another task.
+    let owners = tasks.iter().enumerate().filter(|(_, item)| item.existed);
+    Ok(check_owners(client, owners.map(|(index, item)| (index, item.id)).collect()).await)
+}
+
+/// Fails an accepted row if a task that stands in for one of its own may be dead. Holding the row
+/// would copy its other tasks once the cluster has forgotten the response.
+async fn check_owners(client: &Client, owners: Vec<(usize, TaskId)>) -> Answer {
     let start = Instant::now();
-    for (index, owner) in tasks.iter().enumerate() {
-        if owner.existed
-            && start.elapsed() < READ_TIME
-            && state_of(client, owner.id).await.is_ok_and(|state| state == TaskState::Dead)
-        {
-            return Ok(Answer::Invalid(format!(
-                "the dead task {} has the unique key of tasks[{index}]; the others were \
-                 accepted, so enqueue this one in a new row",
-                owner.id
-            )));
-        }
+    let read = |(index, owner)| async move {
+        let is_in_time = start.elapsed() < READ_TIME;
+        (index, owner, if is_in_time { Some(state_of(client, owner).await) } else { None })
+    };
+    let mut reads = stream::iter(owners).map(read).buffered(READS_MAX);
+    let mut findings = Vec::new();
+    while let Some((index, owner, state)) = reads.next().await {
+        let cause = match state {
+            Some(Ok(TaskState::Dead)) => {
+                findings.push(format!("the dead task {owner} has the key of tasks[{index}]"));
+                continue;
+            }
+            Some(Err(error)) if !is_hidden(&error) => error.to_string(),
+            Some(_) => continue,
+            None => "the reads took too long".into(),
+        };
+        findings.push(format!(
+            "{owner} has the key of tasks[{index}], and it or later owners may be dead: {cause}"
+        ));
+        break;
     }
-    Ok(Answer::Confirmed)
+    match findings.is_empty() {
+        true => Answer::Confirmed,
+        false => Answer::Invalid(format!(
+            "only the tasks whose unique keys were free were added, so enqueue the missing ones \
+             in a new row; {}",
+            findings.join("; ")
+        )),
+    }
 }
 
 async fn state_of(client: &Client, task: TaskId) -> Result<TaskState, Error> {
     let _permit = READS.acquire().await;
     Ok(client.task(task).await?.state)
+}
+
+/// Returns true if a task is gone, or the API key may not read it.
+fn is_hidden(error: &Error) -> bool {
+    matches!(error, Error::Refused(it) if matches!(it.code, Code::TaskNotFound | Code::Forbidden))
 }
 
 /// A dead task does not do the work of the row, and nobody else would learn of that.
@@ -155,7 +185,8 @@ async fn conflict(client: &Client, write: &Write, problem: Problem) -> Answer {
         Err(Error::Refused(problem)) if has_time && problem.code == Code::TaskNotFound => {
             Answer::Duplicate
         }
-        Ok(_) | Err(Error::Refused(_)) if !replaces => Answer::Duplicate,
+        Ok(_) if !replaces => Answer::Duplicate,
+        Err(error) if !replaces && is_hidden(&error) => Answer::Duplicate,
         Ok(_) | Err(_) => {
             Answer::Held { reason: format!("task {owner} has its unique key"), by_queue: false }
         }

@@ -97,9 +97,11 @@ pub(crate) async fn send(
     }
 }
 
-/// Small tasks share requests, while a workflow or a large task needs its own connection.
+/// Small tasks share requests, while a workflow or a large task needs its own connection. Each unique
+/// key may need a read.
 fn weight(write: &Write) -> usize {
-    write.body.get().len() / 4_096 + if write.queue.is_some() { 1 } else { 32 }
+    write.body.get().len() / 4_096
+        + write.keys.len().max(if write.queue.is_some() { 1 } else { 32 })
 }
 
 /// The order of the rows of a page, by their indexes.

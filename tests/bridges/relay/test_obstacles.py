@@ -1,5 +1,7 @@
 """Rows that meet locks, triggers, ended tasks and older nodes."""
 
+import time
+
 import psycopg
 import pytest
 
@@ -104,3 +106,39 @@ def test_a_batch_is_not_dropped_for_a_dead_task(database, queue, relay):
     database.insert(queue.name, {"tasks": [{"payload": 1, "unique": unique}]})
     relay("--drain").succeeds()
     assert len(database.errors()) == 1
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_a_row_stays_if_the_owner_of_its_key_cannot_be_read(
+    is_batch, cluster, database, queue, target, relay
+):
+    def answer(request):
+        if request.path.startswith("/v1/tasks/"):
+            request.headers["Authorization"] = "Bearer revoked"
+        request.reply(*request.forward(cluster))
+
+    target.answer = answer
+    task = {"payload": 1, "unique": {"key": "u", "on_conflict": "return"}}
+    owner = queue.post(task)["id"]
+    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
+    database.insert(queue.name, {"tasks": [task]} if is_batch else task)
+    process = relay("--drain", FERRY_SERVER=target.url)
+    wait_until(lambda: process.poll() == 0 or "held" in process.messages, "it has decided")
+    assert owner in process.messages
+    assert len(database.errors()) == is_batch
+
+
+def test_slow_reads_do_not_hide_a_dead_task(cluster, database, queue, target, relay):
+    def answer(request):
+        if request.path.startswith("/v1/tasks/"):
+            time.sleep(0.5)
+        request.reply(*request.forward(cluster))
+
+    target.answer = answer
+    tasks = [{"unique": {"key": str(n), "on_conflict": "return"}, "payload": n} for n in range(200)]
+    queue.post({"tasks": tasks})
+    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
+    database.insert(queue.name, {"tasks": tasks[::-1]})
+    relay("--drain", FERRY_SERVER=target.url).succeeds()
+    [error] = database.errors().values()
+    assert "may be dead" in error

@@ -17,6 +17,8 @@ use crate::worker::signals;
 const QUIET_TIME: Duration = Duration::from_secs(60);
 /// Maximum number of messages about rows in that period.
 const ROW_LINES_MAX: usize = 20;
+/// Maximum number of characters of an error that a message shows. Its row has all of them.
+const ERROR_CHARACTERS_MAX: usize = 1_000;
 
 /// Move tasks from an outbox table in PostgreSQL to the cluster
 #[derive(Debug, Args)]
@@ -128,7 +130,10 @@ impl Messages {
             }
             Event::Invalid { position, error } => {
                 self.failed += 1;
-                let line = format!("row {position} failed: {error}");
+                let line = format!(
+                    "row {position} failed: {}",
+                    output::shorten(error, ERROR_CHARACTERS_MAX)
+                );
                 self.name(line.clone(), &line);
             }
             Event::Held { position, queue, reason } => {
