@@ -211,6 +211,8 @@ impl Global {
             Err(error) if matches!(error.last_failure(), Some(Cause::Unreachable { .. })) => {
                 Err(error.into())
             }
+            // The operation reports it.
+            Err(ferry_client::Error::Refused(problem)) if problem.status == 401 => Ok(client),
             Err(error) => {
                 // Not fatal: the operation itself retries, and reports the error if it persists.
                 let line = Failure::from(error).line().unwrap_or_default();

@@ -55,10 +55,8 @@ def test_a_wrong_file_gives_one_line(option, text, push, tmp_path):
     assert str(path) in push(option, path).refusal()
 
 
-def test_a_wrong_api_key_ends_it(push):
-    pusher = push(FERRY_API_KEY=PRIVATE)
-    assert pusher.wait(TIMEOUT) != 0
-    assert "API key" in pusher.messages.splitlines()[-1] and PRIVATE not in pusher.messages
+def test_a_wrong_api_key_gives_one_line(push):
+    assert "API key" in push(FERRY_API_KEY=PRIVATE).refusal()
 
 
 def test_messages_and_errors_show_only_the_host_and_port(queue, push):

@@ -47,7 +47,7 @@ impl WorkerOptions {
         concurrency: usize,
     ) -> Result<Worker, Failure> {
         let client = until_reachable(|| global.bulk_client()).await?;
-        warn_of_missing_queues(&client, &self.queues).await;
+        warn_of_missing_queues(&client, &self.queues).await?;
         progress.start(&self.queues, concurrency as u64);
         let mut worker = Worker::new(client, self.queues)
             .concurrency(concurrency)
@@ -106,7 +106,10 @@ impl Run<'_> {
 }
 
 /// Names the queues that do not exist. The worker waits for them, which would hide a typo.
-async fn warn_of_missing_queues(client: &Client, queues: &[QueueName]) {
+///
+/// # Errors
+/// The cluster refuses the API key.
+async fn warn_of_missing_queues(client: &Client, queues: &[QueueName]) -> Result<(), Error> {
     for queue in queues {
         match client.queue(queue).await {
             Ok(_) => {}
@@ -115,8 +118,12 @@ async fn warn_of_missing_queues(client: &Client, queues: &[QueueName]) {
                     "ferry: queue {queue} does not exist yet; check its name if no tasks arrive"
                 );
             }
+            Err(Error::Refused(problem)) if problem.status == 401 => {
+                return Err(Error::Refused(problem));
+            }
             // The worker reports other failures, and retries.
-            Err(_) => return,
+            Err(_) => break,
         }
     }
+    Ok(())
 }
