@@ -81,6 +81,8 @@ export class Receiver {
       onClose(() =>
         lease.lose("lease_lost", "has lost its connection: it was cancelled, took too long, or ferry push has ended"),
       );
+      // The limit of the queue is unknown here, so only the document can name the last attempt.
+      lease.attempt.attemptsOfQueue = 0;
       lease.hasStarted = true;
       void lease.attempt.perform(this.#ferry, this.#tasks, this.#deployWaitMs).then((outcome) => {
         if (!lease.isHeld) return;

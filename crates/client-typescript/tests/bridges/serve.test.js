@@ -128,6 +128,16 @@ test("the outcomes are those of a worker", async () => {
   }
 });
 
+test("an attempt is not taken for the last one by the default limit of queues", async () => {
+  const handler = served({ run: (_, task) => task.isLastAttempt });
+  for (const [fields, isLast] of [
+    [{ attempt: 25 }, false],
+    [{ attempt: 30, last_attempt: true }, true],
+    [{ attempt: 2, max_attempts: 2 }, true],
+  ])
+    assert.equal((await settlement(handler(pushed(fields)))).result, isLast);
+});
+
 test("hooks run and report, and a batch function gets one job at once", async () => {
   const handler = served();
   handler.ferry.around((task, run) => task.log("before") ?? task.progress(1) ?? run());
