@@ -197,6 +197,20 @@ def test_end_of_the_loop_is_no_outcome(app):
     assert sent.get_nowait()["status"] == 503
 
 
+def test_lease_of_another_cluster_fails_the_attempt(cluster):
+    app = App(servers=cluster.servers)
+
+    @app.task
+    def charge(task: Context):
+        task.run("charge", int)
+
+    body = document("charge", lease={"id": "l987654321.1", "token": 1})
+    with httpx.Client(transport=httpx.WSGITransport(app.wsgi(secret=SECRET))) as client:
+        response = client.post("http://localhost/jobs", content=body, headers=signed(body))
+    action, fields = outcome(response)
+    assert action == "nack" and "same cluster" in fields["error"] and not fields["dead"]
+
+
 def test_declare(cluster, name):
     def deploy(**options):
         app = App(name, servers=cluster.servers, **options)

@@ -51,6 +51,10 @@ class Unwind(BaseException):
     """Ends a function that waits or cannot go on. Catching it does not change the outcome."""
 
 
+class LeaseRefused(Snooze):
+    """Ends a function because the cluster does not accept its lease."""
+
+
 @dataclasses.dataclass
 class Wake:
     """The end of a wait: a time of the store's clock, or a total of signals or outcomes."""
@@ -264,8 +268,11 @@ class Replay:
         try:
             return (yield from operation)
         except FerryError as error:
-            if isinstance(error, LeaseLost) or self._attempt.is_interrupted:
+            if self._attempt.is_interrupted:
                 self.stop(Snooze(0))
+            if isinstance(error, LeaseLost):
+                is_cancelled = error.problem.get("state") == "cancelled"
+                self.stop(Snooze(0) if is_cancelled else LeaseRefused(0))
             code, reason = getattr(error, "code", ""), f"the cluster has refused a step: {error}"
             if code in TOO_OLD or "format level" in reason:
                 self.stop(FerryError(f"durable steps need format level 3 on all nodes; {reason}"))

@@ -81,7 +81,8 @@ class ClusterStore:
         body = b'{"records":[%s]}' % b",".join(records)
         request = Request.write("POST", "leases", self._lease, "extend", body=body)
         if (yield from self._repeat(request, NO_ROOM)).get("cancelled"):
-            raise LeaseLost({"code": "lease_lost", "detail": "the task was cancelled"})
+            detail = "the task was cancelled"
+            raise LeaseLost({"code": "lease_lost", "state": "cancelled", "detail": detail})
 
     def start(self, use: Use, steps: Mapping[int, Step[Any]]) -> Operation[bool]:
         """See `Store`."""

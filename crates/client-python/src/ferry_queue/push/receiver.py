@@ -15,6 +15,7 @@ from ferry_queue.aio.lease import DECLINED, Lease
 from ferry_queue.aio.slots import Slots
 from ferry_queue.app.handler import AppHandler
 from ferry_queue.command.listeners import Listeners
+from ferry_queue.durable.replay import LeaseRefused
 from ferry_queue.push.messages import Refusal, Response
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.threads import ThreadRunner
@@ -70,12 +71,25 @@ class PushedLease(Lease):
         return self._state
 
 
+class PushedHandler(AppHandler):
+    """A handler whose cluster need not be the one that has leased a task."""
+
+    def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
+        """Fails an attempt whose lease was refused: a release would repeat its step without end."""
+        if isinstance(error, LeaseRefused):
+            return Outcome.failed(
+                "the lease has ended, or the application and `ferry push` do not use the "
+                "same cluster"
+            )
+        return super().failed(task, error)
+
+
 class Receiver:
     """Runs tasks for the current event loop. `ferry push` limits their number."""
 
     def __init__(self, app: App, deploy_wait: float, background: BackgroundLoop | None) -> None:
         """Coroutines run on `background`, or else on the current loop."""
-        handler, journal = AppHandler(app, deploy_wait), Journal(None, logging.INFO)
+        handler, journal = PushedHandler(app, deploy_wait), Journal(None, logging.INFO)
         self._client = app._producer.client()
         self._runner = ThreadRunner(handler, sys.maxsize, background=background)
         self._slots = Slots(self._runner, journal, None)
