@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 from opentelemetry import trace
 
-from ferry_queue import App, Context, group
+from ferry_queue import App, Context, Retry, group
 from ferry_queue.testing import capture
 
 app = App("mail", defaults={"priority": 7})
@@ -45,11 +45,33 @@ def test_row_has_all_of_an_enqueue():
         ({"run_at": "tomorrow"}, "run_at"),
         ({"run_at": "2030-01-01T00:00:00Z", "delay": 1}, "exclude"),
         ({"idempotency_key": "a"}, "unique"),
+        ({"locks": list(map(str, range(101)))}, "100 locks"),
+        ({"depends_on": [f"t{it}" for it in range(1, 102)]}, "100 dependencies"),
+        ({"run_at": "2030-13-01T00:00:00Z"}, "month"),
+        ({"run_at": "2999-01-01T00:00:00Z"}, "ten years"),
+        ({"delay": 1e9}, "ten years"),
+        ({"ttl": 1e9}, "ten years"),
+        ({"unique": "a", "unique_for": 1e9}, "ten years"),
+        ({"retry": Retry(max_delay=0.5)}, "exceeds"),
+        ({"unique": "a", "max_delay": 1}, "replace"),
     ],
 )
 def test_wrong_options(options, reason):
     with pytest.raises((ValueError, TypeError), match=reason):
         echo.options(**options).step(1).row()
+
+
+def test_wrong_workflows():
+    unique, first = echo.options(unique="a"), group(map(echo.step, range(400)))
+    group(unique.step(1), unique.options(queue="other").step(2)).row()
+    first.then(echo).row()
+    for steps, reason in [
+        (unique.options(on_conflict="return").step(1).then(echo), "on_conflict"),
+        (group(unique.step(1), unique.step(2)), "same unique key"),
+        (group(echo.step(it).after(first) for it in range(251)), "100,000 dependencies"),
+    ]:
+        with pytest.raises(ValueError, match=reason):
+            steps.row()
 
 
 def test_wrong_sizes_tables_and_connections():

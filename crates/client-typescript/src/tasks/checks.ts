@@ -5,6 +5,7 @@ import { type Duration, milliseconds } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 
 export const SLOTS_MAX = 1_000;
+const TEN_YEARS_MS = 3_650 * 86_400_000;
 
 type Rule = [names: string, low: number, high: number];
 
@@ -50,7 +51,10 @@ export function checkValues(options: object, prefix = ""): void {
 }
 
 /** Checks the fields that often come from data, for a task that the cluster sees only later. */
-export function checkFields({ key, unique, locks, labels, run_at, delay_ms }: Api["NewTask"]): void {
+export function checkFields(task: Api["NewTask"]): void {
+  const { key, unique, locks, labels, run_at, delay_ms } = task;
+  checkInteger("retry.attempts", task.max_attempts ?? 0, 0, 1_000_000);
+  checkInteger("the number of locks", locks?.length ?? 0, 0, 100);
   checkText("key", key, 1, 256);
   checkText("unique", unique?.key, 1, 256);
   for (const lock of locks ?? []) checkText("a lock", lock, 1, 256);
@@ -62,6 +66,31 @@ export function checkFields({ key, unique, locks, labels, run_at, delay_ms }: Ap
   if (run_at != null && delay_ms != null) throw new TypeError("delay and runAt cannot be combined");
   if (typeof run_at === "string" && !(TIME.test(run_at) && Number.isFinite(Date.parse(run_at))))
     throw new TypeError(`runAt must be a Date, or a text like 2030-01-31T08:00:00Z, not ${inspect(run_at)}`);
+  checkTimes(task);
+}
+
+function checkTimes({ unique, retry, run_at, delay_ms, ttl_ms, time_limit_ms }: Api["NewTask"]): void {
+  if (unique?.max_delay_ms != null && unique.on_conflict !== "replace")
+    throw new TypeError('maxDelay needs onConflict: "replace"');
+  if ((retry?.initial_ms ?? 1_000) > (retry?.max_ms ?? 3_600_000))
+    throw new RangeError("retry.delay, by default a second, exceeds retry.maxDelay");
+  const durations = [delay_ms, ttl_ms, time_limit_ms, unique?.until, unique?.max_delay_ms, retry?.max_ms];
+  if (durations.some((each) => Number(each) > TEN_YEARS_MS)) throw new RangeError("a duration is at most ten years");
+  if (run_at != null && new Date(run_at).getTime() > Date.now() + TEN_YEARS_MS)
+    throw new RangeError("runAt is at most ten years ahead");
+}
+
+/** Checks the rules of a workflow that the cluster sees only later. */
+export function checkWorkflow({ name, on_failure, tasks }: Api["WorkflowRequest"]): void {
+  checkText("name", name, 1, 256);
+  checkText("the input of onFailure", on_failure?.payload_json, 0, 4 << 10);
+  checkInteger("the number of steps", tasks.length, 1, 20_000);
+  checkInteger("the number of dependencies", tasks.flatMap((task) => task.depends_on ?? []).length, 0, 100_000);
+  const owners = tasks.filter((task) => task.unique);
+  if (owners.some(({ unique }) => (unique?.on_conflict ?? "reject") !== "reject"))
+    throw new TypeError('onConflict must be "reject" in a workflow');
+  if (new Set(owners.map(({ queue, unique }) => `${queue} ${unique?.key}`)).size < owners.length)
+    throw new TypeError("two steps of a workflow have the same unique key in one queue");
 }
 
 function checkText(name: string, value: unknown, low: number, high: number): void {

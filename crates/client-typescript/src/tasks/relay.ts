@@ -5,7 +5,7 @@ import { inspect, types } from "node:util";
 import { encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf } from "../transport/request.js";
-import { checkFields, checkValues } from "./checks.js";
+import { checkFields, checkInteger, checkValues, checkWorkflow } from "./checks.js";
 import { encodeWorkflow, positionsOf } from "./producer.js";
 import type { Step, WorkflowOptions } from "./steps.js";
 import type { AnyTask } from "./task.js";
@@ -78,7 +78,10 @@ export async function rowOf(
   const body = isWorkflow
     ? encodeWorkflow(task, positions, options, (each) => fieldsOf(each, id))
     : step.encode(encode(fieldsOf(task, id)));
-  if (isDeeper(JSON.parse(body), DEPTH_MAX)) throw new RangeError(`a row has at most ${DEPTH_MAX} levels of nesting`);
+  const document = JSON.parse(body);
+  if (isDeeper(document, DEPTH_MAX)) throw new RangeError(`a row has at most ${DEPTH_MAX} levels of nesting`);
+  if (isWorkflow) checkWorkflow(document);
+  else checkInteger("the number of dependencies", document.depends_on?.length ?? 0, 0, 100);
   return sending(task.name, task.queue, isWorkflow ? positions.size : 0, async (traceparent) => {
     const row = { id, queue: isWorkflow ? null : task.queue, body, traceparent: traceparent ?? null };
     await store?.(row);

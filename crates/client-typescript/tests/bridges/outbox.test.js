@@ -72,6 +72,32 @@ test("mistakes are found before the insert", async () => {
   await assert.rejects(upper.step("a").enqueueIn(), /needs a client/);
 });
 
+test("what the cluster would reject after the commit is refused", async () => {
+  const many = (length, each) => Array.from({ length }, (_, n) => each(n));
+  const any = ferry.named("any");
+  const first = group(many(400, (n) => any.step(n)));
+  await group([any.step(1, { unique: "a" }), any.step(2, { unique: "a", queue: "other" })]).row();
+  await first.pipe(any).row({ onFailure: any.step("x".repeat(4094)) });
+  for (const [work, reason, options] of [
+    [any.step(1, { locks: many(101, String) }), /locks/],
+    [any.step(1, { dependsOn: many(101, (n) => `t${n + 1}`) }), /dependencies/],
+    [any.step(1, { runAt: "2999-01-01T00:00:00Z" }), /ten years/],
+    [any.step(1, { delay: "9999d" }), /ten years/],
+    [any.step(1, { ttl: "9999d" }), /ten years/],
+    [any.step(1, { unique: "a", uniqueFor: "9999d" }), /ten years/],
+    [any.step(1, { retry: { attempts: 2 ** 31 } }), /attempts/],
+    [any.step(1, { retry: { maxDelay: 500 } }), /exceeds/],
+    [any.step(1, { unique: "a", maxDelay: 1 }), /replace/],
+    [any.step(1), /onFailure/, { onFailure: any.step("x".repeat(4095)) }],
+    [any.step(1), /name/, { name: "x".repeat(257) }],
+    [any.step(1, { unique: "a", onConflict: "return" }).pipe(any), /onConflict/],
+    [group(many(2, (n) => any.step(n, { unique: "a" }))), /same unique key/],
+    [group(many(20_001, (n) => any.step(n))), /steps/],
+    [group(many(251, (n) => any.step(n).after(first))), /dependencies/],
+  ])
+    await assert.rejects(work.enqueueIn(unused, options), reason);
+});
+
 test("a capture gets the jobs, and the database does not", async (context) => {
   const enqueued = capture(ferry);
   context.after(() => enqueued.close());

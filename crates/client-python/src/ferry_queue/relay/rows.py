@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import uuid
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypedDict
 
@@ -27,6 +27,12 @@ LABEL_KEY_BYTES_MAX = 128
 LABELS_MAX = 64
 DEPTH_MAX = 64
 STEPS_MAX = 20_000
+LOCKS_MAX = 100
+DEPENDENCIES_MAX = 100
+WORKFLOW_DEPENDENCIES_MAX = 100_000
+DURATION_MAX = timedelta(days=3_650)
+# The defaults of a backoff.
+RETRY = {"initial_ms": 1_000, "max_ms": 3_600_000}
 TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)", re.IGNORECASE)
 
 
@@ -48,8 +54,13 @@ def row_of(plan: Plan, is_workflow: bool) -> OutboxRow:
     fields = partial(fields_of, row_id, datetime.now(timezone.utc))
     body = plan.encode(fields) if is_workflow else first.encode(**fields(first))
     check_size("a row", body, BODY_BYTES_MAX)
-    if depth(json.loads(body)) > DEPTH_MAX:
+    document = json.loads(body)
+    if depth(document) > DEPTH_MAX:
         raise ValueError(f"a row has at most {DEPTH_MAX} levels of nesting")
+    if is_workflow:
+        check_workflow(document["tasks"])
+    elif len(document.get("depends_on", ())) > DEPENDENCIES_MAX:
+        raise ValueError(f"a task has at most {DEPENDENCIES_MAX} dependencies")
     with tracing.sending(plan.name, first.task.queue, len(plan.steps) * is_workflow) as send:
         return {
             "id": row_id,
@@ -92,6 +103,9 @@ def check_step(step: Step[Any]) -> None:
     for name in ("key", "unique"):
         if settings.get(name) is not None:
             check_size(name, settings.get(name))
+    check_times(fields)
+    if len(fields.get("locks", ())) > LOCKS_MAX:
+        raise ValueError(f"a task has at most {LOCKS_MAX} locks")
     for lock in fields.get("locks", ()):
         check_size("a lock", lock)
     labels = fields.get("labels", {})
@@ -100,6 +114,33 @@ def check_step(step: Step[Any]) -> None:
     for key, value in labels.items():
         check_size("the key of a label", key, LABEL_KEY_BYTES_MAX)
         check_size(f"the label {key}", value, least=0)
+
+
+def check_times(fields: dict[str, Any]) -> None:
+    """See `check`."""
+    unique, retry = fields.get("unique", {}), {**RETRY, **fields.get("retry", {})}
+    if "max_delay_ms" in unique and unique.get("on_conflict") != "replace":
+        raise ValueError('`max_delay` needs on_conflict="replace"')
+    if retry["initial_ms"] > retry["max_ms"]:
+        raise ValueError("the `delay` of a retry, by default a second, exceeds its `max_delay`")
+    durations = [fields.get(name) for name in ("delay_ms", "ttl_ms", "time_limit_ms")]
+    durations += [unique.get("until"), unique.get("max_delay_ms"), retry["max_ms"]]
+    if max(it or 0 for it in durations) > DURATION_MAX.total_seconds() * 1000:
+        raise ValueError("a duration is at most ten years")
+    latest = (datetime.now(timezone.utc) + DURATION_MAX).date()
+    if "run_at" in fields and date.fromisoformat(fields["run_at"][:10]) > latest:
+        raise ValueError("run_at is at most ten years ahead")
+
+
+def check_workflow(tasks: list[dict[str, Any]]) -> None:
+    """Raises ValueError for tasks that cannot form a workflow."""
+    if sum(len(it["depends_on"]) for it in tasks) > WORKFLOW_DEPENDENCIES_MAX:
+        raise ValueError(f"a workflow has at most {WORKFLOW_DEPENDENCIES_MAX:,} dependencies")
+    owners = [it for it in tasks if "unique" in it]
+    if any(it["unique"].get("on_conflict", "reject") != "reject" for it in owners):
+        raise ValueError('on_conflict must be "reject" in a workflow')
+    if len({(it["queue"], it["unique"]["key"]) for it in owners}) < len(owners):
+        raise ValueError("two steps of a workflow have the same unique key in one queue")
 
 
 def check_size(subject: str, text: object, most: int = NAME_BYTES_MAX, least: int = 1) -> None:
