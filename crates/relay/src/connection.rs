@@ -43,6 +43,7 @@ pub(crate) struct Connection {
 }
 
 impl UrlSource {
+    /// Each host has its own time limit. With a common one, frozen hosts would hide the later ones.
     pub(crate) async fn connect(&self) -> Result<Connection, DatabaseError> {
         let url = match self {
             Self::Text(url) => url.clone(),

@@ -54,8 +54,8 @@ pub async fn status(url: &UrlSource, table: &Table) -> Result<Status, DatabaseEr
          FROM {}",
         table.sql()
     );
+    let connection = url.connect().await?;
     in_time(async {
-        let connection = url.connect().await?;
         connection.client.batch_execute("BEGIN; SET LOCAL row_security = off").await?;
         let row = connection.client.query_typed_one(&query, &[]).await?;
         connection.commit().await?;
@@ -108,7 +108,7 @@ impl Connection {
     pub(crate) async fn lock(&self, table: &Table) -> Result<bool, DatabaseError> {
         let query = format!(
             "SELECT pg_try_advisory_xact_lock({LOCK_CLASS}, $1::regclass::oid::int4),
-                    has_table_privilege($1, 'DELETE') AND has_column_privilege($1, 'error', 'UPDATE')"
+                    has_table_privilege($1, 'DELETE') AND has_table_privilege($1, 'UPDATE')"
         );
         let row = self.client.query_typed_one(&query, &[(&table.sql(), Type::TEXT)]).await?;
         match row.try_get(1)? {
@@ -212,6 +212,24 @@ impl Connection {
                     format!("a trigger or rule keeps rows of {table} from being deleted").into()
                 );
             }
+        }
+        Ok(())
+    }
+
+    /// Also gives the rows new ids, because the cluster has stored the responses for the old ones.
+    pub(crate) async fn replace_bodies(
+        &self,
+        table: &Table,
+        rows: &[(i64, String)],
+    ) -> Result<(), DatabaseError> {
+        let query = format!(
+            "UPDATE {} SET id = gen_random_uuid(), body = $2::json WHERE position = $1",
+            table.sql()
+        );
+        for (position, body) in rows {
+            self.client
+                .execute_typed(&query, &[(position, Type::INT8), (body, Type::TEXT)])
+                .await?;
         }
         Ok(())
     }

@@ -38,6 +38,11 @@ pub(crate) enum Answer {
     /// Another task has its unique key.
     Duplicate,
     Invalid(String),
+    /// A batch was accepted, but the tasks with these indexes may never run.
+    Incomplete {
+        error: String,
+        missing: Vec<usize>,
+    },
     Held {
         reason: String,
         by_queue: bool,
@@ -127,12 +132,13 @@ async fn check_owners(client: &Client, owners: Vec<(usize, TaskId)>) -> Answer {
         let is_in_time = start.elapsed() < READ_TIME;
         (index, owner, if is_in_time { Some(state_of(client, owner).await) } else { None })
     };
-    let mut reads = stream::iter(owners).map(read).buffered(READS_MAX);
-    let mut findings = Vec::new();
+    let mut reads = stream::iter(owners.clone()).map(read).buffered(READS_MAX);
+    let (mut findings, mut missing) = (Vec::new(), Vec::new());
     while let Some((index, owner, state)) = reads.next().await {
         let cause = match state {
             Some(Ok(TaskState::Dead)) => {
-                findings.push(format!("the dead task {owner} has the key of tasks[{index}]"));
+                findings.push(format!("the dead task {owner} has the key of one"));
+                missing.push(index);
                 continue;
             }
             Some(Err(error)) if !is_hidden(&error) => error.to_string(),
@@ -140,18 +146,19 @@ async fn check_owners(client: &Client, owners: Vec<(usize, TaskId)>) -> Answer {
             None => "the reads took too long".into(),
         };
         findings.push(format!(
-            "{owner} has the key of tasks[{index}], and it or later owners may be dead: {cause}"
+            "{owner} has the key of one, and it or later owners may be dead: {cause}"
         ));
+        missing.extend(owners.iter().map(|it| it.0).filter(|later| *later >= index));
         break;
     }
-    match findings.is_empty() {
-        true => Answer::Confirmed,
-        false => Answer::Invalid(format!(
-            "only the tasks whose unique keys were free were added, so enqueue the missing ones \
-             in a new row; {}",
-            findings.join("; ")
-        )),
+    if missing.is_empty() {
+        return Answer::Confirmed;
     }
+    let error = format!(
+        "some tasks of the batch were not added, and only those remain in the row; {}",
+        findings.join("; ")
+    );
+    Answer::Incomplete { error, missing }
 }
 
 async fn state_of(client: &Client, task: TaskId) -> Result<TaskState, Error> {

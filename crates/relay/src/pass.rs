@@ -24,6 +24,8 @@ pub(crate) struct Sent {
     pub(crate) confirmed: Vec<RowId>,
     /// Positions with their errors.
     pub(crate) invalid: Vec<(i64, String)>,
+    /// The new bodies of the invalid rows that were accepted in part, with their positions.
+    pub(crate) remainders: Vec<(i64, String)>,
     /// The position and the reason of the first refusal in each queue.
     pub(crate) refused: BTreeMap<Option<QueueName>, (i64, String)>,
     pub(crate) held: usize,
@@ -83,6 +85,10 @@ pub(crate) async fn send(
                 sent.duplicates += 1;
             }
             Ok(Answer::Invalid(error)) => sent.invalid.push((id.position, error)),
+            Ok(Answer::Incomplete { error, missing }) => {
+                sent.invalid.push((id.position, error));
+                sent.remainders.extend(write.batch_of(&missing).map(|body| (id.position, body)));
+            }
             Ok(Answer::Held { reason, by_queue }) => {
                 holds.add(id.position, write, by_queue);
                 sent.held += 1;

@@ -98,7 +98,7 @@ impl Relay {
             let begun = tokio::select! {
                 biased;
                 () = &mut stop => return Ok(()),
-                begun = in_time(self.begin()).boxed() => begun,
+                begun = self.begin().boxed() => begun,
             };
             if begun.is_ok() && !std::mem::replace(&mut has_started, true) {
                 report(Event::Started);
@@ -138,17 +138,21 @@ impl Relay {
             Some(connection) => connection,
             None => self.url.connect().await?,
         };
+        let page = in_time(self.read(&connection)).await?;
+        Ok((connection, page))
+    }
+
+    async fn read(&mut self, connection: &Connection) -> Result<Option<Page>, DatabaseError> {
         if !self.undeleted.is_empty() {
             connection.begin().await?;
-            self.commit(&connection).await?;
+            self.commit(connection).await?;
         }
         self.holds.expire();
         connection.begin().await?;
-        let page = match connection.lock(&self.table).await? {
-            true => Some(connection.read(&self.table, &self.holds).await?),
-            false => None,
-        };
-        Ok((connection, page))
+        match connection.lock(&self.table).await? {
+            true => connection.read(&self.table, &self.holds).await.map(Some),
+            false => Ok(None),
+        }
     }
 
     /// Sends a page and stores the results. Returns the pause before the next pass, if there is one.
@@ -169,6 +173,7 @@ impl Relay {
         report(Event::Relayed { rows: sent.confirmed.len(), duplicates: sent.duplicates });
         self.undeleted = sent.confirmed;
         let store = async {
+            connection.replace_bodies(&self.table, &sent.remainders).await?;
             connection.set_errors(&self.table, &sent.invalid).await?;
             self.commit(&connection).await
         };

@@ -123,6 +123,15 @@ impl Write {
         }
     }
 
+    /// Returns the body of a batch with only these tasks, which keep their bytes.
+    pub(crate) fn batch_of(&self, indexes: &[usize]) -> Option<String> {
+        let mut batch: BTreeMap<String, Vec<&RawValue>> =
+            serde_json::from_str(self.body.get()).ok()?;
+        let tasks = batch.get_mut("tasks")?;
+        *tasks = indexes.iter().map(|&index| tasks.get(index).copied()).collect::<Option<_>>()?;
+        serde_json::to_string(&batch).ok()
+    }
+
     /// Returns the body with another `unique`, if it needs one. Other values keep their bytes.
     pub(crate) fn unique_body(&self, until_ms: Option<u64>) -> Option<Box<RawValue>> {
         let fields = || serde_json::from_str::<BTreeMap<String, &RawValue>>(self.body.get()).ok();

@@ -197,6 +197,7 @@ def test_a_frozen_host_of_the_database_is_skipped(database, queue, relay):
     database.fill(queue.name, 1)
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         url = database.url.replace("@", f"@127.0.0.1:{frozen.getsockname()[1]},")
-        process = relay(url=f"{url}?connect_timeout=2")
+        # It waits for twice as long, which is more than a pass may take.
+        process = relay(url=f"{url}?connect_timeout=8")
         wait_until(lambda: queue.count("ready") or "15 seconds" in process.messages, "it has tried")
     assert "15 seconds" not in process.messages

@@ -1,11 +1,13 @@
 """Rows that meet locks, triggers, ended tasks and older nodes."""
 
+import json
 import time
 
 import psycopg
 import pytest
 
 from cluster import wait_until
+from queues import ODD_JSON
 
 LOCK_FIRST = "SELECT FROM ferry_outbox WHERE position = 1 FOR UPDATE NOWAIT"
 
@@ -99,13 +101,20 @@ def test_a_row_can_be_retried_once_the_dead_task_is_gone(on_conflict, database, 
     assert (database.errors(), queue.payloads()) == ({}, [0])
 
 
-def test_a_batch_is_not_dropped_for_a_dead_task(database, queue, relay):
-    unique = {"key": "u", "on_conflict": "return"}
-    queue.enqueue(unique=unique)
+def test_the_retry_of_a_batch_adds_only_its_missing_tasks(database, queue, relay):
+    dead, live = ({"key": key, "on_conflict": "return"} for key in ["dead", "live"])
+    queue.enqueue(unique=dead)
     queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
-    database.insert(queue.name, {"tasks": [{"payload": 1, "unique": unique}]})
+    queue.enqueue("owner", unique=live)
+    tasks = [{"payload": 1, "unique": live}, {"payload": "ODD", "unique": dead}, {"payload": 3}]
+    database.insert(queue.name, json.dumps({"tasks": tasks}).replace('"ODD"', ODD_JSON))
     relay("--drain").succeeds()
     assert len(database.errors()) == 1
+    queue.request("POST", f"{queue.path}/purge", {"state": "dead"})
+    database.execute("UPDATE ferry_outbox SET error = NULL")
+    relay("--drain").succeeds()
+    assert (database.errors(), queue.payloads()) == ({}, ["owner", 3, json.loads(ODD_JSON)])
+    assert ODD_JSON in queue.request("GET", f"/v1/tasks/{queue.tasks()[-1]['id']}").text
 
 
 @pytest.mark.parametrize("is_batch", [False, True])
@@ -142,3 +151,5 @@ def test_slow_reads_do_not_hide_a_dead_task(cluster, database, queue, target, re
     relay("--drain", FERRY_SERVER=target.url).succeeds()
     [error] = database.errors().values()
     assert "may be dead" in error
+    [[body]] = database.execute("SELECT body FROM ferry_outbox")
+    assert body["tasks"][-1] == tasks[0]
