@@ -8,6 +8,7 @@
 mod backlog;
 
 use std::fs;
+use std::process::Command;
 
 use backlog::Backlog;
 use backlog::scenario::{Scenario, TaskKind};
@@ -42,6 +43,7 @@ fn run(scenario: &Scenario, waiting: u64) {
         let entry = scenario.prepare(&mut backlog);
         backlog.apply(entry);
     }
+    start_instrumentation();
     for _ in 0..ENTRIES {
         // Each entry limits further keys, which would soon outnumber a small backlog.
         if scenario.kind == TaskKind::LimitedKey && waiting <= 1_000 {
@@ -51,6 +53,15 @@ fn run(scenario: &Scenario, waiting: u64) {
         counted(&mut backlog, entry);
     }
     println!("{}", ENTRIES * scenario.operations);
+}
+
+/// Callgrind starts without instrumentation, with which it would need minutes to fill a backlog.
+fn start_instrumentation() {
+    if std::env::var_os("FERRY_CALLGRIND").is_some() {
+        let pid = format!("--pid={}", std::process::id());
+        let output = Command::new("vgdb").args([&pid, "instrumentation", "on"]).output();
+        assert!(output.expect("vgdb comes with Valgrind").status.success(), "vgdb has failed");
+    }
 }
 
 #[inline(never)]
