@@ -30,29 +30,34 @@ def ferry(queue, *arguments, **variables):
     return Process(binary(), *arguments, "--quiet", FERRY_SERVER=servers, **variables)
 
 
-def measure(process, count, is_done):
-    """Returns the tasks per second, the CPU microseconds per task, and the peak memory in MB."""
-    folder = Path(f"/proc/{process.pid}")
+def cpu_seconds(pid):
+    ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+
+
+def measure(process, queue, state, is_done):
+    """Returns the figures of a run, in the order of the table's columns."""
+    nodes = [node["pid"] for node in queue.cluster.get("/v1/cluster")["nodes"]]
 
     def sample():
         assert process.poll() is None, process.messages
-        ticks = (folder / "stat").read_text().rpartition(")")[2].split()[11:13]
-        return count(), time.monotonic(), sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+        cpu = cpu_seconds(process.pid), sum(map(cpu_seconds, nodes))
+        return queue.count(state), time.monotonic(), *cpu
 
     start = sample()
     while process.poll() is None and not is_done(time.monotonic() - start[1]):
         time.sleep(0.2)
-    tasks, seconds, cpu = (after - before for before, after in zip(start, sample(), strict=True))
-    peak = figure(r"VmHWM:\s*(\d+)", (folder / "status").read_text()) * 1024 / 1e6
+    tasks, seconds, *cpu = (after - before for before, after in zip(start, sample(), strict=True))
+    peak = figure(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text()) * 1024 / 1e6
     process.stop()
-    return tasks / seconds, cpu / tasks * 1e6, peak
+    return tasks / seconds, *(it / tasks * 1e6 for it in cpu), peak
 
 
 def print_row(name, references, runs):
-    rates, cpu, peaks = zip(*runs, strict=True)
+    rates, cpu, node_cpu, peaks = zip(*runs, strict=True)
     rate, reference = median(rates), median(references)
     cells = f"{rate:,.0f} | {reference:,.0f} | {rate / reference:.2f} | {median(cpu):.0f}"
-    print(f"| {name} | {cells} | {max(peaks):.0f} |", flush=True)
+    print(f"| {name} | {cells} | {median(node_cpu):.0f} | {max(peaks):.0f} |", flush=True)
 
 
 def relay(queue, database, options):
@@ -67,9 +72,7 @@ def relay(queue, database, options):
     database.execute(f"{insert} FROM generate_series(1, {options.backlog})")
     database.execute("CHECKPOINT")
     with ferry(queue, "relay", FERRY_DATABASE_URL=database.url) as process:
-        run = measure(
-            process, lambda: queue.count("ready"), lambda _: queue.count("ready") >= options.backlog
-        )
+        run = measure(process, queue, "ready", lambda _: queue.count("ready") >= options.backlog)
     assert (database.waiting(), queue.count("ready")) == (0, options.backlog)
     print_row("relay, beside pgbench", references, [run])
 
@@ -103,9 +106,7 @@ def push(queue, url, options):
         for _ in range(options.rounds):
             references.append(wrk(url, document, concurrency, options.seconds, folder))
             with ferry(queue, *command, "--concurrency", concurrency) as process:
-                run = measure(
-                    process, lambda: queue.count("succeeded"), lambda it: it >= options.seconds
-                )
+                run = measure(process, queue, "succeeded", lambda it: it >= options.seconds)
             assert queue.count("ready"), "the backlog is too small"
             runs.append(run)
         print_row(f"push with concurrency {concurrency}, beside wrk", references, runs)
@@ -116,8 +117,8 @@ def main():
     for name, default in {"--backlog": 1_000_000, "--seconds": 5, "--rounds": 3}.items():
         parser.add_argument(name, type=int, default=default)
     options = parser.parse_args()
-    print("| | tasks/s | reference/s | ratio | CPU µs per task | peak MB |")
-    print("|---|---:|---:|---:|---:|---:|")
+    print("| | tasks/s | reference/s | ratio | CPU µs per task | of the nodes | peak MB |")
+    print("|---|---:|---:|---:|---:|---:|---:|")
     with Cluster() as cluster:
         queue, application = Queue(cluster), Application(Process)
         with Postgres() as server:
