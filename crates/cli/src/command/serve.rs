@@ -1,8 +1,10 @@
+use std::panic;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, value_parser};
 use ferry_server::{Config, ConfigKey, ConfigSource, KEYS, Kind};
+use tokio::runtime::Runtime;
 
 use crate::failure::Failure;
 
@@ -33,9 +35,21 @@ impl Serve {
             .build()
             .map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;
         let outcome = runtime.block_on(Box::pin(ferry_server::run(config)));
-        runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+        shut_down(runtime);
         outcome.map_err(|error| Failure::new(error.to_string()))
     }
+}
+
+/// Stops the tasks of a node. A request that computes beside the runtime can outlive its timers, and
+/// then panics. That is harmless, but its backtrace would distract from the reason for the stop.
+fn shut_down(runtime: Runtime) {
+    let report = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        if !panic.payload_as_str().is_some_and(|text| text.ends_with("it is being shutdown.")) {
+            report(panic);
+        }
+    }));
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
 }
 
 /// Reads the configuration of a node from `source` and the environment.
@@ -94,5 +108,38 @@ fn flag(key: &ConfigKey) -> Arg {
         Kind::File => flag.value_name("FILE"),
         Kind::Digests => flag.value_name("DIGESTS"),
         Kind::Text | Kind::Choice(_) => flag.value_name("TEXT"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use tokio::runtime::Handle;
+    use tokio::task::block_in_place;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[test]
+    fn a_request_that_outlives_the_timers_prints_no_panic() {
+        let (printed, threads_that_printed) = mpsc::channel();
+        let report = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            let _ = printed.send(std::thread::current().id());
+            report(panic);
+        }));
+        let new_runtime = || Runtime::new().expect("threads can start");
+        let (runtime, (started, has_started)) = (new_runtime(), mpsc::channel());
+        let request = runtime.spawn(async move {
+            block_in_place(|| {
+                started.send(std::thread::current().id()).expect("the test waits");
+                Handle::current().block_on(sleep(Duration::from_secs(60)));
+            });
+        });
+        let thread = has_started.recv().expect("the request starts");
+        shut_down(runtime);
+        assert!(new_runtime().block_on(request).is_err_and(|error| error.is_panic()));
+        assert!(threads_that_printed.try_iter().all(|it| it != thread));
     }
 }
