@@ -113,11 +113,12 @@ fn flag(key: &ConfigKey) -> Arg {
 
 #[cfg(test)]
 mod tests {
+    use std::future::pending;
     use std::sync::mpsc;
 
     use tokio::runtime::Handle;
     use tokio::task::block_in_place;
-    use tokio::time::sleep;
+    use tokio::time::timeout;
 
     use super::*;
 
@@ -134,8 +135,9 @@ mod tests {
         let request = runtime.spawn(async move {
             block_in_place(|| {
                 started.send(std::thread::current().id()).expect("the test waits");
-                Handle::current().block_on(sleep(Duration::from_secs(60)));
-            });
+                // Only the shutdown ends this wait for an answer.
+                Handle::current().block_on(timeout(Duration::from_secs(60), pending::<()>()))
+            })
         });
         let thread = has_started.recv().expect("the request starts");
         shut_down(runtime);
