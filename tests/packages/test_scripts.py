@@ -92,3 +92,26 @@ def test_a_release_is_listed_and_the_source_gets_the_next_version(copy):
     assert "commit or remove" in copy.run("scripts/release 91.0.0", status=1)
     copy.commit()
     assert "describe 90.0.0" in copy.run("scripts/release 91.0.0", status=1)
+
+
+def test_clones_that_share_the_build_directory_each_build_their_own_source(tmp_path):
+    for name in ["first", "second"]:
+        clone = tmp_path / name
+        shutil.copytree(REPOSITORY / "scripts", clone / "scripts")
+        (clone / "src").mkdir()
+        (clone / "src/main.rs").write_text(f'fn main() {{ print!("{name}") }}')
+        manifest = '[package]\nname = "ferry-cli"\nedition = "2024"\n[workspace]\n'
+        (clone / "Cargo.toml").write_text(manifest)
+
+    def run(name):
+        command = ["bash", "-c", ". scripts/lib/setup; cargo run --offline"]
+        environment = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target")}
+        ended = subprocess.run(
+            command, cwd=tmp_path / name, env=environment, capture_output=True, text=True
+        )
+        return ended.stdout, "Compiling" in ended.stderr
+
+    assert run("first") == ("first", True)
+    assert run("second") == ("second", True)
+    assert run("second") == ("second", False)
+    assert run("first") == ("first", True)
