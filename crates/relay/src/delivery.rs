@@ -137,7 +137,7 @@ async fn check_owners(client: &Client, owners: Vec<(usize, TaskId)>) -> Answer {
     while let Some((index, owner, state)) = reads.next().await {
         let cause = match state {
             Some(Ok(TaskState::Dead)) => {
-                findings.push(format!("the dead task {owner} has the key of one"));
+                findings.push(format!("the dead task {owner} has one of their unique keys"));
                 missing.push(index);
                 continue;
             }
@@ -146,7 +146,7 @@ async fn check_owners(client: &Client, owners: Vec<(usize, TaskId)>) -> Answer {
             None => "the reads took too long".into(),
         };
         findings.push(format!(
-            "{owner} has the key of one, and it or later owners may be dead: {cause}"
+            "task {owner} has one of their unique keys, and may be dead, as may later owners: {cause}"
         ));
         missing.extend(owners.iter().map(|it| it.0).filter(|later| *later >= index));
         break;
