@@ -271,8 +271,7 @@ class Replay:
             if self._attempt.is_interrupted:
                 self.stop(Snooze(0))
             if isinstance(error, LeaseLost):
-                is_cancelled = error.problem.get("state") == "cancelled"
-                self.stop(Snooze(0) if is_cancelled else LeaseRefused(0))
+                self.stop(LeaseRefused(0))
             code, reason = getattr(error, "code", ""), f"the cluster has refused a step: {error}"
             if code in TOO_OLD or "format level" in reason:
                 self.stop(FerryError(f"durable steps need format level 3 on all nodes; {reason}"))

@@ -81,8 +81,7 @@ class ClusterStore:
         body = b'{"records":[%s]}' % b",".join(records)
         request = Request.write("POST", "leases", self._lease, "extend", body=body)
         if (yield from self._repeat(request, NO_ROOM)).get("cancelled"):
-            detail = "the task was cancelled"
-            raise LeaseLost({"code": "lease_lost", "state": "cancelled", "detail": detail})
+            raise LeaseLost({"code": "lease_lost", "detail": "the task was cancelled"})
 
     def start(self, use: Use, steps: Mapping[int, Step[Any]]) -> Operation[bool]:
         """See `Store`."""
