@@ -12,6 +12,7 @@ import queue
 import threading
 import time
 
+import flask
 import httpx
 import pytest
 
@@ -99,6 +100,33 @@ def test_refusals(post):
 def test_body_that_was_read_is_named(app):
     environ = {"REQUEST_METHOD": "POST", "CONTENT_LENGTH": "9", "wsgi.input": io.BytesIO()}
     assert b"already read" in app.wsgi(secret=SECRET)(environ, lambda *_: None)[0]
+
+
+@pytest.mark.parametrize(
+    ("hook", "expected"),
+    [
+        (lambda request: None, "grüße"),
+        (lambda request: request.form, "grüße"),
+        (lambda request: request.get_json(), "grüße"),
+        (lambda request: request.stream.read(), "already read"),
+    ],
+    ids=["nothing", "form", "json", "stream"],
+)
+def test_hook_of_flask_may_read_the_body(app, hook, expected):
+    class Connection(io.BytesIO):
+        def read(self, size=-1):
+            return super().read(size) or pytest.fail("a socket would wait for more")
+
+    web, jobs, body = flask.Flask("web"), app.wsgi(secret=SECRET), document("echo", "grüße")
+    web.add_url_rule("/jobs", "jobs", lambda: jobs, methods=["POST"])
+
+    @web.before_request
+    def read():
+        hook(flask.request)
+
+    headers = {**signed(body), "content-type": "application/json"}
+    response = web.test_client().post("/jobs", headers=headers, input_stream=Connection(body))
+    assert expected in (response.json["result"] if response.is_json else response.text)
 
 
 @pytest.mark.parametrize(
@@ -197,14 +225,19 @@ def test_end_of_the_loop_is_no_outcome(app):
     assert sent.get_nowait()["status"] == 503
 
 
-def test_lease_of_another_cluster_fails_the_attempt(cluster):
-    app = App(servers=cluster.servers)
+@pytest.mark.parametrize("has_cancelled_task", [False, True])
+def test_lease_of_another_cluster_fails_the_attempt(has_cancelled_task, cluster, name):
+    app, number = App(name, servers=cluster.servers), "987654321"
 
     @app.task
     def charge(task: Context):
         task.run("charge", int)
 
-    body = document("charge", lease={"id": "l987654321.1", "token": 1})
+    if has_cancelled_task:
+        job = charge.enqueue()
+        assert job.cancel()
+        number = job.id.removeprefix("t")
+    body = document("charge", lease={"id": f"l{number}.1", "token": 1})
     with httpx.Client(transport=httpx.WSGITransport(app.wsgi(secret=SECRET))) as client:
         response = client.post("http://localhost/jobs", content=body, headers=signed(body))
     action, fields = outcome(response)

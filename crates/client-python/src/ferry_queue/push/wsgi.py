@@ -92,9 +92,13 @@ def read(environ: Environ) -> bytes:
         size = min(size, int(length))
     elif not environ.get("wsgi.input_terminated"):
         size = 0
-    while len(body) < size and (part := environ["wsgi.input"].read(size - len(body))):
+    # After a hook of Flask has read the body, the socket of the server would wait for more.
+    request: Any = environ.get("werkzeug.request")
+    is_opened = "stream" in getattr(request, "__dict__", ())
+    stream = request.stream if is_opened else environ["wsgi.input"]
+    while len(body) < size and (part := stream.read(size - len(body))):
         body += part
-    return bytes(body)
+    return bytes(request.get_data() if is_opened and not body else body)
 
 
 def is_closed(environ: Environ) -> bool:
