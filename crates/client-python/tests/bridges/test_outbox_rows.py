@@ -48,6 +48,8 @@ def test_row_has_all_of_an_enqueue():
         ({"locks": list(map(str, range(101)))}, "100 locks"),
         ({"depends_on": [f"t{it}" for it in range(1, 102)]}, "100 dependencies"),
         ({"run_at": "2030-13-01T00:00:00Z"}, "month"),
+        ({"run_at": "2030-01-01T24:00:00Z"}, "hour"),
+        ({"run_at": "1970-01-01T00:00:00+01:00"}, "1970"),
         ({"run_at": "2999-01-01T00:00:00Z"}, "ten years"),
         ({"delay": 1e9}, "ten years"),
         ({"ttl": 1e9}, "ten years"),
@@ -59,6 +61,13 @@ def test_row_has_all_of_an_enqueue():
 def test_wrong_options(options, reason):
     with pytest.raises((ValueError, TypeError), match=reason):
         echo.options(**options).step(1).row()
+
+
+@pytest.mark.parametrize(
+    "run_at", ["1970-01-01T00:00:00Z", "2030-06-30T23:59:60Z", "2030-01-01t00:00:00.123456789z"]
+)
+def test_rare_times_are_accepted(run_at):
+    assert run_at in echo.options(run_at=run_at, delay=0).step(1).row()["body"]
 
 
 def test_wrong_workflows():

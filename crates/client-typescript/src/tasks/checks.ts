@@ -63,21 +63,32 @@ export function checkFields(task: Api["NewTask"]): void {
     checkText("the name of a label", name, 1, 128);
     checkText(`the label ${name}`, value, 0, 256);
   }
-  if (run_at != null && delay_ms != null) throw new TypeError("delay and runAt cannot be combined");
-  if (typeof run_at === "string" && !(TIME.test(run_at) && Number.isFinite(Date.parse(run_at))))
-    throw new TypeError(`runAt must be a Date, or a text like 2030-01-31T08:00:00Z, not ${inspect(run_at)}`);
+  if (run_at != null && delay_ms) throw new TypeError("delay and runAt cannot be combined");
+  if (run_at != null) checkRunAt(typeof run_at === "string" ? timeOf(run_at) : new Date(run_at).getTime());
   checkTimes(task);
 }
 
-function checkTimes({ unique, retry, run_at, delay_ms, ttl_ms, time_limit_ms }: Api["NewTask"]): void {
+function checkTimes({ unique, retry, delay_ms, ttl_ms, time_limit_ms }: Api["NewTask"]): void {
   if (unique?.max_delay_ms != null && unique.on_conflict !== "replace")
     throw new TypeError('maxDelay needs onConflict: "replace"');
   if ((retry?.initial_ms ?? 1_000) > (retry?.max_ms ?? 3_600_000))
     throw new RangeError("retry.delay, by default a second, exceeds retry.maxDelay");
   const durations = [delay_ms, ttl_ms, time_limit_ms, unique?.until, unique?.max_delay_ms, retry?.max_ms];
   if (durations.some((each) => Number(each) > TEN_YEARS_MS)) throw new RangeError("a duration is at most ten years");
-  if (run_at != null && new Date(run_at).getTime() > Date.now() + TEN_YEARS_MS)
-    throw new RangeError("runAt is at most ten years ahead");
+}
+
+function checkRunAt(time: number): void {
+  if (time < 0 || time > Date.now() + TEN_YEARS_MS)
+    throw new RangeError("runAt is at most ten years ahead, and not before 1970");
+}
+
+function timeOf(text: string): number {
+  // A Date has no leap seconds, and takes February 30 or 24:00 for a later day.
+  const local = `${text.slice(0, 10)}T${text.slice(11, 19).replace(/:60$/, ":59")}`;
+  const time = Date.parse(local + text.slice(19));
+  if (!(TIME.test(text) && Number.isFinite(time) && new Date(`${local}Z`).toISOString().startsWith(local)))
+    throw new TypeError(`runAt must be a Date, or a text like 2030-01-31T08:00:00Z, not ${inspect(text)}`);
+  return time;
 }
 
 /** Checks the rules of a workflow that the cluster sees only later. */

@@ -81,6 +81,11 @@ test("what the cluster would reject after the commit is refused", async () => {
   for (const [work, reason, options] of [
     [any.step(1, { locks: many(101, String) }), /locks/],
     [any.step(1, { dependsOn: many(101, (n) => `t${n + 1}`) }), /dependencies/],
+    [any.step(1, { runAt: "2030-02-30T00:00:00Z" }), /runAt/],
+    [any.step(1, { runAt: "2030-01-01T24:00:00Z" }), /runAt/],
+    [any.step(1, { runAt: "1970-01-01T00:00:00+01:00" }), /1970/],
+    [any.step(1, { runAt: new Date(-1) }), /1970/],
+    [any.step(1, { runAt: new Date("2999-01-01") }), /ten years/],
     [any.step(1, { runAt: "2999-01-01T00:00:00Z" }), /ten years/],
     [any.step(1, { delay: "9999d" }), /ten years/],
     [any.step(1, { ttl: "9999d" }), /ten years/],
@@ -96,6 +101,11 @@ test("what the cluster would reject after the commit is refused", async () => {
     [group(many(251, (n) => any.step(n).after(first))), /dependencies/],
   ])
     await assert.rejects(work.enqueueIn(unused, options), reason);
+});
+
+test("rare times that the cluster accepts are inserted", async () => {
+  for (const runAt of ["1970-01-01T00:00:00Z", "2030-06-30T23:59:60Z", "2030-01-01t00:00:00.123456789z"])
+    assert.equal(JSON.parse((await ferry.named("any").step(1, { runAt, delay: 0 }).row()).body).run_at, runAt);
 });
 
 test("a capture gets the jobs, and the database does not", async (context) => {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import uuid
-from datetime import date, datetime, timedelta, timezone
+from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypedDict
 
@@ -98,8 +98,8 @@ def check_step(step: Step[Any]) -> None:
     check_size(f"the arguments of {step.task.name}", step._payload, PAYLOAD_BYTES_MAX)
     if "run_at" in fields and fields.get("delay_ms"):
         raise ValueError("`delay` and `run_at` exclude each other")
-    if "run_at" in fields and not TIME.fullmatch(str(fields["run_at"])):
-        raise ValueError(f"run_at must be a time with its zone, not {fields['run_at']!r}")
+    if "run_at" in fields:
+        check_run_at(fields["run_at"])
     for name in ("key", "unique"):
         if settings.get(name) is not None:
             check_size(name, settings.get(name))
@@ -127,9 +127,17 @@ def check_times(fields: dict[str, Any]) -> None:
     durations += [unique.get("until"), unique.get("max_delay_ms"), retry["max_ms"]]
     if max(it or 0 for it in durations) > DURATION_MAX.total_seconds() * 1000:
         raise ValueError("a duration is at most ten years")
-    latest = (datetime.now(timezone.utc) + DURATION_MAX).date()
-    if "run_at" in fields and date.fromisoformat(fields["run_at"][:10]) > latest:
-        raise ValueError("run_at is at most ten years ahead")
+
+
+def check_run_at(text: str) -> None:
+    """See `check`."""
+    if not (match := TIME.fullmatch(str(text))):
+        raise ValueError(f"run_at must be a time with its zone, not {text!r}")
+    # A datetime has no leap seconds, and Python 3.10 reads neither Z nor every fraction.
+    local, zone = re.sub(":60$", ":59", text[:19]), match[2].upper().replace("Z", "+00:00")
+    latest = datetime.now(timezone.utc) + DURATION_MAX
+    if not 0 <= datetime.fromisoformat(local + zone).timestamp() <= latest.timestamp():
+        raise ValueError("run_at is at most ten years ahead, and not before 1970")
 
 
 def check_workflow(tasks: list[dict[str, Any]]) -> None:
