@@ -1,7 +1,7 @@
 //! Determines what is known about the outcome of one attempt.
 
 use bytes::Bytes;
-use ferry_api::{Code, Problem, ProblemClass};
+use ferry_api::{Code, Problem, ProblemClass, headers};
 use reqwest::Response;
 use reqwest::header::LOCATION;
 
@@ -10,7 +10,7 @@ use crate::servers::Server;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Attempt {
-    Success(Bytes),
+    Success(Success),
     Refused(Box<Problem>),
     NotWritten(Cause),
     Unknown(Cause),
@@ -18,12 +18,20 @@ pub(crate) enum Attempt {
     Blocked(Cause),
 }
 
+#[derive(Clone, Debug)]
+pub(crate) struct Success {
+    pub(crate) body: Bytes,
+    /// True for the stored response to an earlier write with the same idempotency key.
+    pub(crate) is_replayed: bool,
+}
+
 /// Determines the outcome from a response.
 pub(crate) async fn evaluate(server: &Server, response: Response) -> Attempt {
     let status = response.status().as_u16();
     let location = response.headers().get(LOCATION).cloned();
+    let is_replayed = response.headers().contains_key(headers::FERRY_REPLAYED);
     let mut attempt = match response.bytes().await {
-        Ok(body) => Attempt::from_response(server, status, body),
+        Ok(body) => Attempt::from_response(server, status, body, is_replayed),
         Err(error) => Attempt::Unknown(Cause::from_failed(server.name(), &error)),
     };
     if let (Attempt::Blocked(Cause::Malformed { message, .. }), Some(location)) =
@@ -35,11 +43,16 @@ pub(crate) async fn evaluate(server: &Server, response: Response) -> Attempt {
 }
 
 impl Attempt {
-    pub(crate) fn from_response(server: &Server, status: u16, body: Bytes) -> Self {
+    pub(crate) fn from_response(
+        server: &Server,
+        status: u16,
+        body: Bytes,
+        is_replayed: bool,
+    ) -> Self {
         if status == 204
             || (200..300).contains(&status) && body.trim_ascii_start().starts_with(b"{")
         {
-            return Self::Success(body);
+            return Self::Success(Success { body, is_replayed });
         }
         match ferry_api::read_response::<Problem>(&body) {
             Ok(problem) => Self::from_problem(server.name(), Box::new(problem)),

@@ -3,7 +3,6 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use ferry_api::{Code, ProblemClass, headers, routes};
 use ferry_types::IdempotencyKey;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
@@ -11,7 +10,7 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use crate::attempt::{Attempt, evaluate};
+use crate::attempt::{Attempt, Success, evaluate};
 use crate::client::Shared;
 use crate::retries::{Retries, time_left};
 use crate::servers::Server;
@@ -62,7 +61,7 @@ impl Retry {
 impl Call {
     /// Sends the request. After a failure, retries it within the time limit if this is safe. The
     /// last attempt may exceed the limit, so that a retried dequeue can wait as long as requested.
-    pub(crate) async fn run(self: &Arc<Self>, client: &Client) -> Result<Bytes, Error> {
+    pub(crate) async fn run(self: &Arc<Self>, client: &Client) -> Result<Success, Error> {
         let shared = &client.shared;
         let mut retries = Retries::new(self, shared);
         let first = shared.servers.preferred();
@@ -88,7 +87,7 @@ impl Call {
                 shared.servers.fail_over(server);
             }
             let cause = match attempt {
-                Attempt::Success(body) => return Ok(body),
+                Attempt::Success(success) => return Ok(success),
                 Attempt::Refused(problem) => {
                     let class = ProblemClass::of(problem.code, problem.status);
                     let is_open = maybe_applied && class != ProblemClass::Conclusive;

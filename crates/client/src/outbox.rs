@@ -213,6 +213,8 @@ struct Results<'a> {
 #[derive(Deserialize)]
 struct WriteResult<'a> {
     status: u16,
+    #[serde(default)]
+    replayed: bool,
     #[serde(borrow)]
     body: &'a RawValue,
 }
@@ -230,8 +232,8 @@ async fn send_together(
     let is_minimal = !calls.clone().any(needs_echo);
     let call = Call { body: Some(json(&request)), is_minimal, ..client.call(routes::WRITES, None) };
     let attempt = call.attempt(&client.shared, server, deadline).await;
-    let Attempt::Success(body) = attempt else { return vec![attempt; writes.len()] };
-    let attempts = read_results(server, &body).and_then(|attempts| match attempts.len() {
+    let Attempt::Success(success) = attempt else { return vec![attempt; writes.len()] };
+    let attempts = read_results(server, &success.body).and_then(|attempts| match attempts.len() {
         count if count == writes.len() => Ok(attempts),
         _ => Err("the number of results differs from the number of writes".to_owned()),
     });
@@ -256,8 +258,8 @@ fn write<'a>(prefix: &IdempotencyKey, (position, call): (u32, &'a Call)) -> Writ
 fn read_results(server: &Server, response: &Bytes) -> Result<Vec<Attempt>, String> {
     let text = std::str::from_utf8(response).map_err(|error| error.to_string())?;
     let Results { results } = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let attempt = |WriteResult { status, body }| {
-        Attempt::from_response(server, status, response.slice_ref(body.get().as_bytes()))
+    let attempt = |WriteResult { status, replayed, body }| {
+        Attempt::from_response(server, status, response.slice_ref(body.get().as_bytes()), replayed)
     };
     Ok(results.into_iter().map(attempt).collect())
 }

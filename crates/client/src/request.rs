@@ -9,6 +9,7 @@ use ferry_types::IdempotencyKey;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use crate::attempt::Success;
 use crate::call::{Call, Retry};
 use crate::{Cause, Client, Error};
 
@@ -102,14 +103,23 @@ impl<T: Response> Request<T> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn send(mut self) -> Result<T, Error> {
+    pub async fn send(self) -> Result<T, Error> {
+        Ok(self.send_with_replayed().await?.0)
+    }
+
+    /// Sends the request like [`send`](Self::send), and also returns true if the response is the
+    /// stored one of an earlier write with the same idempotency key.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn send_with_replayed(mut self) -> Result<(T, bool), Error> {
         let echo = self.echo.take();
         self.call.is_minimal = echo.is_some();
-        let (mut response, ()) = self.send_and_read(|_| Ok(())).await?;
+        let (mut response, is_replayed) = self.send_and_read(|it| Ok(it.is_replayed)).await?;
         if let Some((payload, add)) = echo {
             add(&mut response, payload);
         }
-        Ok(response)
+        Ok((response, is_replayed))
     }
 
     /// Sends the request like [`send`](Self::send), and also returns the response as the node sent
@@ -118,18 +128,18 @@ impl<T: Response> Request<T> {
     /// # Errors
     /// See [`Error`].
     pub async fn send_with_json(self) -> Result<(T, Box<RawValue>), Error> {
-        self.send_and_read(Response::read).await
+        self.send_and_read(|it| Response::read(&it.body)).await
     }
 
     async fn send_and_read<U>(
         self,
-        read_more: fn(&Bytes) -> Result<U, String>,
+        read_more: fn(&Success) -> Result<U, String>,
     ) -> Result<(T, U), Error> {
         let call = Arc::new(self.call);
-        let body = call.run(&self.client).await?;
-        let read_newer = |_| (self.read_newer)(&body).map_err(|error| error.to_string());
-        let response = T::read(&body).or_else(read_newer);
-        response.and_then(|response| Ok((response, read_more(&body)?))).map_err(|message| {
+        let success = call.run(&self.client).await?;
+        let read_newer = |_| (self.read_newer)(&success.body).map_err(|error| error.to_string());
+        let response = T::read(&success.body).or_else(read_newer);
+        response.and_then(|response| Ok((response, read_more(&success)?))).map_err(|message| {
             let url = self.client.shared.servers.current().name();
             let cause = Cause::Malformed { url, message };
             match call.retry {
