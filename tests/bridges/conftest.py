@@ -19,6 +19,12 @@ def cluster():
         yield cluster
 
 
+@pytest.fixture(scope="module")
+def forgetful():
+    with Cluster(1, idempotency_retention_ms="1000") as cluster:
+        yield cluster
+
+
 @pytest.fixture(scope="session")
 def postgres():
     with Postgres(fsync="off") as server:

@@ -84,3 +84,10 @@ def seconds(time):
 
 def by_key(numbers, keys):
     return [[number for number in numbers if number % keys == key] for key in range(keys)]
+
+
+def until_forgotten(cluster):
+    probe = Queue(cluster)
+    request = ({"payload": 0}, {"Idempotency-Key": probe.name})
+    first = probe.post(*request)["id"]
+    wait_until(lambda: probe.post(*request)["id"] != first, "earlier keys are forgotten")

@@ -10,7 +10,7 @@ use tokio_postgres::types::{ToSql, Type};
 
 use crate::connection::Connection;
 use crate::holds::Holds;
-use crate::row::{Row, RowId, Write};
+use crate::row::{Remainder, Row, RowId, Write};
 use crate::{DatabaseError, Table, UrlSource};
 
 /// Time after which the database takes the lock from a silent relay, and a relay gives up on a
@@ -216,22 +216,32 @@ impl Connection {
         Ok(())
     }
 
-    /// Also gives the rows new ids, because the cluster has stored the responses for the old ones.
-    pub(crate) async fn replace_bodies(
+    /// Also gives the row a new id, because the cluster has stored the response for the old one. If
+    /// a foreign key or a trigger forbids that, a retry fails until the cluster has forgotten it.
+    pub(crate) async fn store_remainder(
         &self,
         table: &Table,
-        rows: &[(i64, String)],
+        Remainder { id, body, error }: &Remainder,
     ) -> Result<(), DatabaseError> {
-        let query = format!(
-            "UPDATE {} SET id = gen_random_uuid(), body = $2::json WHERE position = $1",
-            table.sql()
-        );
-        for (position, body) in rows {
-            self.client
-                .execute_typed(&query, &[(position, Type::INT8), (body, Type::TEXT)])
-                .await?;
+        let error = ascii(error);
+        let values: [(&(dyn ToSql + Sync), _); _] = [
+            (&id.position, Type::INT8),
+            (&id.uuid, Type::TEXT),
+            (body, Type::TEXT),
+            (&error, Type::TEXT),
+        ];
+        let update = |more: &str| {
+            format!(
+                "UPDATE {} SET body = $3::json, error = $4 {more} WHERE position = $1 AND id::text = $2",
+                table.sql()
+            )
+        };
+        self.client.batch_execute("SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT old_id").await?;
+        if self.client.execute_typed(&update(", id = gen_random_uuid()"), &values).await.is_err() {
+            self.client.batch_execute("ROLLBACK TO old_id").await?;
+            self.client.execute_typed(&update(""), &values).await?;
         }
-        Ok(())
+        Ok(self.client.batch_execute("RELEASE old_id").await?)
     }
 
     pub(crate) async fn set_errors(

@@ -1,6 +1,6 @@
 //! Sends one row, and decides what the answer means for it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ferry_api::{Code, Problem, TaskState};
 use ferry_client::{Cause, Client, Error};
@@ -9,6 +9,7 @@ use futures::stream::{self, StreamExt};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
 
 use crate::row::{Shape, Write};
 
@@ -84,14 +85,17 @@ pub(crate) async fn send(
             None => request,
         }
     };
-    let mut result = request().await;
+    let mut result = request().send_with_replayed().await;
     // A proxy may have refused the request that the row has shared with others.
     if matches!(&result, Err(Error::Refused(problem)) if problem.code == Code::BodyTooLarge) {
-        result = request().alone().await;
+        result = request().alone().send_with_replayed().await;
     }
     let problem = match result {
         Err(Error::Refused(problem)) => problem,
-        result => return accepted(client, &result?).await,
+        Err(error) => return Err(error),
+        Ok((response, is_replayed)) => {
+            return Ok(check_owners(client, &owners(write, &response)?, is_replayed).await);
+        }
     };
     match problem.status {
         _ if problem.code == Code::AlreadyExists => Ok(conflict(client, write, *problem).await),
@@ -107,7 +111,8 @@ pub(crate) async fn send(
     }
 }
 
-async fn accepted(client: &Client, response: &RawValue) -> Result<Answer, Error> {
+/// Returns the tasks that stand in for those of an accepted row, with the indexes of the latter.
+fn owners(write: &Write, response: &RawValue) -> Result<Vec<(usize, TaskId)>, Error> {
     let tasks = match serde_json::from_str(response.get()) {
         Ok(Enqueued::One(task)) => vec![Item { existed: false, ..task }],
         Ok(Enqueued::Many { tasks }) if !tasks.is_empty() => tasks,
@@ -119,37 +124,37 @@ async fn accepted(client: &Client, response: &RawValue) -> Result<Answer, Error>
             return Err(Error::Unknown { key: None, cause });
         }
     };
-    // With `on_conflict: return`, an item can describe another task.
-    let owners = tasks.iter().enumerate().filter(|(_, item)| item.existed);
-    Ok(check_owners(client, owners.map(|(index, item)| (index, item.id)).collect()).await)
+    let items = tasks.iter().enumerate();
+    let owners = items.filter(|(index, item)| item.existed && !write.unchecked.contains(index));
+    Ok(owners.map(|(index, item)| (index, item.id)).collect())
 }
 
 /// Fails an accepted row if a task that stands in for one of its own may be dead. Holding the row
 /// would copy its other tasks once the cluster has forgotten the response.
-async fn check_owners(client: &Client, owners: Vec<(usize, TaskId)>) -> Answer {
-    let start = Instant::now();
-    let read = |(index, owner)| async move {
-        let is_in_time = start.elapsed() < READ_TIME;
-        (index, owner, if is_in_time { Some(state_of(client, owner).await) } else { None })
-    };
-    let mut reads = stream::iter(owners.clone()).map(read).buffered(READS_MAX);
+async fn check_owners(client: &Client, owners: &[(usize, TaskId)], is_replayed: bool) -> Answer {
+    let deadline = Instant::now() + READ_TIME;
+    let read =
+        |(index, owner)| async move { (index, owner, state_of(client, owner, deadline).await) };
+    let mut reads = stream::iter(owners.to_vec()).map(read).buffered(READS_MAX);
     let (mut findings, mut missing) = (Vec::new(), Vec::new());
     while let Some((index, owner, state)) = reads.next().await {
-        let cause = match state {
-            Some(Ok(TaskState::Dead)) => {
-                findings.push(format!("the dead task {owner} has one of their unique keys"));
-                missing.push(index);
-                continue;
+        findings.push(match state {
+            Ok(TaskState::Dead) => format!("the dead task {owner} has one of their unique keys"),
+            // Only a stored response is old enough for somebody to have purged the owner since.
+            Err(Error::Refused(it)) if is_replayed && it.code == Code::TaskNotFound => {
+                format!("task {owner} had one of their unique keys, is gone, and may have died")
             }
-            Some(Err(error)) if !is_hidden(&error) => error.to_string(),
-            Some(_) => continue,
-            None => "the reads took too long".into(),
-        };
-        findings.push(format!(
-            "task {owner} has one of their unique keys, and may be dead, as may later owners: {cause}"
-        ));
-        missing.extend(owners.iter().map(|it| it.0).filter(|later| *later >= index));
-        break;
+            Err(error) if !is_hidden(&error) => {
+                findings.push(format!(
+                    "task {owner} has one of their unique keys, and may be dead, as may later \
+                     owners: {error}"
+                ));
+                missing.extend(owners.iter().map(|it| it.0).filter(|later| *later >= index));
+                break;
+            }
+            Ok(_) | Err(_) => continue,
+        });
+        missing.push(index);
     }
     if missing.is_empty() {
         return Answer::Confirmed;
@@ -161,9 +166,14 @@ async fn check_owners(client: &Client, owners: Vec<(usize, TaskId)>) -> Answer {
     Answer::Incomplete { error, missing }
 }
 
-async fn state_of(client: &Client, task: TaskId) -> Result<TaskState, Error> {
-    let _permit = READS.acquire().await;
-    Ok(client.task(task).await?.state)
+async fn state_of(client: &Client, task: TaskId, deadline: Instant) -> Result<TaskState, Error> {
+    let read = async {
+        let _permit = READS.acquire().await;
+        Ok(client.task(task).await?.state)
+    };
+    timeout_at(deadline, read).await.unwrap_or_else(|_elapsed| {
+        Err(Error::Unanswered { cause: Cause::Timeout { url: "the cluster".into() } })
+    })
 }
 
 /// Returns true if a task is gone, or the API key may not read it.
@@ -185,7 +195,7 @@ async fn conflict(client: &Client, write: &Write, problem: Problem) -> Answer {
         }
         (Shape::UniqueTask { replaces, has_time }, Some(owner)) => (owner, replaces, has_time),
     };
-    match state_of(client, owner).await {
+    match state_of(client, owner, Instant::now() + READ_TIME).await {
         Ok(TaskState::Dead) => blocked_by(owner),
         // The key outlasts its task, so waiting would only stall the rows behind.
         Ok(state) if has_time && state.is_finished() => Answer::Duplicate,

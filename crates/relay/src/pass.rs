@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::database::SILENCE_MAX;
 use crate::delivery::{self, Answer};
 use crate::holds::Holds;
-use crate::row::{Row, RowId, Write};
+use crate::row::{Remainder, Row, RowId, Write};
 
 /// Time after which a pass starts no more rows.
 const START_TIME: Duration = Duration::from_secs(1);
@@ -24,8 +24,7 @@ pub(crate) struct Sent {
     pub(crate) confirmed: Vec<RowId>,
     /// Positions with their errors.
     pub(crate) invalid: Vec<(i64, String)>,
-    /// The new bodies of the invalid rows that were accepted in part, with their positions.
-    pub(crate) remainders: Vec<(i64, String)>,
+    pub(crate) remainders: Vec<Remainder>,
     /// The position and the reason of the first refusal in each queue.
     pub(crate) refused: BTreeMap<Option<QueueName>, (i64, String)>,
     pub(crate) held: usize,
@@ -85,10 +84,10 @@ pub(crate) async fn send(
                 sent.duplicates += 1;
             }
             Ok(Answer::Invalid(error)) => sent.invalid.push((id.position, error)),
-            Ok(Answer::Incomplete { error, missing }) => {
-                sent.invalid.push((id.position, error));
-                sent.remainders.extend(write.batch_of(&missing).map(|body| (id.position, body)));
-            }
+            Ok(Answer::Incomplete { error, missing }) => match write.batch_of(&missing) {
+                Some(body) => sent.remainders.push(Remainder { id: id.clone(), body, error }),
+                None => sent.invalid.push((id.position, error)),
+            },
             Ok(Answer::Held { reason, by_queue }) => {
                 holds.add(id.position, write, by_queue);
                 sent.held += 1;

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::connection::Connection;
 use crate::database::{Page, in_time};
 use crate::holds::Holds;
-use crate::row::RowId;
+use crate::row::{Remainder, RowId};
 use crate::{DatabaseError, Table, UrlSource, pass};
 
 /// Bounds of the pause after a failure, which doubles.
@@ -60,6 +60,8 @@ pub struct Relay {
     holds: Holds,
     /// Rows whose deletion is not confirmed. Sending them again after a long outage would add copies.
     undeleted: Vec<RowId>,
+    /// Rows that were accepted in part, and whose change is not confirmed.
+    remainders: Vec<Remainder>,
 }
 
 enum Failure {
@@ -79,6 +81,7 @@ impl Relay {
             connection: None,
             holds: Holds::default(),
             undeleted: Vec::new(),
+            remainders: Vec::new(),
         }
     }
 
@@ -143,7 +146,7 @@ impl Relay {
     }
 
     async fn read(&mut self, connection: &Connection) -> Result<Option<Page>, DatabaseError> {
-        if !self.undeleted.is_empty() {
+        if !self.undeleted.is_empty() || !self.remainders.is_empty() {
             connection.begin().await?;
             self.commit(connection).await?;
         }
@@ -171,9 +174,11 @@ impl Relay {
         let Page { rows, is_full } = page.unwrap_or_default();
         let sent = pass::send(&self.client, &rows, &mut self.holds, self.unique_ms).await;
         report(Event::Relayed { rows: sent.confirmed.len(), duplicates: sent.duplicates });
-        self.undeleted = sent.confirmed;
+        for Remainder { id, error, .. } in &sent.remainders {
+            report(Event::Invalid { position: id.position, error });
+        }
+        (self.undeleted, self.remainders) = (sent.confirmed, sent.remainders);
         let store = async {
-            connection.replace_bodies(&self.table, &sent.remainders).await?;
             connection.set_errors(&self.table, &sent.invalid).await?;
             self.commit(&connection).await
         };
@@ -199,8 +204,12 @@ impl Relay {
 
     async fn commit(&mut self, connection: &Connection) -> Result<(), DatabaseError> {
         connection.delete(&self.table, &self.undeleted).await?;
+        for remainder in &self.remainders {
+            connection.store_remainder(&self.table, remainder).await?;
+        }
         connection.commit().await?;
         self.undeleted.clear();
+        self.remainders.clear();
         Ok(())
     }
 }

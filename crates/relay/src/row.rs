@@ -15,6 +15,13 @@ pub(crate) struct RowId {
     pub(crate) uuid: String,
 }
 
+/// The tasks of an accepted batch that may never run.
+pub(crate) struct Remainder {
+    pub(crate) id: RowId,
+    pub(crate) body: String,
+    pub(crate) error: String,
+}
+
 pub(crate) struct Row {
     pub(crate) id: RowId,
     /// Its request, or the reason why it has none.
@@ -31,6 +38,9 @@ pub(crate) struct Write {
     pub(crate) traceparent: Option<String>,
     pub(crate) keys: BTreeSet<Key>,
     pub(crate) shape: Shape,
+    /// The indexes of the tasks for which any owner of their unique key may stand in: they have
+    /// replaced its payload, or the key has a time.
+    pub(crate) unchecked: BTreeSet<usize>,
 }
 
 /// Rows that share a key are sent one after another.
@@ -69,6 +79,16 @@ struct Unique {
     until: Value,
 }
 
+impl Unique {
+    fn replaces(&self) -> bool {
+        self.on_conflict == Some(OnConflict::Replace)
+    }
+
+    fn has_time(&self) -> bool {
+        self.until.is_number()
+    }
+}
+
 impl Write {
     pub(crate) fn new(
         id: &str,
@@ -94,21 +114,24 @@ impl Write {
             Ok(Fields { tasks: Some(tasks), .. }) => (Shape::Other, tasks),
             Ok(task) if queue.is_some() => {
                 let shape = task.unique.as_ref().map_or(Shape::Task, |unique| Shape::UniqueTask {
-                    replaces: unique.on_conflict == Some(OnConflict::Replace),
-                    has_time: unique.until.is_number(),
+                    replaces: unique.replaces(),
+                    has_time: unique.has_time(),
                 });
                 (shape, vec![task])
             }
             Ok(_) | Err(_) => (Shape::Other, Vec::new()),
         };
-        let mut keys = BTreeSet::new();
-        for task in tasks {
+        let (mut keys, mut unchecked) = (BTreeSet::new(), BTreeSet::new());
+        for (index, task) in tasks.into_iter().enumerate() {
+            if task.unique.as_ref().is_some_and(|it| it.replaces() || it.has_time()) {
+                unchecked.insert(index);
+            }
             let Some(queue) = queue.as_ref().or(task.queue.as_ref()) else { continue };
             for (is_unique, name) in [(false, task.key), (true, task.unique.map(|it| it.key))] {
                 keys.extend(name.map(|name| Key { queue: queue.clone(), is_unique, name }));
             }
         }
-        Ok(Self { queue, idempotency_key, body, traceparent, keys, shape })
+        Ok(Self { queue, idempotency_key, body, traceparent, keys, shape, unchecked })
     }
 
     /// Returns true if a node of this version would know all fields of the body.

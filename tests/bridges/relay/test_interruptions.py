@@ -8,20 +8,7 @@ import pytest
 
 from cluster import Cluster, create_key, wait_until
 from postgres import USER, reserve_port
-from queues import HTTP, Queue
-
-
-@pytest.fixture(scope="module")
-def forgetful():
-    with Cluster(1, idempotency_retention_ms="1000") as cluster:
-        yield cluster
-
-
-def until_forgotten(cluster):
-    probe = Queue(cluster)
-    request = ({"payload": 0}, {"Idempotency-Key": probe.name})
-    first = probe.post(*request)["id"]
-    wait_until(lambda: probe.post(*request)["id"] != first, "earlier keys are forgotten")
+from queues import HTTP, Queue, until_forgotten
 
 
 @pytest.fixture

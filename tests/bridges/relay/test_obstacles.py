@@ -1,13 +1,9 @@
 """Rows that meet locks, triggers, ended tasks and older nodes."""
 
-import json
-import time
-
 import psycopg
 import pytest
 
 from cluster import wait_until
-from queues import ODD_JSON
 
 LOCK_FIRST = "SELECT FROM ferry_outbox WHERE position = 1 FOR UPDATE NOWAIT"
 
@@ -99,57 +95,3 @@ def test_a_row_can_be_retried_once_the_dead_task_is_gone(on_conflict, database, 
     database.execute("UPDATE ferry_outbox SET error = NULL")
     relay("--drain").succeeds()
     assert (database.errors(), queue.payloads()) == ({}, [0])
-
-
-def test_the_retry_of_a_batch_adds_only_its_missing_tasks(database, queue, relay):
-    dead, live = ({"key": key, "on_conflict": "return"} for key in ["dead", "live"])
-    queue.enqueue(unique=dead)
-    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
-    queue.enqueue("owner", unique=live)
-    tasks = [{"payload": 1, "unique": live}, {"payload": "ODD", "unique": dead}, {"payload": 3}]
-    database.insert(queue.name, json.dumps({"tasks": tasks}).replace('"ODD"', ODD_JSON))
-    relay("--drain").succeeds()
-    assert len(database.errors()) == 1
-    queue.request("POST", f"{queue.path}/purge", {"state": "dead"})
-    database.execute("UPDATE ferry_outbox SET error = NULL")
-    relay("--drain").succeeds()
-    assert (database.errors(), queue.payloads()) == ({}, ["owner", 3, json.loads(ODD_JSON)])
-    assert ODD_JSON in queue.request("GET", f"/v1/tasks/{queue.tasks()[-1]['id']}").text
-
-
-@pytest.mark.parametrize("is_batch", [False, True])
-def test_a_row_stays_if_the_owner_of_its_key_cannot_be_read(
-    is_batch, cluster, database, queue, target, relay
-):
-    def answer(request):
-        if request.path.startswith("/v1/tasks/"):
-            request.headers["Authorization"] = "Bearer revoked"
-        request.reply(*request.forward(cluster))
-
-    target.answer = answer
-    task = {"payload": 1, "unique": {"key": "u", "on_conflict": "return"}}
-    owner = queue.post(task)["id"]
-    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
-    database.insert(queue.name, {"tasks": [task]} if is_batch else task)
-    process = relay("--drain", FERRY_SERVER=target.url)
-    wait_until(lambda: process.poll() == 0 or "held" in process.messages, "it has decided")
-    assert owner in process.messages
-    assert len(database.errors()) == is_batch
-
-
-def test_slow_reads_do_not_hide_a_dead_task(cluster, database, queue, target, relay):
-    def answer(request):
-        if request.path.startswith("/v1/tasks/"):
-            time.sleep(0.5)
-        request.reply(*request.forward(cluster))
-
-    target.answer = answer
-    tasks = [{"unique": {"key": str(n), "on_conflict": "return"}, "payload": n} for n in range(200)]
-    queue.post({"tasks": tasks})
-    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
-    database.insert(queue.name, {"tasks": tasks[::-1]})
-    relay("--drain", FERRY_SERVER=target.url).succeeds()
-    [error] = database.errors().values()
-    assert "may be dead" in error
-    [[body]] = database.execute("SELECT body FROM ferry_outbox")
-    assert body["tasks"][-1] == tasks[0]

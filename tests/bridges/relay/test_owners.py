@@ -1,0 +1,185 @@
+"""Rows whose unique keys have owners, which the relay reads. A batch is then accepted in part."""
+
+import json
+import time
+
+import pytest
+
+from cluster import wait_until
+from queues import ODD_JSON, Queue, until_forgotten
+
+RETURN = {"key": "u", "on_conflict": "return"}
+BATCH = {"tasks": [{"payload": "free"}, {"payload": "keyed", "unique": RETURN}]}
+
+
+def add_dead_owner(queue, unique=RETURN):
+    queue.enqueue("owner", unique=unique)
+    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
+
+
+def purge_and_retry(queue, database, relay):
+    queue.request("POST", f"{queue.path}/purge", {"state": "dead"})
+    database.execute("UPDATE ferry_outbox SET error = NULL")
+    relay("--drain", cluster=queue.cluster).succeeds()
+
+
+def proxy(cluster, target, read):
+    """Passes on all requests but the reads of tasks, and hides the address of the node."""
+
+    def answer(request):
+        if request.path.startswith("/v1/tasks/"):
+            return read(request)
+        status, body, headers = request.forward(cluster)
+        node, own = (url.removeprefix("http://").encode() for url in [cluster.url(1), target.url])
+        return request.reply(status, body.replace(node, own), headers)
+
+    target.answer = answer
+
+
+def test_the_retry_of_a_batch_adds_only_its_missing_tasks(database, queue, relay):
+    dead, live = ({"key": key, "on_conflict": "return"} for key in ["dead", "live"])
+    add_dead_owner(queue, dead)
+    queue.enqueue("owner", unique=live)
+    tasks = [{"payload": 1, "unique": live}, {"payload": "ODD", "unique": dead}, {"payload": 3}]
+    database.insert(queue.name, json.dumps({"tasks": tasks}).replace('"ODD"', ODD_JSON))
+    relay("--drain").succeeds()
+    assert len(database.errors()) == 1
+    purge_and_retry(queue, database, relay)
+    assert (database.errors(), queue.payloads()) == ({}, ["owner", 3, json.loads(ODD_JSON)])
+    assert ODD_JSON in queue.request("GET", f"/v1/tasks/{queue.tasks()[-1]['id']}").text
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_a_row_stays_if_the_owner_of_its_key_cannot_be_read(
+    is_batch, cluster, database, queue, target, relay
+):
+    def answer(request):
+        if request.path.startswith("/v1/tasks/"):
+            request.headers["Authorization"] = "Bearer revoked"
+        request.reply(*request.forward(cluster))
+
+    target.answer = answer
+    task = {"payload": 1, "unique": {"key": "u", "on_conflict": "return"}}
+    owner = queue.post(task)["id"]
+    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
+    database.insert(queue.name, {"tasks": [task]} if is_batch else task)
+    process = relay("--drain", FERRY_SERVER=target.url)
+    wait_until(lambda: process.poll() == 0 or "held" in process.messages, "it has decided")
+    assert owner in process.messages
+    assert len(database.errors()) == is_batch
+
+
+def test_slow_reads_do_not_hide_a_dead_task(cluster, database, queue, target, relay):
+    def answer(request):
+        if request.path.startswith("/v1/tasks/"):
+            time.sleep(0.5)
+        request.reply(*request.forward(cluster))
+
+    target.answer = answer
+    tasks = [{"unique": {"key": str(n), "on_conflict": "return"}, "payload": n} for n in range(200)]
+    queue.post({"tasks": tasks})
+    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
+    database.insert(queue.name, {"tasks": tasks[::-1]})
+    relay("--drain", FERRY_SERVER=target.url).succeeds()
+    [error] = database.errors().values()
+    assert "may be dead" in error
+    [[body]] = database.execute("SELECT body FROM ferry_outbox")
+    assert body["tasks"][-1] == tasks[0]
+
+
+@pytest.mark.parametrize("fault", ["hangs", "fails"])
+def test_a_read_without_an_answer_copies_no_task(fault, forgetful, database, target, relay):
+    queue = Queue(forgetful)
+    queue.enqueue("owner", unique=RETURN)
+    proxy(forgetful, target, lambda it: it.hold() if fault == "hangs" else it.reply(503))
+    database.insert(queue.name, BATCH, {"payload": "single", "unique": {"key": "u"}})
+    process = relay(FERRY_SERVER=target.url)
+    wait_until(lambda: "held" in process.messages or len(queue.tasks()) > 2, "it has decided")
+    assert (len(database.errors()), queue.payloads()) == (1, ["owner", "free"])
+
+
+def test_a_replacement_is_not_missing(cluster, database, queue, target, relay):
+    unique = {"key": "u", "on_conflict": "replace"}
+    queue.enqueue("old", unique=unique)
+    proxy(cluster, target, lambda it: it.reply(503))
+    database.insert(queue.name, {"tasks": [{"payload": "new", "unique": unique}]})
+    process = relay("--drain", FERRY_SERVER=target.url)
+    wait_until(lambda: process.poll() == 0 or "retry" in process.messages, "it has decided")
+    assert (database.errors(), database.waiting(), queue.payloads()) == ({}, 0, ["new"])
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_a_key_with_a_time_makes_a_duplicate_despite_death(is_batch, database, queue, relay):
+    task = {"payload": "copy", "unique": RETURN | {"until": 86_400_000}}
+    add_dead_owner(queue, task["unique"])
+    database.insert(queue.name, {"tasks": [task]} if is_batch else task)
+    relay("--drain").succeeds()
+    assert (database.errors(), queue.payloads()) == ({}, ["owner"])
+
+
+def test_a_relay_remembers_a_part_through_an_outage(forgetful, postgres, database, target, relay):
+    def read(request):
+        if not outages:
+            outages.append(postgres.stop())
+        request.reply(*request.forward(forgetful))
+
+    queue, outages = Queue(forgetful), []
+    add_dead_owner(queue)
+    proxy(forgetful, target, read)
+    database.insert(queue.name, BATCH)
+    process = relay("--drain", FERRY_SERVER=target.url)
+    try:
+        wait_until(lambda: outages, "the database has stopped")
+        until_forgotten(forgetful)
+    finally:
+        postgres.start()
+    process.succeeds()
+    assert (len(database.errors()), queue.payloads()) == (1, ["owner", "free"])
+
+
+@pytest.mark.parametrize("rows", [1, 3], ids=["alone", "combined"])
+def test_a_stored_response_does_not_hide_a_purged_owner(
+    rows, cluster, database, queue, target, relay
+):
+    add_dead_owner(queue)
+    proxy(cluster, target, lambda _: killed.kill())
+    database.insert(queue.name, *[{"payload": "other"}] * (rows - 1), BATCH)
+    killed = relay(FERRY_SERVER=target.url)
+    wait_until(lambda: killed.poll() is not None, "the relay is killed")
+    purge_and_retry(queue, database, relay)
+    [error] = database.errors().values()
+    assert "may have died" in error
+    purge_and_retry(queue, database, relay)
+    assert [it for it in queue.payloads() if it != "other"] == ["free", "keyed"]
+
+
+def test_an_owner_that_has_just_succeeded_causes_no_error(cluster, database, target, relay):
+    def read(request):
+        queue.request("POST", f"/v1/leases/{lease}/ack", {})
+        wait_until(lambda: request.forward(cluster)[0] == 404, "the owner is gone")
+        request.reply(*request.forward(cluster))
+
+    queue = Queue(cluster, result_retention_ms=0)
+    queue.enqueue("owner", unique=RETURN)
+    lease = queue.lease()
+    proxy(cluster, target, read)
+    database.insert(queue.name, BATCH)
+    relay("--drain", FERRY_SERVER=target.url).succeeds()
+    assert (database.errors(), queue.payloads()) == ({}, ["free"])
+
+
+@pytest.mark.parametrize("check", ["", "DEFERRABLE INITIALLY DEFERRED"])
+def test_a_foreign_key_may_refer_to_the_id_of_a_part(check, forgetful, database, relay):
+    queue = Queue(forgetful)
+    add_dead_owner(queue)
+    database.insert(queue.name, BATCH)
+    database.execute(f"""
+        ALTER TABLE ferry_outbox ADD UNIQUE (id);
+        CREATE TABLE notes (outbox uuid REFERENCES ferry_outbox (id) ON DELETE CASCADE {check});
+        INSERT INTO notes SELECT id FROM ferry_outbox""")
+    process = relay("--drain", cluster=forgetful)
+    wait_until(lambda: process.poll() == 0 or len(queue.tasks()) > 2, "it has decided")
+    assert queue.payloads() == ["owner", "free"]
+    until_forgotten(forgetful)
+    purge_and_retry(queue, database, relay)
+    assert (database.errors(), queue.payloads()) == ({}, ["free", "keyed"])
