@@ -227,7 +227,8 @@ def test_end_of_the_loop_is_no_outcome(app):
 
 @pytest.mark.parametrize("has_cancelled_task", [False, True])
 def test_lease_of_another_cluster_fails_the_attempt(has_cancelled_task, cluster, name):
-    app, number = App(name, servers=cluster.servers), "987654321"
+    app, number, events = App(name, servers=cluster.servers), "987654321", queue.Queue()
+    app.on("succeeded", "failed", "dead", "released", "lost")(events.put)
 
     @app.task
     def charge(task: Context):
@@ -237,11 +238,13 @@ def test_lease_of_another_cluster_fails_the_attempt(has_cancelled_task, cluster,
         job = charge.enqueue()
         assert job.cancel()
         number = job.id.removeprefix("t")
-    body = document("charge", lease={"id": f"l{number}.1", "token": 1})
+    body = document("charge", lease={"id": f"l{number}.1", "token": 1}, last_attempt=True)
     with httpx.Client(transport=httpx.WSGITransport(app.wsgi(secret=SECRET))) as client:
         response = client.post("http://localhost/jobs", content=body, headers=signed(body))
     action, fields = outcome(response)
     assert action == "nack" and "same cluster" in fields["error"] and not fields["dead"]
+    # The handler cannot tell this from a cancellation of its own job, which is no death.
+    assert events.get(timeout=30).name == "lost"
 
 
 def test_declare(cluster, name):

@@ -16,6 +16,7 @@ from ferry_queue.aio.slots import Slots
 from ferry_queue.app.handler import AppHandler
 from ferry_queue.command.listeners import Listeners
 from ferry_queue.durable.replay import LeaseRefused
+from ferry_queue.errors import LeaseLost
 from ferry_queue.push.messages import Refusal, Response
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.threads import ThreadRunner
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
 # `ferry push` declines the task, so that its attempt does not count.
 STOPPED = Refusal(503, "the server has stopped the request before its task ended").response
+REFUSED = "the lease has ended, or the application and `ferry push` do not use the same cluster"
 
 
 class PushedLease(Lease):
@@ -54,7 +56,13 @@ class PushedLease(Lease):
         return self._state
 
     async def _send(self, outcome: Outcome) -> str:
-        return self._answer(outcome)
+        if not isinstance(outcome.error, LeaseRefused):
+            return self._answer(outcome)
+        # A release would repeat the step without end if the clusters differ.
+        self._answer(Outcome.failed(REFUSED))
+        # The job may have been cancelled, so listeners must not hear of a failure or a death.
+        self._state, self.loss = None, f"cannot go on: {REFUSED}"
+        raise LeaseLost({"code": "lease_lost", "detail": REFUSED})
 
     def _answer(self, outcome: Outcome) -> str:
         """Sets the response, and returns the state that it should give the task."""
@@ -75,12 +83,9 @@ class PushedHandler(AppHandler):
     """A handler whose cluster need not be the one that has leased a task."""
 
     def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
-        """Fails an attempt whose lease was refused: a release would repeat its step without end."""
+        """Keeps the refusal of a lease in the outcome, so that `PushedLease` can recognize it."""
         if isinstance(error, LeaseRefused):
-            return Outcome.failed(
-                "the lease has ended, or the application and `ferry push` do not use the "
-                "same cluster"
-            )
+            return Outcome("release", {"delay_ms": 0}, error=error)
         return super().failed(task, error)
 
 
