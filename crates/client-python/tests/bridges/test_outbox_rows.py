@@ -49,6 +49,8 @@ def test_row_has_all_of_an_enqueue():
         ({"depends_on": [f"t{it}" for it in range(1, 102)]}, "100 dependencies"),
         ({"run_at": "2030-13-01T00:00:00Z"}, "month"),
         ({"run_at": "2030-01-01T24:00:00Z"}, "hour"),
+        ({"run_at": "2030-01-01T00:00:00+01:60"}, "run_at must be"),
+        ({"run_at": "2030-01-01T00:00:00.1234567890Z"}, "run_at must be"),
         ({"run_at": "1970-01-01T00:00:00+01:00"}, "1970"),
         ({"run_at": "2999-01-01T00:00:00Z"}, "ten years"),
         ({"delay": 1e9}, "ten years"),

@@ -32,7 +32,7 @@ const CHOICES: Record<string, unknown[]> = {
   declare: ["changes", "always"],
   overlap: ["allow", "skip"],
 };
-const TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
+const TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:[0-5]\d)$/i;
 
 export function checkValues(options: object, prefix = ""): void {
   for (const [key, value] of Object.entries(options).filter(([, each]) => each != null)) {

@@ -83,6 +83,8 @@ test("what the cluster would reject after the commit is refused", async () => {
     [any.step(1, { dependsOn: many(101, (n) => `t${n + 1}`) }), /dependencies/],
     [any.step(1, { runAt: "2030-02-30T00:00:00Z" }), /runAt/],
     [any.step(1, { runAt: "2030-01-01T24:00:00Z" }), /runAt/],
+    [any.step(1, { runAt: "2030-01-01T00:00:00+01:60" }), /runAt/],
+    [any.step(1, { runAt: "2030-01-01T00:00:00.1234567890Z" }), /runAt/],
     [any.step(1, { runAt: "1970-01-01T00:00:00+01:00" }), /1970/],
     [any.step(1, { runAt: new Date(-1) }), /1970/],
     [any.step(1, { runAt: new Date("2999-01-01") }), /ten years/],

@@ -33,7 +33,9 @@ WORKFLOW_DEPENDENCIES_MAX = 100_000
 DURATION_MAX = timedelta(days=3_650)
 # The defaults of a backoff.
 RETRY = {"initial_ms": 1_000, "max_ms": 3_600_000}
-TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)", re.IGNORECASE)
+TIME = re.compile(
+    r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:[0-5]\d)", re.IGNORECASE
+)
 
 
 class OutboxRow(TypedDict):
