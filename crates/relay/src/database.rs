@@ -1,4 +1,4 @@
-//! The statements of the relay. Only a checked [`Table`] and constants become a part of their text.
+//! Reads the table in transactions. Only a checked [`Table`] and constants become a part of statements.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use ferry_types::limits::BODY_BYTES_MAX;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::types::Type;
 
 use crate::connection::Connection;
 use crate::holds::Holds;
-use crate::row::{Remainder, Row, RowId, Write};
+use crate::row::{Row, RowId, Write};
 use crate::{DatabaseError, Table, UrlSource};
 
 /// Time after which the database takes the lock from a silent relay, and a relay gives up on a
@@ -21,6 +21,9 @@ const PAGE_ROWS: usize = 1_000;
 const PAGE_BYTES: i64 = 4 << 20;
 /// The first half of the advisory lock; the second is the table. Relays of all releases share it.
 const LOCK_CLASS: i32 = i32::from_be_bytes(*b"ferr");
+/// The expression for [`RowId::fingerprint`].
+pub(crate) const FINGERPRINT: &str =
+    "hashtextextended(concat(outbox.id, ' ', outbox.queue, ' ', outbox.body), 0)";
 
 /// The oldest rows that are not held.
 #[derive(Default)]
@@ -124,12 +127,12 @@ impl Connection {
         // The recursion stops at the limit of the bytes, while a window would unpack all bodies.
         // Texts travel as bytes, because one invalid text in SQL_ASCII would fail the whole query.
         let query = format!(
-            "WITH RECURSIVE page (number, bytes, position, version, id, queue, body, traceparent) AS (
-               SELECT 0, 0::int8, '{}'::int8, '', '', ''::bytea, ''::bytea, ''::bytea
+            "WITH RECURSIVE page (number, bytes, position, version, fingerprint, id, queue, body, traceparent) AS (
+               SELECT 0, 0::int8, '{}'::int8, '', 0::int8, '', ''::bytea, ''::bytea, ''::bytea
                UNION ALL
                SELECT number + 1, bytes + coalesce(length(next.body), 0), next.*
                FROM page, LATERAL (
-                 SELECT outbox.position::int8, ctid::text, outbox.id::text,
+                 SELECT outbox.position::int8, ctid::text, {FINGERPRINT}, outbox.id::text,
                         convert_to(left(outbox.queue, 512), {ENCODING}),
                         substr(convert_to(outbox.body::text, {ENCODING}), 1, {BODY_BYTES_MAX} + 1) AS body,
                         convert_to(left(outbox.traceparent, 512), {ENCODING})
@@ -154,11 +157,14 @@ impl Connection {
         let versions = self.lock_rows(table, &rows).await?;
         for row in rows {
             let bytes = |column: &str| row.try_get::<_, Option<&[u8]>>(column);
-            let uuid = row.try_get::<_, Option<_>>("id")?.unwrap_or_default();
-            let id = RowId { position: row.try_get("position")?, uuid };
+            let uuid = row.try_get::<_, Option<&str>>("id")?.unwrap_or_default();
+            let id = RowId {
+                position: row.try_get("position")?,
+                fingerprint: row.try_get("fingerprint")?,
+            };
             let is_busy = versions.get(&id.position) != Some(&row.try_get("version")?);
             let write = Write::new(
-                &id.uuid,
+                uuid,
                 bytes("queue")?,
                 bytes("body")?.unwrap_or_default(),
                 bytes("traceparent")?,
@@ -190,87 +196,4 @@ impl Connection {
         let locked = self.client.query_typed(&query, &[(&positions, Type::INT8_ARRAY)]).await?;
         locked.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
     }
-
-    /// Also compares the ids, because positions repeat after a restore of the database.
-    pub(crate) async fn delete(&self, table: &Table, rows: &[RowId]) -> Result<(), DatabaseError> {
-        if !rows.is_empty() {
-            let (positions, ids): (Vec<_>, Vec<_>) =
-                rows.iter().map(|row| (row.position, &row.uuid)).unzip();
-            let source =
-                format!("FROM {} WHERE position = ANY ($1) AND id::text = ANY ($2)", table.sql());
-            let values: [(&(dyn ToSql + Sync), _); _] =
-                [(&positions, Type::INT8_ARRAY), (&ids, Type::TEXT_ARRAY)];
-            let deleted = self.client.execute_typed(&format!("DELETE {source}"), &values).await?;
-            if deleted < rows.len() as u64
-                && !self
-                    .client
-                    .query_typed(&format!("SELECT 1 {source}"), &values)
-                    .await?
-                    .is_empty()
-            {
-                return Err(
-                    format!("a trigger or rule keeps rows of {table} from being deleted").into()
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Also gives the row a new id, because the cluster has stored the response for the old one. If
-    /// a foreign key or a trigger forbids that, a retry fails until the cluster has forgotten it.
-    pub(crate) async fn store_remainder(
-        &self,
-        table: &Table,
-        Remainder { id, body, error }: &Remainder,
-    ) -> Result<(), DatabaseError> {
-        let error = ascii(error);
-        let values: [(&(dyn ToSql + Sync), _); _] = [
-            (&id.position, Type::INT8),
-            (&id.uuid, Type::TEXT),
-            (body, Type::TEXT),
-            (&error, Type::TEXT),
-        ];
-        let update = |more: &str| {
-            format!(
-                "UPDATE {} SET body = $3::json, error = $4 {more} WHERE position = $1 AND id::text = $2",
-                table.sql()
-            )
-        };
-        self.client.batch_execute("SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT old_id").await?;
-        if self.client.execute_typed(&update(", id = gen_random_uuid()"), &values).await.is_err() {
-            self.client.batch_execute("ROLLBACK TO old_id").await?;
-            self.client.execute_typed(&update(""), &values).await?;
-        }
-        Ok(self.client.batch_execute("RELEASE old_id").await?)
-    }
-
-    pub(crate) async fn set_errors(
-        &self,
-        table: &Table,
-        rows: &[(i64, String)],
-    ) -> Result<(), DatabaseError> {
-        if !rows.is_empty() {
-            let (positions, errors): (Vec<_>, Vec<_>) =
-                rows.iter().map(|it| (it.0, ascii(&it.1))).unzip();
-            let query = format!(
-                "UPDATE {} SET error = $2[array_position($1, position::int8)] WHERE position = ANY ($1)",
-                table.sql()
-            );
-            self.client
-                .execute_typed(
-                    &query,
-                    &[(&positions, Type::INT8_ARRAY), (&errors, Type::TEXT_ARRAY)],
-                )
-                .await?;
-        }
-        Ok(())
-    }
-}
-
-/// An error can quote characters that the encoding of the database lacks.
-fn ascii(text: &str) -> String {
-    let escape = |it: char| {
-        if matches!(it, ' '..='~') { it.into() } else { it.escape_default().to_string() }
-    };
-    text.chars().map(escape).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferry_api::{Code, Problem, TaskState};
+use ferry_api::{Code, Problem, TaskState, UniqueUntil};
 use ferry_client::{Cause, Client, Error};
 use ferry_types::TaskId;
 use futures::stream::{self, StreamExt};
@@ -65,6 +65,13 @@ struct Item {
     existed: bool,
 }
 
+/// A task that has a unique key.
+struct Owner {
+    state: TaskState,
+    /// True if it has the key for a fixed time, whatever its state.
+    has_time: bool,
+}
+
 /// # Errors
 /// The outcome is unknown, or the cluster takes no rows at all.
 pub(crate) async fn send(
@@ -125,7 +132,7 @@ fn owners(write: &Write, response: &RawValue) -> Result<Vec<(usize, TaskId)>, Er
         }
     };
     let items = tasks.iter().enumerate();
-    let owners = items.filter(|(index, item)| item.existed && !write.unchecked.contains(index));
+    let owners = items.filter(|(index, item)| item.existed && !write.replacements.contains(index));
     Ok(owners.map(|(index, item)| (index, item.id)).collect())
 }
 
@@ -134,12 +141,14 @@ fn owners(write: &Write, response: &RawValue) -> Result<Vec<(usize, TaskId)>, Er
 async fn check_owners(client: &Client, owners: &[(usize, TaskId)], is_replayed: bool) -> Answer {
     let deadline = Instant::now() + READ_TIME;
     let read =
-        |(index, owner)| async move { (index, owner, state_of(client, owner, deadline).await) };
+        |(index, owner)| async move { (index, owner, read_owner(client, owner, deadline).await) };
     let mut reads = stream::iter(owners.to_vec()).map(read).buffered(READS_MAX);
     let (mut findings, mut missing) = (Vec::new(), Vec::new());
     while let Some((index, owner, state)) = reads.next().await {
         findings.push(match state {
-            Ok(TaskState::Dead) => format!("the dead task {owner} has one of their unique keys"),
+            Ok(Owner { state: TaskState::Dead, has_time: false }) => {
+                format!("the dead task {owner} has one of their unique keys")
+            }
             // Only a stored response is old enough for somebody to have purged the owner since.
             Err(Error::Refused(it)) if is_replayed && it.code == Code::TaskNotFound => {
                 format!("task {owner} had one of their unique keys, is gone, and may have died")
@@ -166,10 +175,12 @@ async fn check_owners(client: &Client, owners: &[(usize, TaskId)], is_replayed: 
     Answer::Incomplete { error, missing }
 }
 
-async fn state_of(client: &Client, task: TaskId, deadline: Instant) -> Result<TaskState, Error> {
+async fn read_owner(client: &Client, task: TaskId, deadline: Instant) -> Result<Owner, Error> {
     let read = async {
         let _permit = READS.acquire().await;
-        Ok(client.task(task).await?.state)
+        let task = client.task(task).await?;
+        let has_time = task.unique.is_some_and(|it| it.until != UniqueUntil::Done);
+        Ok(Owner { state: task.state, has_time })
     };
     timeout_at(deadline, read).await.unwrap_or_else(|_elapsed| {
         Err(Error::Unanswered { cause: Cause::Timeout { url: "the cluster".into() } })
@@ -190,15 +201,13 @@ async fn conflict(client: &Client, write: &Write, problem: Problem) -> Answer {
     let (owner, replaces, has_time) = match (write.shape, problem.task) {
         // The other tasks of the row are no duplicates.
         (Shape::Other, _) | (_, None) => return Answer::Invalid(problem.detail),
-        (Shape::Task | Shape::UniqueTask { replaces: false, has_time: true }, _) => {
-            return Answer::Duplicate;
-        }
+        (Shape::Task, _) => return Answer::Duplicate,
         (Shape::UniqueTask { replaces, has_time }, Some(owner)) => (owner, replaces, has_time),
     };
-    match state_of(client, owner, Instant::now() + READ_TIME).await {
-        Ok(TaskState::Dead) => blocked_by(owner),
+    match read_owner(client, owner, Instant::now() + READ_TIME).await {
+        Ok(it) if it.state == TaskState::Dead && (replaces || !it.has_time) => blocked_by(owner),
         // The key outlasts its task, so waiting would only stall the rows behind.
-        Ok(state) if has_time && state.is_finished() => Answer::Duplicate,
+        Ok(it) if it.has_time && it.state.is_finished() => Answer::Duplicate,
         Err(Error::Refused(problem)) if has_time && problem.code == Code::TaskNotFound => {
             Answer::Duplicate
         }

@@ -13,6 +13,7 @@ mod delivery;
 mod holds;
 mod pass;
 mod relay;
+mod results;
 mod row;
 mod table;
 mod tls;

@@ -204,9 +204,7 @@ impl Relay {
 
     async fn commit(&mut self, connection: &Connection) -> Result<(), DatabaseError> {
         connection.delete(&self.table, &self.undeleted).await?;
-        for remainder in &self.remainders {
-            connection.store_remainder(&self.table, remainder).await?;
-        }
+        connection.store_remainders(&self.table, &self.remainders).await?;
         connection.commit().await?;
         self.undeleted.clear();
         self.remainders.clear();

@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 #[derive(Clone)]
 pub(crate) struct RowId {
     pub(crate) position: i64,
-    pub(crate) uuid: String,
+    /// A hash of the id and the request. Positions repeat after a restore of the database, and a
+    /// row can be edited while the relay is cut off.
+    pub(crate) fingerprint: i64,
 }
 
 /// The tasks of an accepted batch that may never run.
@@ -38,9 +40,8 @@ pub(crate) struct Write {
     pub(crate) traceparent: Option<String>,
     pub(crate) keys: BTreeSet<Key>,
     pub(crate) shape: Shape,
-    /// The indexes of the tasks for which any owner of their unique key may stand in: they have
-    /// replaced its payload, or the key has a time.
-    pub(crate) unchecked: BTreeSet<usize>,
+    /// The indexes of the tasks that replace the owner of their unique key.
+    pub(crate) replacements: BTreeSet<usize>,
 }
 
 /// Rows that share a key are sent one after another.
@@ -83,10 +84,6 @@ impl Unique {
     fn replaces(&self) -> bool {
         self.on_conflict == Some(OnConflict::Replace)
     }
-
-    fn has_time(&self) -> bool {
-        self.until.is_number()
-    }
 }
 
 impl Write {
@@ -115,23 +112,23 @@ impl Write {
             Ok(task) if queue.is_some() => {
                 let shape = task.unique.as_ref().map_or(Shape::Task, |unique| Shape::UniqueTask {
                     replaces: unique.replaces(),
-                    has_time: unique.has_time(),
+                    has_time: unique.until.is_number(),
                 });
                 (shape, vec![task])
             }
             Ok(_) | Err(_) => (Shape::Other, Vec::new()),
         };
-        let (mut keys, mut unchecked) = (BTreeSet::new(), BTreeSet::new());
+        let (mut keys, mut replacements) = (BTreeSet::new(), BTreeSet::new());
         for (index, task) in tasks.into_iter().enumerate() {
-            if task.unique.as_ref().is_some_and(|it| it.replaces() || it.has_time()) {
-                unchecked.insert(index);
+            if task.unique.as_ref().is_some_and(Unique::replaces) {
+                replacements.insert(index);
             }
             let Some(queue) = queue.as_ref().or(task.queue.as_ref()) else { continue };
             for (is_unique, name) in [(false, task.key), (true, task.unique.map(|it| it.key))] {
                 keys.extend(name.map(|name| Key { queue: queue.clone(), is_unique, name }));
             }
         }
-        Ok(Self { queue, idempotency_key, body, traceparent, keys, shape, unchecked })
+        Ok(Self { queue, idempotency_key, body, traceparent, keys, shape, replacements })
     }
 
     /// Returns true if a node of this version would know all fields of the body.

@@ -9,7 +9,15 @@ from cluster import wait_until
 from queues import ODD_JSON, Queue, until_forgotten
 
 RETURN = {"key": "u", "on_conflict": "return"}
+TIMED = RETURN | {"until": 86_400_000}
 BATCH = {"tasks": [{"payload": "free"}, {"payload": "keyed", "unique": RETURN}]}
+FOREIGN_KEY = """
+    ALTER TABLE ferry_outbox ADD UNIQUE (id);
+    CREATE TABLE notes (outbox uuid REFERENCES ferry_outbox (id) ON DELETE CASCADE {});
+    INSERT INTO notes SELECT id FROM ferry_outbox"""
+TRIGGER = """
+    CREATE FUNCTION act() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {}; END $$;
+    CREATE TRIGGER act BEFORE UPDATE ON ferry_outbox FOR EACH {} EXECUTE FUNCTION act()"""
 
 
 def add_dead_owner(queue, unique=RETURN):
@@ -109,12 +117,15 @@ def test_a_replacement_is_not_missing(cluster, database, queue, target, relay):
 
 
 @pytest.mark.parametrize("is_batch", [False, True])
-def test_a_key_with_a_time_makes_a_duplicate_despite_death(is_batch, database, queue, relay):
-    task = {"payload": "copy", "unique": RETURN | {"until": 86_400_000}}
-    add_dead_owner(queue, task["unique"])
+@pytest.mark.parametrize(("owner", "row"), [(TIMED, TIMED), (TIMED, RETURN), (RETURN, TIMED)])
+def test_a_dead_owner_counts_only_if_its_key_has_a_time(
+    owner, row, is_batch, database, queue, relay
+):
+    add_dead_owner(queue, owner)
+    task = {"payload": "copy", "unique": row}
     database.insert(queue.name, {"tasks": [task]} if is_batch else task)
     relay("--drain").succeeds()
-    assert (database.errors(), queue.payloads()) == ({}, ["owner"])
+    assert (len(database.errors()), queue.payloads()) == (owner is RETURN, ["owner"])
 
 
 def test_a_relay_remembers_a_part_through_an_outage(forgetful, postgres, database, target, relay):
@@ -168,18 +179,63 @@ def test_an_owner_that_has_just_succeeded_causes_no_error(cluster, database, tar
     assert (database.errors(), queue.payloads()) == ({}, ["free"])
 
 
-@pytest.mark.parametrize("check", ["", "DEFERRABLE INITIALLY DEFERRED"])
-def test_a_foreign_key_may_refer_to_the_id_of_a_part(check, forgetful, database, relay):
+@pytest.mark.parametrize(
+    "obstacle",
+    [
+        FOREIGN_KEY.format(""),
+        FOREIGN_KEY.format("DEFERRABLE INITIALLY DEFERRED"),
+        TRIGGER.format("RETURN NULL", "ROW WHEN (NEW.id <> OLD.id)"),
+    ],
+    ids=["foreign key", "deferred", "trigger"],
+)
+def test_a_part_keeps_an_id_that_must_not_change(obstacle, forgetful, database, relay):
     queue = Queue(forgetful)
     add_dead_owner(queue)
     database.insert(queue.name, BATCH)
-    database.execute(f"""
-        ALTER TABLE ferry_outbox ADD UNIQUE (id);
-        CREATE TABLE notes (outbox uuid REFERENCES ferry_outbox (id) ON DELETE CASCADE {check});
-        INSERT INTO notes SELECT id FROM ferry_outbox""")
+    database.execute(obstacle)
     process = relay("--drain", cluster=forgetful)
     wait_until(lambda: process.poll() == 0 or len(queue.tasks()) > 2, "it has decided")
     assert queue.payloads() == ["owner", "free"]
     until_forgotten(forgetful)
     purge_and_retry(queue, database, relay)
     assert (database.errors(), queue.payloads()) == ({}, ["free", "keyed"])
+
+
+def test_a_trigger_that_keeps_a_part_unchanged_is_reported(forgetful, database, relay):
+    queue = Queue(forgetful)
+    add_dead_owner(queue)
+    database.insert(queue.name, BATCH)
+    database.execute(TRIGGER.format("RETURN NULL", "ROW"))
+    process = relay(cluster=forgetful)
+    wait_until(lambda: "trigger" in process.messages or len(queue.tasks()) > 2, "it has decided")
+    assert queue.payloads() == ["owner", "free"]
+
+
+def test_parts_share_their_statements(database, queue, relay):
+    """With a round trip for each, a distant database would never finish in time."""
+    tasks = [{"payload": n, "unique": RETURN | {"key": str(n)}} for n in range(200)]
+    for task in tasks:
+        add_dead_owner(queue, task["unique"])
+    database.insert(queue.name, *({"tasks": [task]} for task in tasks))
+    database.execute("CREATE SEQUENCE updates")
+    database.execute(TRIGGER.format("PERFORM nextval('updates'); RETURN NULL", "STATEMENT"))
+    relay("--drain").succeeds()
+    [[updates]] = database.execute("SELECT last_value FROM updates")
+    assert len(database.errors()) == len(tasks) > 2 * updates
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_an_edit_during_an_outage_is_kept(is_dead, cluster, database, queue, target, relay):
+    def read(request):
+        database.execute("""
+            SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity
+            WHERE datname = current_database() AND pid <> pg_backend_pid()""")
+        database.execute("UPDATE ferry_outbox SET body = %s", json.dumps(edited))
+        request.reply(*request.forward(cluster))
+
+    edited = {"tasks": [*BATCH["tasks"], {"payload": "added"}]}
+    add_dead_owner(queue) if is_dead else queue.enqueue(unique=RETURN)
+    proxy(cluster, target, read)
+    database.insert(queue.name, BATCH)
+    relay("--drain", FERRY_SERVER=target.url).succeeds()
+    assert database.execute("SELECT body FROM ferry_outbox WHERE error NOTNULL") == [(edited,)]
