@@ -109,8 +109,9 @@ def test_body_that_was_read_is_named(app):
         (lambda request: request.form, "grüße"),
         (lambda request: request.get_json(), "grüße"),
         (lambda request: request.stream.read(), "already read"),
+        (lambda it: it.environ.update({"wsgi.input": io.BytesIO(it.stream.read())}), "grüße"),
     ],
-    ids=["nothing", "form", "json", "stream"],
+    ids=["nothing", "form", "json", "stream", "put back"],
 )
 def test_hook_of_flask_may_read_the_body(app, hook, expected):
     class Connection(io.BytesIO):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import contextlib
+import io
 import os
 import re
 import socket
@@ -94,8 +95,10 @@ def read(environ: Environ) -> bytes:
         size = 0
     # After a hook of Flask has read the body, the socket of the server would wait for more.
     request: Any = environ.get("werkzeug.request")
-    is_opened = "stream" in getattr(request, "__dict__", ())
-    stream = request.stream if is_opened else environ["wsgi.input"]
+    is_opened, stream = "stream" in getattr(request, "__dict__", ()), environ["wsgi.input"]
+    # A hook may have put the body back, in memory.
+    if is_opened and type(stream) is not io.BytesIO:
+        stream = request.stream
     while len(body) < size and (part := stream.read(size - len(body))):
         body += part
     return bytes(request.get_data() if is_opened and not body else body)
