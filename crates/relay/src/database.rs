@@ -127,11 +127,11 @@ impl Connection {
         // The recursion stops at the limit of the bytes, while a window would unpack all bodies.
         // Texts travel as bytes, because one invalid text in SQL_ASCII would fail the whole query.
         let query = format!(
-            "WITH RECURSIVE page (number, bytes, position, version, fingerprint, id, queue, body, traceparent) AS (
+            "WITH RECURSIVE {PAGE} (number, bytes, position, version, fingerprint, id, queue, body, traceparent) AS (
                SELECT 0, 0::int8, '{}'::int8, '', 0::int8, '', ''::bytea, ''::bytea, ''::bytea
                UNION ALL
                SELECT number + 1, bytes + coalesce(length(next.body), 0), next.*
-               FROM page, LATERAL (
+               FROM {PAGE} AS page, LATERAL (
                  SELECT outbox.position::int8, ctid::text, {FINGERPRINT}, outbox.id::text,
                         convert_to(left(outbox.queue, 512), {ENCODING}),
                         substr(convert_to(outbox.body::text, {ENCODING}), 1, {BODY_BYTES_MAX} + 1) AS body,
@@ -143,9 +143,11 @@ impl Connection {
                ) AS next
                WHERE number < {PAGE_ROWS} AND bytes < {PAGE_BYTES}
              )
-             SELECT * FROM page WHERE number > 0",
+             SELECT * FROM {PAGE} WHERE number > 0",
             i64::MIN,
             table.sql(),
+            // No table can have this name.
+            PAGE = r#""the page""#,
             ENCODING = "(SELECT CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END::name)",
         );
         let (queues, positions) = holds.skipped();

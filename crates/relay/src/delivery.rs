@@ -92,20 +92,30 @@ pub(crate) async fn send(
             None => request,
         }
     };
-    let mut result = request().send_with_replayed().await;
-    // A proxy may have refused the request that the row has shared with others.
-    if matches!(&result, Err(Error::Refused(problem)) if problem.code == Code::BodyTooLarge) {
-        result = request().alone().send_with_replayed().await;
-    }
-    let problem = match result {
-        Err(Error::Refused(problem)) => problem,
-        Err(error) => return Err(error),
-        Ok((response, is_replayed)) => {
-            return Ok(check_owners(client, &owners(write, &response)?, is_replayed).await);
+    let mut gone = None;
+    loop {
+        let mut result = request().send_with_replayed().await;
+        // A proxy may have refused the request that the row has shared with others.
+        if matches!(&result, Err(Error::Refused(problem)) if problem.code == Code::BodyTooLarge) {
+            result = request().alone().send_with_replayed().await;
         }
-    };
+        match result {
+            Ok((response, is_replayed)) => {
+                return Ok(check_owners(client, &owners(write, &response)?, is_replayed).await);
+            }
+            Err(Error::Refused(problem)) if problem.code == Code::AlreadyExists => {
+                if let Some(answer) = conflict(client, write, *problem, &mut gone).await {
+                    return Ok(answer);
+                }
+            }
+            Err(Error::Refused(problem)) => return refusal(write, problem),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn refusal(write: &Write, problem: Box<Problem>) -> Result<Answer, Error> {
     match problem.status {
-        _ if problem.code == Code::AlreadyExists => Ok(conflict(client, write, *problem).await),
         _ if problem.code == Code::UnknownField && write.has_known_fields() => {
             let reason = format!("it needs a newer cluster: {}", problem.detail);
             Ok(Answer::Held { reason, by_queue: false })
@@ -197,24 +207,31 @@ fn blocked_by(owner: TaskId) -> Answer {
     Answer::Invalid(format!("the dead task {owner} has its unique key; retry or delete that task"))
 }
 
-async fn conflict(client: &Client, write: &Write, problem: Problem) -> Answer {
+/// Returns `None` if the row must be sent once more, and then notes the owner in `gone`.
+async fn conflict(
+    client: &Client,
+    write: &Write,
+    problem: Problem,
+    gone: &mut Option<TaskId>,
+) -> Option<Answer> {
     let (owner, replaces, has_time) = match (write.shape, problem.task) {
         // The other tasks of the row are no duplicates.
-        (Shape::Other, _) | (_, None) => return Answer::Invalid(problem.detail),
-        (Shape::Task, _) => return Answer::Duplicate,
+        (Shape::Other, _) | (_, None) => return Some(Answer::Invalid(problem.detail)),
+        (Shape::Task, _) => return Some(Answer::Duplicate),
         (Shape::UniqueTask { replaces, has_time }, Some(owner)) => (owner, replaces, has_time),
     };
-    match read_owner(client, owner, Instant::now() + READ_TIME).await {
+    let held =
+        || Answer::Held { reason: format!("task {owner} has its unique key"), by_queue: false };
+    Some(match read_owner(client, owner, Instant::now() + READ_TIME).await {
         Ok(it) if it.state == TaskState::Dead && (replaces || !it.has_time) => blocked_by(owner),
-        // The key outlasts its task, so waiting would only stall the rows behind.
-        Ok(it) if it.has_time && it.state.is_finished() => Answer::Duplicate,
-        Err(Error::Refused(problem)) if has_time && problem.code == Code::TaskNotFound => {
-            Answer::Duplicate
-        }
         Ok(_) if !replaces => Answer::Duplicate,
         Err(error) if !replaces && is_hidden(&error) => Answer::Duplicate,
-        Ok(_) | Err(_) => {
-            Answer::Held { reason: format!("task {owner} has its unique key"), by_queue: false }
+        // The key outlasts its task, so waiting would only stall the rows behind.
+        Ok(it) if has_time && it.has_time && it.state.is_finished() => Answer::Duplicate,
+        // Only a second conflict shows that this key has outlasted its task.
+        Err(Error::Refused(it)) if has_time && it.code == Code::TaskNotFound => {
+            if gone.replace(owner)? == owner { Answer::Duplicate } else { held() }
         }
-    }
+        Ok(_) | Err(_) => held(),
+    })
 }

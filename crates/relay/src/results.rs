@@ -45,11 +45,13 @@ impl Connection {
             (&bodies, Type::TEXT_ARRAY),
             (&errors, Type::TEXT_ARRAY),
         ];
+        // Without `ANY`, the planner would hash the whole table.
         let update = |more: &str| {
             format!(
                 "UPDATE {} AS outbox SET body = part.body::json, error = part.error {more}
                  FROM unnest($1, $2, $3, $4) AS part (position, fingerprint, body, error)
-                 WHERE outbox.position = part.position AND {FINGERPRINT} = part.fingerprint",
+                 WHERE outbox.position = ANY ($1) AND outbox.position = part.position
+                   AND {FINGERPRINT} = part.fingerprint",
                 table.sql()
             )
         };

@@ -239,3 +239,50 @@ def test_an_edit_during_an_outage_is_kept(is_dead, cluster, database, queue, tar
     database.insert(queue.name, BATCH)
     relay("--drain", FERRY_SERVER=target.url).succeeds()
     assert database.execute("SELECT body FROM ferry_outbox WHERE error NOTNULL") == [(edited,)]
+
+
+def test_storing_parts_reads_no_other_rows(database, queue, relay):
+    def count(columns):
+        return database.execute(f"SELECT {columns} FROM pg_stat_user_tables")[0][0]
+
+    # The statistics of an outbox mostly describe an empty table.
+    database.execute("ALTER TABLE ferry_outbox SET (autovacuum_enabled = off)")
+    database.fill(queue.name, 1)
+    database.execute("DELETE FROM ferry_outbox")
+    with database.connect() as connection:
+        connection.autocommit = True
+        connection.execute("VACUUM ANALYZE ferry_outbox")
+    add_dead_owner(queue)
+    database.insert(queue.name, BATCH)
+    others = "SELECT '{}', 'old' FROM generate_series(1, 1000)"
+    database.execute(f"INSERT INTO ferry_outbox (body, error) {others}")
+    relay("--drain").succeeds()
+    wait_until(lambda: count("n_tup_upd"), "the statistics have arrived")
+    assert count("seq_tup_read + idx_tup_fetch") < 100
+
+
+@pytest.mark.parametrize(("owner", "payloads"), [(RETURN, ["new"]), (TIMED, [])])
+def test_a_replacement_yields_to_a_removed_owner_only_if_that_has_a_time(
+    owner, payloads, cluster, database, queue, target, relay
+):
+    def read(request):
+        while leases:
+            queue.request("POST", f"/v1/leases/{leases.pop()}/nack", {"dead": True})
+        queue.request("POST", f"{queue.path}/purge", {"state": "dead"})
+        request.reply(*request.forward(cluster))
+
+    queue.enqueue("owner", unique=owner)
+    leases = [queue.lease()]
+    proxy(cluster, target, read)
+    database.insert(queue.name, {"payload": "new", "unique": TIMED | {"on_conflict": "replace"}})
+    relay("--drain", FERRY_SERVER=target.url).succeeds()
+    assert (database.errors(), queue.payloads()) == ({}, payloads)
+
+
+def test_a_replacement_without_a_time_awaits_the_key(database, queue, relay):
+    queue.enqueue("owner", unique=TIMED)
+    queue.request("POST", f"/v1/leases/{queue.lease()}/ack", {})
+    database.fill(queue.name, 1, unique=RETURN | {"on_conflict": "replace"})
+    process = relay("--drain")
+    wait_until(lambda: process.poll() == 0 or "held" in process.messages, "it has decided")
+    assert database.waiting() == 1

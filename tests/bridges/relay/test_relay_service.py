@@ -71,7 +71,7 @@ def test_a_wrong_url_gives_one_line(database, cli, relay, role_url, tmp_path):
 
 
 def test_a_table_can_have_another_name(database, queue, cli, relay):
-    names = ["order", "Order", "Shop.select", "_" + "x" * 62]
+    names = ["order", "Order", "page", "part", "outbox", "Shop.select", "_" + "x" * 62]
     database.execute('CREATE SCHEMA "Shop"')
     for name in names:
         database.execute(cli("relay", "--print-schema", "--table", name).succeeds().output)
