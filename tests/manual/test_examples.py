@@ -235,7 +235,7 @@ class LossyProxy(http.server.BaseHTTPRequestHandler):
 LOST_RESPONSES = r"""$ printf '{"seconds": 0}\n{"seconds": 0}\n' | ferry enqueue jobs -
 enqueued 2 tasks in jobs
 $ FERRY_SERVER=$PROXY python3 worker.py 2> worker.log &
-$ until grep -q 't2: ack' worker.log; do sleep 0.1; done
+$ until grep -qs 't2: ack' worker.log; do sleep 0.1; done
 $ ferry tasks --json | jq -c '[.id, .state, .attempt]'
 ["t1","succeeded",1]
 ["t2","succeeded",1]
