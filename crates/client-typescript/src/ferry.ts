@@ -6,7 +6,7 @@ import { hasCode } from "./errors.js";
 import { type Handler, handlerOf } from "./serve/handler.js";
 import { Receiver, type ServeOptions } from "./serve/receiver.js";
 import { runAlone } from "./tasks/batch.js";
-import { checkInteger, checkValues, SLOTS_MAX } from "./tasks/checks.js";
+import { checkInteger, checkValues, SLOTS_MAX, warnOfValues } from "./tasks/checks.js";
 import { type Declarations, listSchedules, read, Schedule } from "./tasks/declarations.js";
 import { type AnyDefinition, split } from "./tasks/definitions.js";
 import { Job } from "./tasks/job.js";
@@ -47,6 +47,8 @@ export interface FerryOptions extends ConnectionOptions {
   queue?: string | undefined;
   /** Options of all tasks. */
   defaults?: Options | undefined;
+  /** Makes `undefined` remove an inherited option of a task, as in 0.1.0. By default, it counts as not given. */
+  undefinedResets?: boolean | undefined;
 }
 
 const NO_JOBS: Api["StateCounts"] = {
@@ -80,17 +82,20 @@ export class Ferry {
   readonly declarations: Declarations;
   /** @internal */
   readonly connection: ConnectionOptions;
+  /** @internal */
+  readonly undefinedResets: boolean;
   /** @internal Replaces the cluster in a test. */
   replacement: Sender | undefined;
   readonly #defaults: Options;
   #cluster: Cluster | undefined;
 
   constructor(options: FerryOptions = {}) {
-    checkNames(options, ["queue", "defaults", "servers", "apiKey", "authority", "timeout"]);
-    const { queue = "default", defaults = {}, ...connection } = options;
+    checkNames(options, ["queue", "defaults", "servers", "apiKey", "authority", "timeout", "undefinedResets"]);
+    const { queue = "default", defaults = {}, undefinedResets = false, ...connection } = options;
     this.queue = queue;
+    this.undefinedResets = undefinedResets;
     this.declarations = { home: queue, queues: new Map(), schedules: new Map() };
-    this.#defaults = merged({}, defaults);
+    this.#defaults = merged({}, defaults, undefinedResets);
     this.connection = connection;
   }
 
@@ -116,8 +121,8 @@ export class Ferry {
   task(definition: AnyDefinition): AnyTask {
     const [declaration, options] = split(definition);
     if (this.tasks.has(declaration.name)) throw new TypeError(`there is a task named ${declaration.name} already`);
-    const task = new Task(this, declaration, merged(this.#defaults, options));
-    checkValues(task.settings);
+    const task = new Task(this, declaration, merged(this.#defaults, options, this.undefinedResets));
+    warnOfValues(`the task ${task.name}`, task.settings);
     this.tasks.set(task.name, task);
     return task;
   }
@@ -225,7 +230,7 @@ export class Ferry {
   /** Makes workers give a queue these settings when they start. Other settings stay as they are. */
   declareQueue(name: string, settings: QueueOptions): void {
     const fields = queueFields(settings);
-    checkValues(settings);
+    warnOfValues(`the queue ${name}`, settings);
     this.declarations.queues.set(name, fields);
   }
 
@@ -234,7 +239,7 @@ export class Ferry {
     const fullName = safeName(`${this.queue}.${name}`);
     if (this.declarations.schedules.has(fullName)) throw new TypeError(`there is a schedule named ${fullName} already`);
     const schedule = new Schedule(step, options);
-    checkValues(options);
+    warnOfValues(`the schedule ${name}`, options);
     this.declarations.schedules.set(fullName, schedule);
   }
 

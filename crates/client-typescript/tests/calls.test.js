@@ -8,6 +8,7 @@ import { setTimeout } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { Ferry, InvalidInput, NonRetryableError, OutcomeUnknown, Snooze } from "ferry-queue";
 import { capture } from "ferry-queue/testing";
+import { z } from "zod";
 import { Cluster, serve, startProxy, until } from "./support.js";
 
 const cluster = await Cluster.start();
@@ -52,6 +53,43 @@ test("undefined keeps an option, and null removes it", async () => {
       ["default", {}],
     ],
   );
+});
+
+test("with undefinedResets, undefined removes an option", async () => {
+  const ferry = new Ferry({ undefinedResets: true, defaults: { priority: 9 } });
+  const { jobs } = capture(ferry);
+  const task = ferry.task({ name: "pay", priority: undefined, queue: "money", retry: { attempts: 1 }, delay: 5 });
+  await task.enqueue(1, { retry: { attempts: undefined }, queue: undefined, runAt: undefined });
+  assert.deepEqual([jobs[0].queue, jobs[0].fields], ["default", {}]);
+});
+
+test("an option out of range fails only where it is used", async (context) => {
+  const warnings = context.mock.method(process, "emitWarning", () => {}).mock;
+  const ferry = cluster.app();
+  const task = ferry.task({ name: "urgent", priority: 10, run() {} });
+  ferry.declareQueue(ferry.queue, { maxConcurrency: 0 });
+  assert.equal(warnings.callCount(), 2);
+  await task.enqueue(1, { priority: 9 });
+  await assert.rejects(task.enqueue(1), /priority/);
+  await assert.rejects(serve(context, ferry).ended, /max_concurrency/);
+});
+
+test("Python's note of unset fields is hidden, and stays only with an unchanged object", async (context) => {
+  const ferry = cluster.app();
+  const patch = { email: null, "$ferry:unset": ["email"] };
+  ferry.task({ name: "strict", input: z.strictObject({ email: z.null() }), run: Object.keys });
+  ferry.task({ name: "forward", run: (input) => input });
+  ferry.task({ name: "change", run: (input) => Object.assign(input, { email: "ada" }) });
+  serve(context, ferry, { deployWait: 0 });
+  for (const [name, result, stored = result] of [
+    ["strict", ["email"]],
+    ["forward", { email: null }, patch],
+    ["change", { email: "ada" }],
+  ]) {
+    const job = await cluster.enqueueJson(ferry, name, JSON.stringify({ args: [patch], kwargs: {} }));
+    assert.deepEqual(await job.result(), result);
+    assert.deepEqual((await (await fetch(`${cluster.urls[0]}/v1/tasks/${job.id}`)).json()).result, stored);
+  }
 });
 
 test("a bulk enqueue mixes queues, merges equal keys, and can be repeated", async (context) => {

@@ -85,7 +85,8 @@ test("a declared rate for each key delays no other key", async (context) => {
   assert.match(JSON.stringify((await cluster.task(third)).waits_for), /"reason":"rate"/);
 });
 
-test("bad options fail where they are declared", () => {
+test("bad options are reported where they are declared", (context) => {
+  context.mock.method(process, "emitWarning", (message) => assert.fail(message));
   const ferry = new Ferry();
   const good = ferry.task({ name: "good", run() {} });
   const task = (options) => ferry.task({ name: "bad", ...options });

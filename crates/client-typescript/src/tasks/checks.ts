@@ -34,6 +34,15 @@ const CHOICES: Record<string, unknown[]> = {
 };
 const TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:[0-5]\d)$/i;
 
+/** Warns of a value that fails `checkValues`. A program may override it, or never use it. */
+export function warnOfValues(subject: string, options: object): void {
+  try {
+    checkValues(options);
+  } catch (error) {
+    process.emitWarning(`${subject}: ${(error as Error).message}`, { code: "FERRY_INVALID_OPTION" });
+  }
+}
+
 export function checkValues(options: object, prefix = ""): void {
   for (const [key, value] of Object.entries(options).filter(([, each]) => each != null)) {
     const name = prefix + key;

@@ -203,8 +203,9 @@ export function checkNames(options: unknown, known: readonly string[]): void {
 }
 
 /** @internal Returns options with some changes. `retry` and `labels` are merged. */
-export function merged(earlier: Options, overrides: Overrides): Options {
+export function merged(earlier: Options, overrides: Overrides, undefinedResets: boolean): Options {
   checkNames(overrides, Object.keys(TASK));
+  const given = <T extends object>(all: T): T => (undefinedResets ? all : defined(all));
   const later = given(overrides) as Options;
   const options = { ...earlier, ...("delay" in later || "runAt" in later ? NO_START : {}), ...later };
   if (earlier.retry && later.retry && typeof later.retry === "object")
@@ -213,7 +214,7 @@ export function merged(earlier: Options, overrides: Overrides): Options {
   return options;
 }
 
-function given<T extends object>(options: T): T {
+function defined<T extends object>(options: T): T {
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as T;
 }
 
