@@ -11,6 +11,7 @@ from os import PathLike
 from typing import Any, TypeVar
 
 from ferry_queue.future import TaskFuture
+from ferry_queue.process import identity
 from ferry_queue.scheduler import DistributedTaskScheduler
 from ferry_queue.shutdown import Finalizer
 
@@ -79,7 +80,7 @@ class Executor(concurrent.futures.Executor):
 
         Raises TypeError if workers cannot import the function, or if an argument is not JSON.
         """
-        if self._process != os.getpid():
+        if self._process != identity():
             self._begin_process()
         submission: concurrent.futures.Future[None] = concurrent.futures.Future()
         with self._lock:
@@ -103,7 +104,7 @@ class Executor(concurrent.futures.Executor):
 
         With `cancel_futures`, calls that have not started are cancelled.
         """
-        if self._process != os.getpid():
+        if self._process != identity():
             self._begin_process()
         with self._lock:
             self._is_shut_down = True
@@ -124,7 +125,7 @@ class Executor(concurrent.futures.Executor):
         self._pending: set[concurrent.futures.Future[Any]] = set()
         # Set by the first call, which starts the workers.
         self._finalizer: Finalizer | None = None
-        self._process = os.getpid()
+        self._process = identity()
 
     def _start_workers(self) -> None:
         if self._max_workers > 0:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import concurrent.futures
-import os
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
@@ -15,6 +14,7 @@ from ferry_queue import aio
 from ferry_queue.aio.functions import Functions
 from ferry_queue.aio.task import TaskOptions
 from ferry_queue.future import TaskFuture, future_for
+from ferry_queue.process import identity
 from ferry_queue.shutdown import stop_before_exit, stop_on_signals
 from ferry_queue.threads import BackgroundLoop, LazyObject, run
 
@@ -119,7 +119,7 @@ class DistributedTaskScheduler:
 
         With `retry=False`, the task is not retried after an exception, but only if its worker dies.
         """
-        if self._process != os.getpid():
+        if self._process != identity():
             self._begin_process()
         inner = self._lazy.get()
 
@@ -184,7 +184,7 @@ class DistributedTaskScheduler:
 
         By default, waits for all tasks that this object has scheduled.
         """
-        if self._process != os.getpid():
+        if self._process != identity():
             self._begin_process()
         waited = list(self._futures) if futures is None else list(futures)
         return concurrent.futures.wait(waited, timeout)
@@ -229,7 +229,7 @@ class DistributedTaskScheduler:
             CALLBACK_THREADS, thread_name_prefix="ferry-callback"
         )
         self._futures: weakref.WeakSet[TaskFuture] = weakref.WeakSet()
-        self._process = os.getpid()
+        self._process = identity()
 
     def _create(self) -> aio.DistributedTaskScheduler:
         servers, api_key, authority, lease, timeout = self._options

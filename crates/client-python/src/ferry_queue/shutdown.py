@@ -14,7 +14,6 @@ import concurrent.futures.thread
 import contextlib
 import logging
 import math
-import os
 import signal
 import threading
 import time
@@ -25,12 +24,13 @@ from types import FrameType
 from typing import Any, ClassVar
 
 from ferry_queue import system
+from ferry_queue.process import PerProcess
 from ferry_queue.running import forks
 
 log = logging.getLogger("ferry_queue.worker")
 
 # Running workers, each with the function that stops it.
-workers: dict[concurrent.futures.Future[Any], Callable[[], None]] = {}
+workers: PerProcess[dict[concurrent.futures.Future[Any], Callable[[], None]]] = PerProcess(dict)
 
 
 class Finalizer:
@@ -39,7 +39,7 @@ class Finalizer:
     If neither happens, the function is called at exit. The process waits until it returns.
     """
 
-    pending: ClassVar[set[Finalizer]] = set()
+    pending: ClassVar[PerProcess[set[Finalizer]]] = PerProcess(set)
 
     def __init__(self, owner: object, function: Callable[[], None]) -> None:
         """`function` must not refer to `owner`, which would then never be garbage-collected."""
@@ -47,12 +47,12 @@ class Finalizer:
         # Locked by the first call of `start`, and never unlocked.
         self._started = threading.Lock()
         self._finished = threading.Event()
-        self.pending.add(self)
+        self.pending.get().add(self)
         weakref.finalize(owner, self.start).atexit = False
 
     def start(self) -> None:
         """Calls the function, unless it was called before."""
-        if self in self.pending and self._started.acquire(blocking=False):
+        if self in self.pending.get() and self._started.acquire(blocking=False):
             try:
                 threading.Thread(target=self._run, name="ferry-shutdown").start()
             except RuntimeError:
@@ -65,21 +65,21 @@ class Finalizer:
 
     def wait(self) -> None:
         """Waits until the function has returned."""
-        if self in self.pending:
+        if self in self.pending.get():
             self._finished.wait()
 
     def _run(self) -> None:
         try:
             self._function()
         finally:
-            self.pending.discard(self)
+            self.pending.get().discard(self)
             self._finished.set()
 
 
 def stop_before_exit(worker: concurrent.futures.Future[Any], stop: Callable[[], None]) -> None:
     """Makes the process call `stop` and wait for the worker before it exits."""
-    workers[worker] = stop
-    worker.add_done_callback(lambda done: workers.pop(done, None))
+    workers.get()[worker] = stop
+    worker.add_done_callback(lambda done: workers.get().pop(done, None))
 
 
 def stop_on_signals(
@@ -125,25 +125,17 @@ def stop_on_signals(
 
 def before_exit() -> None:
     """Finishes calls and stops workers, after the main thread has ended."""
-    finalizers = list(Finalizer.pending)
+    finalizers = list(Finalizer.pending.get())
     for finalizer in finalizers:
         finalizer.start()
     for finalizer in finalizers:
         finalizer.wait()
-    running = workers.copy()
+    running = workers.get().copy()
     for stop in running.values():
         stop()
     concurrent.futures.wait(running)
 
 
-def after_fork() -> None:
-    """Forgets the finalizers and workers of the parent, whose threads the child does not have."""
-    Finalizer.pending.clear()
-    workers.clear()
-
-
 # `threading._register_atexit` is private, but no public hook runs before the thread pools stop.
 # Its hooks run in reverse order.
 getattr(threading, "_register_atexit", atexit.register)(before_exit)
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=after_fork)

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
-import os
 import queue
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, TypeVar
 
 from ferry_queue import system
+from ferry_queue.process import PerProcess
 
 T = TypeVar("T")
 
@@ -22,9 +22,6 @@ class BackgroundLoop:
     It extends leases while the other threads are busy.
     """
 
-    _shared: ClassVar[BackgroundLoop | None] = None
-    _lock: ClassVar[threading.Lock] = threading.Lock()
-
     def __init__(self, name: str = "ferry") -> None:
         self.loop = system.new_background_loop()
         self._is_closed = False
@@ -34,16 +31,7 @@ class BackgroundLoop:
     @classmethod
     def shared(cls) -> BackgroundLoop:
         """Returns the loop of this process, which the first call starts."""
-        with cls._lock:
-            if cls._shared is None:
-                cls._shared = cls()
-            return cls._shared
-
-    @classmethod
-    def reset(cls) -> None:
-        """Forgets the loop in a forked child, which does not inherit the thread."""
-        cls._lock = threading.Lock()
-        cls._shared = None
+        return shared_loop.get()
 
     def start(self, coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
         """Starts a coroutine on the loop."""
@@ -82,8 +70,7 @@ class BackgroundLoop:
         self.loop.close()
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=BackgroundLoop.reset)
+shared_loop = PerProcess(BackgroundLoop)
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -91,29 +78,26 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     return BackgroundLoop.shared().run(coroutine)
 
 
-class LazyObject(Generic[T]):
-    """An asyncio object that is created on the background loop at first use.
+def run_alone(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine on a loop of its own, and leaves no thread behind, so a fork is safe."""
+    background = BackgroundLoop()
+    try:
+        result = background.run(coroutine)
+        background.run(background.loop.shutdown_default_executor())
+        return result
+    finally:
+        background.close()
+        background._thread.join()
 
-    A forked child creates its own.
-    """
+
+class LazyObject(PerProcess[T]):
+    """An asyncio object that each process creates on the background loop, at first use."""
 
     def __init__(self, create: Callable[[], T]) -> None:
-        self._create = create
-        self._lock = threading.Lock()
-        self._object: T | None = None
-        self._process = 0
+        async def create_on_loop() -> T:
+            return create()
 
-    def get(self) -> T:
-        """Returns the object, which the first call creates."""
-        if self._process != os.getpid():
-            self._lock, self._object, self._process = threading.Lock(), None, os.getpid()
-        with self._lock:
-            if self._object is None:
-                self._object = run(self._create_on_loop())
-            return self._object
-
-    async def _create_on_loop(self) -> T:
-        return self._create()
+        super().__init__(lambda: run(create_on_loop()))
 
 
 class DaemonThreads:

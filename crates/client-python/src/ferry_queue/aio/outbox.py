@@ -11,13 +11,19 @@ from __future__ import annotations
 import asyncio
 import math
 import re
-import secrets
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from ferry_queue.errors import RequestRejected
-from ferry_queue.transport.attempt import RESPONSE_DELAY, Answer, AttemptFailed, Request, error_from
+from ferry_queue.transport.attempt import (
+    RESPONSE_DELAY,
+    Answer,
+    AttemptFailed,
+    Request,
+    error_from,
+    new_key,
+)
 from ferry_queue.transport.documents import encode
 
 COMBINABLE = re.compile(r"/v1/(queues/[\w.-]{1,80}/tasks|leases/[\w./]+(?<!/children))")
@@ -42,7 +48,7 @@ def closed(*, maybe_written: bool) -> AttemptFailed:
 def is_combinable(request: Request) -> bool:
     """Returns True if a request may be sent together with others."""
     is_plain = len(request.content) <= WRITE_BYTES_MAX and request.headers.keys() <= TRACE
-    return request.key is not None and is_plain and bool(COMBINABLE.fullmatch(request.path))
+    return request.has_key and is_plain and bool(COMBINABLE.fullmatch(request.path))
 
 
 class SendAlone(Exception):
@@ -75,10 +81,10 @@ def combine(writes: list[Write]) -> Request:
 
     The cluster stores one compact response for all keys of a request that have the same prefix.
     """
-    prefix, is_minimal = f"p{secrets.token_urlsafe(12)}#", True
+    prefix, is_minimal = f"{new_key()}#", True
     for position, write in enumerate(writes):
         request = write.request
-        if request.may_change_key:
+        if request.chosen_key is None:
             request.use_key(f"{prefix}{position}")
         # Only enqueues return payloads.
         is_minimal &= request.is_minimal or request.path.startswith("/v1/leases/")
@@ -201,7 +207,6 @@ class Outbox:
     async def _send_together(self, writes: list[Write]) -> None:
         limit = max(max(write.deadline for write in writes) - time.monotonic(), 0.001)
         if len(writes) == 1:
-            writes[0].request.may_change_key = False
             writes[0].finish(await self._send(writes[0].request, limit))
             return
         try:

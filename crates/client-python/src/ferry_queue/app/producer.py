@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import os
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -16,6 +15,7 @@ from ferry_queue.app import tracing
 from ferry_queue.app.results import PAGE_ITEMS, read_pages
 from ferry_queue.errors import JobNotFound, RequestRejected
 from ferry_queue.options import Duration, milliseconds
+from ferry_queue.process import Identity, identity
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.batches import NewTask, enqueue_all
 from ferry_queue.transport.cluster import Cluster, Operation
@@ -43,7 +43,7 @@ class Producer:
         self._connect = connect
         self._cluster: Cluster | None = None
         # By process and event loop.
-        self._clients: dict[tuple[int, asyncio.AbstractEventLoop], Client] = {}
+        self._clients: dict[tuple[Identity, asyncio.AbstractEventLoop], Client] = {}
 
     @property
     def cluster(self) -> Cluster:
@@ -62,7 +62,7 @@ class Producer:
 
     def client(self) -> Client:
         """Returns the client of the current event loop."""
-        key = os.getpid(), asyncio.get_running_loop()
+        key = identity(), asyncio.get_running_loop()
         client = self._clients.get(key)
         if client is None:
             for other in list(self._clients):

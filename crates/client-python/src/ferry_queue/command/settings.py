@@ -15,7 +15,7 @@ from ferry_queue.app.steps import safe_name
 
 def new_name() -> str:
     """Returns a name that no other worker has, even in a container with the same process id."""
-    return safe_name(f"{socket.gethostname()[:60]}-{os.getpid()}-{secrets.token_hex(2)}")
+    return safe_name(f"{socket.gethostname()[:56]}-{os.getpid()}-{secrets.token_hex(6)}")
 
 
 @dataclasses.dataclass

@@ -9,7 +9,6 @@ from __future__ import annotations
 import concurrent.futures
 import contextlib
 import io
-import os
 import re
 import socket
 import sys
@@ -20,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from ferry_queue import threads
 from ferry_queue.options import Duration
+from ferry_queue.process import identity
 from ferry_queue.push.endpoint import Endpoint
 from ferry_queue.push.messages import BODY_BYTES_MAX, Refusal, Response, Secrets
 from ferry_queue.push.receiver import STOPPED, Receiver
@@ -66,7 +66,7 @@ class WsgiHandler(Endpoint):
 
     def _new_receiver(self) -> Receiver:
         receiver = Receiver(self._app, self._deploy_wait, BackgroundLoop("ferry-coroutines"))
-        self._hooks[os.getpid()].callback(lambda: threads.run(receiver.wait_for_listeners()))
+        self._hooks[identity()].callback(lambda: threads.run(receiver.wait_for_listeners()))
         return receiver
 
 

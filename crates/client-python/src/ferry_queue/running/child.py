@@ -14,6 +14,7 @@ import threading
 from typing import Any
 
 from ferry_queue import system
+from ferry_queue.process import identity
 from ferry_queue.running import forks
 from ferry_queue.running.attempt import Attempt, Handler, current
 from ferry_queue.running.outcome import Outcome
@@ -31,12 +32,12 @@ class Parent(Report):
         # The application may have set a default timeout.
         self._socket.setblocking(True)
         self._lock = threading.Lock()
-        self._process = os.getpid()
+        self._process = identity()
         self.tasks = map(json.loads, self._socket.makefile("rb"))
 
     def send(self, message: dict[str, Any]) -> None:
         """Sends a message, unless a function has forked this process."""
-        if os.getpid() == self._process:
+        if identity() == self._process:
             with self._lock:
                 self._socket.sendall(json.dumps(message).encode() + b"\n")
 
@@ -60,7 +61,7 @@ def end_with_parent(lifeline: int) -> None:
 
 def serve(handler: Handler, descriptor: int, *, reports_memory: bool = False) -> None:
     """Runs the tasks that the parent sends, until one of them is interrupted."""
-    parent, process = Parent(descriptor), os.getpid()
+    parent, process = Parent(descriptor), identity()
     loop = asyncio.new_event_loop()
     parent.send({})
     for task in parent.tasks:
@@ -70,7 +71,7 @@ def serve(handler: Handler, descriptor: int, *, reports_memory: bool = False) ->
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(Exception):
                 stream.flush()
-        if attempt.is_interrupted or os.getpid() != process:
+        if attempt.is_interrupted or identity() != process:
             os._exit(1)
         # The frames of the exception refer to the outcome, and would keep their variables.
         outcome.sketch, outcome.error = sketch_of(outcome.error), None

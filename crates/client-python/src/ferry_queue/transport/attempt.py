@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import itertools
-import os
 import secrets
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -56,8 +54,8 @@ class Request:
     method: str
     path: str
     content: bytes = b""
-    # The idempotency key of a write.
-    key: str | None = None
+    # True for a write with an idempotency key.
+    has_key: bool = False
     # Time by which the node may delay its answer, in seconds.
     wait: float = 0.0
     headers: dict[str, str] = field(default_factory=dict)
@@ -65,8 +63,8 @@ class Request:
     is_minimal: bool = False
     # A field without which a successful response cannot come from a node.
     expects: str | None = None
-    # True while nobody else knows the key: it is not the caller's, and has never been sent.
-    may_change_key: bool = False
+    # The idempotency key, once somebody has set or read it.
+    chosen_key: str | None = None
 
     @classmethod
     def read(cls, *path: str, query: dict[str, Any] | None = None, wait: int = 0) -> Request:
@@ -78,7 +76,7 @@ class Request:
     def write(cls, method: str, *path: str, body: Any = None, wait: float = 0.0) -> Request:
         """Returns a request with a new idempotency key. `body` may be JSON in bytes."""
         content = b"" if body is None else body if isinstance(body, bytes) else encode(body)
-        return cls(method, api_path(path), content, next(keys), wait, may_change_key=True)
+        return cls(method, api_path(path), content, has_key=True, wait=wait)
 
     @classmethod
     def enqueue(cls, queue: str, body: Any, expects: str = "id") -> Request:
@@ -86,6 +84,13 @@ class Request:
         request = cls.write("POST", "queues", queue, "tasks", body=body)
         request.is_minimal, request.expects = True, expects
         return request
+
+    @property
+    def key(self) -> str | None:
+        """The idempotency key. It is chosen late, so that combined writes can share a prefix."""
+        if self.has_key and self.chosen_key is None:
+            self.chosen_key = new_key()
+        return self.chosen_key
 
     def stop_waiting(self) -> None:
         """Makes a read ask for an answer at once. A write cannot change, because it has a key."""
@@ -96,23 +101,12 @@ class Request:
     def use_key(self, key: str | None) -> None:
         """Gives a write its final idempotency key. Does nothing without one."""
         if key:
-            self.key, self.may_change_key = key, False
+            self.has_key, self.chosen_key = True, key
 
 
-def new_keys() -> Iterator[str]:
-    """Returns idempotency keys that no other process uses. The iterator is thread-safe."""
-    return map(f"p{secrets.token_hex(16)}.{{}}".format, itertools.count(1))
-
-
-def renew_keys() -> None:
-    """Keeps a forked child from repeating the keys of its parent."""
-    global keys
-    keys = new_keys()
-
-
-keys = new_keys()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=renew_keys)
+def new_key() -> str:
+    """Returns an idempotency key from the kernel: a copy of this process would repeat any state."""
+    return f"p{secrets.token_urlsafe(12)}"
 
 
 def api_path(segments: Iterable[str], query: dict[str, Any] | None = None) -> str:

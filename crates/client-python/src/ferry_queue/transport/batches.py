@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from ferry_queue.errors import FerryError, OutcomeUnknown, PartlyEnqueued
-from ferry_queue.transport.attempt import Request
+from ferry_queue.transport.attempt import Request, new_key
 from ferry_queue.transport.cluster import Operation
 from ferry_queue.transport.documents import encode
 
@@ -29,7 +28,7 @@ def enqueue_all(
 ) -> Operation[list[str]]:
     """Enqueues tasks in order, and returns their ids. A repetition with its key adds none twice."""
     ids: list[str] = []
-    key = key or f"p{secrets.token_hex(16)}"
+    key = key or new_key()
     for batch in batches(tasks):
         request = request_for(batch)
         request.headers = headers

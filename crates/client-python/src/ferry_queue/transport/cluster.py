@@ -17,6 +17,7 @@ from os import PathLike
 from typing import Any, TypeVar
 
 from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown, RequestRejected
+from ferry_queue.process import is_uwsgi_master
 from ferry_queue.transport.attempt import (
     CONCLUSIVE,
     RESPONSE_DELAY,
@@ -49,6 +50,9 @@ NODE_SHARE = 0.4
 LAST_CHANCE = 2.0
 # Time that a node has to tell its id, in seconds.
 PROBE_TIMEOUT = 1.0
+# Time that a blocking call waits for the search for a new leader, in seconds. With healthy nodes,
+# it then leaves no thread behind, which could make the child of a fork hang.
+SEARCH_WAIT = 0.05
 
 
 class Cluster:
@@ -78,7 +82,8 @@ class Cluster:
         retries = Retries(self, request, deadline)
         while True:
             try:
-                return retries.answered(self._attempt(retries.url, request, retries.limit()))
+                answer = self._attempt(retries.url, request, retries.limit())
+                return retries.answered(answer, SEARCH_WAIT)
             except (AttemptFailed, RequestRejected) as error:
                 pause = retries.failed(error)
             time.sleep(pause)
@@ -109,9 +114,12 @@ class Cluster:
         self.servers.prefer(index)
         self._leader = None
 
-    def follow(self, leader: bytes | None) -> None:
+    def follow(self, leader: bytes | None, wait: float) -> None:
         """Looks for the URL of a new leader, in a thread, so that no call waits for a dead node."""
         if leader is None or leader == self._leader or len(self.endpoints) == 1:
+            return
+        # If the thread wanted the interpreter's lock during a fork, the child would hang.
+        if is_uwsgi_master():
             return
         self._leader = leader
         search = threading.Thread(
@@ -120,6 +128,8 @@ class Cluster:
         # Python starts no threads while it exits.
         with contextlib.suppress(RuntimeError):
             search.start()
+            if wait:
+                search.join(wait)
 
     def close(self) -> None:
         """Closes the idle connections of blocking calls."""
@@ -200,11 +210,11 @@ class Retries:
         self._attempt_start = time.monotonic()
         return max(min(self._deadline - self._attempt_start, self._limit), 0.001)
 
-    def answered(self, answer: Answer) -> Answer:
+    def answered(self, answer: Answer, search_wait: float = 0.0) -> Answer:
         """Remembers the node that has answered, and returns its answer."""
         self._stay()
-        if self._request.key is not None:
-            self._cluster.follow(answer.node)
+        if self._request.has_key:
+            self._cluster.follow(answer.node, search_wait)
         return answer
 
     def failed(self, error: AttemptFailed | RequestRejected) -> float:

@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Any
 
+from ferry_queue.process import Identity, identity
 from ferry_queue.transport.addresses import Addresses
 from ferry_queue.transport.credentials import Authority
 from ferry_queue.transport.http import (
@@ -96,7 +97,7 @@ class Connections:
         self._endpoint = endpoint
         self._authority = authority
         self._idle: list[Connection] = []
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self._owner: tuple[Identity, asyncio.AbstractEventLoop] | None = None
         self._guard: AsyncGenerator[None, None] | None = None
 
     async def exchange(self, message: bytes, connect_limit: float, limit: float) -> Response:
@@ -118,9 +119,8 @@ class Connections:
 
     async def connect(self, limit: float) -> Connection:
         """Opens a connection; raises NotConnected."""
-        loop = asyncio.get_running_loop()
-        if loop is not self._loop:
-            self._loop, self._idle = loop, []
+        if not self._is_owner():
+            self._owner, self._idle = (identity(), asyncio.get_running_loop()), []
             self._guard = close_with_loop(self._idle)
             await anext(self._guard)
         try:
@@ -163,12 +163,15 @@ class Connections:
 
     async def aclose(self) -> None:
         """Closes the idle connections."""
-        if self._guard is not None and self._loop is asyncio.get_running_loop():
-            self._loop = None
+        if self._guard is not None and self._is_owner():
+            self._owner = None
             await self._guard.aclose()
 
+    def _is_owner(self) -> bool:
+        return self._owner == (identity(), asyncio.get_running_loop())
+
     def _take_idle(self) -> Connection | None:
-        while self._idle and self._loop is asyncio.get_running_loop():
+        while self._idle and self._is_owner():
             connection = self._idle.pop()
             if connection.error is None and self._endpoint.may_reuse(connection.used_at):
                 return connection

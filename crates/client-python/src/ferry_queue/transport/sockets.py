@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import socket
 import ssl
 import time
 import weakref
 from collections import deque
 
+from ferry_queue.process import Identity, identity
 from ferry_queue.transport.addresses import Addresses
 from ferry_queue.transport.credentials import Authority
 from ferry_queue.transport.http import (
@@ -30,7 +30,7 @@ class Sockets:
         self._endpoint = endpoint
         self._authority = authority
         # Connections with the time of their last use, and the process that opened them.
-        self._idle: deque[tuple[socket.socket, float, int]] = deque()
+        self._idle: deque[tuple[socket.socket, float, Identity]] = deque()
         weakref.finalize(self, close_all, self._idle).atexit = False
 
     def exchange(self, message: bytes, connect_limit: float, limit: float) -> Response:
@@ -49,7 +49,7 @@ class Sockets:
                 response.feed(connection.recv(1 << 16))
         finally:
             if response.keeps_alive and len(self._idle) < IDLE_CONNECTIONS_MAX:
-                self._idle.append((connection, time.monotonic(), os.getpid()))
+                self._idle.append((connection, time.monotonic(), identity()))
             else:
                 connection.close()
         return response
@@ -65,7 +65,7 @@ class Sockets:
             except IndexError:
                 return None
             idle_time = time.monotonic() - used_at
-            is_usable = process == os.getpid() and self._endpoint.may_reuse(used_at)
+            is_usable = process == identity() and self._endpoint.may_reuse(used_at)
             if is_usable and (idle_time < RECENT or is_open(connection)):
                 return connection
             connection.close()
@@ -104,7 +104,7 @@ def is_open(connection: socket.socket) -> bool:
     return False
 
 
-def close_all(idle: deque[tuple[socket.socket, float, int]]) -> None:
+def close_all(idle: deque[tuple[socket.socket, float, Identity]]) -> None:
     """Closes and removes connections."""
     with contextlib.suppress(IndexError):
         while True:
