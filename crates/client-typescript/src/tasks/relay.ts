@@ -1,9 +1,9 @@
 /** Rows of the outbox table, which `ferry relay` moves to the cluster. Nothing here contacts a node. */
 
-import { randomUUID } from "node:crypto";
 import { inspect, types } from "node:util";
 import { encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
+import { freshUuid } from "../transport/random.js";
 import { pathOf } from "../transport/request.js";
 import { checkFields, checkInteger, checkValues, checkWorkflow } from "./checks.js";
 import { encodeWorkflow, positionsOf } from "./producer.js";
@@ -67,7 +67,7 @@ export async function rowOf(
   const { task } = step;
   if ((options.idempotencyKey ?? task.settings.idempotencyKey) != null)
     throw new TypeError("a row of the outbox has its id as its idempotencyKey; to prevent duplicates, use unique");
-  const id = randomUUID();
+  const id = freshUuid();
   const positions = positionsOf(last);
   for (const each of [...positions.keys(), options.onFailure]) {
     const checked = each?.check();

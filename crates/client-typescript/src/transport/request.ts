@@ -1,9 +1,9 @@
 /** A request, and the possible results of sending it to one node. */
 
-import { randomBytes } from "node:crypto";
 import { inspect } from "node:util";
 import { RequestRejected } from "../errors.js";
 import type { Api } from "./openapi.js";
+import { freshBytes } from "./random.js";
 
 export type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
 
@@ -109,5 +109,5 @@ export async function* pagesOf<T extends { next_page_token?: string | null }>(
 
 /** Returns an idempotency key that no other process uses, even one that was started from the same snapshot. */
 export function newKey(): string {
-  return `n${randomBytes(12).toString("base64url")}`;
+  return `n${freshBytes(12).toString("base64url")}`;
 }

@@ -6,7 +6,6 @@
  */
 
 import { AsyncResource } from "node:async_hooks";
-import { randomBytes } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { ClusterUnavailable, FerryError, OutcomeUnknown } from "../errors.js";
@@ -17,6 +16,7 @@ import { checkNames } from "../tasks/options.js";
 import { safeName } from "../tasks/producer.js";
 import type { AnyTask } from "../tasks/task.js";
 import { milliseconds, sleep, within } from "../time.js";
+import { freshBytes } from "../transport/random.js";
 import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
 import { Declaration } from "./declare/declaration.js";
@@ -63,7 +63,7 @@ export class Worker {
       );
     }
 
-    this.name = options.name ?? safeName(`${hostname().slice(0, 60)}-${process.pid}-${randomBytes(2).toString("hex")}`);
+    this.name = options.name ?? safeName(`${hostname().slice(0, 56)}-${process.pid}-${freshBytes(6).toString("hex")}`);
     this.#options = { ...options };
     this.#sessionMs = milliseconds(options.session ?? "10s", "session");
     for (const [queue, lane] of planLanes(tasks, options))
