@@ -75,6 +75,7 @@ macro_rules! methods {
 mod fake_server;
 mod release_0da5c6b0;
 mod release_28d0caf3;
+mod release_6dc1b310;
 mod release_813a781f;
 mod unreleased;
 
