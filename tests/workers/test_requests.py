@@ -54,6 +54,11 @@ def test_case(queue, variables, name):
         run(queue, variables, {**case, "nodes": nodes[first:] + nodes[:first]})
 
 
+def test_one_node_can_have_the_whole_timeout(queue, variables):
+    case = {"nodes": [["ok after 2.7"]], "timeout": 5, "outcomes": ["done"], "requests": [1]}
+    run(queue, {**variables, "FERRY_WHOLE_TIMEOUT": 1}, case)
+
+
 def test_each_code_is_handled_as_its_published_class_says(queue, variables):
     classes = queue.cluster.get("/openapi.json")["x-problem-classes"]
     # No write gets this code.

@@ -66,6 +66,7 @@ export class Cluster implements Sender {
   readonly #nodes: Node[];
   readonly #apiKey: ApiKey;
   readonly #timeoutMs: number;
+  readonly #nodeShare = process.env.FERRY_WHOLE_TIMEOUT === "1" ? 1 : NODE_SHARE;
   readonly #hint: string;
   /** The index of the leader, or of the node that answered when another one did not. */
   #preferred = 0;
@@ -92,7 +93,7 @@ export class Cluster implements Sender {
     let deadline = performance.now() + timeoutMs;
     // Time by which the wait of a node can still move the deadline.
     let waitMs = request.waitMs ?? 0;
-    const nodeTimeoutMs = Math.min(NODE_TIMEOUT_MS, timeoutMs * NODE_SHARE);
+    const nodeTimeoutMs = Math.min(NODE_TIMEOUT_MS, timeoutMs * this.#nodeShare);
     const first = this.#preferred;
     let delayMs = DELAY_FIRST_MS;
     let isMaybeWritten = false;

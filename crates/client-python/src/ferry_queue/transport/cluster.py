@@ -13,7 +13,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable
-from os import PathLike
+from os import PathLike, environ
 from typing import Any, TypeVar
 
 from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown, RequestRejected
@@ -69,6 +69,7 @@ class Cluster:
         """`timeout` limits all attempts of a request together, in seconds."""
         self.servers = Servers(servers)
         self.timeout = timeout
+        self.node_share = 1.0 if environ.get("FERRY_WHOLE_TIMEOUT") == "1" else NODE_SHARE
         self.response_delay = min(max(timeout / 10, RESPONSE_DELAY / 2), RESPONSE_DELAY)
         self.api_key = ApiKey(api_key)
         self.authority = Authority(authority)
@@ -188,7 +189,7 @@ class Retries:
         self._request = request
         now = time.monotonic()
         self._deadline = min(now + cluster.timeout, max(deadline, now + LAST_CHANCE))
-        self._limit = min((self._deadline - now) * NODE_SHARE, NODE_TIMEOUT)
+        self._limit = min((self._deadline - now) * cluster.node_share, NODE_TIMEOUT)
         self._attempt_start = now
         # Time by which the wait of a node can still move the deadline.
         self._wait = request.wait
