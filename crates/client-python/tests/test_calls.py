@@ -243,9 +243,11 @@ class Mailer:
 )
 def test_two_functions_cannot_share_a_name(functions):
     app = App()
-    app.task(functions[0])
-    with pytest.raises(ValueError, match="already"):
+    first = app.task(functions[0])
+    with pytest.warns(UserWarning, match="replaces"):
         app.task(functions[1])
+    with capture(app), pytest.raises(ValueError, match="has replaced"):
+        first.enqueue()
 
 
 def test_a_module_or_a_factory_can_run_again(tmp_path, monkeypatch):

@@ -103,8 +103,9 @@ def test_a_limited_key_delays_no_other(ferry_node):
         (lambda _: App("a b"), "a queue name has"),
     ],
 )
-def test_a_bad_option_fails_where_it_is_declared(declare, message):
-    with pytest.raises((TypeError, ValueError), match=message):
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_a_bad_option_is_reported_where_it_is_declared(declare, message):
+    with pytest.raises((TypeError, ValueError, UserWarning), match=message):
         declare(App())
 
 

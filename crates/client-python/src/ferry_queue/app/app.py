@@ -23,10 +23,10 @@ from ferry_queue.app.options import (
     QueueOptions,
     ScheduleOptions,
     check_names,
-    check_values,
     queue_fields,
     schedule_fields,
     task_fields,
+    warn_of_values,
 )
 from ferry_queue.app.origin import Origin
 from ferry_queue.app.producer import Producer
@@ -67,6 +67,7 @@ class App:
         authority: str | PathLike[str] | None = None,
         timeout: float = 30.0,
         module_names: bool = False,
+        legacy_calls: bool = False,
     ) -> None:
         """Creates an application without tasks.
 
@@ -81,8 +82,10 @@ class App:
                 Default: `FERRY_AUTHORITY`, or the authorities of the system.
             timeout: Seconds for which a call tries to reach the cluster.
             module_names: Names each task with its module, as in `shop.tasks.welcome`.
+            legacy_calls: Sends calls as 0.1.0 does: by position where possible, without the names
+                of unset fields, and even if a worker in Python would change them.
         """
-        check_values({"queue": queue})
+        warn_of_values({"queue": queue})
         self.queue = queue
         self.tasks: dict[str, TaskFunction[Any, Any]] = {}
         """The declared tasks by name."""
@@ -91,8 +94,9 @@ class App:
         self._include = [include] if isinstance(include, str) else list(include)
         self._defaults: Options = defaults or {}
         task_fields(self._defaults)
-        check_values(self._defaults)
+        warn_of_values(self._defaults)
         self._module_names = module_names
+        self._legacy_calls = legacy_calls
         self._origins: dict[str, Origin] = {}
         self._queues: dict[str, dict[str, Any]] = {}
         # Each with its step, which is made when the annotations of the function can be read.
@@ -151,7 +155,7 @@ class App:
 
     def declare_queue(self, name: str, **settings: Unpack[QueueOptions]) -> None:
         """Makes workers serve a queue, and give it these settings when they start."""
-        check_values({"queue": name})
+        warn_of_values({"queue": name})
         self._queues[name] = queue_fields(settings)
 
     def declare(self, *, always: bool = False, prune_schedules: bool = False) -> None:
@@ -167,7 +171,7 @@ class App:
             declaration.prunes = prune_schedules
             await declaration.apply_once(always)
 
-        threads.run(apply())
+        threads.run_alone(apply())
 
     def asgi(self, *, secret: Secrets, deploy_wait: Duration = DEPLOY_WAIT) -> AsgiHandler:
         """Returns an ASGI application that runs the tasks which `ferry push` sends to it.
@@ -268,15 +272,11 @@ class App:
         if not callable(function):
             raise TypeError(f"expected a function, not {function!r}; options need their names")
         name = name or f"{function.__module__}." * self._module_names + function.__name__
-        earlier, origin = self.tasks.get(name), Origin(function)
-        if earlier is not None and not origin.repeats(self._origins.get(name, origin)):
-            raise ValueError(
-                f"{earlier.function.__module__} has declared a task named {name} already: "
-                'give one of them another name, as in @app.task(name="..."), '
-                "and use functools.wraps in decorators"
-            )
         check_names(options, Options)
-        check_values(options)
+        warn_of_values(options)
+        origin = Origin(function)
+        if name in self.tasks and name in self._origins:
+            origin.follow(self._origins[name], name)
         self._origins[name] = origin
         if _batch is not None:
             function = for_one_item(function, _batch)

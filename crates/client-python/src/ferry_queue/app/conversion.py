@@ -17,6 +17,7 @@ import typing
 from typing import Any, Literal
 
 from ferry_queue.app import losses, unset
+from ferry_queue.app.drift import drifts
 from ferry_queue.running.exceptions import message_of
 from ferry_queue.transport.documents import encode_strictly
 
@@ -26,7 +27,9 @@ UNIONS = (typing.Union, types.UnionType)
 class Converter:
     """Converts the values of one type. Errors are a TypeError that begins with `subject`."""
 
-    def __init__(self, annotation: Any, subject: str) -> None:
+    def __init__(self, annotation: Any, subject: str, is_legacy: bool = False) -> None:
+        """With `is_legacy`, models get no notes, and a value that would change is not refused."""
+        self._is_legacy = is_legacy
         self.annotation = annotation = for_pydantic(annotation)
         self._subject = subject
         self._simple = annotation if annotation in losses.SCALARS else None
@@ -56,14 +59,18 @@ class Converter:
         (dumped,) = json.loads(content)
         try:
             arrived = self.load(dumped)
-        except TypeError:
+        except TypeError as error:
             # NaN and lone surrogates raise ValueError.
             encode_strictly(dumped)
-            if self._is_union or not is_result:
+            if self._is_union:
                 raise
-            losses.warn(self._subject, losses.Loss("it cannot be converted back"), is_result)
+            # Another program may be able to read it.
+            reason = str(error).removeprefix(self._subject)
+            loss: losses.Loss | None = losses.Loss(f"it cannot be converted back{reason}")
+            losses.warn(self._subject, loss, is_result)
             return dumped
-        if isinstance(dumped, (dict, list)) and unset.add_notes(checked[0], dumped, arrived):
+        takes_notes = isinstance(dumped, (dict, list)) and not self._is_legacy
+        if takes_notes and unset.add_notes(checked[0], dumped, arrived):
             if (noted := self._load_like(arrived, dumped)) is None:
                 (dumped,) = json.loads(content)
             else:
@@ -76,9 +83,10 @@ class Converter:
                 "because both have the same JSON; remove one of them from the annotation"
             )
         if loss := losses.find(value, arrived):
-            if loss.is_refused and not is_result:
+            may_refuse = not (is_result or self._is_legacy)
+            if may_refuse and loss.is_refused:
                 raise TypeError(f"{self._subject}: {loss}; use a field in place of an InitVar")
-            if loss.is_other_value and not is_result and self._drifts(arrived):
+            if may_refuse and loss.is_other_value and self._drifts(dumped, arrived):
                 advice = "a validator or serializer must not change a value that is valid"
                 raise TypeError(f"{self._subject}: {loss}; {advice}")
             losses.warn(self._subject, loss, is_result)
@@ -86,8 +94,12 @@ class Converter:
 
     def load(self, value: Any) -> Any:
         """Reverses `dump`."""
-        if type(value) is self._simple or self.annotation is Any:
+        if type(value) is self._simple:
             return value
+        if self.annotation is Any:
+            # This search is faster than a copy.
+            has_note = isinstance(value, (dict, list)) and unset.NOTE in repr(value)
+            return unset.without_notes(value) if has_note else value
         try:
             validate, content = self._adapter("base64").validate_json, encode_strictly([value])
             if unset.NOTE.encode() not in content:
@@ -108,11 +120,18 @@ class Converter:
             return loaded if next(kinds) == next(kinds) else None
         return None
 
-    def _drifts(self, arrived: Any) -> bool:
-        """Returns True if each trip changes a value, and not only the first."""
-        content = self._adapter("utf8").dump_json((arrived,), by_alias=True, round_trip=True)
-        loss = losses.find(arrived, self.load(json.loads(content)[0]))
-        return loss is not None and loss.is_other_value
+    def _drifts(self, dumped: Any, arrived: Any) -> bool:
+        """Returns True if each trip spoils a value, and not only the first."""
+        once = self._json_of(arrived)
+        again = self.load(once)
+        loss = losses.find(arrived, again)
+        if loss is None or not loss.is_other_value:
+            return False
+        return drifts(once, self._json_of(again), self._json_of(self.load(dumped)))
+
+    def _json_of(self, checked: Any) -> Any:
+        content = self._adapter("utf8").dump_json((checked,), by_alias=True, round_trip=True)
+        return json.loads(content)[0]
 
     def _new_adapter(self, bytes_from: Literal["utf8", "base64"]) -> Any:
         # Imported late, because this takes longer than the rest of the package.

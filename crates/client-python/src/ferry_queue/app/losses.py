@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
+import copy
 import dataclasses
 import inspect
 import json
 import logging
-import sys
-import warnings
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from datetime import datetime, time
@@ -15,8 +14,10 @@ from decimal import Decimal
 from functools import cached_property
 from typing import Any
 
+from ferry_queue.app.drift import are_stamps
 from ferry_queue.app.unset import is_model
 from ferry_queue.errors import LossyConversionWarning
+from ferry_queue.warning import warn_caller
 
 SCALARS = (int, str, bool, float, type(None))
 SETTINGS: dict[type, str] = {
@@ -45,11 +46,8 @@ class Loss:
 def warn(subject: str, loss: Loss | None, is_result: bool) -> None:
     """Warns of a loss, at the line of the application that has caused it."""
     if loss is not None:
-        frame, level = sys._getframe(), 1
-        while frame.f_back and frame.f_globals.get("__name__", "").startswith("ferry_queue."):
-            frame, level = frame.f_back, level + 1
         try:
-            warnings.warn(f"{subject}: {loss}", LossyConversionWarning, stacklevel=level)
+            warn_caller(f"{subject}: {loss}", LossyConversionWarning)
         except LossyConversionWarning as warning:
             if not is_result:
                 raise
@@ -111,7 +109,7 @@ def between(sent: Any, arrived: Any) -> Loss | None:
     if dataclasses.is_dataclass(sent):
         fields = dataclasses.fields(sent)
         losses = [in_field(it.name, sent, arrived, is_sent=it.init) for it in fields]
-        return first_of([*losses, in_attributes(sent, arrived)])
+        return first_of([*losses, *in_attributes(sent, arrived)])
     if isinstance(sent, (datetime, time)) and sent.tzinfo and sent.tzinfo.utcoffset(None) is None:
         is_moved = sent.replace(tzinfo=None) != arrived.replace(tzinfo=None)
         return Loss(f"the time zone {sent.tzinfo} arrives as a fixed offset", is_moved)
@@ -129,7 +127,7 @@ def in_settings(sent: Any, arrived: Any) -> Loss | None:
     return Loss(f"{type(sent).__name__} arrives with another {name}")
 
 
-def in_attributes(sent: Any, arrived: Any) -> Loss | None:
+def in_attributes(sent: Any, arrived: Any) -> Iterable[Loss]:
     """Compares the attributes of two dataclasses that are not passed to their constructor."""
     kind, passed = type(sent), {it.name for it in dataclasses.fields(sent) if it.init}
     for name, value in getattr(sent, "__dict__", {}).items():
@@ -137,8 +135,18 @@ def in_attributes(sent: Any, arrived: Any) -> Loss | None:
             continue
         if is_json(value) and value != getattr(arrived, name, None):
             has_hidden_argument = bool(inspect.signature(kind).parameters.keys() - passed)
-            return Loss(f"the attribute {name} is not sent", is_refused=has_hidden_argument)
-    return None
+            is_refused = has_hidden_argument and not is_stamp(name, sent, arrived)
+            yield Loss(f"the attribute {name} is not sent", is_refused=is_refused)
+
+
+def is_stamp(name: str, sent: Any, arrived: Any) -> bool:
+    """Returns True for an attribute of a dataclass that differs even with equal arguments."""
+    try:
+        fields = {it.name: getattr(sent, it.name) for it in dataclasses.fields(sent) if it.init}
+        rebuilt = type(sent)(**copy.deepcopy(fields))
+        return are_stamps(*(getattr(it, name) for it in (arrived, sent, rebuilt)))
+    except Exception:
+        return False
 
 
 def between_models(sent: Any, arrived: Any) -> Loss | None:

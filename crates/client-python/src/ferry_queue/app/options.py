@@ -11,6 +11,7 @@ from typing import Any, Literal, TypedDict
 
 from ferry_queue.app import hints
 from ferry_queue.options import Duration, Retry, TaskOptions, given, milliseconds
+from ferry_queue.warning import warn_caller
 
 RANGES: dict[str, tuple[float, float]] = {
     "priority": (0, 9),
@@ -113,11 +114,11 @@ def task_fields(options: Options) -> dict[str, Any]:
 def queue_fields(options: QueueOptions) -> dict[str, Any]:
     """Returns the settings of a queue."""
     check_names(options, QueueOptions)
-    check_values(options)
+    warn_of_values(options)
     fields = with_milliseconds(options, "lease time_limit ttl result_retention dead_retention")
     for rate, burst in (("rate", "burst"), ("key_rate", "key_burst")):
         if burst in fields and rate not in fields and fields[burst] is not None:
-            raise ValueError(f"{burst} needs {rate}")
+            warn_caller(f"{burst} needs {rate}")
         if limit := given(per_second=fields.pop(rate, None), burst=fields.pop(burst, None)):
             fields[rate] = limit
     retry: Retry = fields.pop("retry", Retry())
@@ -127,7 +128,7 @@ def queue_fields(options: QueueOptions) -> dict[str, Any]:
 def schedule_fields(when: str | Duration, options: ScheduleOptions) -> dict[str, Any]:
     """Returns the settings of a schedule, without its queue and its task."""
     check_names(options, ScheduleOptions)
-    check_values(options)
+    warn_of_values(options)
     timing = {"cron": when} if isinstance(when, str) else {"every_ms": milliseconds(when)}
     return {**timing, **with_milliseconds(options, "jitter")}
 
@@ -140,8 +141,16 @@ def with_milliseconds(options: Mapping[str, Any], durations: str) -> dict[str, A
     return fields
 
 
+def warn_of_values(options: Mapping[str, Any]) -> None:
+    """Warns of a value that fails `check_values`. A program may override it, or never use it."""
+    try:
+        check_values(options)
+    except ValueError as error:
+        warn_caller(str(error))
+
+
 def check_values(options: Mapping[str, Any]) -> None:
-    """Raises ValueError for a declared value that the cluster would reject at its first use."""
+    """Raises ValueError for a value that the cluster would reject."""
     for name, value in given(**options).items():
         if name in RANGES:
             check_number(

@@ -8,6 +8,13 @@ from collections.abc import Callable
 from types import CellType, FunctionType
 from typing import Any
 
+from ferry_queue.warning import warn_caller
+
+RENAME = (
+    'give one of them another name, as in @app.task(name="..."), '
+    "and use functools.wraps in decorators"
+)
+
 
 class Origin:
     """A function, and the run of the module that is declaring it."""
@@ -18,9 +25,23 @@ class Origin:
             frame = frame.f_back
         self._module = frame.f_code
         self._function = function
+        # The first of the declarations that repeat each other. Its `is_replaced` holds for all.
+        self.first = self
+        self.is_replaced = False
 
-    def repeats(self, earlier: Origin) -> bool:
-        """Returns True if this declaration may replace an earlier one."""
+    def follow(self, earlier: Origin, name: str) -> None:
+        """Takes the name of an earlier declaration. Raises ValueError if that is unrelated."""
+        if self._repeats(earlier):
+            self.first = earlier.first
+        elif place_of(self._function) == place_of(earlier._function):
+            # A factory of applications and one of tasks look alike, until the earlier task is used.
+            warn_caller(f"another function replaces the task {name}; to keep both, {RENAME}")
+            earlier.first.is_replaced = True
+        else:
+            module = earlier._function.__module__
+            raise ValueError(f"{module} has declared a task named {name} already: {RENAME}")
+
+    def _repeats(self, earlier: Origin) -> bool:
         # A module runs twice if it is reloaded, or both run as a script and imported.
         is_same_file = self._module.co_filename == earlier._module.co_filename
         if is_same_file and self._module is not earlier._module:

@@ -120,6 +120,7 @@ class Step(Insertable, Generic[R]):
 
     def encode(self, payload: bytes | None = None, **fields: Any) -> bytes:
         """Returns the JSON of a new task, with more fields. None leaves one out."""
+        self.task._check_is_current()
         fields = {"type": self.task.name, **self.task.fields, **fields}
         if self.task.name + FAILED in self.task.app.tasks:
             fields.setdefault("on_failure", True)

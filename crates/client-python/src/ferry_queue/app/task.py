@@ -13,6 +13,7 @@ from ferry_queue.app.context import FAILED, Context
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.job import Job
 from ferry_queue.app.options import Options, task_fields
+from ferry_queue.app.origin import RENAME
 from ferry_queue.app.signature import Signature
 from ferry_queue.app.steps import Step
 from ferry_queue.durable.direct import DirectCall
@@ -48,9 +49,12 @@ class TaskFunction(Generic[P, R]):
         self.is_async = inspect.iscoroutinefunction(function)
         self.batch: Batch | None = None
         self._check = check
+        self._origin = app._origins.get(name)
         self._retry_on: Callable[[BaseException], bool] | None = None
         # Read at first use, when the module has defined the classes that annotations name.
-        self.signature = functools.cache(lambda: Signature(name, function, check=check))
+        self.signature = functools.cache(
+            lambda: Signature(name, function, check=check, is_legacy=app._legacy_calls)
+        )
         self._set_options(options)
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -131,6 +135,11 @@ class TaskFunction(Generic[P, R]):
     def step(self, *args: P.args, **kwargs: P.kwargs) -> Step[R]:
         """Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule."""
         return Step(self, args, kwargs)
+
+    def _check_is_current(self) -> None:
+        """Raises ValueError if a job of this task would run another function."""
+        if self._origin and self._origin.first.is_replaced and not self.app._legacy_calls:
+            raise ValueError(f"another function has replaced the task {self.name}: {RENAME}")
 
     def _set_options(self, options: Options) -> None:
         self.settings = options

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable
+
+from ferry_queue.warning import warn_caller
 
 # The nodes of `ferry dev`.
 SERVERS_DEFAULT = "http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103"
@@ -23,7 +26,7 @@ class Servers:
         if servers is None:
             servers = SERVERS_DEFAULT
         parts = servers.split(",") if isinstance(servers, str) else list(servers)
-        self.urls = [part.strip().rstrip("/") for part in parts if part.strip()]
+        self.urls = [without_password(part.strip().rstrip("/")) for part in parts if part.strip()]
         if not self.urls:
             raise ValueError("servers must contain at least one URL")
         # Index of the leader, or of the node that answered when another one did not.
@@ -36,3 +39,12 @@ class Servers:
     def prefer(self, index: int) -> None:
         """Makes later requests try this node first."""
         self.preferred = index % len(self.urls)
+
+
+def without_password(url: str) -> str:
+    """Removes the user and the password of a URL, which would appear in errors and logs."""
+    plain = re.sub(r"^(\w+://)[^/?#]*@", r"\1", url)
+    if plain != url:
+        advice = "use FERRY_API_KEY or the argument `api_key`"
+        warn_caller(f"the user and password in the URL of a node are ignored; {advice}")
+    return plain

@@ -1,0 +1,150 @@
+"""Programs that had the right result with 0.1.0, each beside the mistake that resembles it."""
+
+import dataclasses
+import itertools
+import json
+import secrets
+import uuid
+from datetime import datetime, timedelta
+from typing import Annotated
+
+import pytest
+from pydantic import AfterValidator, BaseModel, Field, create_model
+
+from ferry_queue import App, LossyConversionWarning, RequestRejected
+from ferry_queue.testing import capture
+from ferry_queue.transport.cluster import Cluster
+
+pytestmark = pytest.mark.filterwarnings("ignore::ferry_queue.LossyConversionWarning")
+ticks = itertools.count()
+NOON = datetime(2026, 1, 1, 12)
+CENTS = (int, lambda it: it * 100, 5)
+HARMLESS = [
+    # These numbers collide in a set, so each pass swaps them.
+    (list[int], lambda it: list(set(it)), [7, 15]),
+    (str, lambda it: ",".join(map(str, set(map(int, it.split(","))))), "7,15"),
+    (datetime, lambda _: NOON + timedelta(seconds=next(ticks) / 2), NOON),
+    (int, lambda _: next(ticks) // 3, 0),
+    (uuid.UUID, lambda _: uuid.uuid4(), uuid.uuid4()),
+]
+
+
+class Patch(BaseModel):
+    email: str | None = None
+
+
+class Closed(Patch, extra="forbid"): ...
+
+
+def model_with(*fields):
+    kinds = {
+        f"f{at}": (Annotated[kind, AfterValidator(validator)], ...)
+        for at, (kind, validator, _) in enumerate(fields)
+    }
+    return create_model("Model", **kinds)(**{f"f{at}": it[2] for at, it in enumerate(fields)})
+
+
+def payload_of(step):
+    return json.loads(step.encode())["payload"]
+
+
+def send(value, **options):
+    def take(value): ...
+
+    take.__annotations__ = {"value": type(value)}
+    return payload_of(App(**options).task(take).step(value))["args"][0]
+
+
+@pytest.mark.parametrize("field", HARMLESS)
+def test_a_validator_may_reorder_or_stamp_but_hides_no_other_change(field):
+    for _ in range(6):
+        value = model_with(field)
+        assert send(value) == value.model_dump(mode="json")
+    with pytest.raises(TypeError, match="must not change"):
+        send(model_with(field, CENTS))
+
+
+def test_a_salted_hash_is_no_stamp():
+    with pytest.raises(TypeError, match="must not change"):
+        send(model_with((str, lambda it: f"{secrets.token_hex()}:{hash(it)}", "password")))
+
+
+def test_a_stamp_is_no_lost_init_var():
+    @dataclasses.dataclass
+    class Scaled:
+        factor: dataclasses.InitVar[int] = 1
+
+        def __post_init__(self, factor):
+            self.created, self.size = next(ticks), 10 * factor
+
+    assert send(Scaled()) == send(Scaled(3), legacy_calls=True) == {}
+    with pytest.raises(TypeError, match=r"size.*InitVar"):
+        send(Scaled(3))
+
+
+def test_a_value_that_only_another_program_can_read_is_sent():
+    class User(BaseModel):
+        user_id: int = Field(serialization_alias="userId")
+
+    with pytest.warns(LossyConversionWarning, match="user_id: Field required"):
+        assert send(User(user_id=7)) == {"userId": 7}
+
+
+def test_legacy_calls_are_positional_and_have_exactly_the_fields_of_their_models():
+    app = App(legacy_calls=True)
+
+    @app.task
+    def user(id: int, page: int = 1, *, full: bool = False) -> Patch:
+        return Patch()
+
+    step = user.step(full=True, page=2, id=7)
+    assert payload_of(step) == {"args": [7, 2], "kwargs": {"full": True}}
+    assert payload_of(step.then(user, page=3)) == {"args": [3], "kwargs": {}}
+    assert user.signature().result.dump(Patch(), is_result=True) == {"email": None}
+    for value in (Patch(), Closed(), model_with(CENTS)):
+        assert send(value, legacy_calls=True) == value.model_dump()
+
+
+def test_a_function_without_annotations_gets_only_the_fields_of_a_model():
+    app = App()
+    keys = app.task(lambda patch: list(patch))
+    with capture(app) as jobs:
+        job = keys.enqueue(send(Patch()))
+        jobs.run()
+        assert job.result() == ["email"]
+
+
+@pytest.mark.parametrize("legacy_calls", [False, True])
+def test_a_factory_can_declare_its_closure_again(legacy_calls):
+    app = App(legacy_calls=legacy_calls)
+
+    def create_app(setting):
+        return app.task(name="read")(lambda: setting)
+
+    first = create_app(1).options(priority=9).step()
+    with pytest.warns(UserWarning, match="replaces"):
+        second = create_app(2)
+    create_app(2)
+    with capture(app) as jobs:
+        job = (first if legacy_calls else second).enqueue()
+        jobs.run()
+        assert job.result() == 2
+        if not legacy_calls:
+            with pytest.raises(ValueError, match="has replaced"):
+                first.enqueue()
+
+
+def test_an_option_out_of_range_fails_only_the_calls_that_use_it(cluster, name):
+    with pytest.warns(UserWarning, match="priority must be") as warned:
+        task = App(name, servers=cluster.servers).task(name="f", priority=10)(lambda: None)
+    assert warned[0].filename == __file__
+    task.options(priority=9).enqueue()
+    with pytest.raises(RequestRejected, match="priority"):
+        task.enqueue()
+
+
+def test_a_password_in_a_url_is_ignored_and_not_shown():
+    with pytest.warns(UserWarning, match="password") as warned:
+        urls = Cluster("http://ada:hunter2@x@127.0.0.1:1/a@b").servers.urls
+    assert urls == ["http://127.0.0.1:1/a@b"]
+    assert "hunter2" not in str(warned[0].message)
