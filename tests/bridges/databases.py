@@ -14,13 +14,13 @@ SCHEMA = (Path(__file__).parents[2] / "crates/relay/src/schema.sql").read_text()
 class Database:
     """A new database, which is dropped at the end of its `with` block."""
 
-    def __init__(self, server):
+    def __init__(self, server, schema=SCHEMA):
         self.server = server
         self.name = f"d{uuid.uuid4().hex}"
         self.url = self.url_of("postgres")
         with psycopg.connect(server.url, autocommit=True) as admin:
             admin.execute(f"CREATE DATABASE {self.name}")
-        self.execute(SCHEMA)
+        self.execute(schema)
 
     def url_of(self, user):
         return f"postgresql://{user}@127.0.0.1:{self.server.port}/{self.name}"

@@ -49,10 +49,10 @@ only_pull = pytest.mark.parametrize("policy", ["pull"])
 class Queue:
     """A new queue, with the workers of a test."""
 
-    def __init__(self, cluster, language, folder):
+    def __init__(self, cluster, language, folder, name=None):
         self.cluster = cluster
         self.language = language
-        self.name = f"q-{uuid.uuid4().hex}"
+        self.name = name or f"q-{uuid.uuid4().hex}"
         self.side = f"{self.name}-side"
         self.programs = PROGRAMS
         self.output = folder / "output"

@@ -33,7 +33,11 @@ class Cluster:
     """A cluster that runs until the end of its `with` block."""
 
     def __init__(
-        self, nodes: int = NODES, environment: dict[str, str] | None = None, **settings: str
+        self,
+        nodes: int = NODES,
+        environment: dict[str, str] | None = None,
+        backup: Path | None = None,
+        **settings: str,
     ) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="ferry-python-"))
         self.data = self.folder / "data"
@@ -41,6 +45,8 @@ class Cluster:
         variables = {f"FERRY_{name.upper()}": value for name, value in settings.items()}
         variables |= environment or {}
         command.append(f"--nodes={nodes}")
+        if backup:
+            command += [f"--restore={backup}", "--trust-clock"]
         log = self.folder / "dev.log"
         with log.open("w") as messages:
             self.process = subprocess.Popen(
