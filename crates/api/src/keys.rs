@@ -1,42 +1,31 @@
-//! Idempotency keys for clients, and for nodes that forward a write.
-
-use std::sync::atomic::{AtomicU64, Ordering};
+//! Idempotency keys for clients.
 
 use ferry_types::IdempotencyKey;
 
-/// Number of numbered keys with the same prefix.
-const GROUP_SIZE: u64 = 64;
-
-/// Generates unique idempotency keys from 128 random bits and a counter.
-#[derive(Debug)]
-pub struct Keys {
-    prefix: String,
-    next: AtomicU64,
-}
-
-impl Default for Keys {
-    fn default() -> Self {
-        let mut random = [0; 16];
-        getrandom::fill(&mut random).expect("the operating system has random numbers");
-        let prefix = format!("c{:032x}", u128::from_be_bytes(random));
-        Self { prefix, next: AtomicU64::new(1) }
-    }
-}
+/// Generates unique idempotency keys. Each has 128 random bits from the operating system, because a
+/// fork or a restored snapshot of the process would repeat any state.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Keys {}
 
 impl Keys {
     /// Returns a key that was never used before.
     pub fn fresh(&self) -> IdempotencyKey {
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let key = format!("{}.{number}", self.prefix);
-        key.parse().expect("hexadecimal digits and a number are visible ASCII")
+        random_key("")
     }
 
-    /// Like [`fresh`](Self::fresh), but the responses to consecutive keys can share their storage.
+    /// Like [`fresh`](Self::fresh), in the form `PREFIX#0`. For responses that share their storage,
+    /// set no key: the client then numbers the writes of each request.
     pub fn numbered(&self) -> IdempotencyKey {
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let key = format!("{}.{}#{}", self.prefix, number / GROUP_SIZE, number % GROUP_SIZE);
-        key.parse().expect("hexadecimal digits and numbers are visible ASCII")
+        random_key("#0")
     }
+}
+
+fn random_key(suffix: &str) -> IdempotencyKey {
+    let mut random = [0; 16];
+    getrandom::fill(&mut random).expect("the operating system has random numbers");
+    let key = format!("c{:032x}{suffix}", u128::from_be_bytes(random));
+    key.parse().expect("hexadecimal digits and the suffix are visible ASCII")
 }
 
 #[cfg(test)]

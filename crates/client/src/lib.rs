@@ -39,6 +39,7 @@ mod deprecated;
 mod error;
 mod leader;
 mod outbox;
+mod process;
 mod request;
 mod retries;
 mod servers;

@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::attempt::Attempt;
 use crate::call::{Call, NETWORK_TIME, Retry};
 use crate::client::json;
+use crate::process::Process;
 use crate::servers::Server;
 use crate::{Cause, Client};
 
@@ -42,7 +43,8 @@ pub(crate) struct Outbox(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     waiting: Vec<Waiting>,
-    has_sender: bool,
+    /// The process in which a [`Sender`] runs, if any.
+    sender: Option<Process>,
 }
 
 impl State {
@@ -69,8 +71,14 @@ impl Outbox {
     /// Adds a write. Returns true if the caller has to start a [`Sender`].
     fn push(&self, write: Waiting) -> bool {
         let mut state = self.lock();
+        let process = Process::current();
+        let sender = state.sender.replace(process);
+        if sender.is_some_and(|it| it != process) {
+            // The parent of this process sends these writes.
+            state.waiting.clear();
+        }
         state.waiting.push(write);
-        !std::mem::replace(&mut state.has_sender, true)
+        sender != Some(process)
     }
 
     /// Removes a write. Returns false if it has been sent.
@@ -96,7 +104,7 @@ impl Outbox {
         state.waiting.retain(|write| !write.result.is_closed());
         let count = state.fitting();
         let writes: Vec<_> = state.waiting.drain(..count).collect();
-        state.has_sender = !(is_idle && writes.is_empty());
+        state.sender = (!is_idle || !writes.is_empty()).then(Process::current);
         writes
     }
 

@@ -2,6 +2,7 @@
 
 mod connector;
 pub(crate) mod frames;
+mod keys;
 mod shared;
 
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use axum::body::{self, Body};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use ferry_api::{Code, Keys, Problem, headers as names, routes};
+use ferry_api::{Code, Problem, headers as names, routes};
 use ferry_replica::Replica;
 use ferry_types::{IdempotencyKey, NodeId};
 use futures::StreamExt;
@@ -27,6 +28,7 @@ use tokio::time::timeout;
 
 use self::connector::Connector;
 use self::frames::Frame;
+use self::keys::Keys;
 use self::shared::SharedConnection;
 use crate::request::ApiRequest;
 use crate::response;

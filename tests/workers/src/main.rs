@@ -1,6 +1,7 @@
 //! The program of `conftest.py` in Rust.
 
 mod calls;
+mod copies;
 mod deploy;
 mod follow;
 mod jobs;
@@ -16,8 +17,12 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
+fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+    if std::env::args().nth(1).is_some_and(|it| it == "fork") { copies::main() } else { run() }
+}
+
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let timeout = std::env::var("TIMEOUT").map_or(Ok(30.0), |seconds| seconds.parse())?;
     let builder = Client::builder().timeout(Duration::from_secs_f64(timeout));
     let client = builder.servers(std::env::var("FERRY_SERVER")?.split(',')).build()?;

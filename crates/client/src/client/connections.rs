@@ -8,11 +8,19 @@ use ferry_tls::rustls::ClientConfig;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use tokio::time::Instant;
 
+use crate::process::Process;
+
 #[derive(Debug)]
 pub(crate) struct Connections {
     settings: Settings,
-    /// The pool, with the time of its creation.
-    current: Mutex<(reqwest::Client, Instant)>,
+    current: Mutex<Pool>,
+}
+
+#[derive(Debug)]
+struct Pool {
+    client: reqwest::Client,
+    created_at: Instant,
+    process: Process,
 }
 
 #[derive(Debug)]
@@ -34,27 +42,33 @@ impl Connections {
         connect_timeout: Duration,
     ) -> reqwest::Result<Self> {
         let settings = Settings { tls, user_agent, connect_timeout, resolver: Arc::default() };
-        Ok(Self { current: Mutex::new((settings.pool()?, Instant::now())), settings })
+        Ok(Self { current: Mutex::new(settings.pool()?), settings })
     }
 
     pub(crate) fn get(&self) -> reqwest::Client {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.process != Process::current() {
+            let own = self.settings.pool().expect("these settings have made a pool before");
+            // Dropping the pool could shut down the connections of the parent.
+            std::mem::forget(std::mem::replace(&mut *current, own));
+        }
+        current.client.clone()
     }
 
     /// Stops using the connections from before a failed attempt, which may all be dead.
     pub(crate) fn renew(&self, attempt_start: Instant) {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.1 <= attempt_start
+        if current.created_at <= attempt_start
             && let Ok(pool) = self.settings.pool()
         {
-            *current = (pool, Instant::now());
+            *current = pool;
         }
     }
 }
 
 impl Settings {
-    fn pool(&self) -> reqwest::Result<reqwest::Client> {
-        reqwest::Client::builder()
+    fn pool(&self) -> reqwest::Result<Pool> {
+        let client = reqwest::Client::builder()
             .tls_backend_preconfigured(self.tls.clone())
             .user_agent(&self.user_agent)
             .no_proxy()
@@ -62,7 +76,8 @@ impl Settings {
             .dns_resolver(self.resolver.clone())
             .connect_timeout(self.connect_timeout)
             .tcp_keepalive(Duration::from_secs(15))
-            .build()
+            .build()?;
+        Ok(Pool { client, created_at: Instant::now(), process: Process::current() })
     }
 }
 

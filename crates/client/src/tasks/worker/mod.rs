@@ -8,7 +8,6 @@ mod lanes;
 mod service;
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,11 +42,11 @@ impl App {
     /// Returns a worker for all tasks that have a function.
     pub fn worker(&self) -> Worker {
         let host = std::env::var("HOSTNAME").or_else(|_| std::fs::read_to_string("/etc/hostname"));
-        let (host, random) =
-            (host.unwrap_or_else(|_| "worker".into()), RandomState::new().hash_one(()) % 0x1_0000);
+        let host = host.unwrap_or_else(|_| "worker".into());
+        let random = getrandom::u64().expect("the operating system has random numbers") >> 16;
         Worker {
             app: self.clone(),
-            name: safe_name(&format!("{:.60}-{}-{random:04x}", host.trim(), std::process::id())),
+            name: safe_name(&format!("{:.56}-{}-{random:012x}", host.trim(), std::process::id())),
             settings: WorkerSettings { slots: 10, ..WorkerSettings::default() },
             queues: Vec::new(),
             queue_slots: BTreeMap::new(),
