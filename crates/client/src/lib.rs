@@ -44,6 +44,7 @@ mod request;
 mod retries;
 mod servers;
 mod streams;
+mod unset;
 
 /// Compiles the examples of the manual.
 #[cfg(doctest)]

@@ -1,0 +1,50 @@
+//! Hides the key in which Python names the unset fields of a model.
+
+use serde::de::DeserializeOwned;
+
+const NOTE: &str = r#""$ferry:unset":"#;
+
+/// Parses an input or a result. Works on the text, which keeps all digits and the order of keys.
+pub(crate) fn parse_without_notes<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    let mut plain = String::new();
+    let mut copied = 0;
+    for (start, _) in json.match_indices(NOTE) {
+        let before = json[copied..start].trim_end();
+        let value = &json[start + NOTE.len()..];
+        let mut names = serde_json::Deserializer::from_str(value).into_iter::<Vec<String>>();
+        if !before.ends_with([',', '{']) || !matches!(names.next(), Some(Ok(_))) {
+            continue;
+        }
+        let after = value[names.byte_offset()..].trim_start();
+        let (before, after) = match after.strip_prefix(',') {
+            Some(after) => (before, after),
+            None => (before.trim_end_matches(','), after),
+        };
+        plain.push_str(before);
+        copied = json.len() - after.len();
+    }
+    if copied == 0 {
+        return serde_json::from_str(json);
+    }
+    plain.push_str(&json[copied..]);
+    serde_json::from_str(&plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::value::RawValue;
+
+    fn plain(json: &str) -> String {
+        super::parse_without_notes::<Box<RawValue>>(json).expect("it is JSON").to_string()
+    }
+
+    #[test]
+    fn only_notes_are_removed() {
+        let nested = r#"{"b":{"$ferry:unset":["]"]},"a":1.10,"$ferry:unset":["a","b"]}"#;
+        assert_eq!(plain(nested), r#"{"b":{},"a":1.10}"#);
+        assert_eq!(plain(r#"{ "$ferry:unset": ["a"] ,"a":1}"#), r#"{"a":1}"#);
+        for other in [r#"{"\"$ferry:unset":[]}"#, r#"{"$ferry:unset":1}"#, r#"["$ferry:unset"]"#] {
+            assert_eq!(plain(other), other);
+        }
+    }
+}
