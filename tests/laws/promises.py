@@ -19,6 +19,8 @@ class Promises(Law):
         if route == "DELETE /v1/queues/{queue}":
             queue = request.path.partition("?")[0].split("/")[3]
             self.keys = {key: until for key, until in self.keys.items() if key[0] != queue}
+        if route.endswith("purge") and "free_unique_keys=true" in request.path:
+            self.free_keys(before, request)
         # A task that moves gives up its key.
         for task in before.values():
             if "unique" in task and "unique" not in history.tasks.get(task["id"], task):
@@ -32,6 +34,18 @@ class Promises(Law):
             self.require(is_free, f"{task} has got a key that is still taken")
             if until != "done" and "unique_ends" not in task:
                 self.keys[key] = history.hours + until / HOUR
+
+    def free_keys(self, before, purge):
+        def keys_of(tasks):
+            return {(it["queue"], it["unique"]["key"]) for it in tasks if "unique" in it}
+
+        left, queue = self.history.tasks, purge.path.split("/")[3]
+        freed = keys_of(it for it in before.values() if it["id"] not in left)
+        if purge.body["state"] == "all":
+            freed |= self.keys.keys()
+        self.keys = {
+            key: until for key, until in self.keys.items() if key[0] != queue or key not in freed
+        }
 
     def intervene(self):
         if self.random.random() > 0.03:

@@ -139,7 +139,7 @@ class Inverse(Law):
             self.history.send(Request("DELETE /v1/queues/{queue}", f"{path}?force=true"))
             if self.random.random() < 0.5:
                 self.subject.must("PUT", f"queues/{name}", {})
-        done = self.run_import()
+        done = self.run_import("--settings", "apply")
         old = [it["task"] for it in lines if "task" in it]
         old = [it for it in old if it["state"] in (*UNFINISHED, "dead")]
         new = sorted(self.history.tasks.values(), key=lambda it: number(it["id"]))

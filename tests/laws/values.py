@@ -23,6 +23,7 @@ FREQUENCIES = {
     **dict.fromkeys(["key", "key_rate", "on_failure", "unique_ends"], (0.05, 0.4)),
     **dict.fromkeys(["on_loss", "retroactive_ttl", "stay", "yield_after"], (0.1, 0.6)),
     **dict.fromkeys(["outcomes", "records", "signals", "value", "wake"], (0.4, 0.8)),
+    "free_unique_keys": (0.1, 0.6),
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {

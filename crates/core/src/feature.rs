@@ -121,6 +121,8 @@ pub enum Feature {
     NumberedNodeKeys,
     /// A task can have records, get signals, and start children.
     Records,
+    /// A deletion of tasks can free their unique keys before their time.
+    FreedUniqueKeys,
 }
 
 impl Feature {
@@ -176,6 +178,7 @@ impl Feature {
             | Self::LeaseQueues
             | Self::NumberedNodeKeys
             | Self::Records => 3,
+            Self::FreedUniqueKeys => 4,
         }
     }
 }
@@ -233,6 +236,7 @@ impl fmt::Display for Feature {
             Self::Records => "a durable step or a signal",
             Self::LeaseQueues => "storing the queues of leases",
             Self::NumberedNodeKeys => "sharing the responses to the keys of nodes",
+            Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })
     }
 }

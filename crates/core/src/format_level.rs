@@ -16,7 +16,7 @@ use crate::Entry;
 ///
 /// A new command, field or variant is a [`Feature`](crate::Feature) of the highest level, and so is
 /// a change in the behaviour of a command. A level is closed by its first release.
-pub const FORMAT_LEVELS: RangeInclusive<u32> = 1..=3;
+pub const FORMAT_LEVELS: RangeInclusive<u32> = 1..=4;
 
 /// The reason why an entry cannot be applied. The node must stop; it must not skip the entry.
 #[derive(Clone, Debug, PartialEq)]

@@ -39,7 +39,7 @@ mod workers;
 
 pub use config::{
     Config, ConfigKey, ConfigProblem, ConfigProblems, ConfigSource, Fallback, KEYS, Kind,
-    LogFormat, Protection, default_worker_threads,
+    LegacyRules, LogFormat, Protection, default_worker_threads,
 };
 pub use request::ClientList;
 pub use run::{ServeError, run, run_with};

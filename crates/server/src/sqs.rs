@@ -203,6 +203,10 @@ impl Node for LocalNode<'_> {
         self.services.replica.view(|_, machine| machine.format_level())
     }
 
+    fn legacy_rules(&self) -> ferry_sqs::LegacyRules {
+        self.services.config.legacy_rules.sqs
+    }
+
     fn pause(&self, time: Duration) -> BoxFuture<'_, ()> {
         tokio::time::sleep(time).boxed()
     }

@@ -290,6 +290,7 @@ fn the_example_file_has_all_settings_with_their_defaults() {
     // These settings are comments, because a copy of the file must not use them.
     let text = text.replace("# format_level_max =", "format_level_max =");
     let text = text.replace("# legacy_clients =", "legacy_clients =");
+    let text = text.replace("# legacy_rules =", "legacy_rules =");
     let text = text.replace("# reject_entry =", "reject_entry =");
     let text = text.replace("# worker_threads =", "worker_threads =");
     let table: toml::Table = text.parse().expect("the file is valid TOML");

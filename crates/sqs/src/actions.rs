@@ -110,7 +110,8 @@ impl Context<'_> {
     ) -> Result<Value> {
         for _ in 0..ATTEMPTS_MAX {
             let (change, has_options) = (edit(&queue)?, self.node.has_options());
-            let query = if has_options { change.query(&queue) } else { String::new() };
+            let legacy = self.node.0.legacy_rules();
+            let query = if has_options { change.query(&queue, legacy) } else { String::new() };
             let path = format!("/v1/queues/{}{query}", queue.queue);
             match self.node.change(Method::PATCH, path, &change.into_patch()).await {
                 Err(error) if error.kind == error::UNSUPPORTED && has_options => {}

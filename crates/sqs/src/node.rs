@@ -43,11 +43,28 @@ pub trait Node: Sync {
     /// Returns the format level of the cluster.
     fn format_level(&self) -> u32;
 
+    /// Returns the rules of release 0.1.0 that the operator has chosen.
+    fn legacy_rules(&self) -> LegacyRules {
+        LegacyRules::default()
+    }
+
     /// Waits for some time.
     fn pause(&self, time: Duration) -> BoxFuture<'_, ()>;
 
     /// Returns the name of the cluster.
     fn cluster(&self) -> &str;
+}
+
+/// Rules of release 0.1.0 that differ from those of AWS.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct LegacyRules {
+    /// Retrying tasks count as delayed.
+    pub counts: bool,
+    /// A message keeps its place, however often it is received.
+    pub order: bool,
+    /// A shorter retention and a longer delay apply only to new messages.
+    pub times: bool,
 }
 
 /// A queue of the cluster.

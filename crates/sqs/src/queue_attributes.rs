@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 pub(crate) use change::Change;
 
 use crate::error::{self, Error, Result};
-use crate::{ACCOUNT, DEFAULT_REGION};
+use crate::{ACCOUNT, DEFAULT_REGION, LegacyRules};
 
 /// The beginning of the annotations that hold attributes. Tags cannot begin with `aws:`.
 const PREFIX: &str = "aws:sqs:";
@@ -131,15 +131,16 @@ pub(crate) fn is_optional(queue: &QueueName, name: &str) -> bool {
 }
 
 /// Returns all attributes that a queue has.
-pub(crate) fn all(queue: &QueueDocument, region: &str) -> Attributes {
+pub(crate) fn all(queue: &QueueDocument, region: &str, legacy: LegacyRules) -> Attributes {
     let QueueDocument { queue, settings, counts, .. } = queue;
     let settable = SETTABLE.iter().filter(|it| !it.is_fifo_only || is_fifo(queue));
     let stored = settable.filter_map(|it| Some((it.name, get(settings, it.name)?.to_owned())));
     let seconds = |millis: u64| millis.div_ceil(1_000);
+    let (delayed, hidden) = if legacy.counts { (counts.retrying, 0) } else { (0, counts.retrying) };
     let numbers = [
         ("ApproximateNumberOfMessages", counts.ready),
-        ("ApproximateNumberOfMessagesDelayed", counts.scheduled + counts.blocked),
-        ("ApproximateNumberOfMessagesNotVisible", counts.leased + counts.retrying),
+        ("ApproximateNumberOfMessagesDelayed", counts.scheduled + counts.blocked + delayed),
+        ("ApproximateNumberOfMessagesNotVisible", counts.leased + hidden),
         ("MessageRetentionPeriod", settings.ttl_ms.map_or(RETENTION_MAX, seconds)),
         ("VisibilityTimeout", visibility(settings)),
     ];
@@ -160,7 +161,8 @@ pub(crate) fn all(queue: &QueueDocument, region: &str) -> Attributes {
 
 /// Returns the attributes of a queue without the region and account of its dead-letter queue.
 pub(crate) fn comparable(queue: &QueueDocument) -> Attributes {
-    let (mut attributes, settings) = (all(queue, DEFAULT_REGION), &queue.settings);
+    let mut attributes = all(queue, DEFAULT_REGION, LegacyRules::default());
+    let settings = &queue.settings;
     let policy = |target: &QueueName| redrive_policy(target.as_str(), settings.max_lost_leases);
     attributes
         .extend(settings.dead_letter_queue.iter().map(|it| ("RedrivePolicy".into(), policy(it))));

@@ -116,6 +116,10 @@ pub(super) struct PurgeQuery {
     /// With the state `all`, also deletes leased tasks. Their workers lose the leases.
     #[schemars(extend("default" = false))]
     force: Option<bool>,
+    /// Frees the unique keys of the deleted tasks before their `until`. With the state `all`, also frees
+    /// those of tasks that were removed earlier. Needs format level 4. By default false, unless the nodes
+    /// have `unique_keys` in `legacy_rules`.
+    free_unique_keys: Option<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -48,6 +48,10 @@ pub struct ChangeTasks {
     /// Name of the API key whose permissions limit the targets of a move back, if there is one.
     #[prost(string, tag = "8")]
     pub api_key: String,
+    /// True to let `Delete` free the unique keys of its tasks before their time. If it selects a whole
+    /// queue, it also frees those of the tasks that were removed earlier.
+    #[prost(bool, tag = "9")]
+    pub free_unique_keys: bool,
 }
 
 /// A change that can be made to many tasks at once.
@@ -67,6 +71,13 @@ pub enum TaskAction {
 }
 
 impl ChangeTasks {
+    /// Returns the queue if the command deletes its tasks without a further filter or a maximum.
+    pub(crate) fn purged_queue(&self) -> Option<&str> {
+        let whole = TaskFilter { queue: self.filter.queue.clone(), ..TaskFilter::default() };
+        let is_purge = self.action() == TaskAction::Delete && self.max.is_none();
+        self.filter.queue.as_deref().filter(|_| is_purge && self.filter == whole)
+    }
+
     /// Returns the states in which a task can be changed.
     pub(crate) fn states(&self) -> &'static [StateName] {
         match self.action() {

@@ -45,6 +45,7 @@ impl Command {
 
     fn own_feature(&self) -> Option<Feature> {
         match self {
+            Self::ChangeTasks(change) if change.free_unique_keys => Some(Feature::FreedUniqueKeys),
             Self::Signal(_) | Self::StartChildren(_) => Some(Feature::Records),
             Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
                 if items.iter().any(is_durable) =>

@@ -10,6 +10,7 @@ mod locks;
 mod records;
 mod tables;
 mod timing;
+mod unique_keys;
 mod work;
 mod workers;
 mod workflows;

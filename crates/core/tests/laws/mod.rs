@@ -44,13 +44,15 @@ fn run(history: &[Step], upgrade_at: usize, seed: u64) -> Machine {
     let (mut options, mut timing) = (Options::new(seed), Timing::new(seed));
     let (mut checked, mut progress) = (CheckedMachine::default(), Progress::default());
     let (mut clock, mut random) = (0_u64, fastrand::Rng::with_seed(seed));
+    let old_level = random.u32(2..*FORMAT_LEVELS.end());
     for (number, step) in history.iter().enumerate() {
         clock = clock.saturating_add_signed(step.clock);
         progress.tasks = checked.machine.next_task().get() - 1;
         progress.schedules = checked.machine.schedules(None, usize::MAX);
         let mut entry = step.entry(clock, &progress);
-        entry.level -= u32::from(number < upgrade_at);
-        if number >= upgrade_at {
+        if number < upgrade_at {
+            entry.level = old_level;
+        } else {
             options.add_to(&mut entry);
             timing.add_to(&mut entry);
             records::add_to(&mut entry, &checked.machine, &mut random);

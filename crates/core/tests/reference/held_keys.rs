@@ -1,6 +1,7 @@
 //! Unique keys that outlast their tasks.
 
 use ferry_core::StateName;
+use ferry_core::command::{ChangeTasks, TaskAction, TaskFilter};
 use ferry_core::row::TaskRow;
 
 use super::Reference;
@@ -31,6 +32,18 @@ impl Reference {
                 ..TaskRow::default()
             };
             self.held_keys.push(HeldKey { key: unique.key.clone(), until, row });
+        }
+    }
+
+    pub(crate) fn free_earlier_keys(&mut self, change: &ChangeTasks) {
+        let mut filter = change.filter.clone();
+        if let Some(queue) = filter.queue.take()
+            && change.free_unique_keys
+            && (change.action(), change.max) == (TaskAction::Delete, None)
+            && filter == TaskFilter::default()
+        {
+            let number = self.queues[&queue].number;
+            self.held_keys.retain(|held| held.row.queue != number);
         }
     }
 

@@ -145,6 +145,7 @@ impl Reference {
                 TaskAction::RunNow => self.run_now(id).map(drop),
                 TaskAction::Delete => {
                     self.remove(|task| task.row.id == id);
+                    self.held_keys.retain(|held| !change.free_unique_keys || held.row.id != id);
                     Ok(())
                 }
                 TaskAction::Retry => self
@@ -155,6 +156,7 @@ impl Reference {
             done += u64::from(changed.is_ok());
             full = full.or(changed.err());
         }
+        self.free_earlier_keys(change);
         match full {
             Some(full) if done == 0 => Err(full),
             full => Ok(Reply::TasksChanged(Swept {

@@ -116,5 +116,6 @@ pub(super) fn change_many() -> ChangeTasks {
         to: None,
         api_key: String::new(),
         per_second: None,
+        free_unique_keys: false,
     }
 }

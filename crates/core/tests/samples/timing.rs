@@ -53,6 +53,10 @@ pub(crate) fn commands() -> impl Iterator<Item = (&'static str, Entry)> {
             "command-move-api-key",
             change(ChangeTasks { api_key: "a".into(), ..ChangeTasks::default() }),
         ),
+        (
+            "command-free-unique-keys",
+            change(ChangeTasks { free_unique_keys: true, ..ChangeTasks::default() }),
+        ),
     ];
     all.into_iter().map(|(name, command)| {
         let proposals = vec![Proposal { command: Some(command), ..Proposal::default() }];

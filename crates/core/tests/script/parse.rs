@@ -280,6 +280,7 @@ fn change_tasks(action: TaskAction, words: &mut Words) -> Command {
         to,
         api_key: String::new(),
         per_second: None,
+        free_unique_keys: words.flag("free_keys"),
     }))
 }
 

@@ -27,10 +27,15 @@ pub(super) fn queue_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         3 => (queue(), prop::bool::weighted(0.3))
             .prop_map(|(queue, paused)| Command::PauseQueue(PauseQueue { queue, paused })),
-        3 => (filter, select(actions), option::of(0..3_u64), any::<bool>(), option::of(queue())).prop_map(|(filter, action, max, force, to)| {
+        3 => (filter, select(actions), option::of(0..3_u64), any::<[bool; 2]>(), option::of(queue())).prop_map(|(filter, action, max, [force, free_unique_keys], to)| {
             let to = to.filter(|_| action == TaskAction::Move);
             let action = action.into();
-            Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, from: None, force, to, api_key: String::new(), per_second: None}))
+            Command::ChangeTasks(Box::new(ChangeTasks { filter, action, max, force, to, free_unique_keys, ..ChangeTasks::default() }))
+        }),
+        1 => (queue(), any::<[bool; 2]>()).prop_map(|(queue, [force, free_unique_keys])| {
+            let filter = TaskFilter { queue: Some(queue), ..TaskFilter::default() };
+            let action = TaskAction::Delete.into();
+            Command::ChangeTasks(Box::new(ChangeTasks { filter, action, force, free_unique_keys, ..ChangeTasks::default() }))
         }),
     ]
 }

@@ -16,6 +16,7 @@ use ferry_core::{Feature, Machine, Rejection};
 use ferry_types::{Permission, TaskId, WorkflowId};
 
 use super::{Grants, view};
+use crate::config::LegacyRules;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
@@ -39,7 +40,8 @@ pub(crate) async fn authorize(
     }
     let mut check = |is_current| {
         view(services, request, |index, machine, grants| {
-            let check = CommandCheck { machine, grants, is_current };
+            let legacy = services.config.legacy_rules;
+            let check = CommandCheck { machine, grants, is_current, legacy };
             match check.command(command) {
                 Ok(()) => Ok(true),
                 Err(Denied::NotApplied) => Ok(false),
@@ -94,6 +96,7 @@ struct CommandCheck<'a> {
     grants: &'a Grants<'a>,
     /// True if the state contains all tasks whose ids clients can know.
     is_current: bool,
+    legacy: LegacyRules,
 }
 
 impl CommandCheck<'_> {
@@ -204,7 +207,9 @@ impl CommandCheck<'_> {
         self.grants.check_filter(Permission::Manage, &change.filter)?;
         match &change.to {
             Some(queue) => self.queue(Permission::Produce, queue),
-            None if change.action() == TaskAction::Move => self.move_back(change),
+            None if change.action() == TaskAction::Move && !self.legacy.move_back => {
+                self.move_back(change)
+            }
             None => Ok(()),
         }
     }

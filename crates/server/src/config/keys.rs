@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use ferry_types::limits;
 
+use super::LegacyRules;
+
 #[derive(Clone, Copy, Debug)]
 pub struct ConfigKey {
     /// The name in the configuration file. [`ConfigKey::variable`] and [`ConfigKey::flag`] return
@@ -42,6 +44,8 @@ pub enum Kind {
     Members,
     /// Names of API keys, IP addresses or `*`, separated by commas.
     Clients,
+    /// Names of [`LegacyRules`], separated by commas.
+    Rules,
 }
 
 /// The value of a setting that is omitted.
@@ -83,6 +87,7 @@ impl Kind {
             Self::Url => "a URL such as http://127.0.0.1:7101".into(),
             Self::Hosts => "host names without ports, separated by commas".into(),
             Self::Clients => "names of API keys, IP addresses or *, separated by commas".into(),
+            Self::Rules => format!("any of {}, separated by commas", LegacyRules::names()),
             Self::File => "the path of a file".into(),
             Self::Digests => "one or two SHA-256 digests of 64 hexadecimal digits, separated by a \
                               comma"
@@ -317,6 +322,13 @@ pub const KEYS: &[ConfigKey] = &[
         default: Fallback::Absent("none"),
         meaning: "Senders that use the Rust client or the command of release 0.0.2. They get queues \
                   without the settings that they cannot read.",
+    },
+    ConfigKey {
+        name: "legacy_rules",
+        kind: Kind::Rules,
+        default: Fallback::Absent("none"),
+        meaning: "Rules of release 0.1.0 that replace the later ones, for programs that depend on \
+                  them. Give all nodes the same list.",
     },
     ConfigKey {
         name: "reject_entry",

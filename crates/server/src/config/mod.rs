@@ -1,12 +1,14 @@
 //! The configuration of a node. [`KEYS`] lists all settings.
 
 mod keys;
+mod legacy_rules;
 mod protection;
 mod source;
 mod threads;
 mod value;
 
 pub use keys::{ConfigKey, Fallback, KEYS, Kind};
+pub use legacy_rules::LegacyRules;
 pub use protection::Protection;
 pub(crate) use protection::{Digest, operator_keys_in};
 pub use source::{ConfigProblem, ConfigProblems, ConfigSource};
@@ -72,6 +74,7 @@ pub struct Config {
     pub format_level_max: u32,
     /// Senders whose Rust client is that of release 0.0.2.
     pub legacy_clients: ClientList,
+    pub legacy_rules: LegacyRules,
     pub rejected_entry: Option<RejectedEntry>,
     /// Number of threads of the asynchronous runtime. The caller creates the runtime.
     pub worker_threads: usize,
@@ -186,6 +189,10 @@ impl Config {
             legacy_clients: values
                 .get_text("legacy_clients")
                 .and_then(ClientList::parse)
+                .unwrap_or_default(),
+            legacy_rules: values
+                .get_text("legacy_rules")
+                .and_then(LegacyRules::parse)
                 .unwrap_or_default(),
             worker_threads: values
                 .get_integer("worker_threads")

@@ -23,6 +23,8 @@ const QUEUES_MAX: usize = 200;
 
 /// Stands for the path of all requests to the SQS endpoint.
 pub(crate) const SQS_ROUTE: &str = "sqs";
+/// Stands for all paths without a route.
+pub(crate) const OTHER_ROUTE: &str = "other";
 
 /// Extends the response to combined writes with the status of each write.
 #[derive(Clone)]
@@ -99,7 +101,7 @@ impl HttpMetrics {
     }
 
     fn by_name(&self) -> impl Iterator<Item = (&'static str, &RouteMetrics)> {
-        let names = routes::PATHS.iter().copied().chain(["other", SQS_ROUTE]);
+        let names = routes::PATHS.iter().copied().chain([OTHER_ROUTE, SQS_ROUTE]);
         names.zip(&self.routes)
     }
 }

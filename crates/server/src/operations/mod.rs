@@ -29,7 +29,7 @@ pub(crate) use find_tasks::find_tasks;
 pub(crate) use leader_router::{LeaderRouter, RequestKind};
 pub(crate) use lease_holders::LeaseHolders;
 pub(crate) use read::{prepare_local_read, prepare_read, respond, respond_with_page};
-pub(crate) use sweep::{change_tasks, count_tasks, run_in_steps};
+pub(crate) use sweep::{change_tasks, count_tasks, frees_unique_keys, run_in_steps};
 pub(crate) use task_documents::{existing_task_document, task_document, task_documents};
 pub(crate) use typed_command::TypedCommand;
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! applied return their stored replies, and the sweep continues after them (G5).
 
 use axum::response::Response;
+use ferry_core::Feature;
 use ferry_core::command::{ChangeTasks, Sweep};
 use ferry_core::reply::Swept;
 use ferry_types::{Permission, TaskId};
@@ -22,6 +23,12 @@ use crate::state::Services;
 
 /// Number of tasks that a dry run names.
 const EXAMPLES_MAX: usize = 10;
+
+/// Returns true if a deletion frees unique keys although its request does not ask for that.
+pub(crate) fn frees_unique_keys(services: &Services) -> bool {
+    services.config.legacy_rules.unique_keys
+        && services.replica.format_level() >= Feature::FreedUniqueKeys.level()
+}
 
 /// Changes all tasks that match a filter.
 pub(crate) async fn change_tasks(

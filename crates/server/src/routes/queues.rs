@@ -19,7 +19,9 @@ use hyper::StatusCode;
 
 use self::legacy::KnownSettings;
 use crate::access::{self, Grants};
-use crate::operations::{Applied, change_tasks, count_tasks, propose, respond, respond_with_page};
+use crate::operations::{
+    Applied, change_tasks, count_tasks, frees_unique_keys, propose, respond, respond_with_page,
+};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
@@ -239,7 +241,8 @@ pub(super) async fn purge(
     let queue = Some(queue.as_str().into());
     let filter = TaskFilter { queue, state, ..TaskFilter::default() };
     let (action, force) = (TaskAction::Delete.into(), request.query.flag("force", false)?);
-    let purge = ChangeTasks { filter, action, force, ..ChangeTasks::default() };
+    let free_unique_keys = request.query.flag("free_unique_keys", frees_unique_keys(&services))?;
+    let purge = ChangeTasks { filter, action, force, free_unique_keys, ..ChangeTasks::default() };
     let (applied, swept) = change_tasks(&services, &request, &purge).await?;
     Ok(applied.json(StatusCode::OK, &Purged { purged: swept.tasks }))
 }

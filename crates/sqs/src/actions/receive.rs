@@ -46,7 +46,7 @@ pub(super) async fn receive(mut params: Params, context: &Context<'_>) -> Result
         wait_ms: wait * 1_000,
         lease_ms: if stays_visible { Some(SHORT_LEASE_MS) } else { seconds.map(|it| it * 1_000) },
         key_batch: is_fifo(&queue),
-        on_loss: has_options.then(|| on_loss(&queue, &settings)),
+        on_loss: has_options.then(|| on_loss(&queue, &settings, context)),
         ends_on_delete: has_options,
         ..DequeueRequest::default()
     };
@@ -65,7 +65,7 @@ pub(super) async fn receive(mut params: Params, context: &Context<'_>) -> Result
     Ok(json!({ "Messages": tasks.into_iter().map(message).collect::<Vec<_>>() }))
 }
 
-fn on_loss(queue: &QueueName, settings: &QueueSettings) -> OnLoss {
+fn on_loss(queue: &QueueName, settings: &QueueSettings, context: &Context<'_>) -> OnLoss {
     // A native queue keeps its order (G4), unless one task could hold it up for good.
     let is_native = queue_attributes::get(settings, "CreatedTimestamp").is_none();
     let yields = !is_native || settings.max_lost_leases == 0;
@@ -73,7 +73,9 @@ fn on_loss(queue: &QueueName, settings: &QueueSettings) -> OnLoss {
     let has_policy = settings.dead_letter_queue.is_some()
         && queue_attributes::get(settings, "LastModifiedTimestamp").is_some();
     let mut rules = OnLoss::default();
-    rules.yield_after = yields.then_some(if is_fifo(queue) { 1 } else { RECEIVES_IN_PLACE });
+    if yields && !context.node.0.legacy_rules().order {
+        rules.yield_after = Some(if is_fifo(queue) { 1 } else { RECEIVES_IN_PLACE });
+    }
     (rules.restart_ttl, rules.stay) = (is_fifo(queue), yields || has_policy);
     rules
 }

@@ -81,11 +81,12 @@ impl Example<'_> {
             }
             "Import" => self.import().await,
             "WholeImports" => self.import_dead_letter().await,
-            "HeldUniqueKeys" => {
+            "HeldUniqueKeys" | "FreedUniqueKeys" => {
                 client
                     .enqueue(name, json!({"payload": 1, "unique": {"key": "k", "until": HOUR_MS}}))
                     .await;
-                self.post("queues/*/purge", json!({"state": "all"})).await;
+                let query = if name == "FreedUniqueKeys" { "?free_unique_keys=true" } else { "" };
+                self.post(&format!("queues/*/purge{query}"), json!({"state": "all"})).await;
             }
             "Declines" => {
                 let nack = json!({"error": "unknown", "decline_ms": HOUR_MS, "delay_ms": HOUR_MS});

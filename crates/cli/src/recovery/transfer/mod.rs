@@ -45,7 +45,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "QUEUE")]
     into: Option<QueueName>,
     /// For existing queues whose settings differ from the file [default: keep them, but stop at a
-    /// queue with default settings]
+    /// queue with default settings that lacks a limit or the pause of the file]
     #[arg(long, value_name = "ACTION")]
     settings: Option<Settings>,
     /// Check the file and count its tasks without importing them

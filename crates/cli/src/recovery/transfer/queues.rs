@@ -29,7 +29,8 @@ pub(super) struct QueueChange<'a> {
 /// Returns the queues to create or change, and names the differences of existing ones.
 ///
 /// # Errors
-/// A queue seems to have been deleted and created again, and the user has not chosen its settings.
+/// A queue seems to have been deleted and created again, its defaults could do harm, and the user has
+/// not chosen its settings.
 pub(super) async fn plan_queues<'a>(
     client: &Client,
     plan: &'a Plan,
@@ -61,7 +62,9 @@ pub(super) async fn plan_queues<'a>(
             }
             None if into.is_none() => {
                 eprintln!("queue {name} differs from the file:\n  {}", differences.join("\n  "));
-                is_unclear |= has_tasks(exported) && existing.settings == QueueSettings::default();
+                is_unclear |= has_tasks(exported)
+                    && existing.settings == QueueSettings::default()
+                    && is_stricter(exported);
             }
             Some(Settings::Keep | Settings::Apply) | None => {}
         }
@@ -75,10 +78,28 @@ pub(super) async fn plan_queues<'a>(
     Ok(changes)
 }
 
+/// Returns true if the default settings would run tasks that the exported queue holds back, or remove
+/// results that it keeps. Unlike other differences, that cannot be corrected after the import.
+fn is_stricter(exported: &lines::Queue) -> bool {
+    let Some(file) = settings_of(exported) else { return true };
+    let default = QueueSettings::default();
+    exported.paused
+        || (1..default.max_attempts).contains(&file.max_attempts)
+        || (1..default.max_lost_leases).contains(&file.max_lost_leases)
+        || file.lease_ms > default.lease_ms
+        || file.result_retention_ms > default.result_retention_ms
+        || file.max_concurrency.or(file.time_limit_ms).or(file.ttl_ms).is_some()
+        || file.rate.or(file.key_rate).is_some()
+}
+
+fn settings_of(exported: &lines::Queue) -> Option<QueueSettings> {
+    ferry_api::read_response(exported.settings.get().as_bytes()).ok()
+}
+
 /// Describes each setting that differs. A pause counts only if the file has it.
 fn differences(existing: &QueueDocument, exported: &lines::Queue) -> Vec<String> {
-    let settings = ferry_api::read_response::<QueueSettings>(exported.settings.get().as_bytes());
-    let (mut here, mut there) = (json!(existing.settings), json!(settings.unwrap_or_default()));
+    let (mut here, mut there) =
+        (json!(existing.settings), json!(settings_of(exported).unwrap_or_default()));
     if exported.paused {
         (here["paused"], there["paused"]) = (existing.paused.into(), true.into());
     }

@@ -193,9 +193,15 @@ impl<'a> ApplyContext<'a> {
         }
     }
 
-    /// Removes an existing task. Also removes its queue if the queue was deleted and has no other
-    /// tasks.
+    /// Removes an existing task. A unique key with a time stays taken.
     pub(crate) fn remove_task(&mut self, id: TaskId) {
+        let task = self.remove_task_and_key(id);
+        self.hold_unique_key(id, &task);
+    }
+
+    /// Removes an existing task, and frees its unique key. Also removes its queue if the queue was
+    /// deleted and has no other tasks.
+    pub(crate) fn remove_task_and_key(&mut self, id: TaskId) -> Task {
         self.save_task(id);
         let (task, transition, ended_session) =
             self.machine.tasks.remove(id, &mut self.machine.queues);
@@ -220,7 +226,6 @@ impl<'a> ApplyContext<'a> {
         }
         self.remove_from_workflow(&task);
         self.note_removed_run(id, &task);
-        self.hold_unique_key(id, &task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(queue, key);
@@ -230,6 +235,7 @@ impl<'a> ApplyContext<'a> {
             self.save_drained_queue(queue, drained);
             self.changes.queues.insert(queue);
         }
+        task
     }
 
     /// Updates the queue's statistics. During a transaction, the update is postponed until the

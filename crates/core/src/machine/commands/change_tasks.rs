@@ -81,12 +81,23 @@ impl ApplyContext<'_> {
                 Err(rejection) => full = full.or(Some(rejection)),
             }
         }
+        if next.is_none() && !self.free_earlier_keys(command, &mut budget) {
+            next = Some(TaskId::new(sweep.after.max(sweep.before.saturating_sub(1))));
+        }
         let is_over = is_enough(&sweep) || (full.is_some() && !skips_full);
         let next = next.filter(|_| !is_over).map(|after| Sweep { after: after.get(), ..sweep });
         match full {
             Some(rejection) if sweep.done == 0 && next.is_none() => Err(rejection),
             full => Ok(Swept { tasks: sweep.done, next, full: full.is_some(), denied }),
         }
+    }
+
+    /// Frees the keys of tasks that were removed before a purge, if it asks for that. This is its
+    /// last step, because tasks can be evicted while it runs. Returns false if keys are left.
+    fn free_earlier_keys(&mut self, command: &ChangeTasks, budget: &mut usize) -> bool {
+        let queue = command.purged_queue().filter(|_| command.free_unique_keys);
+        let number = queue.and_then(|queue| self.machine.queues.number(queue));
+        number.is_none_or(|number| self.free_held_keys(number, budget))
     }
 
     /// Changes a task, and subtracts the number of updated dependencies from `budget`. Returns false
@@ -129,7 +140,11 @@ impl ApplyContext<'_> {
                 });
             }
             TaskAction::Delete => {
-                self.remove_task(id);
+                if command.free_unique_keys {
+                    self.remove_task_and_key(id);
+                } else {
+                    self.remove_task(id);
+                }
                 *budget = budget.saturating_sub(waits);
             }
         }

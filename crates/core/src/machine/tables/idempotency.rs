@@ -171,6 +171,12 @@ impl KeyNamespace {
         self.numbers.get(key).copied().inspect(|number| self.remove(*number))
     }
 
+    /// Returns the number of the first reply whose key begins with a prefix.
+    pub(crate) fn first_with_prefix(&self, prefix: &str) -> Option<u64> {
+        let mut rows = self.numbers.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        rows.next().filter(|(key, _)| key.starts_with(prefix)).map(|(_, number)| *number)
+    }
+
     /// Returns up to `count` replies to evict, in order.
     pub(crate) fn excess(&self, rows_max: u64, bytes_max: u64, count: usize) -> Vec<u64> {
         let weight = |owner: &String| if owner.starts_with(' ') { WORKER_WEIGHT } else { 1 };

@@ -41,7 +41,7 @@ pub(in crate::routes) async fn get(
     let (mut index, mut task) = find_outcome(&services, &request, id).await?;
     if let (Some(mut subscription), Some(wait)) = (subscription, wait) {
         let until = request.received_at + wait;
-        if task.moved_from.is_some() {
+        if task.moved_from.is_some() && task.state.is_finished() {
             sleep(wait.min(DEAD_LETTER_DELAY)).await;
         }
         while !task.state.is_finished() && Instant::now() < until {
@@ -86,7 +86,9 @@ async fn find_outcome(
             return Ok((index, Some(death.task), death.has_payload));
         }
         let outcome = |id| {
-            let Some(mut death) = machine.death(id) else { return machine.task(id) };
+            let death =
+                machine.death(id).filter(|_| !services.config.legacy_rules.dead_letter_results);
+            let Some(mut death) = death else { return machine.task(id) };
             // Clients of 0.1.0 learn from this field that a job has moved.
             death.task.queue = machine.queue_of_task(id)?.clone();
             Some(death.task)

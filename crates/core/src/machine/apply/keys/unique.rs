@@ -7,6 +7,7 @@ use ferry_types::{Priority, TaskId};
 
 use crate::command::Idempotency;
 use crate::machine::apply::context::ApplyContext;
+use crate::machine::apply::work::TASK_STEPS;
 use crate::machine::tables::{CachedReply, Namespace};
 use crate::machine::task::Task;
 use crate::reply::Enqueued;
@@ -70,6 +71,22 @@ impl ApplyContext<'_> {
             ..Idempotency::default()
         };
         self.insert_reply(request, ReplyKind::UniqueKey, Reply::Enqueued(holder));
+    }
+
+    /// Frees up to `budget` held keys of a queue. Returns true if none is left.
+    pub(crate) fn free_held_keys(&mut self, queue: u32, budget: &mut usize) -> bool {
+        let prefix = row_key(queue, "");
+        let first = |machine: &Machine| {
+            machine.idempotency.namespace(Namespace::UniqueKeys).first_with_prefix(&prefix)
+        };
+        self.run_bounded(budget, |context| {
+            let Some(number) = first(context.machine) else { return false };
+            context.machine.idempotency.namespace_mut(Namespace::UniqueKeys).remove(number);
+            context.changes.idempotency.push(number);
+            context.work.add(TASK_STEPS);
+            true
+        });
+        first(self.machine).is_none()
     }
 
     /// Ends the claims that an import has ignored when it added a task. They would otherwise apply
