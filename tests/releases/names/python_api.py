@@ -102,12 +102,16 @@ def parameters(item: Any) -> list[Parameter]:
 
 def parse_parameters(text: str) -> list[Parameter]:
     """Returns the parameters in a text such as `(a, b=1)`."""
+    # A dataclass prints this default, which is no expression.
+    text = text.replace("=<factory>", "=_factory_")
     function = ast.parse(f"def f{text}: pass").body[0]
     assert isinstance(function, ast.FunctionDef)
     found = function.args
 
     def parameter(argument: ast.arg, kind: Any, default: ast.expr | None = None) -> Parameter:
-        value = Parameter.empty if default is None else Source(ast.unparse(default))
+        if default is None:
+            return Parameter(argument.arg, kind)
+        value = Source(ast.unparse(default).replace("_factory_", "<factory>"))
         return Parameter(argument.arg, kind, default=value)
 
     positional = found.posonlyargs + found.args

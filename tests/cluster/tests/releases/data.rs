@@ -71,7 +71,9 @@ async fn the_backup_and_the_export_of_every_release_can_be_read() {
         let exported = exported_tasks(&client).await;
         stored.wipe();
         stored.start_all().await;
-        stored.ferry(&["import", EXPORT]);
+        // From level 3, a task has unfinished children, which no version imports without this flag.
+        let flags: &[_] = if release.level < 3 { &[] } else { &["--drop-missing-dependencies"] };
+        stored.ferry(&[&["import", EXPORT], flags].concat());
         assert_eq!(exported_tasks(&client).await, exported);
     }
 }
