@@ -11,7 +11,7 @@ from host import COMPILER, Host
 from machine import REPOSITORY
 
 PORTABLE_SCRIPTS = [
-    *(f"scripts/{name}" for name in ["cargo", "demo", "install", "test"]),
+    *(f"scripts/{name}" for name in ["cargo", "demo", "install", "test", "lib/lanes", "lib/rustc"]),
     *(f"scripts/lib/{it}" for it in ["cluster", "packages", "rocksdb", "setup", "suite", "system"]),
     "tests/quick/run",
     "tests/releases/names/run",
@@ -62,6 +62,23 @@ def test_the_demo_runs_with_the_tools_of_a_mac(mac):
     assert "no task was lost" in output
     assert "not found" not in output
     assert re.search(r"pause for producers +[1-9]\d* ms", output)
+
+
+@pytest.mark.parametrize(
+    ("delay", "status", "message"),
+    [(1, 0, "no task was lost"), (600, 1, "the work has stopped at 0 of")],
+)
+def test_the_demo_fails_only_if_the_work_stops(mac, delay, status, message):
+    source = mac.home / "source"
+    shutil.copytree(REPOSITORY / "scripts", source / "scripts")
+    shutil.copy(REPOSITORY / "Cargo.lock", source)
+    for name in ["README.md", "crates", "deploy", "docs", "tests"]:
+        (source / name).touch()
+    # With four slots, half of the tasks take longer than the limit.
+    for number in range(60):
+        (source / f"scripts/{number}").touch()
+    mac.fake("cksum", f'[ $# != 1 ] || sleep {delay}; exec {shutil.which("cksum")} "$@"')
+    assert message in mac.run("FERRY_DEMO_STALL_SECONDS=8 ~/source/scripts/demo", status)
 
 
 def test_ferry_is_installed_in_a_relative_folder(mac):

@@ -1,10 +1,13 @@
-"""Runs the examples of the Rust guide in a project that depends on Ferry through git."""
+"""Runs the examples of the Rust guide, also in a project that depends on Ferry through git."""
 
+import json
 import os
 import re
 import shutil
 import subprocess
 from pathlib import Path
+
+import pytest
 
 from cluster import Cluster
 
@@ -16,10 +19,41 @@ def blocks(language):
     return re.findall(rf"(?ms)^```{language}\n(.*?)^```$", GUIDE)
 
 
-def test_the_examples_run_from_a_git_dependency(tmp_path):
+def examples():
+    """Returns each program with its output."""
     # The example with axum has a fixed port, so only its doctest compiles it.
     first, _, workflow, capture = blocks("rust,no_run")
     assert len(first.splitlines()) <= 25
+    return [(first, "Hello, world!\n"), (workflow, "42\n"), (capture, "5\n")]
+
+
+def library_options():
+    """Returns the options with which rustc finds the guide's dependencies in the quick build."""
+    build = ["bash", "-c", ". scripts/lib/setup; build quick --message-format=json"]
+    messages = map(json.loads, subprocess.check_output(build, cwd=ROOT).splitlines())
+    # A crate that macros use has a second build without optimisation.
+    built = sorted(
+        (it["profile"]["opt_level"], it["target"]["name"], it["filenames"][0])
+        for it in messages
+        if it["reason"] == "compiler-artifact"
+    )
+    files = {name: Path(file) for _, name, file in built}
+    names = re.findall(r"(?m)^(\w+) =", blocks("toml")[0].replace("-", "_"))
+    return [f"-L{files['tokio'].parent}", *(f"--extern={name}={files[name]}" for name in names)]
+
+
+def test_the_examples_run(tmp_path):
+    program = tmp_path / "guide"
+    rustc = ["rustc", "--edition=2024", *library_options(), "-o", program, "-"]
+    with Cluster() as cluster:
+        variables = {"FERRY_SERVER": ",".join(cluster.servers)}
+        for code, output in examples():
+            subprocess.run(rustc, input=code, text=True, check=True)
+            assert subprocess.check_output([program], env=variables, text=True, timeout=60) == output
+
+
+@pytest.mark.skipif("FERRY_TEST_ONCE" in os.environ, reason="a repetition")
+def test_the_examples_run_from_a_git_dependency(tmp_path):
     project, clone = tmp_path / "guide", tmp_path / "ferry"
     # Cargo cannot fetch from a shallow checkout.
     shutil.copytree(ROOT, clone, ignore=shutil.ignore_patterns(".*", "target", "node_modules"))
@@ -37,7 +71,7 @@ def test_the_examples_run_from_a_git_dependency(tmp_path):
             "CARGO_TARGET_DIR": str(tmp_path / "target"),
             "CARGO_PROFILE_DEV_DEBUG": "false",
         }
-        for code, output in [(first, "Hello, world!\n"), (workflow, "42\n"), (capture, "5\n")]:
+        for code, output in examples():
             (project / "src/main.rs").write_text(code)
             run = ["timeout", "900", "cargo", "run", "--quiet"]
             assert subprocess.check_output(run, cwd=project, env=variables, text=True) == output

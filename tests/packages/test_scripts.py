@@ -45,7 +45,7 @@ def test_all_suites_run_despite_a_failure_and_are_summed_up(copy):
     runners = dict(re.findall(r"(?m)^([a-z]+) +(\S+/\S+)", copy.run("scripts/test --list")))
     found = [*copy.root.glob("tests/*/run"), *copy.root.glob("crates/*/tests/run")]
     assert {str(path.relative_to(copy.root)) for path in found} <= set(runners.values())
-    copy.replace("scripts/lib/suite", "use_ferry() { :; }")
+    copy.replace("scripts/lib/suite", "use_ferry() { :; }; prepare_all_suites() { :; }")
     for name, runner in runners.items():
         copy.replace(runner, f'echo ran {name} "$@"')
     copy.replace(runners["cluster"], "echo ran cluster; exit 3")
@@ -55,13 +55,26 @@ def test_all_suites_run_despite_a_failure_and_are_summed_up(copy):
     ran = set(re.findall(r"(?m)^ran (\w+)", output))
     assert runners.keys() - ran == {"quick", "chaos", "planted", "cross", "soak"}
     for row in [
-        "cluster T FAILED",
-        "chaos T skipped skipped: it needs root",
-        "monitoring T passed",
+        "cluster T T - FAILED",
+        "chaos T T - skipped skipped: it needs root",
+        "monitoring T T - passed",
     ]:
         assert row in re.sub(r"\d+:\d\d", "T", " ".join(output.split()))
     assert copy.run("scripts/test python -k 'a b'") == "ran python -k a b\n"
     assert "--list" in copy.run("scripts/test pyhton", status=2)
+
+
+def test_a_run_without_repetitions_names_the_suites_over_their_budget(copy):
+    copy.replace("scripts/lib/suite", "use_ferry() { :; }")
+    table = re.sub(r"(?m)^(nginx .*)\d:\d\d", r"\g<1>0:00", copy.read("scripts/test"))
+    (copy.root / "scripts/test").write_text(table)
+    for suite in ["nginx", "sqs"]:
+        copy.replace(f"tests/{suite}/run", 'echo "once=$FERRY_TEST_ONCE."; sleep 1')
+    late, in_time = (copy.run(f"scripts/test --once {suite}") for suite in ["nginx", "sqs"])
+    assert re.search(r"nginx .* 0:00  passed; 0:\d\d OVER BUDGET", late)
+    assert "once=1." in in_time and "OVER" not in in_time
+    whole = copy.run("FERRY_TEST_ONCE=1 scripts/test nginx")
+    assert "once=." in whole and "OVER" not in whole
 
 
 def test_a_release_is_listed_and_the_source_gets_the_next_version(copy):
@@ -69,6 +82,7 @@ def test_a_release_is_listed_and_the_source_gets_the_next_version(copy):
     name = f"ferry-{version}-linux-$(uname -m).tar.gz"
     pack = f"mkdir -p dist/a/bin; cd dist; cp /bin/$PROVE a/bin/ferry; tar czf {name} a"
     copy.replace("scripts/package", pack)
+    copy.replace("scripts/test", '[ "$*" = all ] && ${SUITES:-true}')
     copy.replace("tests/packages/run", "true")
     copy.replace("tests/cross/run", "true")
     copy.replace("tests/releases/record", 'mkdir "$1"; touch "$1/names.txt"')
@@ -76,6 +90,7 @@ def test_a_release_is_listed_and_the_source_gets_the_next_version(copy):
     commit = copy.commit()
 
     assert "must be above" in copy.run(f"scripts/release {version}", status=1)
+    copy.run("SUITES=false PROVE=true scripts/release 90.0.0", status=1)
     copy.run("PROVE=false scripts/release 90.0.0", status=1)
     copy.run("PROVE=true scripts/release 90.0.0 --quick")
     copy.run("PROVE=true scripts/release 90.0.0")

@@ -13,6 +13,8 @@ import pytest
 from cluster import TLS, Cluster, binary, wait_until
 from conftest import PROGRAMS, Queue, only_pull
 
+# A tenth of the jobs of a deploy.
+TENTH = 200 if "FERRY_TEST_ONCE" in os.environ else 1_000
 # The timeouts are those of Debian's configuration.
 HAPROXY = """
 defaults
@@ -66,7 +68,7 @@ def until_finished(queue, count):
 
 
 def expected(user):
-    urgent = user >= 4_000 and user % 3 == 1
+    urgent = user >= 4 * TENTH and user % 3 == 1
     return {
         "user": user,
         "rows": 50 * (user % 100 == 0),
@@ -107,26 +109,26 @@ def test_a_deploy_changes_no_argument_and_kills_no_job(language, tmp_path):
         queue.environment |= {"FERRY_SERVER": url, "GRACE": "0.05", "SESSION": "3"}
         queue.request("PUT", f"/v1/queues/{queue.name}", {"max_attempts": 1, "lease_ms": 5000})
         producer = "python" if language == "rust" else language
-        ids = queue.run(producer, "produce", 0, 4_000).split()
+        ids = queue.run(producer, "produce", 0, 4 * TENTH).split()
         old = [queue.start_worker(10, NAME=f"w{number}") for number in range(3)]
-        until_finished(queue, 500)
+        until_finished(queue, TENTH // 2)
         old[0].terminate()
         new = queue.start_worker(10, VERSION=2)
-        ids += queue.run(producer, "produce", 4_000, 8_000, VERSION=2).split()
-        until_finished(queue, 2_500)
+        ids += queue.run(producer, "produce", 4 * TENTH, 8 * TENTH, VERSION=2).split()
+        until_finished(queue, 5 * TENTH // 2)
         old[1].kill()
         queue.start_worker(10, VERSION=2, NAME="w1")
         failures = f"/v1/failures?queue={queue.name}"
         wait_until(lambda: "no task named" in str(cluster.get(failures)), "a job is declined")
         with frozen_follower(cluster):
-            ids += queue.run(producer, "produce", 8_000, 10_000, VERSION=2).split()
-            until_finished(queue, 9_000)
+            ids += queue.run(producer, "produce", 8 * TENTH, 10 * TENTH, VERSION=2).split()
+            until_finished(queue, 9 * TENTH)
             new.kill()
             queue.start_worker(10, VERSION=2)
             old[2].terminate()
-            until_finished(queue, 10_000)
+            until_finished(queue, 10 * TENTH)
         assert {state: count for state, count in queue.counts().items() if count} == {
-            "succeeded": 10_000
+            "succeeded": 10 * TENTH
         }
         with httpx.Client(base_url=cluster.url(1), verify=TLS) as client:
             tasks = [client.get(f"/v1/tasks/{task}/result").json() for task in ids]

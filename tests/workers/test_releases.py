@@ -1,4 +1,4 @@
-"""The task libraries of 0.1.0 share queues with the current ones. The suite `upgrade` runs this."""
+"""Released task libraries share queues with the current ones. The suite `upgrade` runs this."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ import pytest
 from conftest import only_pull, task_libraries
 from test_drills import expected
 
-CRATES = f"{os.environ.get('FERRY_RELEASES')}/813a781f/source/crates"
+CRATES = f"{os.environ.get('FERRY_RELEASE')}/source/crates"
 OLD = {
     "PYTHONPATH": f"{CRATES}/client-python/src",
     "PACKAGE": f"{CRATES}/client-typescript/dist/index.js",

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use ferry_tests::{Cluster, CommandOutput, Release};
+use ferry_tests::{Cluster, CommandOutput};
 use serde_json::{Value, json};
 
-use super::{FORMAT_0, release_command};
+use super::{FORMAT_0, release_command, releases_since_level};
 
 /// Commands of all releases, in order, each with a part of its output. The session of the worker
 /// has the first token.
@@ -93,13 +93,8 @@ async fn run(release: &str, commands: &[(&str, &str)]) {
 }
 
 #[tokio::test]
-async fn the_commands_of_format_0_work() {
-    run(FORMAT_0, COMMANDS).await;
-}
-
-#[tokio::test]
 async fn the_commands_of_later_releases_work() {
-    for release in Release::since_level(1) {
+    for release in releases_since_level(1) {
         run(&release.version, &[COMMANDS, COMMANDS_OF_LEVEL_1].concat()).await;
     }
 }
@@ -108,10 +103,19 @@ async fn the_commands_of_later_releases_work() {
 #[test]
 fn the_python_package_starts_a_node_of_each_release() {
     let program = "from ferry_queue.testing import Node\nwith Node() as node: print(node.url)";
-    for release in Release::since_level(1) {
+    for release in releases_since_level(1) {
         let mut python = super::python();
         python.env("CLICOLOR_FORCE", "1");
         python.args(["-c", program]).env("FERRY_BIN", super::built(&release).join("ferry"));
         assert!(CommandOutput::of(&mut python).ok().stdout.starts_with("http://127.0.0.1:"));
+    }
+}
+
+mod older {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_commands_of_format_0_work() {
+        run(FORMAT_0, COMMANDS).await;
     }
 }

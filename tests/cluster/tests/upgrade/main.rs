@@ -1,5 +1,7 @@
 //! Tests with the programs of the releases. `scripts/test upgrade` builds them, and sets
 //! `FERRY_RELEASES` to the folder that contains `COMMIT/ferry` and `COMMIT/source` for each.
+//!
+//! With `--once`, it builds only the newest release, and skips the modules named `older`.
 
 mod command_line;
 mod new_features;
@@ -13,6 +15,15 @@ use ferry_tests::Release;
 
 const FORMAT_0: &str = "0.0.1";
 const LEVEL_1: &str = "0.0.2";
+
+/// Returns the releases to test that have this format level or a higher one.
+fn releases_since_level(level: u32) -> Vec<Release> {
+    let mut releases = Release::since_level(level);
+    if std::env::var_os("FERRY_TEST_ONCE").is_some() {
+        releases.truncate(1);
+    }
+    releases
+}
 
 fn built(release: &Release) -> PathBuf {
     let releases = std::env::var_os("FERRY_RELEASES").expect("run scripts/test upgrade");

@@ -7,7 +7,7 @@ use ferry_tests::{
     repository,
 };
 
-use super::{LEVEL_1, built, release_command};
+use super::{LEVEL_1, built, release_command, releases_since_level};
 
 /// Queues whose settings or tasks are unknown to some release.
 const QUEUES: [&str; 4] = ["Annotations", "Sqs", "MovedTasks", "DeadLetters"];
@@ -66,7 +66,7 @@ impl Mixed {
 
 #[tokio::test]
 async fn the_command_of_each_release_reads_everything_and_works() {
-    for release in Release::all() {
+    for release in releases_since_level(0) {
         let level = release.level;
         let mixed = Mixed::start(release, if level == 1 { "*" } else { "" }).await;
         mixed.for_each("tasks", "id", &["tasks", "tasks show *"]).await;
@@ -107,17 +107,9 @@ async fn the_command_of_each_release_reads_everything_and_works() {
     }
 }
 
-/// The manual quotes this message.
-#[tokio::test]
-async fn without_the_setting_a_legacy_client_names_the_unknown_field() {
-    let mixed = Mixed::start(Release::named(LEVEL_1), "").await;
-    let message = mixed.try_ferry("queues show Annotations").await.stderr;
-    assert!(message.contains("unknown field `annotations`"), "{message}");
-}
-
 #[tokio::test]
 async fn the_command_of_each_release_takes_backups_and_exports() {
-    for release in Release::since_level(2) {
+    for release in releases_since_level(2) {
         let mixed = Mixed::start(release, "").await;
         mixed.ferry("export --output all.jsonl").await;
         let export = std::fs::read_to_string(mixed.cluster.folder().join("all.jsonl"));
@@ -144,7 +136,7 @@ async fn the_command_of_each_release_takes_backups_and_exports() {
 #[tokio::test]
 async fn the_packages_for_python_and_node_of_each_release_work() {
     let program = |name| repository().join("tests/cluster/tests/upgrade").join(name);
-    for release in Release::all() {
+    for release in releases_since_level(0) {
         let crates = built(&release).join("source/crates");
         let mixed = Mixed::start(release, "*").await;
         let mut python = super::python();
@@ -157,5 +149,17 @@ async fn the_packages_for_python_and_node_of_each_release_work() {
             node.arg(program("client.mjs")).arg(crates.join("client-typescript/dist/index.js"));
             assert_eq!(mixed.run(node).await.ok().stdout, "shop 4\nDeadLetters 4\n");
         }
+    }
+}
+
+mod older {
+    use super::*;
+
+    /// The manual quotes this message.
+    #[tokio::test]
+    async fn without_the_setting_a_legacy_client_names_the_unknown_field() {
+        let mixed = Mixed::start(Release::named(LEVEL_1), "").await;
+        let message = mixed.try_ferry("queues show Annotations").await.stderr;
+        assert!(message.contains("unknown field `annotations`"), "{message}");
     }
 }

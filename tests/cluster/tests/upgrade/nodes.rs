@@ -13,7 +13,7 @@ use ferry_tests::{
 };
 use serde_json::json;
 
-use super::{FORMAT_0, LEVEL_1, release_command};
+use super::{FORMAT_0, LEVEL_1, release_command, releases_since_level};
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -125,7 +125,7 @@ impl Upgrade {
 }
 
 async fn upgrade_in_order(is_leader_first: bool) {
-    for release in Release::since_level(1) {
+    for release in releases_since_level(1) {
         let mut upgrade = Upgrade::begin(&release.version).await;
         let mut order = upgrade.leader_last().await;
         if is_leader_first {
@@ -153,7 +153,7 @@ async fn a_rolling_upgrade_with_the_leader_first() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_go_back_before_the_last_one_is_upgraded() {
-    for release in Release::since_level(1) {
+    for release in releases_since_level(1) {
         let mut upgrade = Upgrade::begin(&release.version).await;
         for id in [1, 2] {
             upgrade.replace(id, Binary::New).await;
@@ -180,7 +180,7 @@ async fn nodes_go_back_before_the_last_one_is_upgraded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_go_back_while_the_level_is_held() {
-    for release in Release::since_level(1) {
+    for release in releases_since_level(1) {
         let mut upgrade = Upgrade::begin(&release.version).await;
         for binary in [Binary::NewAtLevel(release.level), Binary::Release(&release.version)] {
             for id in upgrade.leader_last().await {
@@ -208,7 +208,7 @@ fn state_bytes(dir: &Path) -> u64 {
 
 #[tokio::test]
 async fn the_old_binary_reads_a_state_from_which_a_drain_has_dropped_files() {
-    for release in Release::since_level(1) {
+    for release in releases_since_level(1) {
         let mut cluster = Cluster::builder(1).prepare();
         start(&mut cluster, 1, Binary::NewAtLevel(release.level));
         cluster.wait_all_ready().await;
@@ -247,7 +247,7 @@ async fn the_old_binary_reads_a_state_from_which_a_drain_has_dropped_files() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_old_binary_stops_after_the_level_has_risen_and_loses_nothing() {
-    for release in Release::since_level(1).into_iter().filter(|it| it.level < FORMAT_LEVEL) {
+    for release in releases_since_level(1).into_iter().filter(|it| it.level < FORMAT_LEVEL) {
         let mut upgrade = Upgrade::begin(&release.version).await;
         for id in upgrade.leader_last().await {
             upgrade.replace(id, Binary::New).await;
@@ -264,60 +264,65 @@ async fn the_old_binary_stops_after_the_level_has_risen_and_loses_nothing() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_format_0_is_killed_under_load_and_migrates() {
-    let mut upgrade = Upgrade::begin(FORMAT_0).await;
-    upgrade.load.wait_for_enqueues(2_000).await;
-    upgrade.cluster.kill_all();
-    upgrade.cluster.start_all();
-    upgrade.load.wait_for_enqueues(1_000).await;
-    upgrade.wait_for_new_level().await;
-    upgrade.finish().await;
-}
+mod older {
+    use super::*;
 
-/// An operator who upgrades one node at a time loses nothing, although that does not work.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_migrated_node_rejects_nodes_of_format_0() {
-    let mut upgrade = Upgrade::begin(FORMAT_0).await;
-    let [first, second, third] = upgrade.leader_last().await;
-    upgrade.cluster.node(first).kill();
-    upgrade.cluster.node(first).start();
-    let node = upgrade.cluster.node(first);
-    wait::until("a warning", async || node.log().contains("stop and upgrade all of them")).await;
-    upgrade.load.wait_for_enqueues(500).await;
-    assert_eq!(upgrade.cluster.client(first).get("/readyz").await.status, 503);
-    for id in [second, third] {
-        upgrade.cluster.node(id).kill();
-        upgrade.cluster.node(id).start();
-    }
-    upgrade.load.wait_for_enqueues(500).await;
-    upgrade.wait_for_new_level().await;
-    upgrade.finish().await;
-}
-
-/// The release of level 1 can read simple entries of format 0, and stores their rows in its own way.
-#[tokio::test]
-async fn data_of_format_0_migrates_after_a_start_of_level_1() {
-    let mut cluster = Cluster::builder(3).prepare();
-    (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(FORMAT_0)));
-    cluster.wait_all_ready().await;
-    let client = cluster.client(1);
-    let mut ids = client.enqueue_many("mail", 5).await;
-    client.request("POST", "/v1/cluster/snapshot").send().await;
-    ids.extend(client.enqueue_many("mail", 5).await);
-    let lease = client.dequeue_one("mail", 600_000).await;
-    cluster.kill_all();
-
-    (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(LEVEL_1)));
-    cluster.wait_all_ready().await;
-    for id in 1..=3 {
-        cluster.node(id).terminate();
-        cluster.node(id).wait_exit(EXIT_TIMEOUT).await;
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_cluster_of_format_0_is_killed_under_load_and_migrates() {
+        let mut upgrade = Upgrade::begin(FORMAT_0).await;
+        upgrade.load.wait_for_enqueues(2_000).await;
+        upgrade.cluster.kill_all();
+        upgrade.cluster.start_all();
+        upgrade.load.wait_for_enqueues(1_000).await;
+        upgrade.wait_for_new_level().await;
+        upgrade.finish().await;
     }
 
-    cluster.start_all();
-    cluster.wait_all_ready().await;
-    client.settle(&lease.id, "ack", json!({})).await.expect(200);
-    assert_eq!(client.count("mail", "ready").await, ids.len() as u64 - 1);
-    assert_digests_equal(&cluster).await;
+    /// An operator who upgrades one node at a time loses nothing, although that does not work.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_migrated_node_rejects_nodes_of_format_0() {
+        let mut upgrade = Upgrade::begin(FORMAT_0).await;
+        let [first, second, third] = upgrade.leader_last().await;
+        upgrade.cluster.node(first).kill();
+        upgrade.cluster.node(first).start();
+        let node = upgrade.cluster.node(first);
+        wait::until("a warning", async || node.log().contains("stop and upgrade all of them"))
+            .await;
+        upgrade.load.wait_for_enqueues(500).await;
+        assert_eq!(upgrade.cluster.client(first).get("/readyz").await.status, 503);
+        for id in [second, third] {
+            upgrade.cluster.node(id).kill();
+            upgrade.cluster.node(id).start();
+        }
+        upgrade.load.wait_for_enqueues(500).await;
+        upgrade.wait_for_new_level().await;
+        upgrade.finish().await;
+    }
+
+    /// The release of level 1 can read simple entries of format 0, and stores their rows in its own way.
+    #[tokio::test]
+    async fn data_of_format_0_migrates_after_a_start_of_level_1() {
+        let mut cluster = Cluster::builder(3).prepare();
+        (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(FORMAT_0)));
+        cluster.wait_all_ready().await;
+        let client = cluster.client(1);
+        let mut ids = client.enqueue_many("mail", 5).await;
+        client.request("POST", "/v1/cluster/snapshot").send().await;
+        ids.extend(client.enqueue_many("mail", 5).await);
+        let lease = client.dequeue_one("mail", 600_000).await;
+        cluster.kill_all();
+
+        (1..=3).for_each(|id| start(&mut cluster, id, Binary::Release(LEVEL_1)));
+        cluster.wait_all_ready().await;
+        for id in 1..=3 {
+            cluster.node(id).terminate();
+            cluster.node(id).wait_exit(EXIT_TIMEOUT).await;
+        }
+
+        cluster.start_all();
+        cluster.wait_all_ready().await;
+        client.settle(&lease.id, "ack", json!({})).await.expect(200);
+        assert_eq!(client.count("mail", "ready").await, ids.len() as u64 - 1);
+        assert_digests_equal(&cluster).await;
+    }
 }
