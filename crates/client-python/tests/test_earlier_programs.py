@@ -105,13 +105,18 @@ def test_legacy_calls_are_positional_and_have_exactly_the_fields_of_their_models
         assert send(value, legacy_calls=True) == value.model_dump()
 
 
-def test_a_function_without_annotations_gets_only_the_fields_of_a_model():
+def test_unset_fields_survive_a_function_without_annotations():
     app = App()
-    keys = app.task(lambda patch: list(patch))
+    forward = app.task(name="forward")(lambda patch: dict(patch))
+
+    @app.task
+    def changes(patch: Patch):
+        return patch.model_dump(exclude_unset=True)
+
     with capture(app) as jobs:
-        job = keys.enqueue(send(Patch()))
+        job = forward.step(send(Patch())).then(changes).enqueue()
         jobs.run()
-        assert job.result() == ["email"]
+        assert job.result() == {}
 
 
 @pytest.mark.parametrize("legacy_calls", [False, True])

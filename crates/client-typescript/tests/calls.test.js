@@ -74,21 +74,17 @@ test("an option out of range fails only where it is used", async (context) => {
   await assert.rejects(serve(context, ferry).ended, /max_concurrency/);
 });
 
-test("Python's note of unset fields is hidden, and stays only with an unchanged object", async (context) => {
+test("Python's note of unset fields fits a strict schema, and survives a task that passes it on", async (context) => {
   const ferry = cluster.app();
-  const patch = { email: null, "$ferry:unset": ["email"] };
-  ferry.task({ name: "strict", input: z.strictObject({ email: z.null() }), run: Object.keys });
-  ferry.task({ name: "forward", run: (input) => input });
-  ferry.task({ name: "change", run: (input) => Object.assign(input, { email: "ada" }) });
+  const patches = [{ email: null, "$ferry:unset": ["email"] }];
+  const strict = z.array(z.strictObject({ email: z.null() }));
+  ferry.task({ name: "strict", input: strict, run: (input) => input });
+  ferry.task({ name: "async", input: strict.refine(async () => true), run: (input) => input });
+  ferry.task({ name: "forward", run: (input) => structuredClone(input) });
   serve(context, ferry, { deployWait: 0 });
-  for (const [name, result, stored = result] of [
-    ["strict", ["email"]],
-    ["forward", { email: null }, patch],
-    ["change", { email: "ada" }],
-  ]) {
-    const job = await cluster.enqueueJson(ferry, name, JSON.stringify({ args: [patch], kwargs: {} }));
-    assert.deepEqual(await job.result(), result);
-    assert.deepEqual((await (await fetch(`${cluster.urls[0]}/v1/tasks/${job.id}`)).json()).result, stored);
+  for (const name of ["strict", "async", "forward"]) {
+    const job = await cluster.enqueueJson(ferry, name, JSON.stringify({ args: [patches], kwargs: {} }));
+    assert.deepEqual(await job.result(), name === "forward" ? patches : [{ email: null }]);
   }
 });
 

@@ -1,11 +1,19 @@
-//! Hides the key in which Python names the unset fields of a model.
+//! Tolerates the key in which Python names the unset fields of a model.
 
 use serde::de::DeserializeOwned;
 
 const NOTE: &str = r#""$ferry:unset":"#;
 
-/// Parses an input or a result. Works on the text, which keeps all digits and the order of keys.
-pub(crate) fn parse_without_notes<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+/// Parses an input or a result. A type that accepts the notes keeps them, and can pass them on.
+pub(crate) fn parse_value<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    match serde_json::from_str(json) {
+        Err(_) if json.contains(NOTE) => parse_without_notes(json),
+        parsed => parsed,
+    }
+}
+
+/// Works on the text, which keeps all digits and the order of keys.
+fn parse_without_notes<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
     let mut plain = String::new();
     let mut copied = 0;
     for (start, _) in json.match_indices(NOTE) {
@@ -23,9 +31,6 @@ pub(crate) fn parse_without_notes<T: DeserializeOwned>(json: &str) -> serde_json
         plain.push_str(before);
         copied = json.len() - after.len();
     }
-    if copied == 0 {
-        return serde_json::from_str(json);
-    }
     plain.push_str(&json[copied..]);
     serde_json::from_str(&plain)
 }
@@ -36,6 +41,14 @@ mod tests {
 
     fn plain(json: &str) -> String {
         super::parse_without_notes::<Box<RawValue>>(json).expect("it is JSON").to_string()
+    }
+
+    #[test]
+    fn only_a_type_that_rejects_a_note_loses_it() {
+        let json = r#"{"a":1,"$ferry:unset":["a"]}"#;
+        let strict: std::collections::BTreeMap<String, u8> = super::parse_value(json).expect(json);
+        assert_eq!(strict, [("a".to_owned(), 1)].into());
+        assert_eq!(super::parse_value::<Box<RawValue>>(json).expect(json).get(), json);
     }
 
     #[test]

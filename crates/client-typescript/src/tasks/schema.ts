@@ -28,11 +28,26 @@ export type Stored<T> = T extends { toJSON(): infer Json }
       : T;
 
 const ISSUES_SHOWN = 5;
+/** The key in which Python names the unset fields of a model. A schema that rejects it gets the input without it. */
+const UNSET_NOTE = "$ferry:unset";
 
 /** @internal Returns the output of a schema, or throws InvalidInput. Only an asynchronous schema makes it a promise. */
 export function validate(task: string, schema: Schema, input: unknown): unknown {
   const verdict = schema["~standard"].validate(input);
-  return "then" in verdict ? Promise.resolve(verdict).then((it) => outputOf(task, it)) : outputOf(task, verdict);
+  const finish = (found: Verdict<unknown>): unknown => {
+    const plain = found.issues ? withoutNotes(input) : input;
+    return Object.is(plain, input) ? outputOf(task, found) : validate(task, schema, plain);
+  };
+  return "then" in verdict ? Promise.resolve(verdict).then(finish) : finish(verdict);
+}
+
+/** Returns the value itself if it has no notes. */
+function withoutNotes(value: unknown): unknown {
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
+  const entries = Object.entries(value);
+  const kept = entries.filter(([key]) => key !== UNSET_NOTE).map(([key, item]) => [key, withoutNotes(item)] as const);
+  if (kept.length === entries.length && kept.every(([, item], at) => Object.is(item, entries[at]?.[1]))) return value;
+  return Array.isArray(value) ? kept.map(([, item]) => item) : Object.fromEntries(kept);
 }
 
 function outputOf(task: string, verdict: Verdict<unknown>): unknown {

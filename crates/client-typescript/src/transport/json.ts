@@ -7,7 +7,6 @@
 
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
-import { hideNotes, NOTE, withNote } from "./unset.js";
 
 /** The limit of an input and of a result. */
 export const VALUE_BYTES_MAX: number = 1 << 20;
@@ -29,12 +28,6 @@ export function encode(value: unknown, bytesMax: number = VALUE_BYTES_MAX): stri
 }
 
 export function decode(text: string): unknown {
-  const value = decodeAll(text);
-  if (text.includes(NOTE)) hideNotes(value);
-  return value;
-}
-
-function decodeAll(text: string): unknown {
   const value: unknown = JSON.parse(text);
   if (!LONG_NUMBER.test(text)) return value;
   const marked = text.replace(STRING_OR_NUMBER, (token) => (isUnsafeInteger(token) ? `"${MARK}${token}"` : token));
@@ -74,7 +67,7 @@ function checkedObject(original: unknown, value: object | null): unknown {
     if (types.isMap(value) || types.isSet(value))
       throw new TypeError(`a ${value[Symbol.toStringTag]} has no JSON form; use an object or an array`);
   }
-  return value && withNote(value);
+  return value;
 }
 
 function isUnsafeInteger(token: string): boolean {

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::errors::invalid;
 use super::{App, JobError};
 use crate::Error;
-use crate::unset::parse_without_notes;
+use crate::unset::parse_value;
 
 /// Time between looks at a workflow that may stall.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ impl<O> Job<O> {
         if task.state != TaskState::Succeeded {
             return Err(JobError::Failed(Box::new(task)));
         }
-        let result = parse_without_notes(task.result.as_deref().map_or("null", RawValue::get));
+        let result = parse_value(task.result.as_deref().map_or("null", RawValue::get));
         Ok(result.map_err(|error| invalid(&format!("the result of job {}", self.id), error))?)
     }
 

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::RunningTask;
-use crate::unset::parse_without_notes;
+use crate::unset::parse_value;
 use crate::{Client, Error};
 
 const PAGE_ITEMS: usize = 1_000;
@@ -115,6 +115,5 @@ fn array(items: &[String]) -> String {
 }
 
 fn parse<T: DeserializeOwned>(json: &str) -> Result<T, Error> {
-    parse_without_notes(json)
-        .map_err(|error| Error::Invalid(format!("the input is invalid: {error}")))
+    parse_value(json).map_err(|error| Error::Invalid(format!("the input is invalid: {error}")))
 }

@@ -94,12 +94,8 @@ class Converter:
 
     def load(self, value: Any) -> Any:
         """Reverses `dump`."""
-        if type(value) is self._simple:
+        if type(value) is self._simple or self.annotation is Any:
             return value
-        if self.annotation is Any:
-            # This search is faster than a copy.
-            has_note = isinstance(value, (dict, list)) and unset.NOTE in repr(value)
-            return unset.without_notes(value) if has_note else value
         try:
             validate, content = self._adapter("base64").validate_json, encode_strictly([value])
             if unset.NOTE.encode() not in content:

@@ -1,7 +1,7 @@
 """Keeps the `model_fields_set` of Pydantic models on their way through JSON.
 
 The JSON of a model has all its fields, for other languages and for values from a `default_factory`.
-One more key names those that were not set. Each of Ferry's libraries hides it from functions.
+One more key names those that were not set. Types that reject it get the value without it.
 """
 
 from __future__ import annotations

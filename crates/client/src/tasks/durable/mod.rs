@@ -19,7 +19,7 @@ use serde_json::value::RawValue;
 
 use super::errors::Decision;
 use super::{BoxError, Context, TaskError};
-use crate::unset::parse_without_notes;
+use crate::unset::parse_value;
 use crate::worker::bounded_millis;
 use history::{Details, History, Identity};
 use pass::{INSIDE_RUN, Pause, Stop};
@@ -124,7 +124,7 @@ impl Pass {
 }
 
 fn decode<T: DeserializeOwned>(value: Option<&RawValue>) -> serde_json::Result<T> {
-    parse_without_notes(value.map_or("null", RawValue::get))
+    parse_value(value.map_or("null", RawValue::get))
 }
 
 /// Another release may be able to read a result that does not fit, as with an input.
