@@ -49,7 +49,9 @@ def test_the_examples_run(tmp_path):
         variables = {"FERRY_SERVER": ",".join(cluster.servers)}
         for code, output in examples():
             subprocess.run(rustc, input=code, text=True, check=True)
-            assert subprocess.check_output([program], env=variables, text=True, timeout=60) == output
+            assert (
+                subprocess.check_output([program], env=variables, text=True, timeout=60) == output
+            )
 
 
 @pytest.mark.skipif("FERRY_TEST_ONCE" in os.environ, reason="a repetition")
