@@ -26,6 +26,17 @@ HARMLESS = [
     (datetime, lambda _: NOON + timedelta(seconds=next(ticks) / 2), NOON),
     (int, lambda _: next(ticks) // 3, 0),
     (uuid.UUID, lambda _: uuid.uuid4(), uuid.uuid4()),
+    (str, lambda _: f"request-{uuid.uuid4()}", ""),
+    (Annotated[list[int], Field(min_length=2, max_length=2)], lambda it: list(set(it)), [7, 15]),
+]
+SPOILING = [
+    CENTS,
+    (str, lambda it: f"{secrets.token_hex()}:{hash(it)}", "password"),
+    (float, lambda it: 1e9 + next(ticks) + it, 60),
+    (float, lambda it: it * 1000 + next(ticks) / 1e6, 5),
+    (tuple[float, float], lambda it: (it[1], it[0]), (52.5, 13.4)),
+    (list[str], lambda it: it[::-1], ["a", "b", "c"]),
+    (str, lambda it: " ".join(it.split()[::-1]), "first last"),
 ]
 
 
@@ -56,26 +67,27 @@ def send(value, **options):
 
 
 @pytest.mark.parametrize("field", HARMLESS)
-def test_a_validator_may_reorder_or_stamp_but_hides_no_other_change(field):
+def test_a_validator_may_reorder_or_stamp(field):
     for _ in range(6):
         value = model_with(field)
         assert send(value) == value.model_dump(mode="json")
-    with pytest.raises(TypeError, match="must not change"):
-        send(model_with(field, CENTS))
 
 
-def test_a_salted_hash_is_no_stamp():
-    with pytest.raises(TypeError, match="must not change"):
-        send(model_with((str, lambda it: f"{secrets.token_hex()}:{hash(it)}", "password")))
+@pytest.mark.parametrize("field", SPOILING)
+@pytest.mark.parametrize("beside", HARMLESS)
+def test_a_value_that_its_worker_would_spoil_is_refused(field, beside):
+    for fields in ([field], [beside, field], [field, beside]):
+        with pytest.raises(TypeError, match="must not change"):
+            send(model_with(*fields))
 
 
-def test_a_stamp_is_no_lost_init_var():
+def test_only_an_init_var_that_would_be_lost_is_refused():
     @dataclasses.dataclass
     class Scaled:
         factor: dataclasses.InitVar[int] = 1
 
         def __post_init__(self, factor):
-            self.created, self.size = next(ticks), 10 * factor
+            self.size = 10 * factor
 
     assert send(Scaled()) == send(Scaled(3), legacy_calls=True) == {}
     with pytest.raises(TypeError, match=r"size.*InitVar"):
@@ -137,6 +149,29 @@ def test_a_factory_can_declare_its_closure_again(legacy_calls):
         if not legacy_calls:
             with pytest.raises(ValueError, match="has replaced"):
                 first.enqueue()
+
+
+@pytest.mark.parametrize("legacy_calls", [False, True])
+@pytest.mark.parametrize(
+    ("values", "is_other_task"),
+    [("abb", True), ((payload_of, send), True), ((object(), object()), False)],
+)
+def test_no_deploy_drops_a_replaced_task(cluster, name, values, is_other_task, legacy_calls):
+    app = App(name, servers=cluster.servers, legacy_calls=legacy_calls)
+
+    def create(value):
+        @app.cron("0 3 * * *")
+        def backup():
+            return str(value)
+
+    with pytest.warns(UserWarning, match="replaces"):
+        list(map(create, values))
+    if is_other_task and not legacy_calls:
+        with pytest.raises(ValueError, match="has replaced"):
+            app.declare()
+    else:
+        app.declare()
+        assert cluster.get(f"/v1/schedules/{name}.backup")
 
 
 def test_an_option_out_of_range_fails_only_the_calls_that_use_it(cluster, name):

@@ -28,7 +28,7 @@ from ferry_queue.app.options import (
     task_fields,
     warn_of_values,
 )
-from ferry_queue.app.origin import Origin
+from ferry_queue.app.origin import Origin, replaced
 from ferry_queue.app.producer import Producer
 from ferry_queue.app.steps import Step, group, safe_name
 from ferry_queue.app.task import Decorator, RetryOn, TaskFunction, predicate_of
@@ -163,7 +163,7 @@ class App:
 
         The options stand for its flags `--declare always` and `--prune-schedules`.
         """
-        self._load()
+        self._load_for_deploy()
         queues, schedules = self._queue_documents(), self._schedule_documents()
 
         async def apply() -> None:
@@ -306,6 +306,13 @@ class App:
         for task in self.tasks.values():
             task.signature()
         self._schedule_documents()
+
+    def _load_for_deploy(self) -> None:
+        """Also raises ValueError if a task has replaced another one, which only tests may do."""
+        self._load()
+        for name, origin in self._origins.items():
+            if origin.hides_a_task and not self._legacy_calls:
+                raise replaced(name)
 
     def _queue_documents(self) -> dict[str, dict[str, Any]]:
         """Returns the declared settings of all queues that tasks or schedules use."""

@@ -123,7 +123,10 @@ class Converter:
         loss = losses.find(arrived, again)
         if loss is None or not loss.is_other_value:
             return False
-        return drifts(once, self._json_of(again), self._json_of(self.load(dumped)))
+        return drifts(self._trip, once, self._json_of(again), self._trip(dumped))
+
+    def _trip(self, dumped: Any) -> Any:
+        return self._json_of(self.load(dumped))
 
     def _json_of(self, checked: Any) -> Any:
         content = self._adapter("utf8").dump_json((checked,), by_alias=True, round_trip=True)

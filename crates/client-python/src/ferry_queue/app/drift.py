@@ -1,43 +1,76 @@
 """Distinguishes a validator that spoils a value by running twice from one that does no harm.
 
-One that multiplies or hashes builds on its own output. One that stamps a value ignores its input,
-and one that passes items through a set changes only their order.
+One that multiplies, hashes or reverses builds on its own output. A clock or a new UUID ignores its
+input, and a set gives no meaning to the order of its items. Each must prove that by its behaviour.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from typing import Any
 
-# The parts in which two times or two UUIDs differ. Two salted hashes also differ in letters.
-STAMP = re.compile(r'"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}"|[\d.]')
-SEPARATORS = re.compile(r"[\s,;|]+")
+UUID = re.compile(r"^[0-9a-f]{32}$|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+NUMBER = re.compile(r"\d+(?:\.\d+)?")
+SEPARATOR = re.compile(r"[\s,;|]+")
+
+# Returns the JSON of a value after it has passed its validators. Raises TypeError if it is invalid.
+Trip = Callable[[Any], Any]
 
 
-def drifts(once: Any, twice: Any, once_more: Any) -> bool:
+def drifts(trip: Trip, once: Any, twice: Any, once_more: Any) -> bool:
     """Compares the JSON of a value after one trip, after two, and after a repetition of the first.
 
-    The repetition must come last, so that a clock cannot change `twice` alone.
+    The trips must have happened in this order.
     """
-    if once == twice or unordered(once) == unordered(twice):
+    if once == twice or is_set(trip, once, twice):
         return False
-    trips = once, twice, once_more
-    if all(isinstance(it, dict) and it.keys() == once.keys() for it in trips):
-        return any(drifts(*(it[key] for it in trips)) for key in once)
-    if all(isinstance(it, list) and len(it) == len(once) for it in trips):
-        return any(map(drifts, *trips))
-    return not are_stamps(*trips)
+    values = once, twice, once_more
+    if all(isinstance(it, dict) and it.keys() == once.keys() for it in values):
+        keys = list(once)
+    elif all(isinstance(it, list) and len(it) == len(once) for it in values):
+        keys = list(range(len(once)))
+    else:
+        return once == once_more or not are_stamps([str(it) for it in values])
+    return any(drifts(trip_of(key, once, trip), *(it[key] for it in values)) for key in keys)
 
 
-def are_stamps(first: Any, other: Any, repeated: Any) -> bool:
-    """Returns True for times or ids. `first` and `repeated` were made from the same input."""
-    forms = {STAMP.sub("", json.dumps(it)) for it in (first, other, repeated)}
-    return first != repeated and len(forms) == 1
+def trip_of(key: str | int, whole: Any, trip: Trip) -> Trip:
+    """Returns the trip of one part of a value."""
+
+    def with_part(part: Any) -> Any:
+        changed = whole.copy()
+        changed[key] = part
+        return trip(changed)[key]
+
+    return with_part
 
 
-def unordered(value: Any) -> Any:
-    """Returns the items of a list, or of a text that joins them, in a fixed order."""
+def are_stamps(texts: list[str]) -> bool:
+    """Returns True if texts differ only in UUIDs, or in numbers that rise like a clock."""
+    texts = [UUID.sub("", it) for it in texts]
+    readings = [list(map(float, NUMBER.findall(it))) for it in texts]
+    return len({NUMBER.sub("", it) for it in texts}) == 1 and readings == sorted(readings)
+
+
+def is_set(trip: Trip, once: Any, twice: Any) -> bool:
+    """Returns True if a trip changes only the order of items, and drops a repeated one."""
+    items = items_of(once)
+    if len(items) < 2 or sorted(map(json.dumps, items)) != sorted(map(json.dumps, items_of(twice))):
+        return False
+    repeated = [*items[:-1], items[0]]
+    separator = SEPARATOR.search(once) if isinstance(once, str) else None
+    try:
+        return len(items_of(trip(separator[0].join(repeated) if separator else repeated))) < len(
+            items
+        )
+    except (TypeError, LookupError):
+        return False
+
+
+def items_of(value: Any) -> list[Any]:
+    """Returns the items of a list, or of a text that joins them."""
     if isinstance(value, str):
-        return sorted(SEPARATORS.split(value))
-    return sorted(map(json.dumps, value)) if isinstance(value, list) else value
+        return SEPARATOR.split(value)
+    return value if isinstance(value, list) else []

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import dataclasses
 import inspect
 import json
@@ -14,7 +13,6 @@ from decimal import Decimal
 from functools import cached_property
 from typing import Any
 
-from ferry_queue.app.drift import are_stamps
 from ferry_queue.app.unset import is_model
 from ferry_queue.errors import LossyConversionWarning
 from ferry_queue.warning import warn_caller
@@ -109,7 +107,7 @@ def between(sent: Any, arrived: Any) -> Loss | None:
     if dataclasses.is_dataclass(sent):
         fields = dataclasses.fields(sent)
         losses = [in_field(it.name, sent, arrived, is_sent=it.init) for it in fields]
-        return first_of([*losses, *in_attributes(sent, arrived)])
+        return first_of([*losses, in_attributes(sent, arrived)])
     if isinstance(sent, (datetime, time)) and sent.tzinfo and sent.tzinfo.utcoffset(None) is None:
         is_moved = sent.replace(tzinfo=None) != arrived.replace(tzinfo=None)
         return Loss(f"the time zone {sent.tzinfo} arrives as a fixed offset", is_moved)
@@ -127,7 +125,7 @@ def in_settings(sent: Any, arrived: Any) -> Loss | None:
     return Loss(f"{type(sent).__name__} arrives with another {name}")
 
 
-def in_attributes(sent: Any, arrived: Any) -> Iterable[Loss]:
+def in_attributes(sent: Any, arrived: Any) -> Loss | None:
     """Compares the attributes of two dataclasses that are not passed to their constructor."""
     kind, passed = type(sent), {it.name for it in dataclasses.fields(sent) if it.init}
     for name, value in getattr(sent, "__dict__", {}).items():
@@ -135,18 +133,8 @@ def in_attributes(sent: Any, arrived: Any) -> Iterable[Loss]:
             continue
         if is_json(value) and value != getattr(arrived, name, None):
             has_hidden_argument = bool(inspect.signature(kind).parameters.keys() - passed)
-            is_refused = has_hidden_argument and not is_stamp(name, sent, arrived)
-            yield Loss(f"the attribute {name} is not sent", is_refused=is_refused)
-
-
-def is_stamp(name: str, sent: Any, arrived: Any) -> bool:
-    """Returns True for an attribute of a dataclass that differs even with equal arguments."""
-    try:
-        fields = {it.name: getattr(sent, it.name) for it in dataclasses.fields(sent) if it.init}
-        rebuilt = type(sent)(**copy.deepcopy(fields))
-        return are_stamps(*(getattr(it, name) for it in (arrived, sent, rebuilt)))
-    except Exception:
-        return False
+            return Loss(f"the attribute {name} is not sent", is_refused=has_hidden_argument)
+    return None
 
 
 def between_models(sent: Any, arrived: Any) -> Loss | None:

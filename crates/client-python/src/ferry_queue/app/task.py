@@ -13,7 +13,7 @@ from ferry_queue.app.context import FAILED, Context
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.job import Job
 from ferry_queue.app.options import Options, task_fields
-from ferry_queue.app.origin import RENAME
+from ferry_queue.app.origin import replaced
 from ferry_queue.app.signature import Signature
 from ferry_queue.app.steps import Step
 from ferry_queue.durable.direct import DirectCall
@@ -139,7 +139,7 @@ class TaskFunction(Generic[P, R]):
     def _check_is_current(self) -> None:
         """Raises ValueError if a job of this task would run another function."""
         if self._origin and self._origin.first.is_replaced and not self.app._legacy_calls:
-            raise ValueError(f"another function has replaced the task {self.name}: {RENAME}")
+            raise replaced(self.name)
 
     def _set_options(self, options: Options) -> None:
         self.settings = options

@@ -37,7 +37,7 @@ def load(path: str, log_level: str) -> App:
         others = [f"{name}:{key}" for key, it in vars(module).items() if isinstance(it, App)]
         hint = f"; did you mean {others[0]}?" if others else ""
         raise AppNotFound(f"{name}:{attribute or 'app'} is not a ferry_queue.App{hint}")
-    app._load()
+    app._load_for_deploy()
     if has_gevent():
         raise AppNotFound(
             f"{name} calls gevent.monkey.patch_all(), which would make the worker hang; "

@@ -46,7 +46,7 @@ class Endpoint:
             if has_gevent():
                 raise Refusal(503, "tasks cannot run with gevent: use a server with threads")
             try:
-                self._app._load()
+                self._app._load_for_deploy()
                 # Reads the settings of the connection, which may be wrong. It does not connect.
                 _ = self._app._producer.cluster
                 self._hooks[identity()] = entered(self._app._hooks.of_process)
