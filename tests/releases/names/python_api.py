@@ -10,6 +10,7 @@ python ferry_queue.errors.LeaseLost is ferry_queue.LeaseLost    its module, as i
 from __future__ import annotations
 
 import ast
+import functools
 import importlib
 import inspect
 import pkgutil
@@ -64,6 +65,7 @@ def item_names(path: str, item: Any) -> Iterator[str]:
             yield describe(f"{path}.{name}", getattr(item, name, None))
 
 
+@functools.cache
 def members(kind: type) -> set[str]:
     """Returns the members that Ferry defines, including attributes that methods assign."""
     found: set[str] = set()
