@@ -22,11 +22,11 @@ CENTS = (int, lambda it: it * 100, 5)
 HARMLESS = [
     # These numbers collide in a set, so each pass swaps them.
     (list[int], lambda it: list(set(it)), [7, 15]),
-    (str, lambda it: ",".join(map(str, set(map(int, it.split(","))))), "7,15"),
+    (str, lambda it: ",".join(set(it.split(","))), ",".join(f"a {n}" for n in range(70))),
     (datetime, lambda _: NOON + timedelta(seconds=next(ticks) / 2), NOON),
     (int, lambda _: next(ticks) // 3, 0),
-    (uuid.UUID, lambda _: uuid.uuid4(), uuid.uuid4()),
-    (str, lambda _: f"request-{uuid.uuid4()}", ""),
+    (list[int], lambda it: list({*it, 7}), [15]),
+    (list[uuid.UUID], lambda it: list(set(it)), [uuid.UUID(int=7), uuid.UUID(int=15)]),
     (Annotated[list[int], Field(min_length=2, max_length=2)], lambda it: list(set(it)), [7, 15]),
 ]
 SPOILING = [
@@ -35,8 +35,11 @@ SPOILING = [
     (float, lambda it: 1e9 + next(ticks) + it, 60),
     (float, lambda it: it * 1000 + next(ticks) / 1e6, 5),
     (tuple[float, float], lambda it: (it[1], it[0]), (52.5, 13.4)),
-    (list[str], lambda it: it[::-1], ["a", "b", "c"]),
-    (str, lambda it: " ".join(it.split()[::-1]), "first last"),
+    (list[int], lambda it: it[::-1], [1, 2]),
+    (list[int], lambda it: list(dict.fromkeys(reversed(it))), [1, 2, 3]),
+    # The producer may have stored the first name.
+    (str, lambda _: f"{uuid.uuid4()}.png", ""),
+    (str, lambda _: secrets.token_hex(16), ""),
 ]
 
 
@@ -94,12 +97,14 @@ def test_only_an_init_var_that_would_be_lost_is_refused():
         send(Scaled(3))
 
 
-def test_a_value_that_only_another_program_can_read_is_sent():
+def test_a_value_that_only_another_program_can_read_needs_the_option():
     class User(BaseModel):
         user_id: int = Field(serialization_alias="userId")
 
     with pytest.warns(LossyConversionWarning, match="user_id: Field required"):
-        assert send(User(user_id=7)) == {"userId": 7}
+        assert send(User(user_id=7), legacy_calls=True) == {"userId": 7}
+    with pytest.raises(TypeError, match="user_id: Field required"):
+        send(User(user_id=7))
 
 
 def test_legacy_calls_are_positional_and_have_exactly_the_fields_of_their_models():
@@ -152,11 +157,8 @@ def test_a_factory_can_declare_its_closure_again(legacy_calls):
 
 
 @pytest.mark.parametrize("legacy_calls", [False, True])
-@pytest.mark.parametrize(
-    ("values", "is_other_task"),
-    [("abb", True), ((payload_of, send), True), ((object(), object()), False)],
-)
-def test_no_deploy_drops_a_replaced_task(cluster, name, values, is_other_task, legacy_calls):
+@pytest.mark.parametrize("values", ["abb", (payload_of, send), (object(), object())])
+def test_no_deploy_drops_a_replaced_task(cluster, name, values, legacy_calls):
     app = App(name, servers=cluster.servers, legacy_calls=legacy_calls)
 
     def create(value):
@@ -166,7 +168,7 @@ def test_no_deploy_drops_a_replaced_task(cluster, name, values, is_other_task, l
 
     with pytest.warns(UserWarning, match="replaces"):
         list(map(create, values))
-    if is_other_task and not legacy_calls:
+    if not legacy_calls:
         with pytest.raises(ValueError, match="has replaced"):
             app.declare()
     else:

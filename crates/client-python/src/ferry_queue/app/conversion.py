@@ -17,9 +17,10 @@ import typing
 from typing import Any, Literal
 
 from ferry_queue.app import losses, unset
-from ferry_queue.app.drift import drifts
+from ferry_queue.app.drift import TRIPS, drifts
 from ferry_queue.running.exceptions import message_of
 from ferry_queue.transport.documents import encode_strictly
+from ferry_queue.warning import ALLOW
 
 UNIONS = (typing.Union, types.UnionType)
 
@@ -62,7 +63,7 @@ class Converter:
         except TypeError as error:
             # NaN and lone surrogates raise ValueError.
             encode_strictly(dumped)
-            if self._is_union:
+            if self._is_union or not (is_result or self._is_legacy):
                 raise
             # Another program may be able to read it.
             reason = str(error).removeprefix(self._subject)
@@ -88,7 +89,7 @@ class Converter:
                 raise TypeError(f"{self._subject}: {loss}; use a field in place of an InitVar")
             if may_refuse and loss.is_other_value and self._drifts(dumped, arrived):
                 advice = "a validator or serializer must not change a value that is valid"
-                raise TypeError(f"{self._subject}: {loss}; {advice}")
+                raise TypeError(f"{self._subject}: {loss}; {advice}; {ALLOW}")
             losses.warn(self._subject, loss, is_result)
         return dumped
 
@@ -118,19 +119,22 @@ class Converter:
 
     def _drifts(self, dumped: Any, arrived: Any) -> bool:
         """Returns True if each trip spoils a value, and not only the first."""
-        once = self._json_of(arrived)
-        again = self.load(once)
-        loss = losses.find(arrived, again)
+        loss = losses.find(arrived, again := self._trip(arrived))
         if loss is None or not loss.is_other_value:
             return False
-        return drifts(self._trip, once, self._json_of(again), self._trip(dumped))
+        values = [arrived, again]
+        try:
+            while len(values) < TRIPS:
+                values.append(self._trip(values[-1]))
+            values.append(self.load(dumped))
+            dump = self._adapter("utf8").dump_python
+            return drifts([dump((it,), round_trip=True) for it in values])
+        except (TypeError, ValueError, ArithmeticError):
+            return True
 
-    def _trip(self, dumped: Any) -> Any:
-        return self._json_of(self.load(dumped))
-
-    def _json_of(self, checked: Any) -> Any:
+    def _trip(self, checked: Any) -> Any:
         content = self._adapter("utf8").dump_json((checked,), by_alias=True, round_trip=True)
-        return json.loads(content)[0]
+        return self.load(json.loads(content)[0])
 
     def _new_adapter(self, bytes_from: Literal["utf8", "base64"]) -> Any:
         # Imported late, because this takes longer than the rest of the package.

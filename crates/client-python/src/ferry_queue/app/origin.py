@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import inspect
-import operator
 import sys
 from collections.abc import Callable
-from enum import Enum
-from types import CellType, FunctionType, ModuleType
+from types import CellType, FunctionType
 from typing import Any
 
-from ferry_queue.warning import warn_caller
+from ferry_queue.warning import ALLOW, warn_caller
 
 RENAME = (
     'give one of them another name, as in @app.task(name="..."), '
@@ -20,7 +18,7 @@ RENAME = (
 
 def replaced(name: str) -> ValueError:
     """Returns the error for a task whose jobs would run another function."""
-    return ValueError(f"another function has replaced the task {name}: {RENAME}")
+    return ValueError(f"another function has replaced the task {name}: {RENAME}; {ALLOW}")
 
 
 class Origin:
@@ -35,21 +33,17 @@ class Origin:
         # The first of the declarations that repeat each other. Its `is_replaced` holds for all.
         self.first = self
         self.is_replaced = False
-        # True if a closure with other data or code has had the name, and so was another task.
+        # True if another closure has had the name.
         self.hides_a_task = False
 
     def follow(self, earlier: Origin, name: str) -> None:
         """Takes the name of an earlier declaration. Raises ValueError if that is unrelated."""
-        self.hides_a_task = earlier.hides_a_task
         if self._repeats(earlier):
-            self.first = earlier.first
+            self.first, self.hides_a_task = earlier.first, earlier.hides_a_task
         elif place_of(self._function) == place_of(earlier._function):
             # A factory of applications and one of tasks look alike, until the earlier task is used.
             warn_caller(f"another function replaces the task {name}; to keep both, {RENAME}")
-            earlier.first.is_replaced = True
-            self.hides_a_task |= not are_alike(
-                self._function, earlier._function, set(), may_be_equal
-            )
+            earlier.first.is_replaced = self.hides_a_task = True
         else:
             module = earlier._function.__module__
             raise ValueError(f"{module} has declared a task named {name} already: {RENAME}")
@@ -59,7 +53,7 @@ class Origin:
         is_same_file = self._module.co_filename == earlier._module.co_filename
         if is_same_file and self._module is not earlier._module:
             return place_of(self._function) == place_of(earlier._function)
-        return are_alike(self._function, earlier._function, set(), operator.eq)
+        return are_alike(self._function, earlier._function, set())
 
 
 def place_of(function: Callable[..., Any]) -> tuple[object, object]:
@@ -69,19 +63,12 @@ def place_of(function: Callable[..., Any]) -> tuple[object, object]:
     return getattr(code, "co_filename", None), getattr(original, "__qualname__", None)
 
 
-def may_be_equal(first: object, second: object) -> bool:
-    """Also accepts two objects of a class that cannot compare them, such as web applications."""
-    kind = type(first)
-    is_opaque = kind.__eq__ is object.__eq__ and not isinstance(first, (type, Enum, ModuleType))
-    return (is_opaque and kind is type(second)) or first == second
-
-
-def are_alike(first: Any, second: Any, seen: set[int], equal: Callable[[Any, Any], Any]) -> bool:
+def are_alike(first: Any, second: Any, seen: set[int]) -> bool:
     """Returns True for equal values, and for functions with the same code and such values."""
     if first is second or id(first) in seen:
         return True
     if not (isinstance(first, FunctionType) and isinstance(second, FunctionType)):
-        return equal(first, second) is True
+        return (first == second) is True
     seen.add(id(first))
     cells = zip(first.__closure__ or (), second.__closure__ or (), strict=False)
     return (
@@ -90,8 +77,7 @@ def are_alike(first: Any, second: Any, seen: set[int], equal: Callable[[Any, Any
         == (second.__defaults__, second.__kwdefaults__)
         # A cell is still empty if it refers to the task itself, or to a later one.
         and all(
-            CellType() in (one, other)
-            or are_alike(one.cell_contents, other.cell_contents, seen, equal)
+            CellType() in (one, other) or are_alike(one.cell_contents, other.cell_contents, seen)
             for one, other in cells
         )
     )
