@@ -15,11 +15,11 @@ assert(binary, "set FERRY_BIN to the path of the ferry binary");
 
 export async function until(description, condition, seconds = 30) {
   const deadline = Date.now() + seconds * 1000;
-  for (;;) {
+  for (let pause = 10; ; pause = Math.min(pause * 1.1, 60)) {
     const value = await condition();
     if (value) return value;
     assert(Date.now() < deadline, `not true after ${seconds} s: ${description}`);
-    await setTimeout(10);
+    await setTimeout(pause);
   }
 }
 

@@ -1,12 +1,17 @@
 //! Runs some seeds with each fault. `scripts/test soak` runs many more.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use serde_json::Value;
 
-const SEEDS_MIN: u64 = 4;
 const SEEDS_MAX: u64 = 20;
 const HOSTS_MAX: usize = 5;
+
+/// Returns the least number of seeds for a test. Further ones are repetitions.
+fn seeds_min(with_repetitions: u64) -> u64 {
+    if std::env::var_os("FERRY_TEST_ONCE").is_some() { 1 } else { with_repetitions }
+}
 
 fn simulate(arguments: &str) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_ferry-sim")).args(arguments.split(' ')).output();
@@ -20,6 +25,10 @@ fn result(arguments: &str) -> Value {
     serde_json::from_str(&simulate(&format!("{arguments} --json"))).expect("the output is JSON")
 }
 
+fn simulate_faults(faults: &str) {
+    simulate(&format!("--seeds 0..{} --faults {faults}", seeds_min(4)));
+}
+
 /// Runs seeds until the events of a host have contained a situation. Fixed seeds could miss it,
 /// because most changes of the code alter all runs.
 fn simulate_until(arguments: &str, contains_situation: fn(&[&str]) -> bool) {
@@ -27,7 +36,7 @@ fn simulate_until(arguments: &str, contains_situation: fn(&[&str]) -> bool) {
     for seed in 0..SEEDS_MAX {
         let timeline = simulate(&format!("--seed {seed} {arguments}"));
         has_occurred |= (1..=HOSTS_MAX).any(|host| contains_situation(&events(&timeline, host)));
-        if has_occurred && seed + 1 >= SEEDS_MIN {
+        if has_occurred && seed + 1 >= seeds_min(4) {
             return;
         }
     }
@@ -60,9 +69,16 @@ fn a_seed_determines_the_trace_even_with_detailed_logging() {
 
 #[test]
 fn every_property_holds_under_every_fault() {
-    let totals = result("--seeds 0..24");
-    assert_eq!(totals["faults"].as_object().map(serde_json::Map::len), Some(29), "{totals}");
-    assert!(totals["calls"].as_u64() > Some(10_000), "{totals}");
+    let (mut faults, mut calls) = (BTreeSet::new(), 0);
+    for end in (2..=60).step_by(2) {
+        let totals = result(&format!("--seeds {}..{end}", end - 2));
+        faults.extend(totals["faults"].as_object().expect("faults are counted").keys().cloned());
+        calls += totals["calls"].as_u64().expect("calls are counted");
+        if faults.len() == 29 && calls > 400 * end && end >= seeds_min(24) {
+            return;
+        }
+    }
+    panic!("only {calls} calls and these faults have occurred: {faults:?}");
 }
 
 #[test]
@@ -97,11 +113,11 @@ fn a_node_restarts_after_a_disk_error_during_a_snapshot() {
 
 #[test]
 fn a_node_with_an_old_disk_catches_up() {
-    simulate("--seeds 0..4 --faults old-disk");
+    simulate_faults("old-disk");
 }
 
 #[test]
 fn time_follows_the_majority_of_clocks() {
-    simulate("--seeds 0..4 --faults clock-jump,kill-all");
-    simulate("--seeds 0..4 --faults clock-jump-all,upgrade");
+    simulate_faults("clock-jump,kill-all");
+    simulate_faults("clock-jump-all,upgrade");
 }

@@ -141,10 +141,12 @@ def binary() -> str:
 
 def wait_until(condition: Callable[[], bool], description: str) -> None:
     """Polls a condition until it is true, or fails after `TIMEOUT` seconds."""
-    deadline = time.monotonic() + TIMEOUT
+    start = time.monotonic()
     while not condition():
-        assert time.monotonic() < deadline, f"not true after {TIMEOUT} s: {description}"
-        time.sleep(0.01)
+        waited = time.monotonic() - start
+        assert waited < TIMEOUT, f"not true after {TIMEOUT} s: {description}"
+        # Frequent polls would take the cores from the processes under test.
+        time.sleep(min(0.01 + waited / 10, 0.06))
 
 
 def claim_ports() -> tuple[socket.socket, int]:
