@@ -55,7 +55,6 @@ class Host:
         sources = "".join(f"{number}.cc\n" for number in range(30))
         for crate, name, text in [
             ("librocksdb-sys", "rocksdb_lib_sources.txt", sources),
-            *(("librocksdb-sys", f"rocksdb/{name}", "\n") for name in sources.split()),
             ("librocksdb-sys", "build_version.cc", ""),
             ("lz4-sys", "liblz4/lib/lz4.h", ""),
         ]:
