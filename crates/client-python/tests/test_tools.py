@@ -175,7 +175,10 @@ class Local(sentry_sdk.transport.Transport):
             with open("events", "a") as file:
                 file.write(json.dumps(event) + "\\n")
 real = sentry_sdk.init
-sentry_sdk.init = lambda **options: real(**options, dsn="http://key@127.0.0.1/1", transport=Local)
+# By default, each process would import all web frameworks that other tests have installed.
+sentry_sdk.init = lambda **options: real(
+    **options, dsn="http://key@127.0.0.1/1", transport=Local, auto_enabling_integrations=False
+)
 @app.task
 def fail():
     raise KeyError("no user")
