@@ -1,4 +1,4 @@
-//! Tells a forked process from its parent, whose connections and background tasks it must not use.
+//! Detects a fork. The child must not use its parent's connections and background tasks.
 
 use std::sync::LazyLock;
 use std::sync::atomic::AtomicUsize;

@@ -1,4 +1,4 @@
-"""Tells a forked process from its parent, whose threads and connections it must not use.
+"""Detects a fork. The child must not use its parent's threads and connections.
 
 `os.register_at_fork` is not enough: servers such as uWSGI fork in C, and skip those hooks. Nor is
 the process id, which can be equal in another namespace.
