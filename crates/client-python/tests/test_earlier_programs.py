@@ -3,6 +3,7 @@
 import dataclasses
 import itertools
 import json
+import random
 import secrets
 import uuid
 from datetime import datetime, timedelta
@@ -82,6 +83,34 @@ def test_a_value_that_its_worker_would_spoil_is_refused(field, beside):
     for fields in ([field], [beside, field], [field, beside]):
         with pytest.raises(TypeError, match="must not change"):
             send(model_with(*fields))
+
+
+def random_field(chance, depth):
+    """Returns a type, its input, and whether it has a validator that spoils it."""
+    if depth == 0:
+        spoils = chance.random() < 0.2
+        kind, validator, value = chance.choice(SPOILING if spoils else HARMLESS)
+        return Annotated[kind, AfterValidator(validator)], value, spoils
+    (one, first, a), (other, second, b) = (random_field(chance, depth - 1) for _ in range(2))
+    model = create_model("Pair", one=(one, ...), other=(other, ...))
+    return chance.choice(
+        [
+            (list[one], [first, first], a),
+            (dict[str, one], {"key": first}, a),
+            (tuple[one, other], (first, second), a or b),
+            (model, {"one": first, "other": second}, a or b),
+        ]
+    )
+
+
+def test_a_model_of_any_shape_is_refused_exactly_if_a_part_would_be_spoiled():
+    for seed in range(150):
+        kind, given, spoils = random_field(random.Random(seed), 1 + seed % 3)
+        value = create_model("Model", field=(kind, ...))(field=given)
+        if spoils:
+            with pytest.raises(TypeError, match="must not change"):
+                send(value)
+        assert send(value, legacy_calls=spoils) == value.model_dump(mode="json"), seed
 
 
 def test_only_an_init_var_that_would_be_lost_is_refused():
