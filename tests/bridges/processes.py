@@ -9,6 +9,8 @@ import tempfile
 from cluster import TIMEOUT, wait_until
 
 SEEDS = range(*map(int, os.environ.get("FERRY_SEEDS", "0..2").split("..")))
+# The size of the drills. Their full size is a repetition.
+TASKS = 4_000 if "FERRY_TEST_ONCE" in os.environ else 10_000
 # A part of each password and token that must not be printed.
 PRIVATE = "n0t4logs"
 

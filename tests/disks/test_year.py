@@ -7,7 +7,7 @@ from chart import draw
 from cluster import binary, wait_until
 from nodes import MIB, Nodes, needs_mounts, noise, preload
 
-DAYS = int(os.environ.get("FERRY_DAYS", "42"))
+DAYS = int(os.environ.get("FERRY_DAYS", "35" if "FERRY_TEST_ONCE" in os.environ else "42"))
 DAY_MS = 86_400_000
 # The manual promises a state below twice its live bytes plus this.
 STATE_CONSTANT = 128 * MIB

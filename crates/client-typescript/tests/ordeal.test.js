@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Cluster, startProgram, temporaryFolder, until } from "./support.js";
 
-const JOBS = 10_000;
+const JOBS = process.env.FERRY_TEST_ONCE ? 2_500 : 10_000;
 const SEED = process.env.FERRY_SEED ?? "1";
 
 // Each attempt appends its fate to a file before it ends.
@@ -23,7 +23,7 @@ const WORKER = `
   } });
   await ferry.worker(undefined, { slots: 32, session: "2s", logger: { info() {}, warn() {}, error() {} } }).run();`;
 
-test(`10,000 jobs survive random errors, killed workers and a killed leader (seed ${SEED})`, async (context) => {
+test(`${JOBS} jobs survive random errors, killed workers and a killed leader (seed ${SEED})`, async (context) => {
   const cluster = await Cluster.start(context);
   const ferry = cluster.app();
   const task = ferry.task({ name: "gamble", retry: { attempts: 3, delay: 10 } });
@@ -40,7 +40,7 @@ test(`10,000 jobs survive random errors, killed workers and a killed leader (see
 
   const jobs = await Promise.all(Array.from({ length: JOBS / 2 }, (_, n) => task.enqueue(n)));
   for (let round = 1; round <= 6; round++) {
-    await untilEnded(round * 1200);
+    await untilEnded((round * JOBS * 12) / 100);
     workers.shift().kill("SIGKILL");
     workers.push(startWorker());
     if (round !== 3) continue;

@@ -6,7 +6,7 @@ from itertools import groupby
 import pytest
 
 from cluster import Cluster
-from processes import SEEDS
+from processes import SEEDS, TASKS
 from queues import Queue, by_key
 from targets import Application
 
@@ -60,8 +60,8 @@ def test_only_its_responses_decide_the_end_of_a_task(seed, queue, target, push):
     assert len({it.headers["webhook-id"] for it in target.requests}) == len(ends)
 
 
-def test_ten_thousand_tasks_keep_their_order_while_processes_are_killed(push, spawn, tmp_path):
-    tasks, keys = 10_000, 500
+def test_many_tasks_keep_their_order_while_processes_are_killed(push, spawn, tmp_path):
+    tasks, keys = TASKS, 500
     application = Application(spawn, tmp_path / "log")
     with Cluster() as cluster:
         queue = Queue(cluster)
@@ -69,13 +69,13 @@ def test_ten_thousand_tasks_keep_their_order_while_processes_are_killed(push, sp
         server = application.start("fastapi")
         options = ["--drain", "--quiet", "--concurrency=128", "--lease=4s", "--max-pause=200ms"]
         killed, survivor = (push(*options, queue=queue, url=application.url) for _ in range(2))
-        queue.until_count("succeeded", 1500)
+        queue.until_count("succeeded", tasks * 3 // 20)
         killed.kill()
-        queue.until_count("succeeded", 3000)
+        queue.until_count("succeeded", tasks * 3 // 10)
         server.kill()
         server.wait()
         successor = application.start("express")
-        queue.until_count("succeeded", 5000)
+        queue.until_count("succeeded", tasks // 2)
         cluster.kill_leader()
         survivor.succeeds(120)
         assert queue.count("succeeded") == tasks

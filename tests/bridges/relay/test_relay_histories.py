@@ -8,14 +8,14 @@ import pytest
 
 from cluster import Cluster, wait_until
 from databases import insert
-from processes import SEEDS
+from processes import SEEDS, TASKS
 from queues import Queue, by_key
 
 
-def test_tasks_equal_the_commits_of_ten_thousand_transactions(postgres, database, relay, spawn):
+def test_tasks_equal_the_commits_of_many_transactions(postgres, database, relay, spawn):
     def shop():
         program = Path(__file__).with_name("shop.py")
-        return spawn(sys.executable, program, database.url, queue.name, 10_000)
+        return spawn(sys.executable, program, database.url, queue.name, TASKS)
 
     def until_commits(count):
         with database.connect() as connection:
@@ -28,7 +28,7 @@ def test_tasks_equal_the_commits_of_ten_thousand_transactions(postgres, database
         application, process = shop(), relay("--interval=10ms", cluster=cluster)
         victims = ["relay", "application", "relay", "database", "relay", "relay", "leader", "relay"]
         for number, victim in enumerate(victims, 1):
-            until_commits(500 * number)
+            until_commits(TASKS // 20 * number)
             if victim == "relay":
                 process.kill()
                 process = relay("--interval=10ms", cluster=cluster)
@@ -43,7 +43,7 @@ def test_tasks_equal_the_commits_of_ten_thousand_transactions(postgres, database
         application.succeeds()
         database.until_waiting(0)
         commits = [number for [number] in database.execute("SELECT * FROM orders ORDER BY 1")]
-        assert len(commits) == 5000 and not database.errors()
+        assert len(commits) == TASKS // 2 and not database.errors()
         assert by_key(queue.payloads(), 101) == by_key(commits, 101)
 
 

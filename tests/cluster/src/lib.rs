@@ -43,6 +43,11 @@ pub use workload::{RunningWorkload, Workload};
 /// The highest format level of this version.
 pub const FORMAT_LEVEL: u32 = *ferry_core::FORMAT_LEVELS.end();
 
+/// Returns false if `scripts/test --once` leaves out the repetitions.
+pub fn repeats() -> bool {
+    std::env::var_os("FERRY_TEST_ONCE").is_none()
+}
+
 /// Returns the number of times that a test injects faults: `FERRY_ROUNDS`, or `default` if it is
 /// not set.
 pub fn rounds(default: u32) -> u32 {

@@ -19,7 +19,7 @@ fn format_0() -> PathBuf {
 #[tokio::test]
 async fn a_migration_that_is_killed_at_any_step_loses_nothing() {
     let mut stored = Stored::unpack(&format_0(), MINUTE).await;
-    for round in 0.. {
+    for round in (0..).step_by(if ferry_tests::repeats() { 1 } else { 4 }) {
         stored.reset(&format_0());
         let mut migrated = 0;
         for id in stored.cluster.ids() {
@@ -40,7 +40,7 @@ async fn a_migration_that_is_killed_at_any_step_loses_nothing() {
         assert!(files.iter().all(|(path, _)| !path.to_string_lossy().contains(".migration")));
         if migrated == 3 {
             assert!(round > 10, "the nodes were killed at only {} steps", 3 * round);
-            return println!("killed at {} steps", 3 * round);
+            return println!("killed within {} steps", 3 * round);
         }
     }
 }

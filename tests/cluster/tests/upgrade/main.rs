@@ -19,7 +19,7 @@ const LEVEL_1: &str = "0.0.2";
 /// Returns the releases to test that have this format level or a higher one.
 fn releases_since_level(level: u32) -> Vec<Release> {
     let mut releases = Release::since_level(level);
-    if std::env::var_os("FERRY_TEST_ONCE").is_some() {
+    if !ferry_tests::repeats() {
         releases.truncate(1);
     }
     releases
