@@ -284,6 +284,15 @@ groups:
           summary: A late retry in cluster {{ $labels.cluster }} may take effect twice.
           manual: docs/operate/alerts.md#ferryresponsesevicted
 
+      - alert: FerryUniqueKeysEvicted
+        expr: quantile by (cluster) (0.5, increase(ferry_held_unique_keys_evicted_total[15m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Cluster {{ $labels.cluster }} may accept duplicates of tasks and FIFO messages.
+          manual: docs/operate/alerts.md#ferryuniquekeysevicted
+
   - name: ferry-upkeep
     rules:
       # Twice the interval of deploy/ferry-backup.timer.

@@ -14,7 +14,8 @@ from http.client import HTTPConnection
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-SHAPES = ["plain", "job", "delayed", "succeeded", "customer", "distinct"]
+SHAPES = ["plain", "job", "delayed", "succeeded", "retrying", "dead", "customer", "distinct"]
+SETTLED = ("succeeded", "retrying", "dead")
 QUEUE = "/v1/queues/mail"
 BATCH = 1_000
 DAY_MS = 86_400_000
@@ -38,6 +39,13 @@ def task(shape: str, number: int) -> str:
         fields += f',"key":"customer-{number}","unique":{{"key":"{uuid.uuid4()}"}}'
         fields += f',"labels":{{"customer":"{number}","region":"eu"}}'
     return f"{{{fields}}}"
+
+
+def ending(shape: str) -> dict[str, object]:
+    if shape == "succeeded":
+        return {"action": "ack"}
+    nack = {"action": "nack", "error": f"no route to {uuid.uuid4()}\n" * 80}
+    return nack | ({"dead": True} if shape == "dead" else {"delay_ms": DAY_MS})
 
 
 class Node:
@@ -109,13 +117,14 @@ class Node:
             tasks = [task(shape, 0)] * len(numbers)
         self.send("POST", f"{QUEUE}/tasks", '{"tasks":[' + ",".join(tasks) + "]}")
 
-    def finish(self, count: int) -> int:
-        """Leases and acks up to `count` tasks, and returns their number."""
+    def finish(self, count: int, shape: str = "succeeded") -> int:
+        """Leases and settles up to `count` tasks, and returns their number."""
         tasks = json.loads(self.send("POST", f"{QUEUE}/dequeue", json.dumps({"max": count})))[
             "tasks"
         ]
-        acks = [{"lease": leased["lease"]["id"], "action": "ack"} for leased in tasks]
-        self.send("POST", "/v1/leases/settle", json.dumps({"settle": acks}))
+        acks = [{"lease": leased["lease"]["id"], **ending(shape)} for leased in tasks]
+        if acks:
+            self.send("POST", "/v1/leases/settle", json.dumps({"settle": acks}))
         return len(tasks)
 
     def fill(self, shape: str, tasks: int) -> None:
@@ -132,11 +141,12 @@ class Node:
                 print(error, file=sys.stderr)
                 time.sleep(1)
                 continue
-            if shape == "succeeded":
-                self.finish(BATCH)
+            if shape in SETTLED:
+                for _ in range(4):
+                    self.finish(BATCH // 4, shape)
 
     def count(self, shape: str) -> int:
-        state = {"delayed": "scheduled", "succeeded": "succeeded"}.get(shape, "ready")
+        state = shape if shape in SETTLED else {"delayed": "scheduled"}.get(shape, "ready")
         return int(json.loads(self.send("GET", QUEUE))["counts"][state])
 
     def dequeue_rate(self) -> float:

@@ -7,7 +7,8 @@ import re
 import shutil
 import signal
 import subprocess
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 
 import httpx
@@ -68,6 +69,20 @@ class Nodes(Cluster):
         answer = self.send(node, method, f"/v1/{path}", body)
         assert answer.is_success, f"{method} {path}: {answer.text}"
         return answer.json() if answer.content else None
+
+    @contextmanager
+    def connect(self, node):
+        """Yields a function that posts over one connection, and returns the status."""
+
+        def post(path, body):
+            headers = {"Content-Type": "application/json", "Ferry-Timeout-Ms": "30000"}
+            connection.request("POST", path, body, headers)
+            response = connection.getresponse()
+            response.read()
+            return response.status
+
+        with closing(HTTPConnection(self.url(node).removeprefix("http://"))) as connection:
+            yield post
 
     def metric(self, node, name):
         return float(

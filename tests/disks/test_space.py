@@ -27,6 +27,8 @@ def test_a_node_without_room_for_a_snapshot_says_so_and_blocks_nothing():
 
                 wait_until(step, "the node notices the new size")
 
+            removal = nodes.send(leader, "DELETE", f"/v1/cluster/nodes/{other}")
+            assert removal.status_code == 409 and "caught up" in removal.text
             resize(7 * MIB)
             enqueue_until(lambda: "too little free space" in nodes.log(small))
             enqueue_until(lambda: missing[0] not in nodes.send(small, "GET", "/readyz").text)

@@ -70,9 +70,22 @@ class Permissions(Law):
             if before.get(task["id"], task)["queue"] != task["queue"] and "moved_from" not in task:
                 may = self.history.allows(request.caller, ["produce", "manage"], task["queue"])
                 self.require(may, f"{request} has moved {task}")
+                if "records" in task and before[task["id"]].get("moved_from") != task["queue"]:
+                    self.require_writer(request, task["queue"], task)
+        for task in self.history.tasks.values() if request else []:
+            old = before.get(task["id"], {})
+            # A dead letter takes its records back to the queue in which it died.
+            if "moved_from" in old and task.get("records", 0) > old.get("records", 0):
+                added = (self.subject.records(task) or [])[old.get("records", 0) :]
+                if any(it["kind"] not in ("signal", "outcome") for it in added):
+                    self.require_writer(request, old["moved_from"], task)
         self.follow(
             [it for it in self.history.tasks.values() if before.get(it["id"]) != it], request
         )
+
+    def require_writer(self, request, queue, task):
+        may = self.history.allows(request.caller, ["consume", "manage"], queue)
+        self.require(may, f"{request} has written records of {task} for {queue}")
 
     def follow(self, tasks, request):
         for task in tasks:

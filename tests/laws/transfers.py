@@ -157,6 +157,8 @@ class Inverse(Law):
             free = may_differ(one, old, millis(lines[0]["ferry_export"]["time"]))
             expected, found = essence(one, free, ids), essence(other, free, None)
             self.require(expected == found, f"{expected} came back as {found}")
+            is_late = holds_key(one) and other["state"] == "scheduled"
+            self.require(not is_late, f"later tasks of its key can overtake {other}")
             if "records" in one:
                 expected, found = without({"task"}, records[one["id"]]), self.subject.records(other)
                 self.require(expected == found, f"{expected} came back as {found}")
@@ -169,13 +171,17 @@ def room_for_own_tasks(queue):
     return {it: max(settings[it], used[it]) for it in used if settings.get(it) is not None}
 
 
+def holds_key(task):
+    return "key" in task and task["state"] in ("ready", "leased", "retrying")
+
+
 def may_differ(task, others, now):
     names = NEW | LOST
     if task["state"] != "dead":
         names |= {"attempt"} if "moved_from" in task else {"attempt", "last_error"}
     if "ttl_ms" not in task:
         names |= {"ttl_ms"}
-    if "run_at" not in task or millis(task["run_at"]) <= now:
+    if "run_at" not in task or millis(task["run_at"]) <= now or holds_key(task):
         names |= {"run_at"}
     if (until := task.get("unique", {}).get("until", "done")) != "done":
         rivals = [it for it in others if it.get("unique", {}).get("key") == task["unique"]["key"]]

@@ -45,7 +45,7 @@ CHOICES = {
     "selector {worker}.labels": [{"zone": "a"}],
     "resources": [{"cpu": 1}, {"cpu": 2}],
     "error last_error": ["boom", "HTTP 503\nsecond line", "long " * 1000],
-    "filter.error ?error": ["boom"],
+    "filter.error ?error": ["boom", "long"],
     "log": [["line"]],
     "result progress": [1, {"done": True}],
     "traceparent": ["00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"],

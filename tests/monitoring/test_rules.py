@@ -69,6 +69,7 @@ HEALTHY = {
     "ferry_queues_left_out": 0,
     "ferry_schedule_overdue_seconds": 0,
     "ferry_idempotency_answers_evicted_total": 0,
+    "ferry_held_unique_keys_evicted_total": 0,
     "ferry_last_backup_at_seconds": lambda minute: 1 + minute // 60 * 3_600,
     "ferry_certificate_expires_at_seconds": 365 * DAY,
     "ferry_plaintext_allowed": 0,
@@ -226,6 +227,7 @@ CASES = [
         {"ferry_idempotency_answers_evicted_total": 1},
         alerts={"FerryResponsesEvicted": 5},
     ),
+    Case("keys", {"ferry_held_unique_keys_evicted_total": 1}, alerts={"FerryUniqueKeysEvicted": 5}),
     Case(
         "backups fail", {"ferry_last_backup_at_seconds": 1}, alerts={"FerryBackupOld": 136 - START}
     ),

@@ -131,3 +131,10 @@ def test_the_retention_of_a_dead_letter_begins_after_its_delay(clocked):
     clocked.pass_time(901)
     assert queue.bodies(VisibilityTimeout=0, WaitTimeSeconds=20) == ["body"]
     assert letters.bodies() == ["body"]
+
+
+def test_an_unchanged_period_leaves_the_time_to_live_of_a_native_task(create, cluster):
+    queue = create(**hours(1))
+    task = cluster.native("POST", f"/queues/{queue.name}/tasks", {"payload": 1, "ttl_ms": 600_000})
+    queue.set(**hours(1))
+    assert cluster.native("GET", f"/tasks/{task['id']}")["ttl_ms"] == 600_000

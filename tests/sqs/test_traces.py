@@ -48,3 +48,9 @@ def test_a_dead_letter_of_the_largest_size_keeps_its_trace(create, traced):
 def test_an_odd_header_does_not_fail_the_send(queue, cluster, header):
     queue.through(with_headers(cluster.client(), {"X-Amzn-Trace-Id": header})).send()
     assert queue.bodies() == ["body"]
+
+
+@pytest.mark.parametrize("header", ["Root=1-5759e988-bd86", "Self=1-67891234-12;Root=1-5759e988"])
+def test_the_header_of_a_load_balancer_is_no_trace(queue, cluster, header):
+    queue.through(with_headers(cluster.client(), {"X-Amzn-Trace-Id": header})).send()
+    assert traces(queue) == [None]

@@ -122,6 +122,7 @@ routes! {
     }
     "/v1/queues/{queue}/move" {
         MOVE_TASKS = Post, Queue(Manage);
+        LIST_MOVES = Get, Queue(Manage);
     }
     "/v1/queues/{queue}/forecast" {
         FORECAST = Get, Queue(Read);

@@ -39,7 +39,19 @@ use failure::Failure;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "jemalloc has no safe interface for this")]
+fn purge_all_arenas() {
+    use std::ptr::null_mut;
+    // 4096 is `MALLCTL_ARENAS_ALL`.
+    let name = c"arena.4096.purge".as_ptr();
+    // SAFETY: the name is a C string, and this control neither reads nor writes a value.
+    unsafe { tikv_jemalloc_sys::mallctl(name, null_mut(), null_mut(), null_mut(), 0) };
+}
+
 fn main() {
+    #[cfg(target_os = "linux")]
+    ferry_system::allocator::set_purge(purge_all_arenas);
     // macOS begins with 256 open files, which is too few for `work` and `bench`.
     if !ferry_system::is_linux() {
         let _ = ferry_system::files::raise_limit();

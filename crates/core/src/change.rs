@@ -4,9 +4,9 @@ use bytes::Bytes;
 use ferry_types::{LogIndex, TaskId};
 
 use crate::row::{
-    ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyBucketRow,
-    KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, RecordRow, ReleasedLockRow, ReportRow,
-    ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    ApiKeyRow, AuditRow, CountersRow, EndedRow, ErrorKey, EventRow, FailureRow, IdempotencyRow,
+    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, RecordRow,
+    ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 
 /// A row to write or delete on disk. The changes of an entry contain each row at most once, in its
@@ -34,6 +34,14 @@ pub enum Change {
     PutReport(ReportRow),
     /// Deletes the report of a task that is deleted as well.
     DeleteReport(TaskId),
+    /// Writes a long error.
+    PutError(ErrorKey, String),
+    /// Deletes an error with the last task that refers to it.
+    DeleteError(ErrorKey),
+    /// Writes an encoded `HistoryRow` to a slot of a task.
+    PutHistory(TaskId, u32, Vec<u8>),
+    /// Deletes a slot of a removed task's history.
+    DeleteHistory(TaskId, u32),
     /// Writes a cached reply.
     PutIdempotency(IdempotencyRow),
     /// Deletes a cached reply by row number.
@@ -115,6 +123,10 @@ impl Change {
             | Self::PutResult(..)
             | Self::PutReport(_)
             | Self::DeleteReport(_)
+            | Self::PutError(..)
+            | Self::DeleteError(_)
+            | Self::PutHistory(..)
+            | Self::DeleteHistory(..)
             | Self::PutIdempotency(_)
             | Self::DeleteIdempotency(_)
             | Self::PutEnded(_)

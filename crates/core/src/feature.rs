@@ -123,6 +123,17 @@ pub enum Feature {
     Records,
     /// A deletion of tasks can free their unique keys before their time.
     FreedUniqueKeys,
+    /// Long errors and histories get rows of their own, and a dead letter stores its death.
+    Spilling,
+    /// Failure tasks take no tokens of the rates that their causes have.
+    FreeFailureTasks,
+    /// The buckets of keys are removed with their queue.
+    DeletedBuckets,
+    /// Records keep no task from returning to a queue, and the children of a dead letter outlast it.
+    DurableReturns,
+    /// A move can select scheduled tasks, and leave those with records. One with a rate records
+    /// that it waits, and checks its API key for every target.
+    MoveRules,
 }
 
 impl Feature {
@@ -178,7 +189,12 @@ impl Feature {
             | Self::LeaseQueues
             | Self::NumberedNodeKeys
             | Self::Records => 3,
-            Self::FreedUniqueKeys => 4,
+            Self::FreedUniqueKeys
+            | Self::Spilling
+            | Self::FreeFailureTasks
+            | Self::DeletedBuckets
+            | Self::DurableReturns
+            | Self::MoveRules => 4,
         }
     }
 }
@@ -236,6 +252,11 @@ impl fmt::Display for Feature {
             Self::Records => "a durable step or a signal",
             Self::LeaseQueues => "storing the queues of leases",
             Self::NumberedNodeKeys => "sharing the responses to the keys of nodes",
+            Self::FreeFailureTasks => "exempting failure tasks from rates",
+            Self::DeletedBuckets => "removing the buckets of a deleted queue",
+            Self::DurableReturns => "returning a task with records to a full queue",
+            Self::MoveRules => "leaving tasks with records out of a move",
+            Self::Spilling => "keeping errors on disk",
             Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })
     }

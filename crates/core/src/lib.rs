@@ -35,7 +35,7 @@
 //! - **I14** Records never change, each child gives its parent one outcome, and no task waits for a
 //!   total that it has reached.
 //!
-//! Payloads, results, reports and records pass through to the disk unread. The leader
+//! Payloads, results, reports, records and long errors pass through to the disk. The leader
 //! handles waiting requests and timers outside this crate, by reacting to [`Effect`]s.
 
 #![forbid(unsafe_code)]
@@ -63,6 +63,7 @@ pub use event::EventName;
 pub use feature::Feature;
 pub use format_level::{FORMAT_LEVELS, UnreadableEntry};
 pub use machine::dead_letter::Death;
+pub use machine::memory::TableRows;
 pub use machine::restore::RestoreBuilder;
 pub use machine::{Applied, Machine, Outcome};
 pub use rejection::Rejection;

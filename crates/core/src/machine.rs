@@ -2,7 +2,7 @@
 //!
 //! The modules build on each other in this order: `task`, `collections`, `workers`, `queue`,
 //! `stats`, `tables`, this file, `dead_letter`, `select`, `search`, `apply`, `commands`, and last
-//! `invariants`, `queues_of`, `explain`, `query` and `restore`. Each may use only the ones before
+//! `invariants`, `queues_of`, `explain`, `memory`, `query` and `restore`. Each may use only the ones before
 //! it. [`Machine::apply`] is in `commands`.
 
 mod apply;
@@ -11,6 +11,7 @@ mod commands;
 pub(crate) mod dead_letter;
 mod explain;
 mod invariants;
+pub(crate) mod memory;
 pub(crate) mod query;
 mod queue;
 mod queues_of;
@@ -80,6 +81,8 @@ pub struct Machine {
     evicted_replies: u64,
     /// Number of held unique keys that this node evicted before their time.
     evicted_unique_keys: u64,
+    /// See [`Machine::unload`].
+    is_unloaded: bool,
 }
 
 impl Default for Machine {
@@ -112,6 +115,7 @@ impl Default for Machine {
             totals: QueueTotals::default(),
             evicted_replies: 0,
             evicted_unique_keys: 0,
+            is_unloaded: false,
         }
     }
 }
@@ -135,6 +139,7 @@ impl PartialEq for Machine {
             totals: _,
             evicted_replies: _,
             evicted_unique_keys: _,
+            is_unloaded: _,
         } = self;
         *counters == other.counters
             && *queues == other.queues
@@ -177,24 +182,6 @@ impl Machine {
     /// level already has its features.
     pub const fn has(&self, feature: Feature) -> bool {
         self.counters.level >= feature.level()
-    }
-
-    /// Returns the time of the next deadline of a task, a cached reply or a key. If the last entry left
-    /// work for the next one (I11), the returned time is not in the future.
-    pub fn next_deadline(&self) -> Option<Timestamp> {
-        let task = self.tasks.next_deadline().map(|(at, _)| at);
-        let reply = self.idempotency.next_expiry();
-        let bucket = self.queues.key_buckets.next_deadline().map(|(at, _)| *at);
-        let has_work = self.queues.next_deleted_task().is_some()
-            || !self.ended.is_empty()
-            || !self.leftovers.is_empty()
-            || self.tasks.workflows.next_ended().is_some()
-            || self.queues.locks.has_released()
-            || !self.queues.updating_keys.is_empty()
-            || self.queues.next_retiming().is_some()
-            || !self.queues.old_key_rates.is_empty();
-        let step = self.queues.paced_moves.next_step().map(|(at, _)| at);
-        [task, reply, bucket, step, has_work.then(|| self.now())].into_iter().flatten().min()
     }
 
     /// Returns true while entries process no deadlines, after [`Machine::reject`].

@@ -6,6 +6,7 @@ mod past;
 mod queue;
 mod record;
 mod schedule;
+mod spilled;
 mod time_offset;
 
 use bytes::Bytes;
@@ -22,12 +23,14 @@ pub use api_key::{ApiKeyRow, AuditRow};
 pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,
 };
-pub use past::{Moved, PastLeases};
+pub use past::{Moved, PastLeases, ReplacedError, StoredDeath};
 pub use queue::{
     KeyBucketRow, KeyTurnRow, LimitRow, OldKeyRules, PacedMove, QueueRow, ReleasedLockRow, Retiming,
 };
 pub use record::{Durable, LeftoverRow, RecordRow};
 pub use schedule::{Run, ScheduleRow, Skip, SkipReason};
+pub(crate) use spilled::HISTORY_SLOTS;
+pub use spilled::{ErrorKey, SpilledError, history_slots};
 pub use time_offset::{OlderOffset, TimeOffset};
 
 /// The replicated time, and counters for ids and other numbers. There is one such row.
@@ -228,6 +231,15 @@ pub struct TaskRow {
     /// Set if it has records or a parent, or has waited in a durable step.
     #[prost(message, optional, boxed, tag = "40")]
     pub durable: Option<Box<Durable>>,
+    /// Replaces `last_error` if that has its own row. From format level 4, like the next fields.
+    #[prost(message, optional, tag = "41")]
+    pub spilled_error: Option<SpilledError>,
+    /// A bit for each slot in which it has spilled an error.
+    #[prost(uint32, tag = "42")]
+    pub error_slots: u32,
+    /// Number of rows with the events before `history`. After 199, it continues with 100.
+    #[prost(uint32, tag = "43")]
+    pub spilled_histories: u32,
 }
 
 impl TaskRow {

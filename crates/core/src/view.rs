@@ -297,6 +297,8 @@ pub struct OutcomeView {
     pub state: StateName,
     /// `None` if the task has succeeded.
     pub last_error: Option<String>,
+    /// Replaces `last_error` if that is on disk.
+    pub error_key: Option<crate::row::ErrorKey>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -121,6 +121,7 @@ fn encodings_have_not_changed() {
     check_failure_filter_and_runs(&mut golden);
     samples::moves::commands().into_iter().for_each(|sample| golden.check(sample));
     golden.check(("row-task-moved", samples::moves::task()));
+    golden.check(("row-task-spilled", samples::moves::spilled_task()));
     check_combinations(&mut golden);
     check_deploys(&mut golden);
     samples::endings::commands().for_each(|sample| golden.check(sample));

@@ -18,7 +18,6 @@ use std::collections::BTreeMap;
 use checked_machine::CheckedMachine;
 use ferry_core::command::TaskFilter;
 use ferry_core::rejection::DependencyCycle;
-use ferry_core::reply::Enqueued;
 use ferry_core::row::ApiKeyRow;
 use ferry_core::{
     ApiKeyView, Applied, Availability, Direction, Effect, Machine, Outcome, Rejection, Reply,
@@ -117,20 +116,19 @@ fn without_random_backoffs(outcomes: &[Outcome]) -> Vec<Outcome> {
         if let Err(Rejection::DependencyCycle(cycle)) = &mut outcome.result {
             *cycle = DependencyCycle::default();
         }
-        match &mut outcome.result {
-            Ok(Reply::TaskChanged(changed)) => changed.row.run_at_ms = None,
-            Ok(Reply::Enqueued(enqueued)) => remove_backoffs(enqueued),
-            _ => {}
+        let row = match &mut outcome.result {
+            Ok(Reply::TaskChanged(changed)) => Some(&mut changed.row),
+            // An enqueue can return an existing task whose lease expired in the same entry.
+            Ok(Reply::Enqueued(it)) => it.existing.first_mut().and_then(|it| it.row.as_deref_mut()),
+            _ => None,
+        };
+        if let Some(row) = row {
+            row.run_at_ms = None;
+            // A repeated reply has only the place of a long error.
+            row.last_error.take_if(|error| outcome.replayed && error.len() > 32);
         }
     }
     outcomes
-}
-
-/// An enqueue can return an existing task whose lease expired in the same entry.
-fn remove_backoffs(enqueued: &mut Enqueued) {
-    for row in enqueued.existing.iter_mut().filter_map(|existing| existing.row.as_mut()) {
-        row.run_at_ms = None;
-    }
 }
 
 /// Copies the random backoffs of the state machine if they are within the jitter.
@@ -333,8 +331,8 @@ fn assert_tasks(checked: &CheckedMachine, reference: &Reference) {
     assert_eq!(tasks.len(), expected.len());
     for (view, task) in tasks.iter().zip(expected) {
         assert_eq!(view.queue.as_str(), task.queue);
-        assert_eq!(checked.machine.task_row(view.id).as_ref(), Some(&task.row));
-        let history = checked.machine.history(TaskId::new(task.row.id));
+        assert_eq!(checked.task_row(view.id).as_ref(), Some(&task.row));
+        let history = checked.history(TaskId::new(task.row.id));
         assert_eq!(history.as_ref(), Some(&task.history));
         let result = checked.result(TaskId::new(task.row.id));
         assert_eq!(result.cloned().unwrap_or_default(), task.result);

@@ -108,8 +108,11 @@ pub enum AdminError {
     #[error("node {id} is the last voter")]
     LastVoter { id: NodeId },
     /// The change could not commit, and nothing after it.
-    #[error("without node {id}, no majority of the voters would be reachable")]
+    #[error("without node {id}, no majority of the voters would be reachable and caught up")]
     NeededForMajority { id: NodeId },
+    /// As a voter, it would make the cluster refuse new tasks.
+    #[error("node {id} has too little free disk space or memory to become a voter")]
+    ShortOfSpace { id: NodeId },
     /// The node did not answer or catch up in time. Repeat the request to continue.
     #[error("node {id} did not catch up in time")]
     NotCaughtUp { id: NodeId },

@@ -16,6 +16,7 @@ mod apply;
 mod background;
 #[cfg(test)]
 mod cluster_tests;
+mod contents;
 mod error;
 mod leadership;
 mod listen;

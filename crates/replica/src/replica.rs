@@ -7,11 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use bytes::Bytes;
-use ferry_core::row::{AuditRow, EventRow, ReportRow};
 use ferry_core::{Command, Feature, Machine, Proposal};
-use ferry_store::{Log, State, StoreError};
-use ferry_types::{LogIndex, NodeAddress, NodeId, TaskId};
+use ferry_store::{Log, State};
+use ferry_types::{LogIndex, NodeAddress, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -153,6 +151,11 @@ impl Replica {
         &self.inner.proposer.backlog
     }
 
+    /// Returns the time that a new proposal would wait for earlier ones.
+    pub fn predicted_wait(&self) -> Duration {
+        self.backlog().wait(|| self.inner.log.last_fsync())
+    }
+
     async fn may_propose(&self, feature: Option<Feature>) -> Result<(), ProposeError> {
         if !self.inner.reads.leader.is_this_node() {
             let leader = self.leader().borrow().as_ref().map(|(id, _)| *id);
@@ -227,69 +230,6 @@ impl Replica {
             let index = state.applied.map_or(LogIndex::default(), |id| id.index);
             read(index, &state.machine)
         })
-    }
-
-    /// Returns the payload of each task, in the order of `tasks`; `None` if the task has been
-    /// deleted. Reads from disk and may block.
-    ///
-    /// # Errors
-    /// The disk cannot be read.
-    pub fn payloads(&self, tasks: &[TaskId]) -> Result<Vec<Option<Bytes>>, StoreError> {
-        self.inner.fail_stop.check_read(self.inner.state.payloads(tasks))
-    }
-
-    /// Returns the result of a task, if it has one. Reads from disk and may block.
-    ///
-    /// # Errors
-    /// The disk cannot be read.
-    pub fn result(&self, task: TaskId) -> Result<Option<Bytes>, StoreError> {
-        self.inner.fail_stop.check_read(self.inner.state.result(task))
-    }
-
-    /// Returns the last report of a task's worker, if there is one. Reads from disk and may block.
-    ///
-    /// # Errors
-    /// The disk cannot be read.
-    pub fn report(&self, task: TaskId) -> Result<Option<ReportRow>, StoreError> {
-        self.inner.fail_stop.check_read(self.inner.state.report(task))
-    }
-
-    /// Returns the first `count` records of a task, unless it was removed. Reads from disk and may block.
-    ///
-    /// # Errors
-    /// The disk cannot be read.
-    pub fn records(
-        &self,
-        task: TaskId,
-        count: u32,
-    ) -> Result<Option<Vec<ferry_core::command::Record>>, StoreError> {
-        self.inner.fail_stop.check_read(self.inner.state.records(task, count))
-    }
-
-    /// Returns the events of the entries after `after`, in order and with real times. Stops when
-    /// their total size exceeds `bytes_max`, but returns at least one row if there is any. Reads from
-    /// disk and may block.
-    ///
-    /// # Errors
-    /// The disk cannot be read.
-    pub fn events(&self, after: LogIndex, bytes_max: usize) -> Result<Vec<EventRow>, StoreError> {
-        let (mut rows, offset) = (
-            self.inner.fail_stop.check_read(self.inner.state.events(after, bytes_max))?,
-            self.time_offset(),
-        );
-        for row in &mut rows {
-            row.at_ms = offset.real_of_millis(row.at_ms).as_millis();
-        }
-        Ok(rows)
-    }
-
-    /// Returns up to `limit` rows of the audit log with numbers below `before`, newest first. Reads
-    /// from disk and may block.
-    ///
-    /// # Errors
-    /// The disk cannot be read.
-    pub fn audit(&self, before: u64, limit: usize) -> Result<Vec<AuditRow>, StoreError> {
-        self.inner.fail_stop.check_read(self.inner.state.audit(before, limit))
     }
 
     /// Returns the maximum age of this node's state: zero on the leader, otherwise the time since

@@ -24,8 +24,11 @@ pub(crate) async fn report(log: Log, backlog: Arc<Backlog>) {
     loop {
         let (fsyncs, (ran, waited)) = (log.fsync_times(), cpu_times(&thread));
         sleep(INTERVAL).await;
-        let (fsyncs, now, wait) =
-            (log.fsync_times().since(&fsyncs), cpu_times(&thread), backlog.wait());
+        let (fsyncs, now, wait) = (
+            log.fsync_times().since(&fsyncs),
+            cpu_times(&thread),
+            backlog.wait(|| log.last_fsync()),
+        );
         let (ran, waited) = (now.0.saturating_sub(ran), now.1.saturating_sub(waited));
         let fsync =
             fsyncs.percentile(50).filter(|_| fsyncs.count() >= FSYNCS_MIN).unwrap_or_default();

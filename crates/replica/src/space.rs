@@ -4,6 +4,7 @@ use std::io;
 
 use std::time::{Duration, Instant};
 
+use ferry_core::command::TableLimits;
 use ferry_store::State;
 use ferry_types::NodeId;
 use tokio::sync::watch;
@@ -28,6 +29,10 @@ pub struct Space {
     pub shortage: Option<Shortage>,
     /// The free space of the disk and its minimum. Nodes of 0.1.0 do not report it.
     pub disk: Option<Shortage>,
+    /// The memory that is free and not reserved for tasks, and its minimum. Reported from 0.3.0 on.
+    pub memory: Option<Shortage>,
+    /// The memory that is free, including what is reserved.
+    pub unused_memory_bytes: u64,
 }
 
 impl Space {
@@ -47,7 +52,7 @@ impl Space {
 }
 
 impl Shortage {
-    /// Returns the part of a disk's minimum that is divided among results and deletions.
+    /// Returns the part of a minimum that is divided among results and deletions.
     pub fn reserve_bytes(&self) -> u64 {
         self.free_min_bytes.min(RESERVE_BYTES_MAX)
     }
@@ -61,6 +66,20 @@ impl Shortage {
 impl Replica {
     pub fn brake(&self) -> &Brake {
         &self.inner.proposer.brake
+    }
+
+    /// Sets the limits of the next entries. With `evicts`, also writes one, which applies them.
+    pub async fn limit_tables(&self, limits: TableLimits, evicts: bool) {
+        self.inner.proposer.limits.send_replace(limits);
+        if evicts {
+            // After an error, the caller finds the tables unchanged, and tries again.
+            let _ = self.inner.proposer.tick(None, INTERVAL_SHORT).await;
+        }
+    }
+
+    /// Returns the limits of the settings.
+    pub fn table_limits(&self) -> TableLimits {
+        self.inner.options.table_limits
     }
 
     /// Makes this node and the leader act on a measurement.

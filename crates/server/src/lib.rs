@@ -14,10 +14,10 @@
 //! queues are in `ferry-core`. [`offline`] serves the commands that need no running node.
 
 mod access;
+mod budget;
 mod config;
 mod credentials;
 mod dashboard;
-mod disk_budget;
 mod forwarder;
 mod hosts;
 mod http;

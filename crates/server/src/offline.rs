@@ -105,7 +105,7 @@ impl StoredCluster {
         views.into_iter().map(|view| translate::queue_document(view, self.now)).collect()
     }
 
-    /// Returns a task without its payload, result and report.
+    /// Returns a task without the parts that are on disk.
     pub fn task(&self, id: TaskId) -> Option<TaskDocument> {
         let machine = &self.opened.machine;
         Some(translate::task_document(machine.task(id)?, None, None, machine.time_offset()))
@@ -135,6 +135,10 @@ impl StoredCluster {
         if count < views.len() {
             views.truncate(count);
             next = views.last().map(|view| view.id);
+        }
+        self.opened.state.read_errors(views.iter_mut().flat_map(TaskView::spilled_errors))?;
+        if let Some(text) = filter.error_text() {
+            views.retain(|view| view.last_error.as_ref().is_some_and(|it| it.contains(text)));
         }
         let tasks: Result<_, _> = views.into_iter().map(|view| self.document(view)).collect();
         Ok((tasks?, next))

@@ -123,6 +123,9 @@ impl LocalNode<'_> {
     fn view<T>(&self, read: impl FnOnce(&Machine, Grants<'_>) -> T) -> Result<T, Error> {
         let now = self.services.replica.now();
         self.services.replica.view(|_, machine| {
+            if machine.is_unloaded() {
+                return Err(refusal(ApiError::loading_snapshot()));
+            }
             Ok(read(machine, Grants::find(machine, &self.caller, now).map_err(refusal)?))
         })
     }

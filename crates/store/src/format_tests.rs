@@ -196,7 +196,9 @@ fn the_format_page_lists_every_keyspace() {
             | Keyspace::ReleasedLock => {
                 coded.insert((tag(keyspace), "text".into()));
             }
-            Keyspace::Record => drop(coded.insert((tag(keyspace), "u64, u32".into()))),
+            Keyspace::Record | Keyspace::Error | Keyspace::History => {
+                coded.insert((tag(keyspace), "u64, u32".into()));
+            }
             Keyspace::Leftover => drop(coded.insert((tag(keyspace), "u8, u64".into()))),
             Keyspace::Wait => drop(coded.insert((tag(keyspace), "u64, u64".into()))),
             Keyspace::Failure => drop(coded.insert((tag(keyspace), "u32, u32".into()))),

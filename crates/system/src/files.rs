@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -34,8 +35,12 @@ pub fn measure_disk(path: &Path) -> io::Result<Disk> {
 /// Makes an empty file occupy space on the disk.
 pub fn allocate(mut file: &File, bytes: u64) -> io::Result<()> {
     match fallocate(file, FallocateFlags::empty(), 0, bytes) {
-        Err(Errno::NOTSUP) => io::copy(&mut io::repeat(0).take(bytes), &mut file).map(drop),
-        allocated => Ok(allocated?),
+        Ok(()) if file.metadata()?.blocks() * 512 >= bytes => Ok(()),
+        // ZFS reports success without taking any space, and would compress zeros.
+        Ok(()) | Err(Errno::NOTSUP) => {
+            io::copy(&mut File::open("/dev/urandom")?.take(bytes), &mut file).map(drop)
+        }
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -68,6 +73,12 @@ pub fn anonymous() -> io::Result<File> {
     tempfile::tempfile().or_else(|_| tempfile::tempfile_in("/tmp"))
 }
 
+/// Returns the number of files that this process may have open.
+pub fn limit() -> usize {
+    let soft = getrlimit(Resource::RLIMIT_NOFILE).ok().and_then(|(soft, _)| soft.try_into().ok());
+    soft.unwrap_or(usize::MAX)
+}
+
 /// Raises the soft limit on open files as far as the system allows.
 pub fn raise_limit() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
@@ -80,8 +91,6 @@ pub fn raise_limit() -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt;
-
     use super::*;
 
     #[test]

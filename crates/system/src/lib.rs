@@ -3,6 +3,7 @@
 //! Each call that only Linux has comes with a fallback that works on both systems. The variable
 //! [`FALLBACKS`] forces the fallbacks, so that the tests can run them on Linux.
 
+pub mod allocator;
 pub mod files;
 pub mod process;
 pub mod process_list;

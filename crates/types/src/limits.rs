@@ -122,7 +122,7 @@ pub const EVENTS_MAX: u64 = 100_000;
 /// Maximum number of events in a task's history. The enqueue is always kept; of the others, the
 /// oldest are removed first.
 pub const HISTORY_MAX: usize = 100;
-/// Maximum size of an encoded history, in bytes. The oldest events are removed first.
+/// Maximum size of an encoded history below format level 4, in bytes. The oldest events are removed first.
 pub const HISTORY_BYTES_MAX: usize = 8 << 10;
 /// Maximum size of the first line of an error in a task's history, in bytes.
 pub const ERROR_LINE_BYTES_MAX: usize = 200;

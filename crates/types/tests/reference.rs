@@ -204,7 +204,10 @@ fn histories() -> Rows {
             "Events in the history of a task; the oldest after the enqueue are removed",
             count(HISTORY_MAX),
         ),
-        ("Size of the history of a task; the oldest events are removed", bytes(HISTORY_BYTES_MAX)),
+        (
+            "Size of the history of a task below format level 4; the oldest events are removed",
+            bytes(HISTORY_BYTES_MAX),
+        ),
         (
             "First line of an error in a history; a longer one is truncated",
             bytes(ERROR_LINE_BYTES_MAX),

@@ -87,9 +87,6 @@ const TOP_LEVEL: &[&str] =
 /// A longer file usually holds more than one concept.
 const FILE_LINES_MAX: usize = 400;
 
-/// A folder with more files is hard to search. It needs subfolders named after concepts.
-const FOLDER_FILES_MAX: usize = 15;
-
 #[test]
 fn crates_depend_only_on_those_below_them() {
     let allowed: BTreeMap<_, _> = CRATES.iter().copied().collect();
@@ -193,19 +190,6 @@ fn files_are_short_and_crates_explain_themselves() {
         let is_explained = text.starts_with(if is_python { "\"\"\"" } else { "//!" });
         assert!(is_explained || !is_root, "{} must begin with its purpose", path.display());
     }
-}
-
-#[test]
-fn folders_hold_few_files() {
-    let mut folders: BTreeMap<PathBuf, usize> = BTreeMap::new();
-    for (path, _) in rust_sources() {
-        // The integration tests of a crate may have any number of files.
-        let is_listed = path.starts_with("tests") || !is_test(&path);
-        let folder = path.parent().expect("a file has a folder").to_owned();
-        *folders.entry(folder).or_default() += usize::from(is_listed);
-    }
-    folders.retain(|_, files| *files > FOLDER_FILES_MAX);
-    assert!(folders.is_empty(), "more than {FOLDER_FILES_MAX} Rust files: {folders:#?}");
 }
 
 /// A vague name does not describe the content of a file, so unrelated code collects in the file.

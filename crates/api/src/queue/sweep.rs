@@ -1,10 +1,11 @@
-use ferry_types::QueueName;
+use ferry_types::{QueueName, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::{Code, InvalidField, TaskFilter, json};
+use crate::json::{self, Rfc3339};
+use crate::{Code, InvalidField, TaskFilter};
 
 /// The body of `POST /v1/queues/{queue}/purge`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -132,6 +133,35 @@ pub struct Moved {
     pub moved: u64,
     /// `queue_full` if tasks stayed because their target was full, or else `forbidden` if the API key
     /// may not use it; otherwise left out.
+    pub stopped: Option<Code>,
+}
+
+/// The response to `GET /v1/queues/{queue}/move`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct MoveList {
+    /// Up to ten moves with a rate, newest first.
+    pub moves: Vec<MoveStatus>,
+}
+
+/// A move with a rate.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct MoveStatus {
+    /// The time of its request.
+    #[serde(with = "Rfc3339")]
+    pub started_at: Timestamp,
+    /// Its target; left out if each task returns to the queue in which it died.
+    pub to: Option<QueueName>,
+    /// The number of tasks that move in a second.
+    pub per_second: u32,
+    /// The number of tasks that have moved so far.
+    pub moved: u64,
+    /// False once it has ended or was replaced.
+    pub running: bool,
+    /// `queue_not_found` if its target was deleted, `queue_full` while it waits for room, or `forbidden`
+    /// if tasks stayed because of its API key; otherwise left out.
     pub stopped: Option<Code>,
 }
 

@@ -59,7 +59,7 @@ pub struct LeaseDocument {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TaskList {
     /// The tasks with their payloads. There can be fewer than `limit` although more pages follow, if
-    /// the payloads are large or the query searches payloads.
+    /// the payloads are large or the query searches payloads or errors.
     pub tasks: Vec<TaskDocument>,
     /// The `page_token` of the next page; left out on the last page.
     pub next_page_token: Option<String>,

@@ -54,6 +54,7 @@ pub(crate) const RESOURCES: &[Resource] = &[
             RESUME_QUEUE,
             REDRIVE,
             MOVE_TASKS,
+            LIST_MOVES,
             PURGE,
             DELETE_QUEUE,
             FORECAST,

@@ -167,6 +167,9 @@ fn restore(
         "New tasks begin at {}, and fencing tokens at that number.",
         TaskId::new(first_number)
     );
+    if !restored.contents.failure_tasks.is_empty() {
+        eprintln!("{}", failure_tasks(&restored.contents));
+    }
     eprintln!("{}", pauses(&restored.contents, flags.paused));
     Ok(Outcome { source: report, first_number })
 }
@@ -210,6 +213,18 @@ fn what_may_be_missing(about: &About, end: LogEnd) -> String {
         lines.push(format!("Included: {replayed} {entries} only in its log{unsure}."));
     }
     lines.join("\n")
+}
+
+fn failure_tasks(contents: &Contents) -> String {
+    let types = contents.failure_tasks.iter().take(NAMES_MAX);
+    let types: Vec<_> = types.map(|(name, count)| format!("{count} of type {name:?}")).collect();
+    format!(
+        "Tasks also expire while they are paused, which can add failure tasks: up to {} in all, {}.\n\
+         These would undo work that has succeeded since. Before any worker gets them, list them, and cancel the wrong ones:\n  \
+         ferry tasks list --type TYPE\n  ferry tasks cancel ID",
+        contents.failure_tasks.values().sum::<u64>(),
+        types.join(", ")
+    )
 }
 
 fn pauses(contents: &Contents, is_paused: bool) -> String {

@@ -1,7 +1,8 @@
 use ferry_api::{
-    ForecastDocument, ForecastQuery, LimitDocument, LimitList, LimitSettings, MoveRequest, Moved,
-    PageQuery, PurgeRequest, Purged, PurgedState, QueueDocument, QueueList, QueueSettings,
-    RedriveRequest, Redriven, ScheduleDocument, ScheduleList, ScheduleSettings, routes,
+    ForecastDocument, ForecastQuery, LimitDocument, LimitList, LimitSettings, MoveList,
+    MoveRequest, Moved, PageQuery, PurgeRequest, Purged, PurgedState, QueueDocument, QueueList,
+    QueueSettings, RedriveRequest, Redriven, ScheduleDocument, ScheduleList, ScheduleSettings,
+    routes,
 };
 use ferry_types::{LimitName, QueueName, ScheduleName};
 use serde::Serialize;
@@ -72,6 +73,11 @@ impl Client {
     /// Moves tasks to another queue, or from a dead-letter queue back to their own.
     pub fn move_tasks(&self, queue: &QueueName, request: &MoveRequest) -> Request<Moved> {
         self.write(routes::MOVE_TASKS, Some(queue.as_str()), request)
+    }
+
+    /// Returns the latest moves with a rate out of a queue.
+    pub fn moves(&self, queue: &QueueName) -> Request<MoveList> {
+        self.read(routes::LIST_MOVES, Some(queue.as_str()), &())
     }
 
     /// Forecasts waiting times and the number of workers needed.

@@ -1,4 +1,5 @@
 use super::{Record, Wake, WorkflowOptions, WorkflowTask};
+use crate::row::ErrorKey;
 
 /// Adds exported tasks, except those that the cluster already has: all of them or none.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -69,6 +70,9 @@ pub struct FailedTask {
     /// True if the failure task has no payload row, and reads that of the failed task.
     #[prost(bool, tag = "6")]
     pub shares_payload: bool,
+    /// Replaces `error` in a stored task, if that has its own row. Ignored in an import.
+    #[prost(message, optional, tag = "7")]
+    pub error_key: Option<ErrorKey>,
 }
 
 /// The past of an imported dead letter.

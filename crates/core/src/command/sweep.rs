@@ -45,13 +45,45 @@ pub struct ChangeTasks {
     /// move from the same queue; 0 only ends that.
     #[prost(uint32, optional, tag = "7")]
     pub per_second: Option<u32>,
-    /// Name of the API key whose permissions limit the targets of a move back, if there is one.
+    /// Name of the API key whose permissions limit the targets of a move, if there is one.
     #[prost(string, tag = "8")]
     pub api_key: String,
     /// True to let `Delete` free the unique keys of its tasks before their time. If it selects a whole
     /// queue, it also frees those of the tasks that were removed earlier.
     #[prost(bool, tag = "9")]
     pub free_unique_keys: bool,
+    /// Decides `filter.error` for the errors on disk, which `apply` cannot read.
+    #[prost(message, optional, tag = "10")]
+    pub error_matches: Option<ErrorMatches>,
+    /// True if the caller may not write records in `to`. Tasks with records then stay, unless they
+    /// have died there.
+    #[prost(bool, tag = "11")]
+    pub leaves_records: bool,
+}
+
+/// The tasks in whose spilled errors the leader has found a text.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ErrorMatches {
+    /// A bitmap for each block of 64 ids.
+    #[prost(btree_map = "uint64, uint64", tag = "1")]
+    pub blocks: BTreeMap<u64, u64>,
+    /// The last id that was searched, at which the command ends. Not set if all were.
+    #[prost(uint64, optional, tag = "2")]
+    pub until: Option<u64>,
+}
+
+impl ErrorMatches {
+    pub fn insert(&mut self, task: u64) {
+        *self.blocks.entry(task / 64).or_default() |= 1 << (task % 64);
+    }
+
+    pub(crate) fn contains(&self, task: u64) -> bool {
+        self.blocks.get(&(task / 64)).is_some_and(|bits| bits >> (task % 64) & 1 == 1)
+    }
+
+    pub(crate) fn forget_before(&mut self, task: u64) {
+        self.blocks = self.blocks.split_off(&(task / 64));
+    }
 }
 
 /// A change that can be made to many tasks at once.
@@ -67,6 +99,7 @@ pub enum TaskAction {
     /// Deletes tasks that are not leased.
     Delete = 3,
     /// Moves ready, retrying and dead tasks to another queue, and resets their attempts.
+    /// Scheduled tasks move if the filter names their state.
     Move = 4,
 }
 
@@ -142,4 +175,11 @@ pub struct TaskFilter {
     /// Selects only the task of `queue` that owns this unique key.
     #[prost(string, optional, tag = "11")]
     pub unique: Option<String>,
+}
+
+impl TaskFilter {
+    /// Returns the text that errors must contain, unless it is empty.
+    pub fn error_text(&self) -> Option<&str> {
+        self.error.as_deref().filter(|text| !text.is_empty())
+    }
 }

@@ -46,6 +46,8 @@ impl Command {
     fn own_feature(&self) -> Option<Feature> {
         match self {
             Self::ChangeTasks(change) if change.free_unique_keys => Some(Feature::FreedUniqueKeys),
+            Self::ChangeTasks(change) if change.error_matches.is_some() => Some(Feature::Spilling),
+            Self::ChangeTasks(change) if change.leaves_records => Some(Feature::MoveRules),
             Self::Signal(_) | Self::StartChildren(_) => Some(Feature::Records),
             Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
                 if items.iter().any(is_durable) =>

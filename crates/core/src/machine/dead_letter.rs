@@ -10,13 +10,11 @@
 //! | its old leases | [`Machine::is_lease_of_other_queue`] |
 //! | imports | [`Task::has_moved`] |
 
-use std::time::Duration;
-
 use ferry_types::{LogIndex, QueueName, TaskId, Timestamp};
 
 use super::Machine;
 use super::task::Task;
-use crate::row::{HistoryEvent, TaskRow};
+use crate::row::{HistoryEvent, ReplacedError, StoredDeath, TaskRow};
 use crate::{EventName, Feature, StateName, TaskView};
 
 /// A dead letter as its old queue knew it.
@@ -25,7 +23,7 @@ use crate::{EventName, Feature, StateName, TaskView};
 pub struct Death {
     /// The dead task in its old queue.
     pub task: TaskView,
-    /// The entry in which it died, if the history goes back that far.
+    /// The entry in which it died, if that is known.
     pub index: Option<LogIndex>,
     /// True if the stored payload is certainly the one with which it died.
     pub has_payload: bool,
@@ -46,6 +44,41 @@ impl Task {
     /// Returns true if the task has ever changed its queue.
     pub(crate) fn has_moved(&self) -> bool {
         self.moved().is_some() || self.rules().is_some_and(|rules| rules.has_moved)
+    }
+
+    pub(crate) fn store_death_from_history(&mut self) {
+        let death = self.death_in_history();
+        self.change_past(|past| past.moved.get_or_insert_default().death = Some(death));
+    }
+
+    /// Finds the death of a task that was imported, or has died below [`Feature::Spilling`].
+    /// Part of the format: a change needs a feature.
+    fn death_in_history(&self) -> StoredDeath {
+        let events = self.later_events(true);
+        let is_move = |pair: &[HistoryEvent]| {
+            pair[0].state() == StateName::Dead
+                && pair[1].event() == EventName::Redriven
+                && pair[0].index == pair[1].index
+        };
+        let position = events.windows(2).rposition(is_move);
+        let (before, after) = events.split_at(position.map_or(0, |position| position + 1));
+        let has_later = |names: &[EventName]| after.iter().any(|it| names.contains(&it.event()));
+        let enqueued_at_ms = self.enqueued_at.as_millis();
+        let time = |event: &HistoryEvent| enqueued_at_ms.saturating_add(event.later_ms);
+        let is_replaced = position.is_none() && has_later(&[EventName::Leased])
+            || has_later(&[EventName::Nacked, EventName::LeaseExpired]);
+        let text = before.last().map(|it| it.error.clone()).filter(|it| !it.is_empty());
+        StoredDeath {
+            at_ms: before.last().map_or(enqueued_at_ms, time),
+            index: before.last().map_or(0, |event| event.index),
+            started_at_ms: before
+                .iter()
+                .rfind(|it| it.event() == EventName::Leased)
+                .map_or(0, time),
+            has_payload: position.is_some() && !has_later(&[EventName::Changed]),
+            has_report: position.is_some() && !has_later(&[EventName::Leased]),
+            error: is_replaced.then(|| Box::new(ReplacedError { text, spilled: None })),
+        }
     }
 }
 
@@ -70,31 +103,20 @@ impl Machine {
     pub fn death(&self, id: TaskId) -> Option<Death> {
         let task = self.known_task(id)?;
         let queue = QueueName::from_stored(task.died_in()?);
-        let events = task.later_events(true);
-        let is_move = |pair: &[HistoryEvent]| {
-            pair[0].state() == StateName::Dead
-                && pair[1].event() == EventName::Redriven
-                && pair[0].index == pair[1].index
-        };
-        let position = events.windows(2).rposition(is_move);
-        let (before, after) = events.split_at(position.map_or(0, |position| position + 1));
-        let has_later = |names: &[EventName]| after.iter().any(|it| names.contains(&it.event()));
-        let time = |event: &HistoryEvent| -> Timestamp {
-            task.enqueued_at + Duration::from_millis(event.later_ms)
-        };
+        let moved = task.moved()?;
+        let death = moved.death.clone().unwrap_or_else(|| task.death_in_history());
+        let known = |number: u64| Some(number).filter(|number| *number > 0);
 
         let mut view = TaskView::new(queue, task.to_row_without_history(id));
-        (view.state, view.attempt, view.lease) = (StateName::Dead, task.moved()?.attempts, None);
-        view.finished_at = Some(before.last().map_or(task.enqueued_at, time));
-        view.started_at = before.iter().rfind(|it| it.event() == EventName::Leased).map(time);
-        view.has_report &= position.is_some() && !has_later(&[EventName::Leased]);
-        if position.is_none() && has_later(&[EventName::Leased])
-            || has_later(&[EventName::Nacked, EventName::LeaseExpired])
-        {
-            view.last_error = before.last().map(|it| it.error.clone()).filter(|it| !it.is_empty());
+        (view.state, view.attempt, view.lease) = (StateName::Dead, moved.attempts, None);
+        view.finished_at = Some(Timestamp::from_millis(death.at_ms));
+        view.started_at = known(death.started_at_ms).map(Timestamp::from_millis);
+        view.has_report &= death.has_report;
+        if let Some(error) = death.error {
+            view.error_key = error.spilled.map(|spilled| spilled.key(id.get()));
+            view.last_error = error.text;
         }
-        let has_payload = position.is_some() && !has_later(&[EventName::Changed]);
-        let index = before.last().map(|event| LogIndex::new(event.index));
-        Some(Death { task: view, index, has_payload })
+        let index = known(death.index).map(LogIndex::new);
+        Some(Death { task: view, index, has_payload: death.has_payload })
     }
 }

@@ -6,7 +6,7 @@ mod workflows;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ferry_types::limits::BODY_BYTES_MAX;
+use ferry_types::limits::{BODY_BYTES_MAX, HISTORY_MAX};
 use ferry_types::{LeaseId, LimitName, LogIndex, QueueName, TaskId, Timestamp, WorkerName};
 
 use crate::Rejection;
@@ -19,7 +19,7 @@ use crate::machine::stats::Traffic;
 use crate::machine::tables::{Namespace, failure_id};
 use crate::machine::task::Task;
 use crate::machine::workers::Worker;
-use crate::row::{FailureRow, TaskRow};
+use crate::row::{ErrorKey, FailureRow, TaskRow};
 use crate::state::StateName;
 use crate::view::traffic::TrafficView;
 use crate::view::{
@@ -31,6 +31,11 @@ impl Machine {
     /// Returns `None` for a task of a deleted queue, even if the task has not been removed yet.
     pub fn task(&self, id: TaskId) -> Option<TaskView> {
         self.task_view(id, self.known_task(id)?)
+    }
+
+    /// Returns the place of a task's last error, if that is spilled.
+    pub fn error_key(&self, id: TaskId) -> Option<ErrorKey> {
+        Some(self.known_task(id)?.spilled_error()?.key(id.get()))
     }
 
     /// Returns the number of records of a task.
@@ -121,6 +126,7 @@ impl Machine {
     /// Returns up to `max` matching tasks of visible queues, in the order of their ids, beginning after
     /// the task `after`. If there may be more, also returns the value of `after` for the next call. It
     /// examines and copies a bounded amount, so the result may be short or empty although more follow.
+    /// The caller must compare spilled errors with the filter.
     ///
     /// # Errors
     /// `QueueNotFound` if the filter names a queue that does not exist.
@@ -152,7 +158,7 @@ impl Machine {
         max: usize,
         is_visible: impl Fn(&QueueName) -> bool,
     ) -> Result<(Vec<TaskId>, Option<TaskId>), Rejection> {
-        let needs_error = filter.error.as_ref().is_some_and(|text| !text.is_empty());
+        let needs_error = filter.error_text().is_some();
         let search = Search { filter, states: &StateName::ALL, after, direction, max, needs_error };
         let is_wanted = |_, task: &Task| {
             self.queues.get(task.queue).is_some_and(|queue| is_visible(&queue.name))
@@ -213,9 +219,10 @@ impl Machine {
     }
 
     /// Returns the history of a task: its enqueue, then the most recent events. Lease extensions
-    /// and finished dependencies are not recorded.
-    pub fn history(&self, id: TaskId) -> Option<Vec<HistoryView>> {
-        let task = self.known_task(id)?;
+    /// and finished dependencies are not recorded. `row` is the stored task, with the spilled events
+    /// before its own.
+    pub fn history(&self, row: TaskRow) -> Option<Vec<HistoryView>> {
+        let task = Task::from_row(row).ok()?;
         let (index, state) = task.enqueued();
         let mut events = vec![HistoryView {
             index,
@@ -249,6 +256,7 @@ impl Machine {
                 error: Some(event.error).filter(|error| !error.is_empty()),
             });
         }
+        events.drain(1..=events.len().saturating_sub(HISTORY_MAX));
         Some(events)
     }
 
@@ -278,7 +286,7 @@ impl Machine {
     /// Returns the start of a registered worker's oldest lease.
     pub fn oldest_lease_at(&self, worker: &WorkerView<'_>) -> Option<Timestamp> {
         let held = worker.held.iter().filter_map(|id| self.tasks.get(*id)?.last_lease());
-        held.map(|lease| lease.started_at).min()
+        held.map(|lease| lease.started_at()).min()
     }
 
     /// Returns a lease if a registered worker holds it.

@@ -5,8 +5,8 @@ use ferry_types::{QueueName, TaskId, Timestamp};
 use crate::Feature;
 use crate::machine::Machine;
 use crate::machine::collections::TaskPages;
-use crate::machine::queue::{Limit, Queue, TokenBucket};
-use crate::machine::tables::{CachedReply, Leaders, Namespace, Schedule};
+use crate::machine::queue::{KeyBuckets, Limit, Queue, TokenBucket};
+use crate::machine::tables::{CachedReply, IdempotencyCache, Leaders, Namespace, Schedule};
 use crate::machine::task::{OptionsPool, Task, TaskState};
 use crate::machine::workers::Worker;
 use crate::row::{
@@ -22,13 +22,15 @@ pub struct RestoreBuilder {
     queues: Vec<QueueRow>,
     tasks: TaskPages,
     options: OptionsPool,
-    idempotency: Vec<IdempotencyRow>,
+    /// Large tables are built at once, so that a start needs no memory for their rows.
+    idempotency: IdempotencyCache,
+    last_reply: Option<u64>,
     ended: Vec<EndedRow>,
     leftovers: Vec<LeftoverRow>,
     leaders: LeadersRow,
     limits: Vec<LimitRow>,
     key_turns: Vec<KeyTurnRow>,
-    key_buckets: Vec<KeyBucketRow>,
+    key_buckets: KeyBuckets,
     released_locks: Vec<ReleasedLockRow>,
     workers: Vec<WorkerRow>,
     workflows: Vec<WorkflowRow>,
@@ -58,6 +60,9 @@ impl RestoreBuilder {
         match Task::from_row(row) {
             Ok(mut task) => {
                 self.options.share(&mut task);
+                if task.has_needless_history() {
+                    task.drop_history();
+                }
                 if !self.tasks.insert(id, task) {
                     self.fail(format!("task {id} is stored twice"));
                 }
@@ -68,7 +73,19 @@ impl RestoreBuilder {
 
     /// Adds a cached reply.
     pub fn idempotency(&mut self, row: IdempotencyRow) {
-        self.idempotency.push(row);
+        let kind = row.kind();
+        let IdempotencyRow { id, key, forwarded, fingerprint, expires_at_ms, reply, .. } = row;
+        let Some(reply) = reply.reply else {
+            return self.fail(format!("the cached reply {id} is empty"));
+        };
+        let (key, fingerprint) = (key.into(), fingerprint.as_ref().into());
+        let expires_at = Timestamp::from_millis(expires_at_ms);
+        let cached = CachedReply { kind, key, fingerprint, expires_at, reply };
+        let namespace = self.idempotency.namespace_mut(Namespace::of(forwarded, kind));
+        if namespace.contains(id) || namespace.insert(id, cached).is_some() {
+            self.fail(format!("the cached reply {id} or its key is stored twice"));
+        }
+        self.last_reply = self.last_reply.max(Some(id));
     }
 
     /// Adds a finished task that others wait for.
@@ -93,7 +110,7 @@ impl RestoreBuilder {
     }
 
     pub fn key_bucket(&mut self, row: KeyBucketRow) {
-        self.key_buckets.push(row);
+        self.key_buckets.restore(row);
     }
 
     pub fn released_lock(&mut self, row: ReleasedLockRow) {
@@ -142,6 +159,7 @@ impl RestoreBuilder {
             leaders,
             limits,
             key_turns,
+            mut key_buckets,
             workers,
             schedules,
             ..
@@ -156,14 +174,15 @@ impl RestoreBuilder {
             // them.
             None if queues.is_empty()
                 && tasks.after(None).next().is_none()
-                && idempotency.is_empty()
+                && self.last_reply.is_none()
                 && workers.is_empty() => {}
             None => return Err("the row with counters is missing".into()),
         }
         queues.into_iter().try_for_each(|row| machine.restore_queue(row))?;
         limits.into_iter().try_for_each(|row| machine.restore_limit(row))?;
         key_turns.into_iter().try_for_each(|row| machine.restore_key_turn(row))?;
-        self.key_buckets.into_iter().for_each(|row| machine.queues.key_buckets.restore(row));
+        key_buckets.find_deleted(|queue| machine.queues.get(queue).is_none());
+        machine.queues.key_buckets = key_buckets;
         workers.into_iter().try_for_each(|row| machine.restore_worker(row))?;
         if machine.has(Feature::BoundedWork) {
             machine.queues.bound_lock_classes();
@@ -175,7 +194,10 @@ impl RestoreBuilder {
         machine.queues.forget_changes();
         machine.tasks.workflows.check()?;
         machine.check_key_groups()?;
-        idempotency.into_iter().try_for_each(|row| machine.restore_reply(row))?;
+        if let Some(id) = self.last_reply.filter(|id| *id >= machine.counters.next_idempotency) {
+            return Err(format!("the cached reply {id} is newer than the counters"));
+        }
+        machine.idempotency = idempotency;
         for EndedRow { task, failed } in ended {
             if machine.ended.insert(TaskId::new(task), failed).is_some() {
                 return Err(format!("the finished task {task} is stored twice"));
@@ -264,28 +286,6 @@ impl Machine {
         match self.queues.deleted().find(|(_, queue)| queue.first_task().is_none()) {
             Some((number, _)) => Err(format!("the deleted queue {number} has no tasks left")),
             None => Ok(()),
-        }
-    }
-
-    fn restore_reply(&mut self, row: IdempotencyRow) -> Result<(), String> {
-        let kind = row.kind();
-        let IdempotencyRow { id, key, forwarded, fingerprint, expires_at_ms, reply, .. } = row;
-        if id >= self.counters.next_idempotency {
-            return Err(format!("the cached reply {id} is newer than the counters"));
-        }
-        let cached = CachedReply {
-            kind,
-            key: key.into(),
-            fingerprint: fingerprint.as_ref().into(),
-            expires_at: Timestamp::from_millis(expires_at_ms),
-            reply: reply.reply.ok_or(format!("the cached reply {id} is empty"))?,
-        };
-        let namespace = self.idempotency.namespace_mut(Namespace::of(forwarded, kind));
-        let is_new = !namespace.contains(id) && namespace.insert(id, cached).is_none();
-        if is_new {
-            Ok(())
-        } else {
-            Err(format!("the cached reply {id} or its key is stored twice"))
         }
     }
 

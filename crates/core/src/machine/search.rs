@@ -145,22 +145,35 @@ impl Machine {
 
     /// Returns the groups of the last error, the likeliest first. A dead letter may have got the error
     /// in either of its queues.
-    fn failures_of<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = FailureId> {
+    pub(super) fn failures_of<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = FailureId> {
         // A worker can fail an attempt without reporting an error.
         let has_failed = matches!(self.outcome(task), StateName::Retrying | StateName::Dead);
         let has_details = self.has(Feature::FailureDetails);
-        let error = task.last_error().or(has_failed.then_some(""));
+        let spilled = task.spilled_error().map(|error| FailureId::new(error.failure));
+        let error = task.last_error().or((has_failed && spilled.is_none()).then_some(""));
         let error = error.map(|error| without_numbers(error_line(error, has_details), has_details));
         let died_in = task.died_in().filter(|_| self.has(Feature::DeadLetters));
         let mut queues = [died_in, self.queues.name(task.queue)];
         let is_unharmed = matches!(task.state().name(), StateName::Leased | StateName::Succeeded);
-        if task.attempt > u32::from(is_unharmed) {
+        if task.attempt > u32::from(is_unharmed) || task.replaced_error().is_some() {
             queues.reverse();
         }
         let task_type = task.task_type().unwrap_or_default();
         queues
             .into_iter()
             .filter_map(move |queue| Some(failure_id(queue?, task_type, error.as_ref()?)))
+            .chain(spilled)
+            .chain(spilled.and_then(|_| self.replaced_failure(task)))
+    }
+
+    /// Returns the group of the error with which a dead letter has died, if it has had another since.
+    pub(super) fn replaced_failure(&self, task: &Task) -> Option<FailureId> {
+        let error = task.replaced_error()?;
+        if let Some(spilled) = error.spilled {
+            return Some(FailureId::new(spilled.failure));
+        }
+        let line = without_numbers(error_line(error.text.as_deref()?, true), true);
+        Some(failure_id(task.died_in()?, task.task_type().unwrap_or_default(), &line))
     }
 
     /// Returns a set with the task that owns a unique key, if the queue has it.
@@ -237,7 +250,7 @@ fn attributes(filter: &TaskFilter) -> impl Iterator<Item = Attribute<'_>> {
     task_type.into_iter().chain(key).chain(labels)
 }
 
-/// Checks all fields except the queue, the state and the group of failures.
+/// Checks all fields except the queue, the state and the group of failures. A spilled error always matches.
 fn matches(machine: &Machine, filter: &TaskFilter, task: &Task) -> bool {
     let lease = task.lease().filter(|_| task.has_lease());
     let worker = lease.and_then(|lease| lease.worker.as_deref());
@@ -252,7 +265,10 @@ fn matches(machine: &Machine, filter: &TaskFilter, task: &Task) -> bool {
             .labels
             .iter()
             .all(|(name, value)| labels.any(|own| own == (name.as_str(), value.as_str())))
-        && filter.error.as_deref().is_none_or(|text| error().contains(text))
+        && filter
+            .error
+            .as_deref()
+            .is_none_or(|text| task.spilled_error().is_some() || error().contains(text))
         && filter.since_at_most_ms.is_none_or(|most| since() <= most)
         && filter.since_at_least_ms.is_none_or(|least| since() >= least)
 }

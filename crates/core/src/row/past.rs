@@ -1,5 +1,6 @@
 //! The parts of a task row that describe its earlier queues and leases.
 
+use super::SpilledError;
 use crate::command::OnLoss;
 
 /// The past of a task in other queues.
@@ -14,6 +15,43 @@ pub struct Moved {
     /// Leases with lower tokens were taken in other queues.
     #[prost(uint64, tag = "3")]
     pub first_token: u64,
+    /// Set with `from`, unless the task has last changed below format level 4.
+    #[prost(message, optional, tag = "4")]
+    pub death: Option<StoredDeath>,
+}
+
+/// The end of a dead letter in its old queue.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct StoredDeath {
+    /// Replicated time at which it died.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// Log index of that entry, or 0 if it is unknown.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// Start of its last lease there, or 0 if that is unknown.
+    #[prost(uint64, tag = "3")]
+    pub started_at_ms: u64,
+    /// True until its payload is changed.
+    #[prost(bool, tag = "4")]
+    pub has_payload: bool,
+    /// True until it is leased again.
+    #[prost(bool, tag = "5")]
+    pub has_report: bool,
+    /// Set once the last error of the task is a later one.
+    #[prost(message, optional, boxed, tag = "6")]
+    pub error: Option<Box<ReplacedError>>,
+}
+
+/// The error with which a dead letter has died. Without one, neither field is set.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ReplacedError {
+    /// A short error.
+    #[prost(string, optional, tag = "1")]
+    pub text: Option<String>,
+    /// A long one.
+    #[prost(message, optional, tag = "2")]
+    pub spilled: Option<SpilledError>,
 }
 
 /// The leases of a task that have ended. A late ack can still complete it with one of them.

@@ -69,6 +69,9 @@ pub struct PacedMove {
     /// True if another command has ended it.
     #[prost(bool, tag = "8")]
     pub cancelled: bool,
+    /// True while it waits for room in a target. From format level 4.
+    #[prost(bool, tag = "9")]
+    pub waits_for_room: bool,
 }
 
 impl PacedMove {

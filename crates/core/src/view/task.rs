@@ -7,7 +7,7 @@ use ferry_types::{
 
 use crate::command::{FailedTask, Requirements, TaskOptions};
 use crate::footprint::{clear_lists, lists_bytes};
-use crate::row::{Durable, Moved, TaskRow};
+use crate::row::{Durable, ErrorKey, Moved, TaskRow};
 use crate::state::StateName;
 
 /// A task without its payload, result, report and history. The fields are described in [`TaskRow`].
@@ -35,7 +35,9 @@ pub struct TaskView {
     /// Leases with lower tokens had another payload.
     pub payload_token: u64,
     pub finished_at: Option<Timestamp>,
+    /// Missing until the caller has read [`spilled_errors`](Self::spilled_errors).
     pub last_error: Option<String>,
+    pub error_key: Option<ErrorKey>,
     /// The current lease. A cancelled task keeps it until the lease ends.
     pub lease: Option<TaskLease>,
     pub options: TaskOptions,
@@ -81,6 +83,7 @@ impl TaskView {
             payload_token: row.past_leases.map_or(0, |past| past.payload_token),
             finished_at: row.finished_at_ms.map(Timestamp::from_millis),
             last_error: row.last_error,
+            error_key: row.spilled_error.map(|error| error.key(row.id)),
             lease: lease.map(|(token, expires_at_ms)| TaskLease {
                 id: LeaseId { task: id, token: LeaseToken::new(token) },
                 worker: row.worker.map(WorkerName::from_stored),
@@ -92,6 +95,13 @@ impl TaskView {
             task_ref: row.workflow.map(|_| TaskRef::from_stored(row.task_ref)),
             index: LogIndex::new(row.index),
         }
+    }
+
+    /// Returns the errors that are on disk, each with the field for its text.
+    pub fn spilled_errors(&mut self) -> impl Iterator<Item = (ErrorKey, &mut Option<String>)> {
+        let reported =
+            self.failed.as_deref_mut().and_then(|it| Some((it.error_key?, &mut it.error)));
+        self.error_key.zip(Some(&mut self.last_error)).into_iter().chain(reported)
     }
 
     /// Returns the memory of the labels, locks, dependencies and requirements, in bytes.

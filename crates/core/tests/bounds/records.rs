@@ -61,7 +61,7 @@ fn a_signal_wakes_its_task_whenever_it_arrives() {
         assert_eq!(leases[0].attempt, 1);
         node.accept(wait(&leases, 2, 0));
         assert_eq!((node.state(1), node.has_work()), (Some(StateName::Scheduled), false));
-        assert_eq!(node.machine().history(TaskId::new(1)).map(|events| events.len()), Some(2));
+        assert_eq!(node.checked.history(TaskId::new(1)).map(|events| events.len()), Some(2));
         assert!(matches!(node.run(replace()), Err(Rejection::AlreadyExists(_))));
     }
 }
@@ -87,7 +87,7 @@ fn a_thousand_children_in_a_full_queue_wake_their_parent_once() {
         node.accept(ack(part, 2));
     }
     assert_eq!(node.checked.records(1).iter().filter(|it| it.value == "11").count(), 1_000);
-    let history = node.machine().history(TaskId::new(1)).unwrap_or_default();
+    let history = node.checked.history(TaskId::new(1)).unwrap_or_default();
     assert_eq!(history.iter().filter(|it| it.event == EventName::Due).count(), 1);
 }
 

@@ -82,7 +82,7 @@ impl CheckedMachine {
 
     fn check_history(&self, id: u64) {
         let Some(task) = self.stored.tasks.get(&TaskId::new(id)) else { return };
-        if let Some(events) = self.machine.history(TaskId::new(id)) {
+        if let Some(events) = self.history(TaskId::new(id)) {
             assert!(events.len() <= HISTORY_MAX, "the history of t{id} is too long");
             let last = events.last().map(|event| event.state);
             assert_eq!(last, Some(task.state()), "the history of t{id} ends in another state");

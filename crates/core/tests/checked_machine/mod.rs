@@ -2,6 +2,7 @@
 //! effects, and that the stored rows restore the same state.
 
 mod events;
+mod spilled;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,14 +24,16 @@ pub(crate) struct CheckedMachine {
 
 impl CheckedMachine {
     /// Applies the next entry and checks the results.
-    pub(crate) fn apply(&mut self, entry: Entry) -> Applied {
+    pub(crate) fn apply(&mut self, mut entry: Entry) -> Applied {
+        self.search_errors(&mut entry);
         self.index += 1;
         let before = self.machine.now();
         let firing = self.machine.next_firing();
         let (at_ms, proposals) = (entry.at_ms, entry.proposals.len());
         self.events_max = entry.limits.events_max;
         let (availability, active_queues) = (self.availability(), self.active_queues());
-        let applied = self.machine.apply(LogIndex::new(self.index), entry);
+        let mut applied = self.machine.apply(LogIndex::new(self.index), entry);
+        self.fill_replies(&mut applied.outcomes);
 
         assert_eq!(applied.outcomes.len(), proposals, "the number of outcomes is wrong");
         assert_eq!(
@@ -45,6 +48,8 @@ impl CheckedMachine {
         self.stored.store(&applied.changes);
         assert!(self.stored.restored() == self.machine, "the rows do not restore the state");
         self.stored.check_separate_rows();
+        self.check_spilled_rows();
+        self.check_small_tasks(&applied.changes);
         self.check_events(&applied.changes);
         let last_audit = self.audit().last().map_or(0, |row| row.number);
         assert_eq!(self.machine.last_audit(), last_audit);
@@ -77,6 +82,12 @@ impl CheckedMachine {
     #[allow(dead_code, reason = "only some of the tests that include this module use it")]
     pub(crate) fn records(&self, task: u64) -> &[ferry_core::command::Record] {
         self.stored.records.get(&task).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the number of rows that belong to queues and tasks.
+    #[allow(dead_code, reason = "only some of the tests that include this module use it")]
+    pub(crate) fn rows_of_queues(&self) -> usize {
+        self.stored.rows_of_queues()
     }
 
     /// Returns the audit log, oldest row first.

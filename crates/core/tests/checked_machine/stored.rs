@@ -41,6 +41,7 @@ pub(super) struct Stored {
     api_keys: BTreeMap<String, ApiKeyRow>,
     pub(super) audit: BTreeMap<u64, AuditRow>,
     failures: BTreeMap<(u32, u32), FailureRow>,
+    pub(super) spilled: super::spilled::SpilledRows,
 }
 
 impl Stored {
@@ -50,6 +51,14 @@ impl Stored {
             let row = self.store_change(change);
             assert!(seen.insert(row.clone()), "{row} is stored twice");
         }
+    }
+
+    /// The other rows of tasks are compared with the tasks after each entry.
+    pub(super) fn rows_of_queues(&self) -> usize {
+        let of_tasks =
+            self.tasks.len() + self.ended.len() + self.leftovers.len() + self.waits.len();
+        let of_keys = self.key_turns.len() + self.key_buckets.len() + self.released_locks.len();
+        self.queues.len() + self.workflows.len() + self.failures.len() + of_tasks + of_keys
     }
 
     /// Stores a change and returns a name for its row.
@@ -75,7 +84,9 @@ impl Stored {
                     (old.options.ttl_ms, old.ttl_ends_at_ms) =
                         (row.options.ttl_ms, row.ttl_ends_at_ms);
                     old.durable.clone_from(&row.durable);
-                    self.retimed.extend((old == *row).then_some(id));
+                    let death = |it: &TaskRow| it.moved.as_ref().map(|it| it.death.is_some());
+                    let spills = |it: &TaskRow| (it.error_slots, it.spilled_histories, death(it));
+                    self.retimed.extend((old == *row || spills(&old) != spills(row)).then_some(id));
                 }
                 format!("t{}", row.id)
             }
@@ -108,6 +119,22 @@ impl Stored {
                 let before = self.results.insert(*id, result.clone());
                 assert_eq!(before, None, "the result of {id} changes");
                 format!("result of {id}")
+            }
+            Change::PutError(key, text) => {
+                self.spilled.errors.insert(*key, text.clone());
+                format!("{key:?}")
+            }
+            Change::DeleteError(key) => {
+                self.spilled.errors.remove(key);
+                format!("{key:?}")
+            }
+            Change::PutHistory(id, slot, events) => {
+                self.spilled.histories.insert((id.get(), *slot), events.clone());
+                format!("history {slot} of {id}")
+            }
+            Change::DeleteHistory(id, slot) => {
+                self.spilled.histories.remove(&(id.get(), *slot));
+                format!("history {slot} of {id}")
             }
             Change::PutRecords(rows) => {
                 for row in rows {

@@ -12,6 +12,18 @@ static ALLOCATOR: Counting = Counting;
 
 thread_local! {
     static ALLOCATED: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
+    static LIVE: Cell<i64> = const { Cell::new(0) };
+}
+
+/// Returns the bytes that this thread has allocated and not freed.
+pub(crate) fn live() -> i64 {
+    LIVE.get()
+}
+
+/// Rounds sizes like jemalloc, which has four classes for each power of two.
+fn resize(old: usize, new: usize) {
+    let class = |size: usize| size.next_multiple_of((size.next_power_of_two() / 8).max(16)) as i64;
+    LIVE.set(LIVE.get() + class(new) - class(old));
 }
 
 /// Returns the bytes and the number of allocations since the last call, including freed ones.
@@ -28,15 +40,18 @@ fn count(added: usize) {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
+        resize(0, layout.size());
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        resize(layout.size(), 0);
         unsafe { System.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size.saturating_sub(layout.size()));
+        resize(layout.size(), size);
         unsafe { System.realloc(pointer, layout, size) }
     }
 }

@@ -11,6 +11,7 @@ mod budget;
 #[path = "../commands/mod.rs"]
 mod commands;
 mod driver;
+mod growth;
 mod operation;
 mod random;
 mod sequences;

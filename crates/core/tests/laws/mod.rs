@@ -8,7 +8,7 @@ mod timing;
 use std::collections::BTreeSet;
 
 use ferry_core::command::{
-    Ack, Action, ChangeTasks, DeleteLimit, PauseQueue, TaskAction, TaskFilter,
+    Ack, Action, ChangeTasks, DeleteLimit, DeleteQueue, PauseQueue, TaskAction, TaskFilter,
 };
 use ferry_core::{Command, Entry, FORMAT_LEVELS, Machine, StateName};
 use ferry_types::LogIndex;
@@ -69,7 +69,24 @@ fn run(history: &[Step], upgrade_at: usize, seed: u64) -> Machine {
         }
     }
     checked.restart();
-    checked.machine
+    let machine = std::mem::take(&mut checked.machine);
+    checked.restart();
+    check_deletion(checked);
+    machine
+}
+
+/// Deleting all queues leaves nothing of them, although no time passes.
+fn check_deletion(mut checked: CheckedMachine) {
+    let delete =
+        |queue: &str| Command::DeleteQueue(DeleteQueue { queue: queue.into(), force: true });
+    let queues = checked.machine.queues(None, usize::MAX);
+    let proposals = queues.iter().map(|it| proposal(delete(it.name.as_str()), None)).collect();
+    let entry = Entry { level: *FORMAT_LEVELS.end(), node: 1, ..Entry::default() };
+    checked.apply(Entry { proposals, ..entry.clone() });
+    while checked.machine.next_deadline().is_some_and(|at| at <= checked.machine.now()) {
+        checked.apply(entry.clone());
+    }
+    assert_eq!(checked.rows_of_queues(), 0);
 }
 
 /// Lifts all limits, and lets workers run. Returns the number of tasks that do not end.

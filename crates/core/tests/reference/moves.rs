@@ -48,6 +48,10 @@ impl Reference {
         (task.queue, task.original_queue) = (target.clone(), target);
         (task.history, task.jitter) = (history, 0);
         let row = &mut task.row;
+        let (state, now) = match row.state() == StateName::Scheduled {
+            true => (StateName::Scheduled, row.run_at_ms.unwrap_or(now)),
+            false => (StateName::Ready, now),
+        };
         let earlier = row.moved.as_ref().map_or(0, |moved| moved.attempts) + row.attempt;
         let ttl_start = row.ttl_ends_at_ms.zip(row.options.ttl_ms).map(|(end, ttl)| end - ttl);
         let last_move =
@@ -55,7 +59,8 @@ impl Reference {
         let born = last_move.unwrap_or(0).max(row.enqueued_at_ms);
         let born = if ttl_ms.is_some_and(|ttl| born + ttl <= now) { now } else { born };
         let (start, attempts) = if from.is_some() { (born, earlier) } else { (now, 0) };
-        row.moved = row.started_at_ms.map(|_| Box::new(Moved { from, attempts, first_token }));
+        row.moved =
+            row.started_at_ms.map(|_| Box::new(Moved { from, attempts, first_token, death: None }));
         row.options.has_moved |= row.moved.is_none();
         (row.queue, row.attempt, row.lost_leases) = (number, 0, 0);
         super::settle::forget_declines(row);
@@ -64,7 +69,7 @@ impl Reference {
         row.ttl_ends_at_ms = ttl_ms.map(|ttl| start + ttl);
         row.run_at_ms = (now != row.enqueued_at_ms).then_some(now);
         self.failed.remove(&id);
-        self.change_state(id, EventName::Redriven, StateName::Ready);
+        self.change_state(id, EventName::Redriven, state);
         Ok(())
     }
 }

@@ -176,7 +176,8 @@ impl Reference {
             TaskAction::RunNow => task.is(Scheduled) || task.is(Retrying),
             TaskAction::Delete => change.force || (!task.is(Leased) && !task.row.held),
             TaskAction::Move => {
-                [Ready, Retrying, Dead].contains(&task.row.state())
+                ([Ready, Retrying, Dead].contains(&task.row.state())
+                    || change.filter.state() == Scheduled)
                     && self.destination(task, change.to.as_ref()).is_some()
             }
         }

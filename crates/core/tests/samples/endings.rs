@@ -40,6 +40,7 @@ pub(crate) fn task() -> TaskRow {
         expired: true,
         attempt: 912,
         error: Some("e".into()),
+        error_key: None,
         task_type: Some("t".into()),
         shares_payload: true,
     };

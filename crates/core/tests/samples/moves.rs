@@ -1,10 +1,10 @@
 //! Dead-letter queues, annotations, signing keys, and the options of commands that came with them.
 
 use ferry_core::command::{
-    Ack, Action, ApiKeySettings, ChangeTasks, Dequeue, PutApiKey, PutQueue, QueueSettings, Release,
-    Settle, Settlement, SigningKey, TaskAction,
+    Ack, Action, ApiKeySettings, ChangeTasks, Dequeue, ErrorMatches, FailedTask, PutApiKey,
+    PutQueue, QueueSettings, Release, Settle, Settlement, SigningKey, TaskAction,
 };
-use ferry_core::row::{Moved, TaskRow};
+use ferry_core::row::{ErrorKey, Moved, ReplacedError, SpilledError, StoredDeath, TaskRow};
 use ferry_core::{Command, Entry};
 
 pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
@@ -21,6 +21,14 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
             action: action.into(),
             force,
             to,
+            ..ChangeTasks::default()
+        }))
+    };
+    let matches = ErrorMatches { blocks: [(904, 905)].into(), until: Some(906) };
+    let sweep = |error_matches, leaves_records| {
+        Command::ChangeTasks(Box::new(ChangeTasks {
+            error_matches,
+            leaves_records,
             ..ChangeTasks::default()
         }))
     };
@@ -52,11 +60,35 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
             "command-put-api-key-signing",
             Command::PutApiKey(Box::new(PutApiKey { api_key: "k".into(), settings })),
         ),
+        ("command-change-tasks-error-matches", sweep(Some(matches), false)),
+        ("command-change-tasks-leaves-records", sweep(None, true)),
     ];
     all.map(|(name, command)| (name, super::entry(command))).into()
 }
 
 pub(crate) fn task() -> TaskRow {
-    let moved = Moved { from: Some("q".into()), attempts: 902, first_token: 903 };
+    let moved = Moved { from: Some("q".into()), attempts: 902, first_token: 903, death: None };
     TaskRow { first_started_at_ms: Some(901), moved: Some(Box::new(moved)), ..TaskRow::default() }
+}
+
+pub(crate) fn spilled_task() -> TaskRow {
+    let spilled = Some(SpilledError { slot: 1, failure: 907 });
+    let error = Some(Box::new(ReplacedError { text: Some("e".into()), spilled }));
+    let death = StoredDeath {
+        at_ms: 908,
+        index: 909,
+        started_at_ms: 910,
+        has_payload: true,
+        has_report: true,
+        error,
+    };
+    let error_key = Some(ErrorKey { task: 911, slot: 2 });
+    TaskRow {
+        moved: Some(Box::new(Moved { death: Some(death), ..Moved::default() })),
+        failed: Some(Box::new(FailedTask { error_key, ..FailedTask::default() })),
+        spilled_error: spilled,
+        error_slots: 7,
+        spilled_histories: 112,
+        ..TaskRow::default()
+    }
 }

@@ -112,10 +112,6 @@ pub(super) fn change_many() -> ChangeTasks {
         action,
         max: Some(125),
         from: Some(super::SWEEP),
-        force: false,
-        to: None,
-        api_key: String::new(),
-        per_second: None,
-        free_unique_keys: false,
+        ..ChangeTasks::default()
     }
 }

@@ -111,7 +111,7 @@ fn step(session: &mut Session, name: &str, line: &str) -> Option<String> {
             Some(print::applied(&applied, machine.next_deadline().filter(is_shown)))
         }
         "show" => Some(print::task(&session.checked, words.id())),
-        "history" => Some(print::history(&session.checked.machine, words.id())),
+        "history" => Some(print::history(&session.checked, words.id())),
         "failures" => Some(print::failures(&session.checked.machine, words.option("type"))),
         "failure" => {
             let failure = session.checked.machine.failure_of_task(words.id());

@@ -278,9 +278,8 @@ fn change_tasks(action: TaskAction, words: &mut Words) -> Command {
         from,
         force,
         to,
-        api_key: String::new(),
-        per_second: None,
         free_unique_keys: words.flag("free_keys"),
+        ..ChangeTasks::default()
     }))
 }
 

@@ -205,6 +205,10 @@ fn rows(changes: &[Change]) -> Vec<String> {
             | Change::DeleteEvents(_)
             | Change::PutFailure(_)
             | Change::DeleteFailure(..)
+            | Change::PutError(..)
+            | Change::DeleteError(_)
+            | Change::PutHistory(..)
+            | Change::DeleteHistory(..)
             | Change::PutLeaders(_) => {}
             Change::PutLimit(row) => named.push(format!("limit {}", row.limit)),
             Change::DeleteLimit(name) => named.push(format!("-limit {name}")),
@@ -266,7 +270,7 @@ fn rows(changes: &[Change]) -> Vec<String> {
 
 /// Formats a task without default values.
 pub(crate) fn task(checked: &CheckedMachine, id: TaskId) -> String {
-    let found = checked.machine.queue_of_task(id).zip(checked.machine.task_row(id));
+    let found = checked.machine.queue_of_task(id).zip(checked.task_row(id));
     let Some((queue, row)) = found else { return "no task".into() };
     let mut text = format!("{} in {queue} attempt={}", row.state(), row.attempt);
     let details = [
@@ -311,8 +315,8 @@ fn report(row: &ReportRow) -> String {
     format!("{progress}:{} (attempt {attempt} at {})", log.join(","), time(*at_ms))
 }
 
-pub(crate) fn history(machine: &Machine, id: TaskId) -> String {
-    let Some(events) = machine.history(id) else { return "no task".into() };
+pub(crate) fn history(checked: &CheckedMachine, id: TaskId) -> String {
+    let Some(events) = checked.history(id) else { return "no task".into() };
     let event = |event: HistoryView| {
         let HistoryView { index, at, event, state, attempt, node, worker, error } = event;
         let node = node.map(|node| format!(" node={node}")).unwrap_or_default();

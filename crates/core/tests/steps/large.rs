@@ -57,7 +57,7 @@ fn workflow() -> impl Strategy<Value = SubmitWorkflow> {
 }
 
 fn import() -> impl Strategy<Value = Command> {
-    let dead = DeadTask { attempt: 2, last_error: Some("boom".into()) };
+    let dead = DeadTask { attempt: 2, last_error: Some("boom".repeat(9)) };
     let letter = queue().prop_map(|from| DeadLetter { from, attempts: 1, last_error: None });
     let past = (option::of(Just(dead)), option::weighted(0.2, letter), any::<bool>());
     (workflow(), vec(past, 1..4), any::<bool>(), 0..8_u64).prop_map(

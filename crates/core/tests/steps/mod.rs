@@ -322,7 +322,7 @@ fn settlement() -> impl Strategy<Value = RandomSettlement> {
             Action::Ack(Ack { result: Bytes::from(vec![b'r'; bytes]), late })
         }),
         4 => (
-            option::of(Just("boom".into())),
+            option::weighted(0.75, error()),
             option::weighted(0.3, half_seconds(0..6)),
             prop::bool::weighted(0.1),
             option::weighted(0.3, half_seconds(0..8)),
@@ -376,4 +376,9 @@ fn key() -> impl Strategy<Value = Key> {
             forwarded,
         },
     )
+}
+
+/// Long errors are spilled.
+fn error() -> impl Strategy<Value = String> {
+    prop::sample::select(vec!["boom".into(), "boom".repeat(9), "bang".repeat(9)])
 }

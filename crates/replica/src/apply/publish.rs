@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use ferry_core::command::{Audit, DigestAt};
-use ferry_core::row::AuditRow;
+use ferry_core::row::{AuditRow, ErrorKey};
 use ferry_core::{Change, Effect, Outcome};
 use ferry_store::{LogId, Membership};
 use ferry_types::{LogIndex, TaskId};
@@ -45,19 +45,16 @@ impl StateWriter {
         self.activity.set(Some(Step::Disk));
         let ids = batch.leased_ids();
         let payloads = self.store.payloads(&ids).map_err(io::Error::other)?;
-        self.publish(batch, &ids, payloads);
+        let mut leased = self.leased_tasks(&ids, payloads);
+        self.store.read_errors(spilled_errors(&mut leased)).map_err(io::Error::other)?;
+        self.publish(batch, leased);
         Ok(())
     }
 
-    /// Sends the answers and the effects of a batch. `payloads` belong to the `leased` tasks.
-    pub(super) fn publish(
-        &self,
-        batch: AppliedBatch,
-        leased: &[TaskId],
-        payloads: Vec<Option<Bytes>>,
-    ) {
+    /// Sends the answers and the effects of a batch.
+    pub(super) fn publish(&self, batch: AppliedBatch, leased: Vec<Option<LeasedTask>>) {
         let AppliedBatch { last, answers, effects, changes, .. } = batch;
-        answer(answers, self.leased_tasks(leased, payloads));
+        answer(answers, leased);
         self.progress.send_modify(|progress| {
             progress.index = last.index;
             progress.bytes += batch.bytes;
@@ -77,7 +74,7 @@ impl StateWriter {
         }
     }
 
-    fn leased_tasks(
+    pub(super) fn leased_tasks(
         &self,
         ids: &[TaskId],
         payloads: Vec<Option<Bytes>>,
@@ -88,6 +85,12 @@ impl StateWriter {
         };
         ids.iter().zip(payloads).map(leased).collect()
     }
+}
+
+pub(super) fn spilled_errors(
+    leased: &mut [Option<LeasedTask>],
+) -> impl Iterator<Item = (ErrorKey, &mut Option<String>)> {
+    leased.iter_mut().flatten().flat_map(|leased| leased.task.spilled_errors())
 }
 
 /// Writes changes by administrators to the log of the process, which no API key can change. After a

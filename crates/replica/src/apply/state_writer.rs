@@ -18,7 +18,7 @@ use super::applier::{AppliedState, CommittedEntry, Progress};
 use super::digest::{DigestRequest, DigestRequests};
 use super::divergence::StateChecks;
 use super::marker::Marker;
-use super::publish::AppliedBatch;
+use super::publish::{AppliedBatch, spilled_errors};
 use super::small_batch;
 use super::task_waiters::TaskWaiters;
 use crate::background::FailStop;
@@ -106,7 +106,11 @@ impl StateWriter {
         let Some(payloads) = self.store.payloads_from_memory(&ids) else {
             return Ok(Some(Work::Answer(Box::new(batch))));
         };
-        self.publish(batch, &ids, payloads);
+        let mut leased = self.leased_tasks(&ids, payloads);
+        if spilled_errors(&mut leased).next().is_some() {
+            return Ok(Some(Work::Answer(Box::new(batch))));
+        }
+        self.publish(batch, leased);
         Ok(None)
     }
 
@@ -252,6 +256,10 @@ impl StateWriter {
     }
 
     fn install(&mut self, snapshot: &Snapshot) -> io::Result<()> {
+        // Two states may not fit into the memory. If the installation fails, the node stops.
+        let old = self.state.write().expect(UNPOISONED).machine.unload();
+        drop(old);
+        ferry_system::allocator::purge();
         let installed = self.store.install(snapshot).map_err(io::Error::other)?;
         let index = installed.applied.map_or(LogIndex::default(), |id| id.index);
         let mut state = self.state.write().expect(UNPOISONED);

@@ -36,7 +36,7 @@ impl Replica {
     }
 
     /// Waits until a voter lags by less than an election timeout.
-    async fn wait_for_catch_up(&self, voter: NodeId) -> Result<(), AdminError> {
+    pub(crate) async fn wait_for_catch_up(&self, voter: NodeId) -> Result<(), AdminError> {
         let mut metrics = self.inner.raft.metrics();
         let (mut round_start, mut goal) = (Instant::now(), metrics.borrow_watched().last_log_index);
         loop {

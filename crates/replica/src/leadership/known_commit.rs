@@ -6,10 +6,12 @@
 //! committed. A node supports no candidate without that entry, including itself. While all disks
 //! are intact, such a candidate cannot win anyway, so the rule never costs an election.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferry_store::{Log, LogId, Vote};
+use ferry_types::NodeId;
 use tokio::sync::watch;
 
 use crate::background::{FailStop, run_blocking};
@@ -25,11 +27,17 @@ pub(crate) const LOST_WRITES: &str = "the leader lacks writes that this node has
 pub(crate) struct KnownCommit {
     own: Arc<Mutex<Option<LogId>>>,
     reported: watch::Sender<Option<LogId>>,
+    /// The end of the log with which each candidate was last refused, so that this is logged once.
+    refused: Arc<Mutex<BTreeMap<NodeId, Option<LogId>>>>,
 }
 
 impl KnownCommit {
     pub(crate) fn new(own: Option<LogId>, reported: Option<LogId>) -> Self {
-        Self { own: Arc::new(Mutex::new(own)), reported: watch::Sender::new(reported) }
+        Self {
+            own: Arc::new(Mutex::new(own)),
+            reported: watch::Sender::new(reported),
+            ..Self::default()
+        }
     }
 
     /// Returns the entry to report to other members.
@@ -53,9 +61,10 @@ impl KnownCommit {
 
     /// Returns true if a node whose log ends at `last` may become the leader.
     pub(crate) fn allows_candidate(&self, candidate: Vote, last: Option<LogIdMessage>) -> bool {
-        let missing = self.reported.borrow().filter(|id| Some(*id) > last.map(LogId::from));
-        if let Some(committed) = missing {
-            let node = candidate.node;
+        let (node, last) = (candidate.node, last.map(LogId::from));
+        let missing = self.reported.borrow().filter(|id| Some(*id) > last);
+        let mut refused = self.refused.lock().expect("nothing panics while holding the lock");
+        if let Some(committed) = missing.filter(|_| refused.insert(node, last) != Some(last)) {
             tracing::info!(%node, %committed, "a node lacks committed entries and cannot be elected");
         }
         missing.is_none()

@@ -5,17 +5,22 @@ use std::time::Duration;
 
 use ferry_store::Member;
 use ferry_types::{NodeAddress, NodeId};
+use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use tokio::time::{self, Instant};
 
+use super::status::STATUS_TIMEOUT;
 use crate::peer::PeerClient;
 use crate::raft::{Config, Raft};
 use crate::{AdminError, Replica};
 
 /// Time limit for a new node's answer, and pause before it is asked again.
 const CONTACT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Time for which a removal waits for the remaining voters to catch up.
+const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// Time for which a request may make the second step of its change itself.
 const SECOND_STEP_TIME: Duration = Duration::from_secs(1);
@@ -61,10 +66,21 @@ impl Replica {
         }
         let disk = peers.handshake.identity.disk_of(id);
         let wait_until_caught_up = true;
-        let adding = raft.add_learner(id.get(), Member { address, disk }, wait_until_caught_up);
+        let adding = raft.add_learner(
+            id.get(),
+            Member { address: address.clone(), disk },
+            wait_until_caught_up,
+        );
         // After a timeout the learner remains in the membership, and the next call continues from
         // there.
         time::timeout_at(deadline, adding).await.map_err(late)?.map_err(admin_error)?;
+        // openraft accepts a lag of some entries, for which the node may have no room.
+        time::timeout_at(deadline, self.wait_for_catch_up(id)).await.map_err(late)??;
+        let status = peers.status(id, &address.peer, STATUS_TIMEOUT).await;
+        let is_short = status.map_err(|_| AdminError::NotCaughtUp { id })?.is_short;
+        if is_short && self.inner.space.borrow().shortage.is_none() {
+            return Err(AdminError::ShortOfSpace { id });
+        }
         change(raft, ChangeMembers::AddVoterIds(voter), timeout).await
     }
 
@@ -86,13 +102,13 @@ impl Replica {
             return Err(AdminError::LastVoter { id });
         }
         if voters.contains(&id.get()) {
-            let mut others = self.status().await.nodes;
+            let has_majority =
+                self.can_commit(&(&voters - &removed), CATCH_UP_TIME.min(timeout / 2)).await?;
             // Another removal may have ended meanwhile.
             if !membership().voter_ids().eq(current.voter_ids()) {
                 return Err(AdminError::Busy);
             }
-            others.retain(|node| node.id != id && voters.contains(&node.id.get()));
-            if 2 * others.iter().filter(|node| node.reachable).count() <= others.len() {
+            if !has_majority {
                 return Err(AdminError::NeededForMajority { id });
             }
             change(raft, ChangeMembers::RemoveVoters(removed.clone()), timeout).await?;
@@ -102,6 +118,22 @@ impl Replica {
             change(raft, ChangeMembers::RemoveNodes(removed), timeout).await?;
         }
         Ok(())
+    }
+
+    /// Returns true if a majority of these voters answers, and catches up in time.
+    async fn can_commit(&self, voters: &BTreeSet<u64>, time: Duration) -> Result<bool, AdminError> {
+        let nodes = self.status().await.nodes.into_iter();
+        let nodes = nodes.filter(|node| node.reachable && voters.contains(&node.id.get()));
+        let mut waits: FuturesUnordered<_> =
+            nodes.map(|node| self.wait_for_catch_up(node.id)).collect();
+        let deadline = Instant::now() + time;
+        for _ in 0..=voters.len() / 2 {
+            let Ok(Some(result)) = time::timeout_at(deadline, waits.next()).await else {
+                return Ok(false);
+            };
+            result?;
+        }
+        Ok(true)
     }
 }
 

@@ -128,7 +128,12 @@ impl Replica {
                         pid: Some(status.pid),
                         format_level_max: levels.of(node.id),
                         clock_ahead_ms: ClockReading::of(&status, asked).and_then(clock_ahead_ms),
-                        space: Space { shortage: status.shortage, disk: status.disk },
+                        space: Space {
+                            shortage: status.shortage,
+                            disk: status.disk,
+                            memory: status.memory,
+                            unused_memory_bytes: status.unused_memory_bytes,
+                        },
                         fsync: Duration::from_millis(status.fsync_ms),
                         ..node
                     },

@@ -8,8 +8,7 @@ use super::{Connection, PeerService};
 use crate::propose::clock::wall_clock;
 use crate::raft::convert;
 use crate::wire::{
-    Body, ReadIndexReply, Resource, Shortage, StatusReply, TransferReply, TransferRequest,
-    VoteReply, VoteRequest,
+    Body, ReadIndexReply, StatusReply, TransferReply, TransferRequest, VoteReply, VoteRequest,
 };
 
 /// Answers calls until the caller disconnects.
@@ -102,7 +101,7 @@ fn status(service: &PeerService) -> StatusReply {
     let (room, raft) = (&service.snapshot_room, &service.raft);
     let (space, fsync) =
         (*service.space.borrow(), service.log.last_fsync().max(service.log.disk_wait()));
-    let counts = |it: &Shortage| it.resource() != Resource::Disk || !room.excuses_shortage(raft);
+    let counted = if room.excuses_shortage(raft) { crate::Space::default() } else { space };
     StatusReply {
         lacks_room_for_snapshot: room.missing_bytes(raft).is_some(),
         is_campaigning: service.elections.is_campaigning(),
@@ -113,8 +112,11 @@ fn status(service: &PeerService) -> StatusReply {
         leads: server.state == openraft::ServerState::Leader,
         last: data.last_log.map(|id| convert::stored_log_id(&id).into()),
         applied: Some(service.progress.borrow().index.get()),
-        shortage: space.shortage.filter(counts),
-        disk: space.disk.filter(counts),
+        shortage: counted.shortage,
+        disk: counted.disk,
+        memory: counted.memory,
+        unused_memory_bytes: counted.unused_memory_bytes,
+        is_short: space.shortage.is_some(),
         fsync_ms: fsync.as_millis().try_into().unwrap_or(u64::MAX),
         has_lost_leader: service.contact.has_lost_leader(),
         digest: service.digest.borrow().clone(),

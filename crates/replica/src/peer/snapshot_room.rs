@@ -1,5 +1,5 @@
 //! Tracks the disk space of a node that has to catch up. Such a node stores no new tasks, so its
-//! lack of space is no reason for the cluster to reject them.
+//! lack of disk space or memory is no reason for the cluster to reject them.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};

@@ -38,15 +38,15 @@ impl Backlog {
     }
 
     /// Returns the time that a new proposal would wait for earlier ones. It is zero if they are all
-    /// being written, however slow the disks are.
-    pub fn wait(&self) -> Duration {
+    /// being written, however slow the disks are. `fsync` gives the speed at the start of a burst.
+    pub(crate) fn wait(&self, fsync: impl FnOnce() -> Duration) -> Duration {
         let counts = self.counts();
         let Some((since, applied)) = counts.busy.filter(|_| counts.is_queueing()) else {
             return Duration::ZERO;
         };
         let in_flight = IN_FLIGHT_BYTES
             .max(counts.bytes / u64::from(counts.proposals) * u64::from(IN_FLIGHT_MAX));
-        since.elapsed().mul_f64(counts.bytes as f64 / (applied + in_flight) as f64)
+        since.elapsed().max(fsync()).mul_f64(counts.bytes as f64 / (applied + in_flight) as f64)
     }
 
     pub(super) fn add(&self, bytes: usize) -> Waiting<'_> {

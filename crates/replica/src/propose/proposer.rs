@@ -62,6 +62,7 @@ pub(crate) struct Proposer {
     queue: mpsc::Sender<Request>,
     pub(crate) backlog: Arc<Backlog>,
     pub(crate) brake: Arc<Brake>,
+    pub(crate) limits: watch::Sender<TableLimits>,
 }
 
 impl Proposer {
@@ -75,9 +76,10 @@ impl Proposer {
         brake: Arc<Brake>,
     ) -> (Self, impl Future<Output = ()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
+        let (limits, current_limits) = watch::channel(limits);
         (
-            Self { queue, backlog: Arc::default(), brake: brake.clone() },
-            run(raft, level, clock, limits, node, brake, requests),
+            Self { queue, limits, backlog: Arc::default(), brake: brake.clone() },
+            run(raft, level, clock, current_limits, node, brake, requests),
         )
     }
 
@@ -154,7 +156,7 @@ async fn run(
     raft: Raft,
     level: EntryLevel,
     clock: SharedClock,
-    limits: TableLimits,
+    limits: watch::Receiver<TableLimits>,
     node: NodeId,
     brake: Arc<Brake>,
     mut requests: mpsc::Receiver<Request>,
@@ -200,6 +202,7 @@ async fn run(
             left_over = rest;
             (proposals, callers)
         };
+        let limits = *limits.borrow();
         let progress = *level.progress.borrow();
         let entry_level = progress.format_level.max(level.lowest).max(callers.level);
         // Nodes of a lower level stop at a field that they do not know.

@@ -253,6 +253,15 @@ pub(crate) struct StatusReply {
     /// True while the node waits for votes, or for its own to reach the disk.
     #[prost(bool, tag = "25")]
     pub(crate) is_campaigning: bool,
+    /// The memory that is free and not reserved for tasks, and its minimum.
+    #[prost(message, optional, tag = "26")]
+    pub(crate) memory: Option<Shortage>,
+    /// The memory that is free, including what is reserved.
+    #[prost(uint64, tag = "27")]
+    pub(crate) unused_memory_bytes: u64,
+    /// True if the node has a shortage, even one that it leaves out because it is catching up.
+    #[prost(bool, tag = "28")]
+    pub(crate) is_short: bool,
 }
 
 /// A resource of which a node has less than its configuration requires.

@@ -109,10 +109,10 @@ impl CommandCheck<'_> {
             }),
             Command::Import(import) => import.tasks.iter_mut().try_for_each(|imported| {
                 self.queue(Permission::Manage, &imported.task.queue)?;
-                imported
-                    .dead_letter
-                    .iter()
-                    .try_for_each(|letter| self.payload_for(&letter.from))?;
+                if let Some(letter) = &imported.dead_letter {
+                    self.payload_for(&letter.from)?;
+                    imported.records.first().map_or(Ok(()), |_| self.records_for(&letter.from))?;
+                }
                 imported.original_dependencies.retain(|it| !self.is_hidden(it.task));
                 imported.task.task.options.depends_on.retain(|task| !self.is_hidden(*task));
                 Ok(())
@@ -140,7 +140,8 @@ impl CommandCheck<'_> {
             }
             Command::Signal(signal) => self.signal(signal),
             Command::StartChildren(start) => {
-                self.lease(start.task, start.token).and_then(|()| self.enqueue(&start.enqueue))
+                self.lease(start.task, start.token)?;
+                self.records_of(start.task).and_then(|()| self.enqueue(&start.enqueue))
             }
             Command::DeleteQueue(delete) => self.queue(Permission::Manage, &delete.queue),
             Command::PauseQueue(pause) => self.queue(Permission::Manage, &pause.queue),
@@ -206,7 +207,14 @@ impl CommandCheck<'_> {
         }
         self.grants.check_filter(Permission::Manage, &change.filter)?;
         match &change.to {
-            Some(queue) => self.queue(Permission::Produce, queue),
+            Some(queue) => {
+                self.queue(Permission::Produce, queue)?;
+                // A move with a rate must not outlast the permission.
+                if self.machine.has(Feature::MoveRules) {
+                    change.api_key = self.grants.owner().into();
+                }
+                self.moved_records(change)
+            }
             None if change.action() == TaskAction::Move && !self.legacy.move_back => {
                 self.move_back(change)
             }

@@ -32,7 +32,8 @@ pub(crate) use session::{SESSION_TIME, new_session, secret_of_session};
 /// Reads the state with the current permissions of the caller.
 ///
 /// # Errors
-/// The error of `read`, or the API key was deleted, has expired or may not use the route.
+/// The error of `read`, or the API key was deleted, has expired or may not use the route,
+/// or the node is loading a snapshot.
 pub(crate) fn view<T>(
     services: &Services,
     request: &ApiRequest,
@@ -43,6 +44,9 @@ pub(crate) fn view<T>(
     replica.view(|index, machine| {
         let grants = Grants::find(machine, &request.caller, now)?;
         grants.check_route(request.access)?;
+        if machine.is_unloaded() {
+            return Err(ApiError::loading_snapshot());
+        }
         read(index, machine, &grants)
     })
 }

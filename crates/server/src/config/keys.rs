@@ -307,7 +307,19 @@ pub const KEYS: &[ConfigKey] = &[
         "memory_free_min_bytes",
         (0, 1 << 60),
         128 << 20,
-        "The cluster rejects new tasks while this node has less free memory than this. 0 disables the check.",
+        "The cluster rejects new tasks while this node has less free memory than this. Reserved memory is not free. 0 disables the check.",
+    ),
+    integer(
+        "memory_max_bytes",
+        (0, 1 << 60),
+        0,
+        "The memory that this node plans with on Linux, if its machine and its container have more. 0 sets no such limit.",
+    ),
+    integer(
+        "memory_reserved_percent",
+        (0, 1_000),
+        100,
+        "Scales the memory that is reserved for each unfinished task. With less, more tasks fit, but the nodes can run out of memory if many of them fail.",
     ),
     ConfigKey {
         name: "format_level_max",

@@ -70,6 +70,9 @@ pub struct Config {
     pub disk_free_min_bytes: u64,
     /// Free memory below which new tasks are rejected.
     pub memory_free_min_bytes: u64,
+    /// 0 if only the machine and the container limit the memory.
+    pub memory_max_bytes: u64,
+    pub memory_reserved_percent: u64,
     /// The format level of the cluster does not rise above this one.
     pub format_level_max: u32,
     /// Senders whose Rust client is that of release 0.0.2.
@@ -178,6 +181,8 @@ impl Config {
             log_entries_kept: values.integer("log_entries_kept"),
             disk_free_min_bytes: values.integer("disk_free_min_bytes"),
             memory_free_min_bytes: values.integer("memory_free_min_bytes"),
+            memory_max_bytes: values.integer("memory_max_bytes"),
+            memory_reserved_percent: values.integer("memory_reserved_percent"),
             rejected_entry: values.get_integer("reject_entry").map(|index| RejectedEntry {
                 index,
                 on_majority: values.boolean("reject_entry_on_majority"),

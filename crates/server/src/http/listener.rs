@@ -12,8 +12,10 @@ use tokio::net::{TcpListener, TcpStream};
 const KEEPALIVE_TIME: Duration = Duration::from_secs(15);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which the kernel closes a connection whose other end acknowledges nothing, for
-/// example because the host has failed.
-const USER_TIMEOUT: Duration = Duration::from_secs(10);
+/// example because the host has failed. Linux counts it from the last packet, so a
+/// shorter time would end an idle connection after one lost probe.
+const USER_TIMEOUT: Duration =
+    Duration::from_secs(KEEPALIVE_TIME.as_secs() + KEEPALIVE_INTERVAL.as_secs() + 1);
 /// Time limit for a stream. The kernel also applies the limit to a client that is alive but
 /// does not read, such as a backup whose pipe is full.
 const USER_TIMEOUT_WITH_PAUSES: Duration = Duration::from_secs(300);
@@ -70,6 +72,6 @@ mod tests {
             let user_timeout = socket.tcp_user_timeout().expect("the option is readable");
             return assert_eq!(user_timeout, Some(USER_TIMEOUT));
         }
-        assert_eq!(socket.tcp_keepalive_retries().expect("the option is readable"), 2);
+        assert_eq!(socket.tcp_keepalive_retries().expect("the option is readable"), 5);
     }
 }

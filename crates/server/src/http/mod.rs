@@ -54,6 +54,10 @@ const HTTP2_PING_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Connections above all limits that are held for [`REJECTION_DELAY`] before they are closed.
 const HELD_CONNECTIONS: usize = 1_000;
+
+/// Open files that clients leave to the state, the log and the other nodes. A failed flush stops the node.
+const OWN_FILES: usize = 350;
+static FEW_FILES: std::sync::Once = std::sync::Once::new();
 /// Delay before a client with too many connections gets a response. Otherwise, it might connect
 /// again immediately, and opening connections costs much more than keeping them.
 const REJECTION_DELAY: Duration = Duration::from_secs(1);
@@ -107,12 +111,20 @@ impl HttpServer {
         closing: CancellationToken,
         drain_timeout: Duration,
     ) {
+        let files_max = ferry_system::files::limit();
+        let sockets_max = files_max - OWN_FILES.min(files_max / 2);
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = closing.cancelled() => break,
             };
             match accepted {
+                Ok(_) if self.sockets() >= sockets_max => FEW_FILES.call_once(|| {
+                    tracing::warn!(
+                        files_max,
+                        "refusing connections; raise the limit on open files"
+                    );
+                }),
                 Ok((stream, address)) => self.spawn(stream, Client::at(address.ip()), &closing),
                 Err(error) => pause_if_exhausted(&error).await,
             }
@@ -120,6 +132,10 @@ impl HttpServer {
         drop(listener);
         self.loops.close();
         let _ = timeout(drain_timeout, self.loops.wait()).await;
+    }
+
+    fn sockets(&self) -> usize {
+        self.loops.len() + HELD_CONNECTIONS - self.held_connections.available_permits()
     }
 
     /// Returns a permit for a connection. If it is a reserved one, also returns the reason. Returns

@@ -6,8 +6,17 @@ use std::{fs, io};
 
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// Returns the memory that this process can still use.
-pub(crate) fn free_bytes() -> io::Result<u64> {
+/// Returns the memory that this process can still use. `max_bytes` is 0 without a limit of its own.
+pub(crate) fn free_within(max_bytes: u64) -> io::Result<u64> {
+    if max_bytes == 0 {
+        return free_bytes();
+    }
+    let used = field(&fs::read_to_string("/proc/self/status")?, "RssAnon:");
+    let used = used.ok_or(io::ErrorKind::InvalidData)?.saturating_mul(1 << 10);
+    Ok(free_bytes()?.min(max_bytes.saturating_sub(used)))
+}
+
+fn free_bytes() -> io::Result<u64> {
     let machine = field(&fs::read_to_string("/proc/meminfo")?, "MemAvailable:");
     let machine = machine.ok_or(io::ErrorKind::InvalidData)?.saturating_mul(1 << 10);
     let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();

@@ -174,8 +174,11 @@ fn write_resources(out: &mut Exposition, services: &Services) {
     let help = "The setting `disk_free_min_bytes`.";
     out.gauge("ferry_disk_free_min_bytes", help).value(config.disk_free_min_bytes);
     if let Some(free) = resources.memory.free_bytes() {
-        out.gauge("ferry_memory_free_bytes", "Memory that the node can still use.").value(free);
+        let help = "Memory that the node can still use, less what is reserved for its tasks.";
+        out.gauge("ferry_memory_free_bytes", help).value(free);
     }
+    let help = "Memory that the unfinished tasks may still take, for example if they fail.";
+    out.gauge("ferry_memory_reserved_bytes", help).value(load(&resources.reserved_bytes));
     let help = "The setting `memory_free_min_bytes`.";
     out.gauge("ferry_memory_free_min_bytes", help).value(config.memory_free_min_bytes);
 }

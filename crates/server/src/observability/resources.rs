@@ -11,16 +11,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ferry_core::TableRows;
 use ferry_replica::{Replica, Resource, Shortage, Space};
 use ferry_system::files::measure_disk;
 use ferry_types::NodeId;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::ballast::Ballast;
 use super::memory;
+use crate::budget::Budget;
 use crate::config::Config;
-use crate::disk_budget::DiskBudget;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while writes could use up the free space within a longer one.
@@ -34,11 +36,18 @@ pub(crate) struct ResourceMonitor {
     data_dir: PathBuf,
     ballast: Ballast,
     pub(crate) disk: ResourceGauge,
+    /// Without the reserved memory.
     pub(crate) memory: ResourceGauge,
+    memory_max_bytes: u64,
+    memory_reserved_percent: u64,
+    /// Memory that the unfinished tasks may still take.
+    pub(crate) reserved_bytes: AtomicU64,
+    unused_memory_bytes: AtomicU64,
     /// 0 until the disk has been measured.
     disk_size_bytes: AtomicU64,
     pub(crate) state_bytes: AtomicU64,
-    budget: Mutex<DiskBudget>,
+    table_rows: watch::Sender<TableRows>,
+    budget: Mutex<Budget>,
 }
 
 /// The free space of one resource, and the minimum below which new tasks are rejected.
@@ -72,8 +81,13 @@ impl ResourceMonitor {
             ballast: Ballast::new(config),
             disk: ResourceGauge::new(Resource::Disk, config.disk_free_min_bytes),
             memory: ResourceGauge::new(Resource::Memory, config.memory_free_min_bytes),
+            memory_max_bytes: config.memory_max_bytes,
+            memory_reserved_percent: config.memory_reserved_percent,
+            reserved_bytes: AtomicU64::default(),
+            unused_memory_bytes: AtomicU64::default(),
             disk_size_bytes: AtomicU64::default(),
             state_bytes: AtomicU64::default(),
+            table_rows: watch::Sender::default(),
             budget: Mutex::default(),
         });
         monitor.measure(replica.clone()).await;
@@ -81,7 +95,7 @@ impl ResourceMonitor {
         (Arc::clone(&monitor), tokio::spawn(monitor.run(replica)))
     }
 
-    pub(crate) fn budget(&self) -> MutexGuard<'_, DiskBudget> {
+    pub(crate) fn budget(&self) -> MutexGuard<'_, Budget> {
         self.budget.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -94,6 +108,8 @@ impl ResourceMonitor {
         Space {
             shortage: self.disk.shortage().or_else(|| self.memory.shortage()),
             disk: self.disk.level(),
+            memory: self.memory.level(),
+            unused_memory_bytes: self.unused_memory_bytes.load(Ordering::Relaxed),
         }
     }
 
@@ -106,10 +122,24 @@ impl ResourceMonitor {
     }
 
     async fn keep_measuring(&self, replica: &Replica) {
+        let (mut checked_at, mut index) = (Instant::now(), replica.applied_index());
         loop {
             replica.set_space(self.own_space());
-            let is_tight = self.disk.free_bytes().is_some_and(|free| free < PLENTY_BYTES);
+            let is_tight = [&self.disk, &self.memory]
+                .iter()
+                .filter_map(|it| it.free_bytes())
+                .any(|free| free < PLENTY_BYTES);
             sleep(if is_tight { INTERVAL_SHORT } else { INTERVAL }).await;
+            if checked_at.elapsed() >= INTERVAL {
+                // A busy node would take the freed pages again, so it keeps them while it can.
+                let is_idle = std::mem::replace(&mut index, replica.applied_index()) == index;
+                if is_idle
+                    || self.memory.level().is_some_and(|it| it.free_bytes / 2 < it.free_min_bytes)
+                {
+                    let _ = tokio::task::spawn_blocking(ferry_system::allocator::purge).await;
+                }
+                checked_at = Instant::now();
+            }
             self.measure(replica.clone()).await;
         }
     }
@@ -124,9 +154,11 @@ impl ResourceMonitor {
             let (own, start) = (self.own_space(), Instant::now());
             nodes.insert(0, (self.node, own));
             self.budget().update(nodes, voters, replica.backlog().bytes());
+            let evicts = self.limit_tables(replica, is_leader).await;
             let outdated = async {
                 sleep(INTERVAL_SHORT).await;
                 while start.elapsed() < INTERVAL
+                    && !evicts
                     && !self.budget().is_outdated()
                     && own.shortage.is_some() == self.own_space().shortage.is_some()
                 {
@@ -141,25 +173,47 @@ impl ResourceMonitor {
         }
     }
 
+    /// Returns true if a shortage of memory has evicted rows.
+    async fn limit_tables(&self, replica: &Replica, is_leader: bool) -> bool {
+        let (configured, rows) = (replica.table_limits(), *self.table_rows.borrow());
+        let limits = self.budget().table_limits(configured, rows);
+        let evicts = is_leader
+            && limits != configured
+            && (rows.finished_tasks > limits.finished_tasks_max
+                || rows.replies > limits.idempotency_keys_max);
+        replica.limit_tables(limits, evicts).await;
+        evicts
+    }
+
     async fn measure(&self, replica: Replica) {
         let (data_dir, ballast) = (self.data_dir.clone(), self.ballast.clone());
+        let max_bytes = self.memory_max_bytes;
         // A disk that hangs must not block a thread of the runtime.
         let measure = move || {
             let promised = replica.plan_disk_space();
             let disk = measure_disk(&data_dir)
                 .map(|it| (it.size_bytes, ballast.adapt(it.free_bytes, promised)));
+            let tables = replica.view(|_, machine| (machine.growth_bytes(), machine.table_rows()));
             // macOS compresses and swaps memory, so little free memory is no shortage there.
-            (disk, ferry_system::is_linux().then(memory::free_bytes), replica.state_bytes())
+            let memory = ferry_system::is_linux().then(|| memory::free_within(max_bytes));
+            (disk, memory, replica.state_bytes(), tables)
         };
         // An error means that the runtime is shutting down.
-        let Ok((disk, memory, state)) = tokio::task::spawn_blocking(measure).await else { return };
+        let Ok((disk, memory, state, (growth, rows))) = tokio::task::spawn_blocking(measure).await
+        else {
+            return;
+        };
         self.state_bytes.store(state, Ordering::Relaxed);
         if let Ok((size_bytes, _)) = disk {
             self.disk_size_bytes.store(size_bytes, Ordering::Relaxed);
         }
         self.disk.record_and_log(&disk.map(|(_, free_bytes)| free_bytes));
+        let reserved = growth.saturating_mul(self.memory_reserved_percent) / 100;
+        self.reserved_bytes.store(reserved, Ordering::Relaxed);
+        self.table_rows.send_replace(rows);
         if let Some(memory) = memory {
-            self.memory.record_and_log(&memory);
+            memory.iter().for_each(|it| self.unused_memory_bytes.store(*it, Ordering::Relaxed));
+            self.memory.record_and_log(&memory.map(|unused| unused.saturating_sub(reserved)));
         }
     }
 }

@@ -11,7 +11,7 @@ use ferry_types::TaskId;
 use ferry_types::limits::{LARGE_ROW_BYTES, REQUEST_TIMEOUT, TASKS_PER_REQUEST_MAX};
 use hyper::Method;
 
-use crate::disk_budget::Demand;
+use crate::budget::{Cost, Demand};
 use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
@@ -22,7 +22,7 @@ const SMALL_SETTLEMENT_BYTES: usize = 256;
 /// Refuses new tasks that would spend a third of their time in the queue of proposals. They would
 /// otherwise time out after the work for them is done, and delay the writes of workers.
 pub(crate) fn check_load(services: &Services, remaining: Duration) -> Result<(), ApiError> {
-    let wait = services.replica.backlog().wait();
+    let wait = services.replica.predicted_wait();
     if wait <= remaining / 3 {
         return Ok(());
     }
@@ -43,7 +43,8 @@ pub(super) fn is_enqueue(request: &ApiRequest) -> bool {
 pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Result<(), ApiError> {
     check_brake(services, command)?;
     let admit = |command: &Command| {
-        services.resources.budget().admit(demand(command), command.encoded_len() as u64)
+        let cost = Cost { bytes: command.encoded_len() as u64, tasks: new_tasks(command) as u64 };
+        services.resources.budget().admit(demand(command), cost)
     };
     let Err((node, shortage)) = admit(command) else { return Ok(()) };
     if demand(command) != Demand::Results {
@@ -126,6 +127,22 @@ fn leases_beside(machine: &Machine, settlement: &Settlement) -> Option<Vec<(u64,
     Some(leases.map(|it| (it.id.task.get(), it.id.token.get())).collect())
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "few commands add tasks")]
+fn new_tasks(command: &Command) -> usize {
+    let of_operation = |operation: &Operation| match &operation.step {
+        Some(Step::Enqueue(enqueue)) => enqueue.tasks.len(),
+        _ => 0,
+    };
+    match command {
+        Command::Enqueue(enqueue) => enqueue.tasks.len(),
+        Command::StartChildren(start) => start.enqueue.tasks.len(),
+        Command::SubmitWorkflow(submit) => submit.tasks.len(),
+        Command::Import(import) => import.tasks.len(),
+        Command::Transact(transact) => transact.operations.iter().map(of_operation).sum(),
+        _ => 0,
+    }
+}
+
 /// Firings also add tasks, but `schedules` proposes none during a shortage.
 pub(super) fn demand(command: &Command) -> Demand {
     let settlements = |count: usize| match command.encoded_len() > count * SMALL_SETTLEMENT_BYTES {
@@ -134,11 +151,12 @@ pub(super) fn demand(command: &Command) -> Demand {
     };
     let adds = |operation: &Operation| matches!(operation.step, Some(Step::Enqueue(_)));
     match command {
-        Command::Enqueue(_)
-        | Command::SubmitWorkflow(_)
-        | Command::Import(_)
-        | Command::Signal(_)
-        | Command::StartChildren(_) => Demand::Tasks,
+        Command::Enqueue(_) | Command::SubmitWorkflow(_) | Command::Import(_) => Demand::Tasks,
+        Command::StartChildren(_) => Demand::FollowUp,
+        Command::Signal(_) if command.encoded_len() as u64 >= 4 * LARGE_ROW_BYTES => {
+            Demand::FollowUp
+        }
+        Command::Signal(_) => Demand::Change,
         Command::Settle(Settle { items }) | Command::Dequeue(Dequeue { settle: items, .. })
             if items.iter().any(|item| !item.records().is_empty()) =>
         {
@@ -154,6 +172,8 @@ pub(super) fn demand(command: &Command) -> Demand {
         Command::Transact(transact) => settlements(transact.operations.len()),
         Command::Settle(settle) => settlements(settle.items.len()),
         Command::Dequeue(dequeue) => settlements(dequeue.settle.len() + dequeue.queues.len()),
+        // Dead tasks have no memory reserved for further attempts.
+        Command::ChangeTasks(change) if change.action() == TaskAction::Retry => Demand::FollowUp,
         Command::ChangeTasks(change) if change.action() != TaskAction::Delete => Demand::Change,
         Command::PutQueue(_) | Command::PutSchedule(_) | Command::PutApiKey(_)
             if command.encoded_len() as u64 >= LARGE_ROW_BYTES =>

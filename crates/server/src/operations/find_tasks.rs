@@ -6,7 +6,7 @@ use ferry_types::limits::{BODY_BYTES_MAX, PAGE_MAX, PAYLOADS_SEARCHED_MAX, TASKS
 use ferry_types::{LogIndex, Permission, QueueName, TaskId};
 use memchr::memmem;
 
-use super::task_documents;
+use super::{errors, task_documents};
 use crate::access;
 use crate::request::{ApiRequest, Page};
 use crate::response::ApiError;
@@ -25,10 +25,21 @@ pub(crate) async fn find_tasks(
     after: Option<TaskId>,
 ) -> Result<(LogIndex, TaskList), ApiError> {
     let (mut found, mut next, mut searched) = (Vec::new(), after, 0);
+    let mut reads_errors = false;
     let index = loop {
         // One more than the page needs, to find out whether another page follows.
-        let max = if search.payload.is_some() { PAGE_MAX } else { page.limit + 1 - found.len() };
+        let max = if search.payload.is_some() || reads_errors {
+            PAGE_MAX
+        } else {
+            page.limit + 1 - found.len()
+        };
         let (index, mut views) = step(services, request, search, &mut next, max)?;
+        if search.filter.error_text().is_some() {
+            let keys: Vec<_> = views.iter().filter_map(|view| view.error_key).collect();
+            reads_errors |= !keys.is_empty();
+            let matching = errors::matching(services, request, index, keys, &search.filter).await?;
+            views.retain(|view| view.error_key.is_none_or(|key| matching.contains(&key)));
+        }
         if let Some(text) = &search.payload {
             searched += views.len();
             views = with_payload(services, request, index, views, text).await?;
@@ -40,7 +51,12 @@ pub(crate) async fn find_tasks(
             break index;
         }
         let bytes: u64 = found.iter().map(|view| view.lists_bytes()).sum();
-        if next.is_none() || searched >= PAYLOADS_SEARCHED_MAX || bytes >= BODY_BYTES_MAX as u64 {
+        let is_late = reads_errors && request.remaining() < request.timeout / 2;
+        if next.is_none()
+            || is_late
+            || searched >= PAYLOADS_SEARCHED_MAX
+            || bytes >= BODY_BYTES_MAX as u64
+        {
             break index;
         }
         tokio::task::yield_now().await;
@@ -72,13 +88,20 @@ async fn add_counts(
         let filter = TaskFilter { state: Some(state.into()), ..filter.clone() };
         let (mut count, mut next) = (0, None);
         for _ in 0..COUNT_STEPS_MAX {
-            let (ids, last) = access::view(services, request, |index, machine, grants| {
-                let may_read = |queue: &QueueName| grants.allows(Permission::Read, queue.as_str());
-                let max = TASKS_COUNTED_MAX - count;
-                let found = machine.task_ids(&filter, Direction::Descending, next, max, may_read);
-                found.map_err(|rejection| ApiError::rejected(&rejection, index))
-            })?;
-            (count, next) = (count + ids.len(), last);
+            let (index, found, keys, last) =
+                access::view(services, request, |index, machine, grants| {
+                    let may_read =
+                        |queue: &QueueName| grants.allows(Permission::Read, queue.as_str());
+                    let max = TASKS_COUNTED_MAX - count;
+                    let found =
+                        machine.task_ids(&filter, Direction::Descending, next, max, may_read);
+                    let (ids, last) =
+                        found.map_err(|rejection| ApiError::rejected(&rejection, index))?;
+                    let keys: Vec<_> = ids.iter().filter_map(|id| machine.error_key(*id)).collect();
+                    Ok((index, ids.len() - keys.len(), keys, last))
+                })?;
+            let matching = errors::matching(services, request, index, keys, &filter).await?;
+            (count, next) = (count + found + matching.len(), last);
             if next.is_none() || count == TASKS_COUNTED_MAX {
                 break;
             }

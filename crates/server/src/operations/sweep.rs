@@ -6,12 +6,13 @@
 
 use axum::response::Response;
 use ferry_core::Feature;
-use ferry_core::command::{ChangeTasks, Sweep};
+use ferry_core::command::{ChangeTasks, ErrorMatches, Sweep};
 use ferry_core::reply::Swept;
 use ferry_types::{Permission, TaskId};
 use serde::Serialize;
 
-use super::idempotency::ProposalStep;
+use super::errors;
+use super::idempotency::{ProposalStep, has_stored_reply};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::read::prepare_read;
 use super::typed_command::TypedCommand;
@@ -36,7 +37,18 @@ pub(crate) async fn change_tasks(
     request: &ApiRequest,
     change: &ChangeTasks,
 ) -> Result<(Applied, Swept), Exit> {
-    let build = |from| ChangeTasks { from, ..change.clone() };
+    let build = |from, is_needed: bool| async move {
+        let mut step = ChangeTasks { from, ..change.clone() };
+        if errors::needs_matches(services, change) && !is_needed && change.per_second.is_none() {
+            // Should the step run after all, it visits no task, and is repeated.
+            let until = Some(from.map_or(0, |from: Sweep| from.after));
+            step.error_matches = Some(ErrorMatches { until, ..ErrorMatches::default() });
+        } else if errors::needs_matches(services, change) {
+            services.replica.linearize(request.remaining()).await?;
+            errors::add_matches(services, request, &mut step).await?;
+        }
+        Ok(step)
+    };
     let (mut full, mut denied) = (false, false);
     let next = |step: &Swept| {
         full |= step.full;
@@ -57,6 +69,9 @@ pub(crate) async fn count_tasks<T: Serialize>(
     let freshness = prepare_read(services, request).await?;
     let mut examples = Vec::new();
     loop {
+        if errors::needs_matches(services, &change) {
+            errors::add_matches(services, request, &mut change).await?;
+        }
         let (index, found) = access::view(services, request, |index, machine, grants| {
             grants.check_filter(Permission::Manage, &change.filter)?;
             Ok((index, machine.preview_change(&change)))
@@ -74,12 +89,16 @@ pub(crate) async fn count_tasks<T: Serialize>(
 
 /// Proposes the steps one after another, or forwards the request to the leader.
 ///
-/// `build` returns the command of the step that begins at a position. `next_position` finds the
-/// position of the next step in a reply. Returns the reply to the last step.
-pub(crate) async fn run_in_steps<C: TypedCommand>(
+/// `build` returns the command of the step that begins at a position. Its flag is false if the
+/// step will probably be forwarded, or return a stored reply.
+/// `next_position` finds the position of the next step in a reply. Returns the reply to the last step.
+pub(crate) async fn run_in_steps<
+    C: TypedCommand + Clone,
+    F: Future<Output = Result<C, ApiError>>,
+>(
     services: &Services,
     request: &ApiRequest,
-    build: impl Fn(Option<Sweep>) -> C,
+    build: impl Fn(Option<Sweep>, bool) -> F,
     mut next_position: impl FnMut(&C::Reply) -> Option<Sweep>,
 ) -> Result<(Applied, C::Reply), Exit> {
     request.key.get_or_generate(|| services.forwarder.generate_key());
@@ -87,7 +106,9 @@ pub(crate) async fn run_in_steps<C: TypedCommand>(
     let (mut position, mut repeats, mut all_replayed) = (None, 0, true);
     loop {
         let step = position.map_or(ProposalStep::First, |from| ProposalStep::Sweep(from, repeats));
-        let command = || Ok((build(position), ()));
+        let is_needed = router.is_leader() && !has_stored_reply(services, request, step);
+        let built = build(position, is_needed).await.map_err(|error| router.final_error(error))?;
+        let command = || Ok((built.clone(), ()));
         let (applied, reply, ()) =
             propose_step(services, request, &mut router, step, command).await?;
         all_replayed &= applied.is_replayed;

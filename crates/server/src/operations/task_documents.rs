@@ -3,6 +3,7 @@ use ferry_api::{ReportDocument, TaskDocument, TaskState};
 use ferry_core::{StateName, TaskView};
 use ferry_types::{LogIndex, TaskId, limits};
 
+use super::read::read_disk;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
@@ -41,20 +42,18 @@ pub(crate) async fn task_documents(
     index: LogIndex,
     views: Vec<TaskView>,
 ) -> Result<Vec<TaskDocument>, ApiError> {
-    let reader = services.replica.clone();
-    // The state in memory can be slightly ahead of the disk.
-    reader.applied(index, request.timeout).await?;
-    let read = move || {
+    read_disk(services, request, index, move |reader| {
         let ids: Vec<TaskId> =
             views[..translate::fitting_tasks(&views)].iter().map(|view| view.id).collect();
-        let payloads = reader.payloads(&ids).ok()?;
+        let payloads = reader.payloads(&ids)?;
         let mut documents = Vec::with_capacity(ids.len());
         let offset = reader.time_offset();
         let mut bytes = 0;
-        for ((view, id), payload) in views.into_iter().zip(ids).zip(payloads) {
+        for ((mut view, id), payload) in views.into_iter().zip(ids).zip(payloads) {
+            reader.read_errors(view.spilled_errors())?;
             let has_result = view.state == StateName::Succeeded;
-            let result = if has_result { reader.result(id).ok()? } else { None };
-            let report = if view.has_report { reader.report(id).ok()? } else { None };
+            let result = if has_result { reader.result(id)? } else { None };
+            let report = if view.has_report { reader.report(id)? } else { None };
             let report = report.map(|row| translate::report_document(row, offset));
             bytes += payload.as_ref().map_or(0, Bytes::len) + result.as_ref().map_or(0, Bytes::len);
             bytes += report.as_ref().map_or(0, log_bytes);
@@ -64,11 +63,9 @@ pub(crate) async fn task_documents(
             let document = translate::task_document(view, payload, result, offset);
             documents.push(TaskDocument { report, ..document });
         }
-        Some(documents)
-    };
-    // If the disk fails, the node stops anyway.
-    let documents = tokio::task::spawn_blocking(read).await;
-    documents.ok().flatten().ok_or_else(ApiError::shutting_down)
+        Ok(documents)
+    })
+    .await
 }
 
 /// Returns true if a task was removed before its rows were read. It must not look like a task
@@ -77,7 +74,9 @@ pub(crate) fn was_removed(services: &Services, task: &TaskDocument) -> bool {
     let lacks_payload = task.payload.is_none() && task.payload_base64.is_none();
     let lacks_result = task.state == TaskState::Succeeded && task.result.is_none();
     (lacks_payload || lacks_result)
-        && services.replica.view(|_, machine| machine.queue_of_task(task.id).is_none())
+        && services
+            .replica
+            .view(|_, machine| !machine.is_unloaded() && machine.queue_of_task(task.id).is_none())
 }
 
 fn log_bytes(report: &ReportDocument) -> usize {

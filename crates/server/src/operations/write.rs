@@ -15,7 +15,7 @@ use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::typed_command::TypedCommand;
 use crate::access;
-use crate::disk_budget::Demand;
+use crate::budget::Demand;
 use crate::request::ApiRequest;
 use crate::response::{self, ApiError, Exit};
 use crate::state::Services;

@@ -44,6 +44,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::PURGE, queues::purge)
         .on(routes::REDRIVE, queues::redrive)
         .on(routes::MOVE_TASKS, queues::move_tasks)
+        .on(routes::LIST_MOVES, queues::moves)
         .on(routes::FORECAST, queues::forecast)
         .on(routes::GET_QUEUE_HISTORY, queues::history)
         .on(routes::DEQUEUE_FROM_QUEUE, leases::dequeue)

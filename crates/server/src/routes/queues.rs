@@ -291,9 +291,11 @@ pub(super) async fn move_tasks(
     let (applied, swept) = change_tasks(&services, &request, &change).await?;
     if swept.denied && swept.tasks == 0 && per_second.is_none() {
         let name = request.caller.name();
-        let detail = format!(
-            "the API key {name} lacks the permission produce for the queues in which the tasks died"
-        );
+        let needed = match &change.to {
+            Some(to) => format!("consume or manage for queue {to}, which tasks with records need"),
+            None => "produce for the queues in which the tasks died".into(),
+        };
+        let detail = format!("the API key {name} lacks the permission {needed}");
         return Err(ApiError::new(Code::Forbidden, detail).into());
     }
     let mut moved = Moved::default();
@@ -302,6 +304,20 @@ pub(super) async fn move_tasks(
         swept.full.then_some(Code::QueueFull).or(swept.denied.then_some(Code::Forbidden)),
     );
     Ok(applied.json(StatusCode::OK, &moved))
+}
+
+/// `GET /v1/queues/{queue}/move`.
+pub(super) async fn moves(
+    PathParam(queue): PathParam<QueueName>,
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    let select = |machine: &Machine, grants: &Grants<'_>| {
+        grants.check(Permission::Manage, queue.as_str())?;
+        let list = translate::move_list(machine.paced_moves(queue.as_str()), machine.time_offset());
+        Ok(machine.has_queue(queue.as_str()).then_some(list))
+    };
+    respond(&services, &request, select, |list| list.ok_or_else(|| queue_not_found(&queue))).await
 }
 
 /// `GET /v1/queues/{queue}/forecast`: expected waiting times, and the number of workers needed.

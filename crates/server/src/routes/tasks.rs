@@ -22,7 +22,7 @@ use super::writes::Write;
 use crate::access::{self, Grants};
 use crate::operations::{
     TypedCommand, change_tasks, count_tasks, existing_task_document, find_tasks, frees_unique_keys,
-    prepare_read, propose_with, respond, task_document,
+    prepare_read, propose_with, read_disk, respond, task_document, with_errors,
 };
 use crate::request::{ApiRequest, NAME_GRAMMAR, Page, PathParam};
 use crate::response::{ApiError, Exit};
@@ -114,15 +114,18 @@ pub(super) async fn history(
     request: ApiRequest,
 ) -> Result<Response, Exit> {
     let freshness = prepare_read(&services, &request).await?;
-    let (index, events) = access::view(&services, &request, |index, machine, grants| {
-        if let Some(death) = grants.only_death(machine, id) {
-            let mut events = machine.history(id).unwrap_or_default();
-            events.retain(|event| Some(event.index) <= death.index);
-            return Ok((index, Some(events)));
-        }
-        Ok((index, grants.visible_task(machine, id)?.and_then(|id| machine.history(id))))
+    let (index, until) = access::view(&services, &request, |index, machine, grants| match grants
+        .only_death(machine, id)
+    {
+        Some(death) => Ok((index, Some(death.index.unwrap_or_default()))),
+        None => Ok((index, grants.visible_task(machine, id)?.map(|_| index))),
     })?;
-    let events = events.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
+    let not_found = || ApiError::task_not_found(id).at(index);
+    let until = until.ok_or_else(not_found)?;
+    let row = read_disk(&services, &request, index, move |disk| disk.task_with_history(id)).await?;
+    let events = services.replica.view(|_, machine| machine.history(row?));
+    let mut events = events.ok_or_else(not_found)?;
+    events.retain(|event| event.index <= until);
     let document = translate::history_document(events, services.replica.time_offset());
     Ok(freshness.json(index, &document))
 }
@@ -231,10 +234,12 @@ pub(super) async fn changed_task(
     view: TaskView,
     payload: Option<Bytes>,
 ) -> Result<TaskDocument, ApiError> {
+    // The change was made, so no error may say that nothing was written.
+    let view = with_errors(services, request, index, view).await;
+    let view = view.map_err(|_| ApiError::outcome_unknown())?;
     if payload.is_some() {
         return Ok(translate::task_document(view, payload, None, services.replica.time_offset()));
     }
-    // The change was made, so the response must not say that nothing was written.
     let document = task_document(services, request, index, view).await;
     let mut document = document.map_err(|_| ApiError::outcome_unknown())?;
     // The reply may be a stored one, and its task may have moved to a queue of others since.

@@ -156,7 +156,13 @@ pub(super) async fn cancel(
 ) -> Result<Response, Exit> {
     let workflow = id.first_task().get();
     let build = |from| CancelWorkflow { workflow, from };
-    let (applied, last) = run_in_steps(&services, &request, build, |step| step.next).await?;
+    let (applied, last) = run_in_steps(
+        &services,
+        &request,
+        |from, _| std::future::ready(Ok(build(from))),
+        |step| step.next,
+    )
+    .await?;
     let document = translate::workflow_status(&last.workflow, services.replica.time_offset());
     Ok(applied.json(StatusCode::OK, &document))
 }

@@ -14,7 +14,9 @@ pub(super) use self::write::Write;
 use self::write::{Pending, append, write_existing};
 use super::tasks::checked_traceparent;
 use crate::observability::metrics::WriteStatuses;
-use crate::operations::{Applied, CombinedProposals, LeaderRouter, RequestKind, check_load};
+use crate::operations::{
+    Applied, CombinedProposals, LeaderRouter, RequestKind, check_load, with_errors,
+};
 use crate::request::{ApiRequest, negotiation};
 use crate::response::{self, ApiError, Exit};
 use crate::shares::Share;
@@ -87,7 +89,16 @@ async fn execute(services: &Services, request: &ApiRequest, writes: Vec<Combined
             let next = || replies.next().expect("each proposal has a result");
             let reply =
                 |(pending, stored): (_, Option<_>)| Ok((pending, stored.map_or_else(next, Ok)?));
-            results.add(services, pending.and_then(reply));
+            let (mut result, mut existing) = (pending.and_then(reply), None);
+            if let Ok((pending, (applied, reply))) = &mut result
+                && let Some((view, payload)) = pending.take_existing(reply)
+            {
+                match Box::pin(with_errors(services, request, applied.index, view)).await {
+                    Ok(view) => existing = Some(Box::new((view, payload))),
+                    Err(_) => result = Err(ApiError::outcome_unknown()),
+                }
+            }
+            results.add(services, result, existing);
         }
     }
     results
@@ -120,6 +131,9 @@ fn is_final(status: &StatusCode) -> bool {
     !matches!(*status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT)
 }
 
+/// The owner of a unique key, with its payload if the enqueue has replaced that.
+type Existing = (ferry_core::TaskView, Option<bytes::Bytes>);
+
 /// A [`ferry_api::WritesResponse`] that is written as its results arrive.
 struct Results {
     text: Vec<u8>,
@@ -137,7 +151,12 @@ impl Results {
         Self { text, statuses: Vec::with_capacity(writes), index: None, is_minimal }
     }
 
-    fn add(&mut self, services: &Services, result: Result<(Pending, (Applied, Reply)), ApiError>) {
+    fn add(
+        &mut self,
+        services: &Services,
+        result: Result<(Pending, (Applied, Reply)), ApiError>,
+        existing: Option<Box<Existing>>,
+    ) {
         if !self.statuses.is_empty() {
             self.text.push(b',');
         }
@@ -150,7 +169,18 @@ impl Results {
         self.text.extend_from_slice(br#""body":"#);
         let written = result.and_then(|(pending, (applied, reply))| {
             self.index = self.index.max(Some(applied.index));
-            self.write_body(services, pending, reply, applied.index)
+            let Some((view, payload)) = existing.map(|existing| *existing) else {
+                return pending.write(
+                    services,
+                    reply,
+                    applied.index,
+                    self.is_minimal,
+                    &mut self.text,
+                );
+            };
+            let task =
+                translate::task_document(view, payload, None, services.replica.time_offset());
+            Ok(write_existing(task, self.is_minimal, &mut self.text))
         });
         let status = written.unwrap_or_else(|error| {
             self.index = self.index.max(error.index());
@@ -160,21 +190,6 @@ impl Results {
         self.text[status_at..][..3].copy_from_slice(status.as_str().as_bytes());
         self.text.push(b'}');
         self.statuses.push(status);
-    }
-
-    fn write_body(
-        &mut self,
-        services: &Services,
-        pending: Pending,
-        mut reply: Reply,
-        index: LogIndex,
-    ) -> Result<StatusCode, ApiError> {
-        let Some((view, payload)) = pending.take_existing(&mut reply) else {
-            return pending.write(services, reply, index, self.is_minimal, &mut self.text);
-        };
-
-        let task = translate::task_document(view, payload, None, services.replica.time_offset());
-        Ok(write_existing(task, self.is_minimal, &mut self.text))
     }
 
     fn into_response(mut self, services: &Services) -> Response {

@@ -33,7 +33,7 @@ pub(crate) use event::{event_document, failure_document, history_document};
 pub(crate) use forecast::{forecast_document, workers_needed};
 use problem::problem;
 pub(crate) use queue::{
-    counts, limit_document, limit_settings, queue_document, queue_document_after_write,
+    counts, limit_document, limit_settings, move_list, queue_document, queue_document_after_write,
     queue_settings, settings_document,
 };
 pub(crate) use record::{imported_record, record_document, wake};

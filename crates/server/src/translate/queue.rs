@@ -4,6 +4,7 @@ use ferry_api as api;
 use ferry_core::command::{self, BestFit, LeastLoaded};
 use ferry_core::rejection;
 use ferry_core::reply::QueueStatus;
+use ferry_core::row::{PacedMove, TimeOffset};
 use ferry_core::{Feature, LimitView, QueueView};
 use ferry_types::{QueueName, Timestamp};
 
@@ -197,4 +198,24 @@ pub(crate) fn limit_document(view: LimitView) -> api::LimitDocument {
         rate: rate.map(rate_document),
         leased: view.leased,
     }
+}
+
+pub(crate) fn move_list(moves: &[PacedMove], offset: TimeOffset) -> api::MoveList {
+    let status = |paced: &PacedMove| {
+        let reasons = [
+            (paced.lost_target, api::Code::QueueNotFound),
+            (paced.waits_for_room, api::Code::QueueFull),
+            (paced.denied, api::Code::Forbidden),
+        ];
+        let mut status = api::MoveStatus::default();
+        status.started_at = offset.real_of_millis(paced.started_at_ms);
+        status.to = paced.change.to.as_deref().map(QueueName::from_stored);
+        (status.per_second, status.moved) = (paced.change.per_second(), paced.moved());
+        status.running = paced.next_at_ms.is_some();
+        status.stopped = reasons.into_iter().find_map(|(applies, code)| applies.then_some(code));
+        status
+    };
+    let mut list = api::MoveList::default();
+    list.moves = moves.iter().map(status).collect();
+    list
 }

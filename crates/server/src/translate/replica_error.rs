@@ -14,6 +14,11 @@ impl ApiError {
         Self::from(problem(rejection)).at(index)
     }
 
+    pub(crate) fn loading_snapshot() -> Self {
+        let detail = "the node is loading a snapshot; try again, or use another node";
+        Self::new(Code::NoLeader, detail).retry_after_ms(1_000)
+    }
+
     /// A voter has too little disk space for leases or results. After a 507, workers would give up.
     pub(crate) fn work_paused(node: NodeId, shortage: &Shortage) -> Self {
         Self::try_later(format!(
@@ -27,7 +32,11 @@ impl ApiError {
     pub(crate) fn out_of_space(node: NodeId, shortage: &Shortage) -> Self {
         let (code, space, setting) = match shortage.resource() {
             Resource::Disk => (Code::DiskFull, "free space on its disk", "disk_free_min_bytes"),
-            Resource::Memory => (Code::MemoryFull, "free memory", "memory_free_min_bytes"),
+            Resource::Memory => (
+                Code::MemoryFull,
+                "free memory beyond what its tasks may need",
+                "memory_free_min_bytes",
+            ),
         };
         let Shortage { free_bytes, free_min_bytes, .. } = *shortage;
         let detail = format!(
@@ -99,8 +108,12 @@ impl From<AdminError> for ApiError {
                 Code::PreconditionFailed,
                 "upgrade the node, or remove its format_level_max, then try again",
             ),
-            AdminError::NeededForMajority { .. } => {
-                (Code::WrongState, "start or remove the unreachable nodes first")
+            AdminError::NeededForMajority { .. } => (
+                Code::WrongState,
+                "start or remove the unreachable nodes first, and let the others catch up",
+            ),
+            AdminError::ShortOfSpace { .. } => {
+                (Code::WrongState, "give it more and try again, or remove it")
             }
             AdminError::LastVoter { .. } => (Code::WrongState, "add another node first"),
             AdminError::NotCaughtUp { .. } => (

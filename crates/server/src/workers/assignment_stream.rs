@@ -148,7 +148,7 @@ impl AssignmentStream {
     async fn read_current(&mut self) -> Option<Bytes> {
         let ids: Vec<TaskId> = self.current.drain(..self.current.len().min(READ_MAX)).collect();
         let now = self.replica.now();
-        let (index, views) = self.replica.view(|index, machine| {
+        let (index, mut views) = self.replica.view(|index, machine| {
             let worker = machine.worker(self.receiver.worker());
             // Some leases may have ended since the stream was opened. The worker cannot settle those
             // of queues for which its API key has lost the permission.
@@ -165,9 +165,12 @@ impl AssignmentStream {
         self.replica.applied(index, KEEP_ALIVE_INTERVAL).await.ok()?;
         let reader = self.replica.clone();
         let ids: Vec<TaskId> = views.iter().map(|view| view.id).collect();
-        let payloads = tokio::task::spawn_blocking(move || reader.payloads(&ids)).await;
+        let read = move || {
+            reader.read_errors(views.iter_mut().flat_map(TaskView::spilled_errors))?;
+            reader.payloads(&ids).map(|payloads| (views, payloads))
+        };
         // If the disk fails, the node stops anyway.
-        let payloads = payloads.ok()?.ok()?;
+        let (views, payloads) = tokio::task::spawn_blocking(read).await.ok()?.ok()?;
         let mut text = Vec::new();
         // A task without a payload was removed meanwhile.
         for (view, payload) in views.into_iter().zip(payloads).filter(|(_, it)| it.is_some()) {

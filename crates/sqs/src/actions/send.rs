@@ -182,7 +182,7 @@ async fn enqueue(
         tasks: Vec<&'a NewTask>,
     }
     // In the payload, a header that a proxy adds would change what native workers get.
-    if let Some(trace) = context.trace.and_then(shortened) {
+    if let Some(trace) = context.trace.filter(|it| !is_of_load_balancer(it)).and_then(shortened) {
         tasks.iter_mut().for_each(|task| _ = task.labels.insert(TRACE_HEADER.into(), trace.into()));
     }
     let first = |index: usize| {
@@ -227,6 +227,11 @@ async fn enqueue(
         }
     }
     Err(Error::contended())
+}
+
+/// Returns true for the header that Amazon's load balancer adds to each request without a trace.
+fn is_of_load_balancer(trace: &str) -> bool {
+    trace.split(';').all(|field| field.starts_with("Root=") || field.starts_with("Self="))
 }
 
 /// Returns as many fields of a trace header as fit into a label.

@@ -132,7 +132,7 @@ impl Change {
         // A queue without a limit reports the maximum, and setting that must remove nothing.
         let retention = seconds("MessageRetentionPeriod");
         let retimes = retention.is_some_and(|new| match settings.ttl_ms {
-            Some(old_ms) => !legacy.times || new * 1_000 >= old_ms,
+            Some(old_ms) => new * 1_000 > old_ms || (!legacy.times && new * 1_000 < old_ms),
             None => !legacy.times && new != RETENTION_MAX,
         });
         let mut query = format!("?retroactive_ttl={retimes}{}", condition(settings, REVISION));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ferry_core::row::{CountersRow, QueueRow, ScheduleRow, TaskRow};
 use ferry_core::{FORMAT_LEVELS, StateName};
+use ferry_types::limits::FAILURE_SUFFIX;
 use ferry_types::{QueueName, ScheduleName};
 use prost::Message;
 
@@ -27,6 +28,8 @@ pub struct Contents {
     pub workflows: u64,
     pub limits: u64,
     pub api_keys: u64,
+    /// Unfinished tasks that get a failure task if their lease or their time to live ends, by its type.
+    pub failure_tasks: BTreeMap<String, u64>,
     last_key: Vec<u8>,
 }
 
@@ -87,6 +90,11 @@ impl Contents {
                 if let Some(queue) = self.queues.get_mut(&task.queue) {
                     *queue.tasks.entry(state).or_default() += 1;
                     queue.payload_bytes = queue.payload_bytes.checked_add(task.payload_bytes)?;
+                    let has_deadline = task.ttl_ends_at_ms.or(task.expires_at_ms).is_some();
+                    if task.options.on_failure && has_deadline && !task.has_outcome() {
+                        let name = format!("{}{FAILURE_SUFFIX}", task.options.task_type());
+                        *self.failure_tasks.entry(name).or_default() += 1;
+                    }
                 }
             }
             Keyspace::Schedule => {
@@ -111,6 +119,8 @@ impl Contents {
             | Keyspace::Failure
             | Keyspace::Report
             | Keyspace::Record
+            | Keyspace::Error
+            | Keyspace::History
             | Keyspace::Leftover
             | Keyspace::KeyBucket
             | Keyspace::ReleasedLock => {}

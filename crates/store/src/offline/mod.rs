@@ -148,13 +148,16 @@ impl<'a> Source<'a> {
                 && contents.queues.get(&task.queue).is_some_and(|queue| is_wanted(&queue.name))
             {
                 wanted.extend(
-                    [task.id].into_iter().chain(task.payload_owner()).map(u64::to_be_bytes),
+                    [task.id]
+                        .into_iter()
+                        .chain(task.failed.map(|it| it.task))
+                        .map(u64::to_be_bytes),
                 );
             }
             let is_needed = match keyspace {
-                Some(
-                    Keyspace::Payload | Keyspace::Result | Keyspace::Report | Keyspace::Record,
-                ) => key[1..].first_chunk::<8>().is_some_and(|id| wanted.contains(id)),
+                Some(keyspace) if Keyspace::CONTENTS.contains(&keyspace) => {
+                    key[1..].first_chunk::<8>().is_some_and(|id| wanted.contains(id))
+                }
                 other => other != Some(Keyspace::Events),
             };
             if is_needed { Ok(builder.row(key, value)?) } else { Ok(()) }

@@ -1,3 +1,4 @@
+use ferry_core::row::ErrorKey;
 use ferry_types::{LogIndex, TaskId};
 
 /// Type of a row, which is the first byte of its key. The variants describe the rest of the key.
@@ -54,11 +55,15 @@ pub(crate) enum Keyspace {
     Record = 0x17,
     /// Followed by 0 for a cancellation or 1 for a deletion, and the task's number.
     Leftover = 0x18,
+    /// Followed by the task's number and a slot.
+    Error = 0x19,
+    /// Followed by the task's number and a slot.
+    History = 0x1a,
 }
 
 impl Keyspace {
     /// All types in the order of their tags.
-    pub(crate) const ALL: [Self; 24] = [
+    pub(crate) const ALL: [Self; 26] = [
         Self::Meta,
         Self::Counters,
         Self::Queue,
@@ -83,7 +88,13 @@ impl Keyspace {
         Self::KeyBucket,
         Self::Record,
         Self::Leftover,
+        Self::Error,
+        Self::History,
     ];
+
+    /// The rows of tasks that are only on disk. Their keys begin with the task's number.
+    pub(crate) const CONTENTS: [Self; 6] =
+        [Self::Payload, Self::Result, Self::Report, Self::Record, Self::Error, Self::History];
 
     /// Returns true if each key of this type consists of the tag and eight bytes.
     pub(crate) const fn is_numbered(self) -> bool {
@@ -228,7 +239,21 @@ pub(crate) fn failure_key(queue: u32, slot: u32) -> [u8; 9] {
 
 /// Returns the key of a record: tag, task number (u64, big-endian), its number (u32, big-endian).
 pub(crate) fn record_key(id: TaskId, number: u32) -> [u8; 13] {
-    let mut key = [Keyspace::Record as u8; 13];
+    part_key(Keyspace::Record, id, number)
+}
+
+/// Returns the key of an error: tag, task number (u64, big-endian), slot (u32, big-endian).
+pub(crate) fn error_key(key: ErrorKey) -> [u8; 13] {
+    part_key(Keyspace::Error, TaskId::new(key.task), key.slot)
+}
+
+/// Returns the key of a part of a history: tag, task number (u64, big-endian), slot (u32, big-endian).
+pub(crate) fn history_key(id: TaskId, slot: u32) -> [u8; 13] {
+    part_key(Keyspace::History, id, slot)
+}
+
+fn part_key(keyspace: Keyspace, id: TaskId, number: u32) -> [u8; 13] {
+    let mut key = [keyspace as u8; 13];
     key[1..9].copy_from_slice(&id.get().to_be_bytes());
     key[9..].copy_from_slice(&number.to_be_bytes());
     key

@@ -9,8 +9,7 @@ use super::db::Db;
 use super::keyspace::{COUNTERS_KEY, Keyspace};
 use crate::StoreError;
 
-/// Loads the state machine. Payloads, results, reports, records, events and the content of the audit log
-/// stay on disk.
+/// Loads the state machine. The contents of tasks and of the audit log stay on disk, like the events.
 /// A format level above `highest` is an error.
 pub(super) fn machine(db: &Db, highest: u32) -> Result<Machine, StoreError> {
     check_level(db, highest)?;
@@ -35,6 +34,8 @@ pub(crate) fn loader(keyspace: Keyspace) -> Option<Loader> {
         | Keyspace::Result
         | Keyspace::Report
         | Keyspace::Record
+        | Keyspace::Error
+        | Keyspace::History
         | Keyspace::Events => return None,
         Keyspace::Audit => |to, row| Message::decode(row).map(|row| to.audit(row)),
         Keyspace::Failure => |to, row| Message::decode(row).map(|row| to.failure(row)),

@@ -22,6 +22,7 @@ pub(crate) mod rewrite;
 pub(crate) mod salvage;
 mod snapshot;
 mod space;
+mod spilled;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};

@@ -103,7 +103,8 @@ fn the_first_backup_can_be_restored() {
     );
     let dead = machine.task(TaskId::new(2)).expect("the task exists");
     assert_eq!((dead.state, dead.last_error.as_deref()), (StateName::Dead, Some("no route")));
-    assert_eq!(machine.history(dead.id).expect("the task exists").len(), 3);
+    let row = state.task_with_history(dead.id).expect("the disk works");
+    assert_eq!(row.and_then(|row| machine.history(row)).expect("the task exists").len(), 3);
     assert_eq!(machine.workflows(None).count(), 1);
     assert!(machine.schedule("nightly").is_some() && machine.limit("smtp").is_some());
     assert!(machine.api_key("app").is_some() && machine.has_cached_reply("k1", false));

@@ -37,7 +37,7 @@ const MACHINE: Layers = Layers {
         &["search"],
         &["apply"],
         &["commands"],
-        &["invariants", "queues_of", "explain", "query", "restore"],
+        &["invariants", "queues_of", "explain", "memory", "query", "restore"],
     ],
     exceptions: &[],
 };
@@ -46,7 +46,7 @@ const SERVER: Layers = Layers {
     source: "crates/server/src",
     parent: &[],
     order: &[
-        &["shares", "disk_budget"],
+        &["shares", "budget"],
         &["response", "waiters"],
         &["request"],
         &["config", "forwarder", "key_catch_up", "translate"],

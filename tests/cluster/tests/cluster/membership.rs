@@ -29,6 +29,20 @@ async fn an_added_node_replaces_a_failed_one() {
 }
 
 #[tokio::test]
+async fn a_node_that_would_stop_all_enqueues_stays_a_learner() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.write_joining_node(2);
+    let mut command = cluster.node(2).command();
+    command.arg(format!("--disk-free-min-bytes={}", 1_u64 << 50));
+    cluster.node(2).start_as(command);
+    wait::until("a shortage", async || cluster.node(2).log().contains("too little free")).await;
+    let node = json!({"id": 2, "http": cluster.client(2).base(), "peer": cluster.peer_address(2)});
+    cluster.client(1).post("/v1/cluster/nodes", node).await.expect_problem(409, "wrong_state");
+    assert_eq!(roles(&cluster, 1).await, ["leader", "learner"]);
+    cluster.client(1).enqueue("mail", json!({"payload": 1})).await;
+}
+
+#[tokio::test]
 async fn a_removed_node_does_not_count_for_the_majority() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

@@ -110,9 +110,12 @@ async fn a_paused_restore_runs_nothing_until_it_is_resumed() {
     let (old, _, _) = filled().await;
     let schedule = json!({"queue": "ticks", "every_ms": 1_000, "task": {"payload": 1}});
     old.client(1).put("/v1/schedules/tick", schedule).await.expect(201);
+    let charge = json!({"payload": 1, "type": "charge", "ttl_ms": 3_600_000, "on_failure": true});
+    old.client(1).enqueue("pay", charge).await;
     let mut new = single_node().prepare();
     let output = run(command("restore", &backup(&old), &mut new, 1).arg("--paused")).ok();
     assert!(output.stderr.contains("paused before: queue held."), "{}", output.stderr);
+    assert!(output.stderr.contains(r#"1 of type "charge:failed""#), "{}", output.stderr);
     new.restart(1).await;
     let client = new.client(1);
     let assert_paused = async |paused: bool| {

@@ -59,11 +59,14 @@ pub(super) fn queues() -> Vec<Operation> {
             MOVE_TASKS,
             "moveTasks",
             "Move tasks to another queue, or from a dead-letter queue back to their own. They keep their \
-             ids and get all their attempts again. `to` needs the permission `produce`.",
+             ids and get all their attempts again. `to` needs the permission `produce`, and for \
+             tasks with records also `consume` or `manage`.",
         )
         .optional_body::<MoveRequest, MoveRequest>(r#"{"max": 1000}"#)
         .returns::<Moved>(200)
         .fails(&[Code::QueueNotFound, Code::QueueFull]),
+        read(LIST_MOVES, "listMoves", "List the latest moves with a rate out of a queue.")
+.returns::<MoveList>(200).fails(&missing),
         write(
             REDRIVE,
             "redrive",

@@ -153,6 +153,10 @@ impl<'a> Steps<'a> {
             let dead = imported.dead.insert(DeadTask::default());
             (dead.attempt, dead.last_error) = (task.attempt, task.last_error.take());
         }
+        // As a scheduled task, it would no longer hold back the later tasks of its key.
+        if task.state == TaskState::Retrying && task.key.is_some() {
+            task.run_at = None;
+        }
         let dependencies = std::mem::take(&mut task.depends_on);
         // Below format level 3, a success in a dead-letter queue unblocked a task.
         let is_blocked = task.state == TaskState::Blocked;

@@ -150,7 +150,7 @@ impl ApplyContext<'_> {
     }
 
     /// Creates the rows for the replies to numbered keys, after the last command of an entry.
-    pub(super) fn cache_numbered_replies(&mut self) {
+    pub(crate) fn cache_numbered_replies(&mut self) {
         [false, true].into_iter().for_each(|forwarded| self.cache_numbered_replies_of(forwarded));
     }
 

@@ -5,12 +5,13 @@ use bytes::Bytes;
 use ferry_types::TaskId;
 
 use super::records::RecordChanges;
+use super::spill::RemovedRows;
 use crate::machine::Machine;
 use crate::machine::queue::{KeyBucket, ScopePart};
 use crate::machine::tables::Failure;
 use crate::machine::task::TaskState;
 use crate::row::{AuditRow, CountersRow, EndedRow, ReportRow};
-use crate::{Change, Effect, StateName};
+use crate::{Change, Effect, Feature, StateName};
 
 /// Records what an entry changes. At the end of the entry, each changed row is stored once, in its
 /// final state.
@@ -61,6 +62,7 @@ pub(crate) struct ChangeSet {
     pub(crate) waits: Vec<(TaskId, TaskId)>,
     /// `None` in most entries.
     pub(super) records: Option<Box<RecordChanges>>,
+    pub(super) removed_rows: Option<Box<RemovedRows>>,
 }
 
 /// A point in an entry to which a transaction can be rolled back.
@@ -144,7 +146,7 @@ impl ChangeSet {
 
     /// Returns the changed rows in their final state, and the number of tasks that can now be
     /// leased. `before` contains the counters at the start of the entry.
-    pub(crate) fn into_rows(mut self, machine: &Machine, before: CountersRow) -> StoredChanges {
+    pub(crate) fn into_rows(mut self, machine: &mut Machine, before: CountersRow) -> StoredChanges {
         self.tasks.sort_unstable();
         self.tasks.dedup();
         self.waits.sort_unstable();
@@ -176,7 +178,12 @@ impl ChangeSet {
             if matches!(task.state(), TaskState::Ready) {
                 *wakeups.entry(task.queue).or_default() += 1;
             }
+            let spills = task.must_spill() && machine.has(Feature::Spilling);
+            let task = if spills { machine.spill(id, &mut changes) } else { task };
             changes.push(Change::PutTask(task.to_row(id)));
+            if task.has_needless_history() {
+                machine.tasks.drop_history(id);
+            }
         }
         for (number, tasks) in self.wakeups_by_queue {
             *wakeups.entry(number).or_default() += tasks;
@@ -260,6 +267,9 @@ impl ChangeSet {
         }));
         if let Some(records) = self.records {
             records.store(machine, &mut changes);
+        }
+        if let Some(removed) = self.removed_rows {
+            removed.store(machine, &mut changes);
         }
         StoredChanges { rows: changes, wakeups }
     }

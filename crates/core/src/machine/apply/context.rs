@@ -62,24 +62,21 @@ impl<'a> ApplyContext<'a> {
         }
     }
 
-    /// Does what the commands of this entry and of earlier ones have left to do, as far as the steps
-    /// allow.
-    pub(crate) fn follow_up(&mut self) {
-        self.cache_numbered_replies();
-        if !self.machine.counters.deadlines_held {
-            self.begin_part();
-            self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::resolve_next_dependent);
-            self.begin_retentions();
-            self.update_all_keys();
-            self.update_key_rates();
-            self.evict();
-            self.continue_retimings();
-        }
+    /// Updates the tasks that wait for finished ones, in a new part of the entry.
+    pub(crate) fn continue_dependents(&mut self) {
+        self.begin_part();
+        self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::resolve_next_dependent);
+    }
+
+    pub(crate) fn follow_up_records(&mut self) {
         if self.changes.records.is_some() || !self.machine.leftovers.is_empty() {
             self.clear_leftovers();
             self.deliver_outcomes();
         }
-        self.offer_released_locks();
+    }
+
+    /// Updates what depends on the final state of the entry.
+    pub(crate) fn follow_up(&mut self) {
         self.wake_unblocked();
         self.count_failures();
         self.store_removed_runs();
@@ -218,6 +215,7 @@ impl<'a> ApplyContext<'a> {
         self.changes
             .tasks
             .extend(task.payload_owner().filter(|owner| self.machine.tasks.get(*owner).is_none()));
+        self.remove_spilled_rows(id, &task);
         if task.has_report {
             self.changes.reports.push((id, None));
         }

@@ -16,10 +16,8 @@ impl ApplyContext<'_> {
     /// Processes expired deadlines in order, then removes tasks of deleted queues, then updates
     /// tasks that wait for finished ones. Later entries continue if there are many (I11).
     pub(crate) fn process_deadlines(&mut self) {
-        if !self.machine.counters.deadlines_held {
-            self.begin_part();
-            self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::process_next_deadline);
-        }
+        self.begin_part();
+        self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::process_next_deadline);
     }
 
     /// Returns false if nothing is left to do.

@@ -15,7 +15,7 @@ const ROWS_MAX: usize = (WORK_STEPS_MAX / TASK_STEPS) as usize;
 impl ApplyContext<'_> {
     /// Evicts rows of the API keys and queues that have the most, at the end of an entry. Replies
     /// come first, because only they add to the memory of a node.
-    pub(super) fn evict(&mut self) {
+    pub(crate) fn evict(&mut self) {
         if !self.machine.has(Feature::TableShares) {
             return;
         }

@@ -11,6 +11,7 @@ use ferry_types::limits::FAILURE_SUFFIX;
 
 use super::context::ApplyContext;
 use super::events::task_event;
+use crate::Feature;
 use crate::command::{AttemptLimits, FailedTask, NewTask, QueueSettings, TaskOptions};
 use crate::event::EventName;
 use crate::machine::stats::Count;
@@ -34,6 +35,12 @@ impl ApplyContext<'_> {
         if let Some(task) = of_workflow {
             self.enqueue_failure_task(id, task.task_type, Some(task.payload.into()));
         }
+    }
+
+    /// Returns true if a task takes only the tokens of limits that name its type. Otherwise, the
+    /// failure tasks of expired tasks would make the next tasks expire too.
+    pub(crate) fn is_exempt_from_rates(&self, task: &Task) -> bool {
+        task.failed().is_some() && self.machine.has(Feature::FreeFailureTasks)
     }
 
     /// Refuses to change a payload that a task shares with a failure task.
@@ -75,6 +82,8 @@ impl ApplyContext<'_> {
             expired: !failed.is_dead(),
             attempt: failed.attempt,
             error: failed.last_error().map(Into::into),
+            // Only an expired task has spilled its error by now, and it gets no other.
+            error_key: failed.spilled_error().map(|error| error.key(failed_id.get())),
             task_type: failed.task_type().map(Into::into),
             shares_payload: payload.is_none(),
         });

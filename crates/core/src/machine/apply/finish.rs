@@ -23,7 +23,7 @@ impl ApplyContext<'_> {
 
     pub(crate) fn succeed(&mut self, id: TaskId, token: LeaseToken) {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        let started_at = task.last_lease().map(|lease| lease.started_at);
+        let started_at = task.last_lease().map(|lease| lease.started_at());
         self.count(task.queue, Count::Acked { started_at });
         self.note_completion(id);
         self.finish(id, EventName::Acked, |finished_at, kept_until| TaskState::Succeeded {
@@ -40,7 +40,7 @@ impl ApplyContext<'_> {
         let worker = workers.session_of(task).and_then(|session| workers.get(session));
         let Some(worker) = worker else { return };
         if let (Some(task_type), Some(last)) = (task.task_type(), task.last_lease()) {
-            let duration = self.machine.now().saturating_since(last.started_at);
+            let duration = self.machine.now().saturating_since(last.started_at());
             let (worker, task_type) = ((&*worker.name).into(), task_type.into());
             self.changes.completed_tasks.push(Effect::TaskCompleted {
                 worker,
@@ -108,7 +108,7 @@ impl ApplyContext<'_> {
     /// Begins the retention of tasks that their workflows have kept until the end. Later entries
     /// continue if there are many (I11). This happens once for each task, because a workflow without
     /// unfinished or dead tasks cannot run again.
-    pub(super) fn begin_retentions(&mut self) {
+    pub(crate) fn begin_retentions(&mut self) {
         self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), |context| {
             let next = context.machine.tasks.next_to_retain();
             next.inspect(|id| context.begin_retention(*id)).is_some()

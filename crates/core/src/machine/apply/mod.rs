@@ -17,6 +17,7 @@ mod keys;
 mod moves;
 mod records;
 mod retiming;
+mod spill;
 mod undo_log;
 mod wakeups;
 mod work;

@@ -10,7 +10,7 @@ use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::stats::Count;
 use crate::machine::task::{Size, Task, TaskState};
-use crate::row::Moved;
+use crate::row::{Moved, StoredDeath};
 use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
@@ -29,8 +29,7 @@ impl ApplyContext<'_> {
 
     /// Returns true if the queue of a task names a dead-letter queue that is missing or full.
     pub(super) fn is_dead_letter_queue_closed(&self, task: &Task) -> bool {
-        let is_full =
-            |target| self.require_capacity(target, 1, self.machine.bytes(Size::of(task))).is_err();
+        let is_full = |target| self.require_room_to_return(target, 1, Size::of(task)).is_err();
         let name = self.settings(task.queue).dead_letter_queue.as_deref();
         name.is_some_and(|name| self.machine.queues.number(name).is_none_or(is_full))
     }
@@ -48,7 +47,8 @@ impl ApplyContext<'_> {
         if task.on_loss().map_or(has_ended, |rules| rules.restart_ttl) { now } else { start }
     }
 
-    /// Makes a task without a lease ready in another queue, with all its attempts.
+    /// Makes a task without a lease ready in another queue, with all its attempts. A scheduled
+    /// task keeps its time and its wait.
     /// `from` is its queue if it has died there.
     ///
     /// # Errors
@@ -60,7 +60,7 @@ impl ApplyContext<'_> {
         from: Option<String>,
     ) -> Result<(), Rejection> {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        self.require_capacity(target, 1, self.machine.bytes(Size::of(task)))?;
+        self.require_room_to_return(target, 1, Size::of(task))?;
         self.save_task(id);
         let (mut task, transition, _) = self.machine.tasks.remove(id, &mut self.machine.queues);
         self.record_event(task_event(id, EventName::Removed, &task));
@@ -68,7 +68,10 @@ impl ApplyContext<'_> {
         if let Some(key) = task.key().filter(|_| transition.group.turn_changed) {
             self.assign_turn(task.queue, key);
         }
-        let due = self.machine.now();
+        let (state, due) = match *task.state() == TaskState::Scheduled {
+            true => (TaskState::Scheduled, task.due()),
+            false => (TaskState::Ready, self.machine.now()),
+        };
         let earlier = task.moved().map_or(0, |moved| moved.attempts).saturating_add(task.attempt);
         let ttl_ms = self.settings(target).ttl_ms.filter(|_| task.failed().is_none());
         let (start, attempts) = if from.is_some() {
@@ -76,7 +79,15 @@ impl ApplyContext<'_> {
         } else {
             (due, 0)
         };
-        let moved = Moved { from, attempts, first_token: self.machine.counters.next_token };
+        let death = (from.is_some() && self.machine.has(Feature::Spilling)).then(|| StoredDeath {
+            at_ms: due.as_millis(),
+            index: self.index.get(),
+            started_at_ms: task.last_lease().map_or(0, |last| last.started_at().as_millis()),
+            has_payload: true,
+            has_report: task.has_report,
+            error: None,
+        });
+        let moved = Moved { from, attempts, death, first_token: self.machine.counters.next_token };
         task.change_queue(target);
         task.set_ttl(ttl_ms, start);
         if self.machine.has(Feature::WholeImports) {
@@ -87,7 +98,7 @@ impl ApplyContext<'_> {
             task.reset_attempts();
             task.change_past(|past| past.moved = Some(Box::new(moved)));
             task.set_due(due);
-            task.set_state(TaskState::Ready);
+            task.set_state(state);
         });
         self.count(target, Count::Enqueued { tasks: 1, ready: 0 });
         Ok(())

@@ -20,7 +20,7 @@ impl ApplyContext<'_> {
         self.machine.queues.put_retiming(number, Retiming { before, ..retiming });
     }
 
-    pub(super) fn continue_retimings(&mut self) {
+    pub(crate) fn continue_retimings(&mut self) {
         let mut changes_left = DUE_PER_ENTRY_MAX;
         while let Some((number, retiming)) = self.machine.queues.next_retiming()
             && changes_left > 0

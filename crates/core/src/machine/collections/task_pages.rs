@@ -40,6 +40,11 @@ impl TaskPages {
         page.ids.contains(id).then(|| TaskMut { page, id, position })
     }
 
+    pub(crate) fn drop_history(&mut self, id: TaskId) {
+        let page = self.pages.get_mut(Bitmap64::number(id)).expect("the task exists");
+        page.tasks[page.ids.rank(id)].drop_history();
+    }
+
     /// Returns the ids of a block whose tasks are in one of these states.
     pub(crate) fn block(&self, number: u64, states: &[StateName]) -> Bitmap64 {
         self.pages.get(number).map_or_else(Bitmap64::default, |page| page.states.find(states))
@@ -77,7 +82,7 @@ impl TaskPages {
         let is_new = page.ids.insert(id);
         if is_new {
             page.states.set(id, task.state().name());
-            page.with_errors.set(id, task.last_error().is_some());
+            page.with_errors.set(id, task.has_error());
             page.tasks.insert(page.ids.rank(id), task);
         }
         is_new
@@ -124,7 +129,7 @@ impl DerefMut for TaskMut<'_> {
 
 impl Drop for TaskMut<'_> {
     fn drop(&mut self) {
-        let (state, has_error) = (self.state().name(), self.last_error().is_some());
+        let (state, has_error) = (self.state().name(), self.has_error());
         self.page.states.set(self.id, state);
         self.page.with_errors.set(self.id, has_error);
     }

@@ -13,8 +13,9 @@ use crate::machine::search::{Found, Search};
 use crate::machine::task::{Size, Task, TaskState};
 use crate::rejection::QueueNotFound;
 use crate::reply::Swept;
+use crate::row::ErrorKey;
 use crate::view::{ApiKeyView, Direction};
-use crate::{Feature, Rejection};
+use crate::{Feature, Rejection, StateName};
 
 impl ApplyContext<'_> {
     /// Changes the tasks that existed when the operation began, in enqueue order. Handles a bounded
@@ -49,11 +50,14 @@ impl ApplyContext<'_> {
             }
             // Earlier changes of this command may have cancelled the task.
             let task = self.machine.tasks.get(id);
-            if !task.is_some_and(|task| command.states().contains(&task.state().name())) {
+            if !task.is_some_and(|task| {
+                self.machine.changeable_states(command).contains(&task.state().name())
+            }) {
                 continue;
             }
+            let to = command.to.as_deref().filter(|_| self.machine.has(Feature::MoveRules));
             if let Some(target) =
-                task.and_then(Task::died_in).filter(|_| !command.api_key.is_empty())
+                to.or(task.and_then(Task::died_in)).filter(|_| !command.api_key.is_empty())
             {
                 let is_allowed = || self.machine.may_return_to(&command.api_key, target);
                 if !*allowed_targets
@@ -63,6 +67,10 @@ impl ApplyContext<'_> {
                     denied = true;
                     continue;
                 }
+            }
+            if command.leaves_records && self.machine.brings_records(id, command.to.as_deref()) {
+                denied = true;
+                continue;
             }
             if sweep.done >= pause_at {
                 budget = 0;
@@ -115,7 +123,7 @@ impl ApplyContext<'_> {
             return Ok(false);
         }
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        let (queue, bytes) = (task.queue, self.machine.bytes(Size::of(task)));
+        let (queue, size) = (task.queue, Size::of(task));
         let waits = task.workflow_waits().map_or(0, BTreeSet::len);
         match command.action() {
             TaskAction::Move => {
@@ -127,7 +135,7 @@ impl ApplyContext<'_> {
                 *budget = budget.saturating_sub(waits);
             }
             TaskAction::Retry => {
-                self.require_capacity(queue, 1, bytes)?;
+                self.require_room_to_return(queue, 1, size)?;
                 if !self.resolve_dependents(id, budget) {
                     return Ok(false);
                 }
@@ -181,6 +189,18 @@ impl Machine {
             && self.has(Feature::DeadLetters)
     }
 
+    fn changeable_states(&self, command: &ChangeTasks) -> &'static [StateName] {
+        let moves_scheduled = command.action() == TaskAction::Move
+            && command.filter.state() == StateName::Scheduled
+            && self.has(Feature::MoveRules);
+        if moves_scheduled { &[StateName::Scheduled] } else { command.states() }
+    }
+
+    /// Returns true if a move would bring the records of a task into a queue that has not had them.
+    pub fn brings_records(&self, id: TaskId, to: Option<&str>) -> bool {
+        self.records_of_task(id) > Some(0) && to.is_some() && self.died_in(id) != to
+    }
+
     const fn begin_sweep(&self) -> Sweep {
         Sweep { after: 0, before: self.counters.next_task, done: 0 }
     }
@@ -190,7 +210,7 @@ impl Machine {
         let left = max.map_or(u64::MAX, |max| max.saturating_sub(from.done));
         let search = Search {
             filter: &command.filter,
-            states: command.states(),
+            states: self.changeable_states(command),
             after: Some(TaskId::new(from.after)),
             direction: Direction::Ascending,
             max: SWEPT_TASKS_PER_ENTRY_MAX.min(usize::try_from(left).unwrap_or(usize::MAX)),
@@ -207,7 +227,40 @@ impl Machine {
             TaskAction::Move => self.destination(id, task, command.to.as_deref()).is_some(),
             TaskAction::Cancel | TaskAction::Retry | TaskAction::RunNow => true,
         };
-        let is_wanted = |id: TaskId, task: &Task| id.get() < from.before && is_changeable(id, task);
-        self.search(&search, is_wanted)
+        let matches = command.error_matches.as_ref();
+        let has_error = |id: TaskId, task: &Task| {
+            command.filter.error_text().and(task.spilled_error()).is_none()
+                || matches.is_some_and(|matches| matches.contains(id.get()))
+        };
+        let is_wanted = |id: TaskId, task: &Task| {
+            id.get() < from.before && is_changeable(id, task) && has_error(id, task)
+        };
+        let mut found = self.search(&search, is_wanted)?;
+        if let Some(until) = matches.and_then(|matches| matches.until).map(TaskId::new) {
+            found.ids.retain(|id| *id <= until);
+            found.next = Some(found.next.map_or(until, |next| next.min(until)));
+        }
+        Ok(found)
+    }
+
+    /// Returns the next spilled errors that [`ChangeTasks::error_matches`] must cover, and its `until`.
+    pub fn errors_to_search(
+        &self,
+        command: &ChangeTasks,
+        after: u64,
+    ) -> (Vec<ErrorKey>, Option<u64>) {
+        let search = Search {
+            filter: &command.filter,
+            states: self.changeable_states(command),
+            after: Some(TaskId::new(after)),
+            direction: Direction::Ascending,
+            max: SWEPT_TASKS_PER_ENTRY_MAX,
+            needs_error: true,
+        };
+        let before = command.from.map_or(u64::MAX, |from| from.before);
+        let is_wanted =
+            |id: TaskId, task: &Task| id.get() < before && task.spilled_error().is_some();
+        let Found { ids, next, .. } = self.search(&search, is_wanted).unwrap_or_default();
+        (ids.into_iter().filter_map(|id| self.error_key(id)).collect(), next.map(TaskId::get))
     }
 }

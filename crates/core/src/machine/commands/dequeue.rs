@@ -191,17 +191,19 @@ impl ApplyContext<'_> {
         let now = self.machine.now();
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let number = task.queue;
+        let is_exempt = self.is_exempt_from_rates(task);
         let (limits, queue) = self.machine.queues.limits_and_queue(number);
         let is_stored = self.changes.queues.contains(&number);
         if !is_stored && (queue.settings.rate.is_some() || queue.settings.fair) {
             self.work.add_bytes(queue.settings.footprint());
         }
-        if queue.bucket.consume(queue.settings.rate.as_ref(), now) {
+        if !is_exempt && queue.bucket.consume(queue.settings.rate.as_ref(), now) {
             self.changes.queues.insert(number);
         }
         if !limits.is_empty() {
             limits.for_each_applicable(queue.name.as_str(), task, |name, limit| {
-                if limit.bucket.consume(limit.settings.rate.as_ref(), now) {
+                let applies = !is_exempt || limit.settings.scope.task_type.is_some();
+                if applies && limit.bucket.consume(limit.settings.rate.as_ref(), now) {
                     self.changes.limits.insert(name.into());
                 }
             });

@@ -3,6 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ferry_types::{LogIndex, QueueName, TaskId, Timestamp};
 
+use crate::Feature;
 use crate::command::{ChangeTask, Enqueue, NewTask, OnConflict, QueueSettings, Unique};
 use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, Dependencies, task_event};
@@ -109,15 +110,29 @@ impl ApplyContext<'_> {
         if tasks + bytes == 0 || self.is_importing || self.ignores_bounds {
             return Ok(());
         }
-        self.require_bounds(queue, Some(tasks).filter(|tasks| *tasks > 0), bytes)
+        self.require_bounds(queue, Some(tasks).filter(|tasks| *tasks > 0), bytes, 0)
+    }
+
+    /// Like [`require_capacity`](Self::require_capacity), for tasks that have run. Records do not
+    /// count here, because no bound has limited them.
+    pub(crate) fn require_room_to_return(
+        &self,
+        queue: u32,
+        tasks: u64,
+        size: Size,
+    ) -> Result<(), Rejection> {
+        let records = self.machine.queues.any(queue).size().records + size.records;
+        let ignored = if self.machine.has(Feature::DurableReturns) { records } else { 0 };
+        self.require_bounds(queue, Some(tasks), self.machine.bytes(size), ignored)
     }
 
     /// Rejects a queue that exceeds its bounds with these additions. Without `tasks`, only bytes count.
-    pub(super) fn require_bounds(
+    fn require_bounds(
         &self,
         queue: u32,
         tasks: Option<u64>,
         bytes: u64,
+        ignored_bytes: u64,
     ) -> Result<(), Rejection> {
         let queue =
             self.machine.queues.get(queue).expect("the caller has checked that the queue exists");
@@ -130,7 +145,8 @@ impl ApplyContext<'_> {
         if let Some(limit) = tasks.and_then(|new| passes(settings.max_tasks, unfinished + new)) {
             return full(limit, false);
         }
-        if let Some(limit) = passes(settings.max_bytes, self.machine.bytes(queue.size()) + bytes) {
+        let bytes = self.machine.bytes(queue.size()) + bytes - ignored_bytes;
+        if let Some(limit) = passes(settings.max_bytes, bytes) {
             return full(limit, true);
         }
         Ok(())

@@ -11,7 +11,7 @@ use crate::command::{
 };
 use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, require_room_for};
-use crate::machine::task::{LastLease, PastAttempts, Task, truncated};
+use crate::machine::task::{LastLease, Size, Task, truncated};
 use crate::reply::{Enqueued, ExistingTask};
 use crate::row::Moved;
 use crate::state::StateName;
@@ -83,7 +83,8 @@ impl ApplyContext<'_> {
     fn require_room_since(&self, first_task: u64) -> Result<(), Rejection> {
         let added = self.machine.tasks.after(Some(TaskId::new(first_task - 1)));
         let mut unfinished = added.filter(|(_, task)| task.is_unfinished());
-        unfinished.try_for_each(|(_, task)| self.require_bounds(task.queue, Some(0), 0))
+        unfinished
+            .try_for_each(|(_, task)| self.require_room_to_return(task.queue, 0, Size::default()))
     }
 
     fn import_tasks(
@@ -201,7 +202,8 @@ impl ApplyContext<'_> {
         if self.machine.tasks.get(id).is_some_and(Task::is_unfinished) {
             let error =
                 failed.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX).into());
-            let failed = FailedTask { task: 0, error, shares_payload: false, ..failed };
+            let failed =
+                FailedTask { task: 0, error, error_key: None, shares_payload: false, ..failed };
             self.machine.tasks.change(id, &mut self.machine.queues, |task| task.set_failed(failed));
         }
     }
@@ -212,8 +214,12 @@ impl ApplyContext<'_> {
             return;
         }
         let DeadLetter { from, attempts, last_error } = letter;
-        let moved =
-            Moved { from: Some(from), attempts, first_token: self.machine.counters.next_token };
+        let moved = Moved {
+            from: Some(from),
+            attempts,
+            death: None,
+            first_token: self.machine.counters.next_token,
+        };
         let mut last_lease = self.imported_lease(last_error.as_deref());
         last_lease.change(|past| past.moved = Some(Box::new(moved)));
         let set = |task: &mut Task| task.details_mut().last_lease = Some(last_lease);
@@ -235,7 +241,8 @@ impl ApplyContext<'_> {
     }
 
     fn imported_lease(&self, error: Option<&str>) -> LastLease {
-        let error = error.map(|error| truncated(error, ERROR_BYTES_MAX).into());
-        LastLease::new(self.machine.now(), PastAttempts { error, ..PastAttempts::default() })
+        let mut last = LastLease::first(self.machine.now());
+        last.change(|past| past.set_error(error.map(|error| truncated(error, ERROR_BYTES_MAX))));
+        last
     }
 }

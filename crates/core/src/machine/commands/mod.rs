@@ -9,6 +9,7 @@ mod dequeue;
 mod enqueue;
 mod import;
 mod limit;
+mod pending;
 mod queue;
 mod schedule;
 mod settle;
@@ -47,14 +48,14 @@ impl Machine {
         self.counters.deadlines_held &= !entry.resumes_deadlines;
 
         let mut context = ApplyContext::new(self, index, &entry);
-        context.process_deadlines();
+        context.work_before_commands();
         let end = context.begin_part();
         let propose = |proposal| match context.steps() < end {
             true => context.propose(proposal),
             false => Outcome { result: Err(Rejection::Deferred(Deferred {})), replayed: false },
         };
         let outcomes = entry.proposals.into_iter().map(propose).collect();
-        context.continue_paced_move();
+        context.work_after_commands();
         context.follow_up();
         let steps = context.steps();
         let (mut effects, changes) = context.into_results(counters);

@@ -166,7 +166,7 @@ impl ApplyContext<'_> {
         let backoff_ms = || backoff_ms(&task.retry(settings), id, task.failures());
         let delay = Duration::from_millis(nack.delay_ms.unwrap_or_else(backoff_ms));
 
-        let (queue, started_at) = (task.queue, task.last_lease().map(|lease| lease.started_at));
+        let (queue, started_at) = (task.queue, task.last_lease().map(|lease| lease.started_at()));
         let due = self.machine.now() + delay;
         let error = nack.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
         self.count(queue, Count::Nacked { started_at });
@@ -201,7 +201,7 @@ impl ApplyContext<'_> {
     /// Returns the time at which the current attempt of a task must end.
     pub(crate) fn time_limit_end(&self, task: &Task) -> Option<Timestamp> {
         let limit = task.time_limit_ms(self.settings(task.queue))?;
-        task.last_lease().map(|lease| lease.started_at + Duration::from_millis(limit))
+        task.last_lease().map(|lease| lease.started_at() + Duration::from_millis(limit))
     }
 
     /// Moves the deadline of a lease, at most to the time limit of the attempt. The new duration

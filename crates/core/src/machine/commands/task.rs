@@ -71,7 +71,7 @@ impl ApplyContext<'_> {
         if state != StateName::Dead {
             return Err(wrong_state(id, state));
         }
-        self.require_capacity(queue, 1, self.machine.bytes(Size::of(task)))?;
+        self.require_room_to_return(queue, 1, Size::of(task))?;
         if !self.resolve_dependents(id, &mut DUE_PER_ENTRY_MAX.clone()) {
             return Err(Rejection::Deferred(Deferred {}));
         }
@@ -152,6 +152,9 @@ impl ApplyContext<'_> {
                 task.payload_is_bytes = payload_is_bytes;
                 if keeps_token {
                     task.change_past_leases(|past| past.payload_token = next_token);
+                    task.change_past(|past| {
+                        past.death_mut().into_iter().for_each(|it| it.has_payload = false)
+                    });
                 }
             }
             if let Some(due) = due {

@@ -4,7 +4,7 @@ use ferry_types::{LeaseId, TaskId, TaskRef, WorkflowId};
 
 use crate::Rejection;
 use crate::machine::Machine;
-use crate::machine::task::{LastLease, Task};
+use crate::machine::task::Task;
 use crate::reply::WorkflowView;
 use crate::state::StateName;
 use crate::view::{OutcomeView, WorkflowTaskView};
@@ -100,11 +100,12 @@ fn page_start(first: TaskId, after: Option<TaskId>) -> TaskId {
 
 fn outcome_view((id, task): (TaskId, &Task)) -> Option<OutcomeView> {
     let state = task.state().name();
-    let error = task.last_lease().and_then(LastLease::error);
+    let failed = Some(task).filter(|_| state != StateName::Succeeded);
     Some(OutcomeView {
         id,
         task_ref: TaskRef::from_stored(&*task.membership()?.task_ref),
         state,
-        last_error: error.filter(|_| state != StateName::Succeeded).map(Into::into),
+        last_error: failed.and_then(Task::last_error).map(Into::into),
+        error_key: failed.and_then(Task::spilled_error).map(|error| error.key(id.get())),
     })
 }

@@ -17,6 +17,8 @@ type Place = (u32, Arc<str>);
 pub(crate) struct KeyBuckets {
     all: BTreeMap<Place, KeyBucket>,
     deadlines: BTreeSet<(Timestamp, Place)>,
+    /// The deleted queues that still have buckets.
+    deleted: BTreeSet<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -80,6 +82,7 @@ impl KeyBuckets {
         place: Place,
         change: impl FnOnce(Option<KeyBucket>) -> Option<KeyBucket>,
     ) -> [Option<KeyBucket>; 2] {
+        let queue = place.0;
         let entry = self.all.entry(place);
         let old = if let Entry::Occupied(old) = &entry { Some(*old.get()) } else { None };
         let new = change(old);
@@ -92,7 +95,26 @@ impl KeyBuckets {
             (Entry::Occupied(entry), None) => _ = entry.remove(),
             (Entry::Vacant(_), None) => {}
         }
+        if self.deleted.contains(&queue) && self.keys(queue, "").next().is_none() {
+            self.deleted.remove(&queue);
+        }
         [old, new]
+    }
+
+    pub(super) fn mark_deleted(&mut self, queue: u32) {
+        if self.keys(queue, "").next().is_some() {
+            self.deleted.insert(queue);
+        }
+    }
+
+    /// Marks the queues of restored buckets.
+    pub(crate) fn find_deleted(&mut self, is_deleted: impl Fn(u32) -> bool) {
+        self.deleted.extend(self.all.keys().map(|(queue, _)| *queue).filter(|it| is_deleted(*it)));
+    }
+
+    pub(crate) fn next_deleted(&self) -> Option<Place> {
+        let queue = *self.deleted.first()?;
+        Some((queue, self.keys(queue, "").next()?.clone()))
     }
 
     pub(crate) fn restore(&mut self, row: KeyBucketRow) {

@@ -41,7 +41,7 @@ use crate::row::OldKeyRules;
 use key_group::KeyRule;
 use ready_index::ReadyIndex;
 
-pub(crate) use key_buckets::KeyBucket;
+pub(crate) use key_buckets::{KeyBucket, KeyBuckets};
 pub(crate) use key_group::GroupUpdate;
 pub(crate) use limits::{Admission, Limit, ScopePart};
 pub(crate) use queues::Queues;

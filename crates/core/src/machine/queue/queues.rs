@@ -266,6 +266,7 @@ impl Queues {
             self.updating_keys.remove(&number);
             self.old_key_rates.remove(&number);
             self.paced_moves.take(number);
+            self.key_buckets.mark_deleted(number);
             if queue.first_task().is_some() {
                 self.deleted.insert(number, queue);
             }

@@ -3,9 +3,10 @@
 
 use std::borrow::Borrow;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BinaryHeap};
 
 use crate::footprint::counted;
+use crate::machine::collections::PackedSet;
 
 /// The rows of a table by owner. Lower rows are older.
 #[derive(Debug, PartialEq)]
@@ -18,7 +19,7 @@ pub(crate) struct Shares<Owner, Row> {
 
 #[derive(Debug, PartialEq)]
 struct Share<Row> {
-    rows: BTreeSet<Row>,
+    rows: PackedSet<Row>,
     /// Sizes of the large rows.
     large: BTreeMap<Row, u64>,
     bytes: u64,
@@ -47,7 +48,7 @@ impl<Owner: Ord, Row: Copy + Ord> Shares<Owner, Row> {
         let share = match self.by_owner.get_mut(owner) {
             Some(share) => share,
             None => {
-                let share = Share { rows: BTreeSet::new(), large: BTreeMap::new(), bytes: 0 };
+                let share = Share { rows: PackedSet::default(), large: BTreeMap::new(), bytes: 0 };
                 self.by_owner.entry(owner.to_owned()).or_insert(share)
             }
         };

@@ -10,9 +10,10 @@ use super::copies::Copies;
 use super::shares::Shares;
 use super::waits::Waits;
 use super::workflows::Workflows;
-use crate::machine::collections::TaskPages;
+use crate::machine::collections::{PackedSet, TaskPages};
 use crate::machine::queue::{DispatchTransition, GroupUpdate, Queues};
 use crate::machine::task::{DispatchState, OptionsPool, RequirementsPool, Task};
+use crate::row::ErrorKey;
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Tasks {
@@ -24,6 +25,8 @@ pub(crate) struct Tasks {
     shared_payloads: BTreeSet<(TaskId, TaskId)>,
     /// Pairs of a task, which may have been removed, and a child that owes it an outcome.
     children: BTreeSet<(TaskId, TaskId)>,
+    /// Pairs of an expired task's error, and a failure task that reads it.
+    shared_errors: BTreeSet<(ErrorKey, TaskId)>,
     requirements: RequirementsPool,
     options: OptionsPool,
     pub(crate) workflows: Workflows,
@@ -34,11 +37,13 @@ pub(crate) struct Tasks {
 #[derive(Debug, Default, PartialEq)]
 struct TaskIndexes {
     /// The time at which each task changes by itself.
-    deadlines: BTreeSet<(Timestamp, TaskId)>,
+    deadlines: PackedSet<(Timestamp, TaskId)>,
     /// Tasks that are only kept for queries, with the start of their retention, by queue.
     finished: Shares<u32, (Timestamp, TaskId)>,
     /// Tasks whose retention is suspended, in any state.
     kept_for_workflows: BTreeSet<TaskId>,
+    /// Sum of [`Task::growth`].
+    growth: u64,
 }
 
 impl Tasks {
@@ -73,6 +78,14 @@ impl Tasks {
                 || self.get(id).and_then(Task::payload_owner).is_some())
     }
 
+    pub(crate) fn shares_error(&self, key: ErrorKey) -> bool {
+        self.shared_errors.range((key, TaskId::new(0))..).next().is_some_and(|pair| pair.0 == key)
+    }
+
+    pub(crate) const fn growth(&self) -> u64 {
+        self.indexes.growth
+    }
+
     pub(crate) const fn table(&self) -> &TaskPages {
         &self.table
     }
@@ -96,6 +109,9 @@ impl Tasks {
         self.copies.insert(id, &task);
         if let Some(owner) = task.payload_owner() {
             self.shared_payloads.insert((owner, id));
+        }
+        if let Some(key) = task.shared_error() {
+            self.shared_errors.insert((key, id));
         }
         if let Some(parent) = task.owed_parent() {
             self.children.insert((parent, id));
@@ -178,6 +194,9 @@ impl Tasks {
         if let Some(owner) = task.payload_owner() {
             self.shared_payloads.remove(&(owner, id));
         }
+        if let Some(key) = task.shared_error() {
+            self.shared_errors.remove(&(key, id));
+        }
         if let Some(parent) = task.owed_parent() {
             self.children.remove(&(parent, id));
         }
@@ -200,6 +219,10 @@ impl Tasks {
         task.has_report = true;
     }
 
+    pub(crate) fn drop_history(&mut self, id: TaskId) {
+        self.table.drop_history(id);
+    }
+
     /// Returns the children that owe a task their outcomes.
     pub(crate) fn children_of(&self, parent: TaskId) -> impl Iterator<Item = TaskId> {
         let pairs = (parent, TaskId::new(0))..=(parent, TaskId::new(u64::MAX));
@@ -209,8 +232,10 @@ impl Tasks {
     /// Makes a new task the child with this number.
     pub(crate) fn link(&mut self, parent: TaskId, id: TaskId, number: u32) {
         let mut task = self.table.get_mut(id).expect("the caller has just added the task");
+        self.indexes.growth -= task.growth();
         let durable = task.durable_mut();
         (durable.parent, durable.child, durable.owes_outcome) = (parent.get(), number, true);
+        self.indexes.growth += task.growth();
         self.children.insert((parent, id));
     }
 
@@ -271,6 +296,7 @@ impl Tasks {
 
 impl TaskIndexes {
     fn insert(&mut self, id: TaskId, task: &Task) {
+        self.growth += task.growth();
         if let Some(deadline) = task.deadline() {
             self.deadlines.insert((deadline, id));
         }
@@ -283,6 +309,7 @@ impl TaskIndexes {
     }
 
     fn remove(&mut self, id: TaskId, task: &Task) {
+        self.growth -= task.growth();
         if let Some(deadline) = task.deadline() {
             self.deadlines.remove(&(deadline, id));
         }

@@ -55,7 +55,9 @@ impl Task {
         let has_failed = self.attempt > 0;
         self.change_past(|past| {
             past.lost = 0;
-            past.leases.take_if(|leases| !has_failed && leases.payload_token == 0);
+            if !has_failed && past.leases().is_some_and(|it| it.payload_token == 0) {
+                past.set_leases(None);
+            }
         });
     }
 }

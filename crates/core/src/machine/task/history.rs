@@ -9,6 +9,7 @@ use ferry_types::{LogIndex, Timestamp};
 use prost::{Message, decode_length_delimiter};
 
 use super::Task;
+use super::short_time::ShortTime;
 use super::state::TaskState;
 use crate::event::EventName;
 use crate::row::{HistoryEvent, HistoryRow, TaskRow};
@@ -25,30 +26,18 @@ const WORKER_KEY: u8 = 6 << 3 | 2;
 /// Protobuf key of the field `error`.
 const ERROR_KEY: u8 = 7 << 3 | 2;
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct History {
     /// Index of the enqueue, or 0 if nothing has happened since.
     index: LogIndex,
-    /// Encoded events after the enqueue, except the one in `last`.
-    written: Box<[u8]>,
+    /// Encoded events after the enqueue, except the spilled ones and that in `last`.
+    pub(super) written: Box<[u8]>,
     /// Time of the last event.
-    last_at: Timestamp,
+    last_at: ShortTime,
     /// The last event, or `Unknown` if it is already in `written`.
-    last: EventName,
+    last: u8,
     /// State after the enqueue.
-    state: StateName,
-}
-
-impl Default for History {
-    fn default() -> Self {
-        Self {
-            index: LogIndex::default(),
-            written: Box::default(),
-            last_at: Timestamp::default(),
-            last: EventName::Unknown,
-            state: StateName::Unknown,
-        }
-    }
+    state: u8,
 }
 
 impl Task {
@@ -62,15 +51,15 @@ impl Task {
         let Some(history) = self.history() else { return Vec::new() };
         let row = HistoryRow::decode(&*history.written);
         let mut events = row.expect("the history is valid, as checked when it was loaded").events;
-        if history.last != EventName::Unknown {
+        if history.last() != EventName::Unknown {
             events.push(HistoryEvent {
                 event: history.last.into(),
                 state: self.state().name().into(),
                 index: self.index.get(),
-                later_ms: self.later_ms(history.last_at),
+                later_ms: self.later_ms(history.last_at.get()),
                 attempt: self.attempt,
                 worker: self.worker_name().unwrap_or_default().into(),
-                error: self.error_of(history.last, with_details).unwrap_or_default().into(),
+                error: self.error_of(history.last(), with_details).unwrap_or_default().into(),
             });
         }
         events
@@ -79,7 +68,9 @@ impl Task {
     /// Returns the index of the enqueue and the state after it.
     pub(crate) fn enqueued(&self) -> (LogIndex, StateName) {
         let present = || (self.index, self.state().name());
-        self.history().map_or_else(present, |history| (history.index, history.state))
+        self.history().map_or_else(present, |it| {
+            (it.index, StateName::try_from(i32::from(it.state)).unwrap_or_default())
+        })
     }
 
     /// Appends the last event to the encoded history, before the task changes again. Only
@@ -88,16 +79,16 @@ impl Task {
         let (index, state, attempt) = (self.index, self.state().name(), self.attempt);
         let history = &mut self.details_mut().history;
         if history.is_empty() {
-            (history.index, history.state) = (index, state);
+            (history.index, history.state) = (index, state as u8);
         }
-        if history.last == EventName::Unknown {
+        if history.last() == EventName::Unknown {
             return;
         }
         let mut fields = Fields::default();
-        fields.number(1, history.last as u64);
+        fields.number(1, history.last.into());
         fields.number(2, state as u64);
         fields.number(3, index.get());
-        let (last, last_at) = (history.last, history.last_at);
+        let (last, last_at) = (history.last(), history.last_at.get());
         fields.number(4, self.later_ms(last_at));
         fields.number(5, u64::from(attempt));
         let mut written = std::mem::take(&mut self.details_mut().history.written).into_vec();
@@ -112,13 +103,21 @@ impl Task {
         self.details_mut().history.written = written.into();
     }
 
+    /// Appends the last event now if it needs the error, which is about to leave the memory.
+    pub(super) fn keep_failure(&mut self) {
+        if self.history().is_some_and(|history| self.error_of(history.last(), true).is_some()) {
+            self.keep_history(true, true);
+            self.details_mut().history.last = EventName::Unknown as u8;
+        }
+    }
+
     /// Records an event. Extended leases and finished dependencies are skipped, because there may
     /// be many of them.
     pub(crate) fn note_event(&mut self, event: EventName, now: Timestamp) {
         let is_small = matches!(event, EventName::Extended | EventName::DependencyEnded);
         let history = &mut self.details_mut().history;
-        history.last = if is_small { EventName::Unknown } else { event };
-        history.last_at = if is_small { Timestamp::default() } else { now };
+        history.last = if is_small { EventName::Unknown } else { event } as u8;
+        history.last_at = if is_small { ShortTime::default() } else { ShortTime::new(now) };
     }
 
     /// Removes the latest events as far as they only lead from one wait to the next. The records tell
@@ -144,12 +143,16 @@ impl Task {
     /// Returns one line of the current error, if `last` is the event that set it.
     fn error_of(&self, last: EventName, with_details: bool) -> Option<&str> {
         let has_failed = matches!(last, EventName::Nacked | EventName::LeaseExpired);
-        let error = self.last_lease().filter(|_| has_failed)?.error();
+        let error = self.last_error().filter(|_| has_failed);
         error.map(|error| error_line(error, with_details)).filter(|line| !line.is_empty())
     }
 }
 
 impl History {
+    fn last(&self) -> EventName {
+        EventName::try_from(i32::from(self.last)).unwrap_or_default()
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.written.len()
     }
@@ -160,14 +163,14 @@ impl History {
 
     /// Returns the time of the last recorded event of the task, or of its enqueue.
     pub(crate) fn last_at(&self, task: &Task) -> Timestamp {
-        self.last_at.max(task.enqueued_at)
+        self.last_at.get().max(task.enqueued_at)
     }
 
     pub(crate) fn fill(&self, row: &mut TaskRow) {
         row.enqueued_index = self.index.get();
         row.enqueued_state = self.state.into();
         row.last_event = self.last.into();
-        row.last_event_at_ms = self.last_at.as_millis();
+        row.last_event_at_ms = self.last_at.get().as_millis();
         if !self.written.is_empty() {
             row.history = self.written.to_vec();
         }
@@ -179,9 +182,9 @@ impl History {
         Some(Self {
             index: LogIndex::new(row.enqueued_index),
             written: row.history.as_slice().into(),
-            last_at: Timestamp::from_millis(row.last_event_at_ms),
-            last: EventName::try_from(row.last_event).ok()?,
-            state: StateName::try_from(row.enqueued_state).ok()?,
+            last_at: ShortTime::new(Timestamp::from_millis(row.last_event_at_ms)),
+            last: EventName::try_from(row.last_event).ok()? as u8,
+            state: StateName::try_from(row.enqueued_state).ok()? as u8,
         })
     }
 }

@@ -1,7 +1,9 @@
 //! Tasks in memory. Millions of them may wait, so everything that most tasks do not need is boxed.
 
+mod attempts;
 mod backoff;
 mod durable;
+mod growth;
 mod history;
 mod options;
 mod packed;
@@ -10,7 +12,9 @@ mod pool;
 mod relations;
 mod requirements;
 mod row;
+mod short_time;
 mod size;
+mod spill;
 mod state;
 mod texts;
 
@@ -22,19 +26,22 @@ use bytes::Bytes;
 use ferry_types::{LogIndex, Priority, TaskId, Timestamp};
 
 use crate::command::{AttemptLimits, NewTask, QueueSettings, RetryPolicy};
-use crate::row::Moved;
 use history::History;
 use options::Extras;
 use packed::PackedOptions;
 use relations::TaskRelations;
+use short_time::ShortTime;
+use spill::Spilled;
 
+pub(crate) use attempts::{LastLease, PastAttempts};
 pub(crate) use backoff::backoff_ms;
+pub(crate) use growth::{DEATH_BYTES, KEY_BYTES};
 pub(crate) use history::{error_line, truncated};
 pub(crate) use pool::OptionsPool;
 pub(crate) use relations::{Retention, WorkflowMembership};
 pub(crate) use requirements::RequirementsPool;
 pub(crate) use size::Size;
-pub(crate) use state::{CancelledLease, DispatchState, LastLease, Lease, PastAttempts, TaskState};
+pub(crate) use state::{CancelledLease, DispatchState, Lease, TaskState};
 
 /// A task. Its payload, result and report are only on disk.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,7 +73,8 @@ pub(crate) struct Task {
 pub(crate) struct TaskDetails {
     pub(crate) state: TaskState,
     /// Earliest start of the next attempt.
-    pub(crate) due: Timestamp,
+    due: ShortTime,
+    spilled: Spilled,
     /// `None` if it was never leased.
     pub(crate) last_lease: Option<LastLease>,
     extras: Option<Box<Extras>>,
@@ -121,15 +129,11 @@ impl Task {
 
     /// Returns the earliest start of the next attempt.
     pub(crate) fn due(&self) -> Timestamp {
-        self.details.as_ref().map_or(self.enqueued_at, |details| details.due)
+        self.details.as_ref().map_or(self.enqueued_at, |details| details.due.get())
     }
 
     pub(crate) fn last_lease(&self) -> Option<&LastLease> {
         self.details.as_ref().and_then(|details| details.last_lease.as_ref())
-    }
-
-    pub(crate) fn last_error(&self) -> Option<&str> {
-        self.last_lease().and_then(LastLease::error)
     }
 
     pub(crate) fn is_out_of_attempts(&self, settings: &QueueSettings) -> bool {
@@ -152,7 +156,7 @@ impl Task {
     }
 
     fn lost_leases(&self) -> u32 {
-        self.last_lease().map_or(0, LastLease::lost)
+        self.past().map_or(0, |past| past.lost)
     }
 
     /// Returns the retry policy of the task, or by default that of the queue.
@@ -179,7 +183,7 @@ impl Task {
     }
 
     pub(crate) fn set_due(&mut self, due: Timestamp) {
-        self.details_mut().due = due;
+        self.details_mut().due = ShortTime::new(due);
     }
 
     /// Changes the earliest start, and the state accordingly. The time to live starts again at
@@ -189,7 +193,7 @@ impl Task {
             self.set_wake(None);
         }
         let details = self.details_mut();
-        (details.state, details.due) = (state, due);
+        (details.state, details.due) = (state, ShortTime::new(due));
         self.set_ttl_end(self.ttl_end_from(due));
         self.drop_default_details();
     }
@@ -248,7 +252,8 @@ impl Task {
     /// Counts the current lease as lost.
     pub(crate) fn lose_lease(&mut self, error: &str) {
         self.change_past(|past| {
-            (past.error, past.lost) = (Some(error.into()), past.lost.saturating_add(1))
+            past.set_error(Some(error));
+            past.lost = past.lost.saturating_add(1);
         });
     }
 
@@ -259,11 +264,7 @@ impl Task {
     }
 
     pub(crate) fn set_error(&mut self, error: Option<&str>) {
-        self.change_past(|past| past.error = error.map(Into::into));
-    }
-
-    pub(crate) fn moved(&self) -> Option<&Moved> {
-        self.last_lease()?.past()?.moved.as_deref()
+        self.change_past(|past| past.set_error(error));
     }
 
     /// Does nothing if the task was never leased.
@@ -281,7 +282,14 @@ impl Task {
 
 impl TaskDetails {
     pub(crate) fn new(state: TaskState, due: Timestamp) -> Self {
-        Self { state, due, last_lease: None, extras: None, history: History::default() }
+        Self {
+            state,
+            due: ShortTime::new(due),
+            spilled: Spilled::default(),
+            last_lease: None,
+            extras: None,
+            history: History::default(),
+        }
     }
 
     /// Boxes the details. Returns `None` if all of them have default values, so that equal tasks
@@ -291,9 +299,9 @@ impl TaskDetails {
     }
 
     fn are_default(&self, enqueued_at: Timestamp) -> bool {
-        let Self { state, due, last_lease, extras, history } = self;
+        let Self { state, due, last_lease, extras, history, spilled: _ } = self;
         matches!(state, TaskState::Ready)
-            && *due == enqueued_at
+            && due.get() == enqueued_at
             && last_lease.is_none()
             && extras.is_none()
             && history.is_empty()
@@ -323,7 +331,8 @@ mod tests {
     #[test]
     fn waiting_tasks_are_small() {
         assert!(size_of::<Task>() <= 48, "{} bytes", size_of::<Task>());
-        assert!(size_of::<TaskDetails>() <= 112, "{} bytes", size_of::<TaskDetails>());
+        assert!(size_of::<TaskDetails>() <= 96, "{} bytes", size_of::<TaskDetails>());
+        assert!(size_of::<PastAttempts>() <= 64, "{} bytes", size_of::<PastAttempts>());
         assert!(size_of::<Extras>() <= 32, "{} bytes", size_of::<Extras>());
         assert!(size_of::<PackedOptions>() <= 32, "{} bytes", size_of::<PackedOptions>());
     }

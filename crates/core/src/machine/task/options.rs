@@ -6,6 +6,7 @@ use ferry_types::Timestamp;
 use super::Task;
 use super::packed::{Links, PackedOptions, Rules};
 use super::relations::TaskRelations;
+use super::short_time::ShortTime;
 use crate::command::{Requirements, TaskOptions};
 use crate::row::Durable;
 
@@ -14,8 +15,8 @@ use crate::row::Durable;
 pub(crate) struct Extras {
     /// Shared between tasks to save memory.
     pub(super) requirements: Option<Arc<Requirements>>,
-    /// End of the time to live, unless that counts from the enqueue. Any time fits in seven bytes.
-    pub(super) ttl_end: Option<Option<[u8; 7]>>,
+    /// End of the time to live, unless that counts from the enqueue.
+    pub(super) ttl_end: Option<Option<ShortTime>>,
     pub(super) relations: Option<Box<TaskRelations>>,
     pub(super) durable: Option<Box<Durable>>,
 }
@@ -62,10 +63,7 @@ impl Task {
 
     pub(crate) fn ttl_end(&self) -> Option<Timestamp> {
         let other = self.extras().and_then(|extras| extras.ttl_end);
-        let unpack = |[a, b, c, d, e, f, g]: [u8; 7]| {
-            Timestamp::from_millis(u64::from_le_bytes([a, b, c, d, e, f, g, 0]))
-        };
-        other.map_or_else(|| self.ttl_end_from(self.enqueued_at), |end| end.map(unpack))
+        other.map_or_else(|| self.ttl_end_from(self.enqueued_at), |end| end.map(ShortTime::get))
     }
 
     pub(super) fn ttl_end_from(&self, start: Timestamp) -> Option<Timestamp> {
@@ -73,11 +71,7 @@ impl Task {
     }
 
     pub(super) fn set_ttl_end(&mut self, end: Option<Timestamp>) {
-        let pack = |end: Timestamp| {
-            let [low @ .., _] = end.as_millis().to_le_bytes();
-            low
-        };
-        let other = (end != self.ttl_end_from(self.enqueued_at)).then(|| end.map(pack));
+        let other = (end != self.ttl_end_from(self.enqueued_at)).then(|| end.map(ShortTime::new));
         if other != self.extras().and_then(|extras| extras.ttl_end) {
             self.details_mut().extras.get_or_insert_default().ttl_end = other;
             self.drop_default_details();

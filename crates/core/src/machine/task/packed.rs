@@ -127,6 +127,10 @@ impl PackedOptions {
         options
     }
 
+    pub(super) fn text_bytes(&self) -> usize {
+        self.texts.bytes()
+    }
+
     pub(super) fn key(&self) -> Option<&str> {
         self.text(KEY)
     }

@@ -1,22 +1,38 @@
 //! The tokens and the effects of the leases that a task has had.
 
 use ferry_types::TaskId;
+use prost::Message;
 
-use super::Task;
+use super::{PastAttempts, Task};
 use crate::command::OnLoss;
 use crate::row::PastLeases;
 
 /// Number of tokens that a task keeps. Part of the format: a change needs a feature.
 const TOKENS_MAX: usize = 25;
 
+impl PastAttempts {
+    pub(super) fn leases(&self) -> Option<PastLeases> {
+        Some(PastLeases::decode(self.leases.as_deref()?).expect("`set_leases` has encoded them"))
+    }
+
+    pub(super) fn set_leases(&mut self, leases: Option<&PastLeases>) {
+        self.leases = leases.map(|leases| leases.encode_to_vec().into());
+        self.has_place = leases.is_some_and(|leases| leases.place.is_some());
+    }
+}
+
 impl Task {
-    pub(crate) fn past_leases(&self) -> Option<&PastLeases> {
-        self.last_lease()?.past()?.leases.as_deref()
+    pub(crate) fn past_leases(&self) -> Option<PastLeases> {
+        self.past()?.leases()
     }
 
     /// Does nothing if the task was never leased.
     pub(crate) fn change_past_leases(&mut self, change: impl FnOnce(&mut PastLeases)) {
-        self.change_past(|past| change(past.leases.get_or_insert_default()));
+        self.change_past(|past| {
+            let mut leases = past.leases().unwrap_or_default();
+            change(&mut leases);
+            past.set_leases(Some(&leases));
+        });
     }
 
     pub(crate) fn on_loss(&self) -> Option<OnLoss> {
@@ -25,7 +41,7 @@ impl Task {
 
     /// Returns the position of a task that has yielded. It must not change while the task is ready.
     pub(crate) fn place(&self) -> Option<TaskId> {
-        self.past_leases()?.place.map(TaskId::new)
+        self.past().filter(|past| past.has_place)?.leases()?.place.map(TaskId::new)
     }
 
     /// Returns the token of the current lease, if the task has lost an earlier one.
@@ -53,11 +69,11 @@ impl Task {
     /// had more leases than it knows, any older token may be one of them.
     pub(crate) fn may_have_had(&self, token: u64) -> bool {
         let past = self.past_leases();
-        let ended = past.map_or(&[][..], |past| &past.tokens);
+        let ended = past.as_ref().map_or(&[][..], |past| &past.tokens);
         let mut known = ended.iter().copied().chain(self.lease().map(|lease| lease.token.get()));
         let has_others = ended.len() == TOKENS_MAX || self.attempt as usize > known.clone().count();
         let is_other = has_others && known.clone().all(|known| token < known);
-        past.is_none_or(|past| token >= past.payload_token)
+        past.as_ref().is_none_or(|past| token >= past.payload_token)
             && (is_other || known.any(|known| known == token))
     }
 }

@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use ferry_types::{LeaseToken, LogIndex, Priority, TaskId, Timestamp};
 
+use super::attempts::{LastError, LastLease, PastAttempts};
 use super::history::History;
 use super::options::Extras;
 use super::packed::PackedOptions;
 use super::relations::{Retention, TaskRelations, WorkflowMembership};
-use super::state::{CancelledLease, LastLease, Lease, PastAttempts, TaskState};
+use super::short_time::ShortTime;
+use super::spill::Spilled;
+use super::state::{CancelledLease, Lease, TaskState};
 use super::{Task, TaskDetails};
 use crate::row::TaskRow;
 use crate::state::StateName;
@@ -20,6 +23,7 @@ impl Task {
         if let Some(history) = self.history() {
             history.fill(&mut row);
         }
+        self.spilled().fill(&mut row);
         row
     }
 
@@ -43,15 +47,14 @@ impl Task {
             ttl_ends_at_ms: self.ttl_end().map(Timestamp::as_millis),
             ..TaskRow::default()
         };
-        if let Some(last) = self.last_lease() {
-            row.started_at_ms = Some(last.started_at.as_millis());
-            row.last_error = last.error().map(Into::into);
-            row.lost_leases = last.lost();
-            if let Some(past) = last.past() {
-                row.first_started_at_ms = past.first_started_at.map(Timestamp::as_millis);
-                row.moved.clone_from(&past.moved);
-                row.past_leases.clone_from(&past.leases);
-            }
+        row.started_at_ms = self.last_lease().map(|last| last.started_at().as_millis());
+        if let Some(past) = self.past() {
+            row.last_error = self.last_error().map(Into::into);
+            row.spilled_error = self.spilled_error();
+            row.lost_leases = past.lost;
+            row.first_started_at_ms = past.first_started_at.map(|at| at.get().as_millis());
+            row.moved.clone_from(&past.moved);
+            row.past_leases = past.leases().map(Box::new);
         }
         if let Some(durable) = self.durable() {
             row.durable = Some(Box::new(*durable));
@@ -78,19 +81,26 @@ impl Task {
     /// Converts a row to a task. Fails if a field is missing or invalid.
     pub(crate) fn from_row(row: TaskRow) -> Result<Self, String> {
         let id = row.id;
-        let state = TaskState::from_row(&row).ok_or(format!("task {id} has no valid state"))?;
-        let history = History::from_row(&row).ok_or(format!("task {id} has an invalid history"))?;
+        let state =
+            TaskState::from_row(&row).ok_or_else(|| format!("task {id} has no valid state"))?;
+        let history =
+            History::from_row(&row).ok_or_else(|| format!("task {id} has an invalid history"))?;
+        let spilled =
+            Spilled::from_row(&row).ok_or_else(|| format!("task {id} has invalid slots"))?;
         let priority = u8::try_from(row.priority).ok().and_then(Priority::new);
         let payload_bytes = u32::try_from(row.payload_bytes);
         let enqueued_at = Timestamp::from_millis(row.enqueued_at_ms);
         let last_lease = |started_at| {
-            let past = PastAttempts {
-                error: row.last_error.map(Into::into),
+            let text = row.last_error.map(|text| LastError::Text(text.into()));
+            let first_started_at = row.first_started_at_ms.map(Timestamp::from_millis);
+            let mut past = PastAttempts {
+                error: text.or(row.spilled_error.map(LastError::Spilled)),
                 lost: row.lost_leases,
-                first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),
+                first_started_at: first_started_at.map(ShortTime::new),
                 moved: row.moved,
-                leases: row.past_leases,
+                ..PastAttempts::default()
             };
+            past.set_leases(row.past_leases.as_deref());
             LastLease::new(Timestamp::from_millis(started_at), past)
         };
         let retention = match (row.kept_for_workflow, row.kept_from_ms) {
@@ -115,7 +125,8 @@ impl Task {
         };
         let details = TaskDetails {
             state,
-            due: row.run_at_ms.map_or(enqueued_at, Timestamp::from_millis),
+            due: ShortTime::new(row.run_at_ms.map_or(enqueued_at, Timestamp::from_millis)),
+            spilled,
             last_lease: row.started_at_ms.map(last_lease),
             extras: extras.boxed(),
             history,
@@ -127,7 +138,7 @@ impl Task {
             payload_bytes: payload_bytes
                 .map_err(|_| format!("task {id} has a payload that is too long"))?,
             attempt: row.attempt,
-            priority: priority.ok_or(format!("task {id} has an invalid priority"))?,
+            priority: priority.ok_or_else(|| format!("task {id} has an invalid priority"))?,
             payload_is_bytes: row.payload_is_bytes,
             has_report: row.has_report,
             has_namesake: row.has_namesake,

@@ -15,18 +15,20 @@ pub(crate) struct Size {
     pub(crate) payload: u64,
     /// Labels, locks and selectors.
     pub(crate) text: u64,
+    /// The part of `payload` that records take.
+    pub(crate) records: u64,
 }
 
 impl Size {
     pub(crate) fn of(task: &Task) -> Self {
         if task.options.is_none() && task.extras().is_none() {
-            return Self { payload: task.payload_bytes.into(), text: 0 };
+            return Self { payload: task.payload_bytes.into(), ..Self::default() };
         }
         let selector = task.requirements().map(|requirements| &requirements.selector);
         let labels = task.labels().map(|(name, value)| name.len() + value.len()).sum();
         let text = text_bytes(labels, selector, task.locks());
-        let records = task.durable().map_or(0, |durable| durable.bytes);
-        Self { payload: u64::from(task.payload_bytes) + u64::from(records), text }
+        let records = task.durable().map_or(0, |durable| durable.bytes.into());
+        Self { payload: u64::from(task.payload_bytes) + records, text, records }
     }
 
     /// Returns the size that a task will have when it is created.
@@ -37,7 +39,7 @@ impl Size {
             locks @ ([] | [_]) => text_bytes(labels, selector, locks),
             locks => text_bytes(labels, selector, BTreeSet::from_iter(locks)),
         };
-        Self { payload: new.payload.len() as u64, text }
+        Self { payload: new.payload.len() as u64, text, records: 0 }
     }
 }
 
@@ -61,7 +63,7 @@ impl Task {
     /// Returns the memory of the parts that can be large: lists, history and last error.
     pub(crate) fn footprint(&self) -> u64 {
         let Some(details) = &self.details else { return self.lists_bytes() };
-        let error = details.last_lease.as_ref().and_then(|last| last.error()).map_or(0, str::len);
+        let error = self.last_error().map_or(0, str::len);
         self.lists_bytes()
             + (details.history.bytes() + error) as u64
             + self.failed().map_or(0, FailedTask::footprint)
@@ -79,6 +81,7 @@ impl AddAssign for Size {
     fn add_assign(&mut self, other: Self) {
         self.payload += other.payload;
         self.text += other.text;
+        self.records += other.records;
     }
 }
 
@@ -86,6 +89,7 @@ impl SubAssign for Size {
     fn sub_assign(&mut self, other: Self) {
         self.payload -= other.payload;
         self.text -= other.text;
+        self.records -= other.records;
     }
 }
 

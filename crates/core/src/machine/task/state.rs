@@ -3,7 +3,6 @@
 use ferry_types::{LeaseToken, Timestamp};
 
 use super::{Retention, Task};
-use crate::row::{Moved, PastLeases};
 use crate::state::StateName;
 
 /// State of a task, with the data that only exists in this state.
@@ -45,61 +44,6 @@ pub(crate) struct CancelledLease {
     pub(crate) lease: Box<Lease>,
     /// False once the worker was notified or the lease expired.
     pub(crate) is_live: bool,
-}
-
-/// Data about the last lease, kept after it has ended.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct LastLease {
-    pub(crate) started_at: Timestamp,
-    /// `None` if all values are defaults, so that equal tasks compare equal.
-    past: Option<Box<PastAttempts>>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct PastAttempts {
-    /// Message of the last failure.
-    pub(crate) error: Option<Box<str>>,
-    /// Number of lost leases.
-    pub(crate) lost: u32,
-    /// Start of the first lease, if there was a later one.
-    pub(crate) first_started_at: Option<Timestamp>,
-    pub(crate) moved: Option<Box<Moved>>,
-    pub(crate) leases: Option<Box<PastLeases>>,
-}
-
-impl LastLease {
-    pub(crate) fn new(started_at: Timestamp, past: PastAttempts) -> Self {
-        Self { started_at, past: (past != PastAttempts::default()).then(|| Box::new(past)) }
-    }
-
-    /// Starts the next lease. `keeps_first` is for [`Feature::FirstStart`](crate::Feature::FirstStart).
-    pub(crate) fn next(last: Option<Self>, started_at: Timestamp, keeps_first: bool) -> Self {
-        let Some(mut last) = last else { return Self { started_at, past: None } };
-        let earlier = std::mem::replace(&mut last.started_at, started_at);
-        if keeps_first {
-            last.past.get_or_insert_default().first_started_at.get_or_insert(earlier);
-        }
-        last
-    }
-
-    pub(crate) fn past(&self) -> Option<&PastAttempts> {
-        self.past.as_deref()
-    }
-
-    pub(crate) fn change(&mut self, change: impl FnOnce(&mut PastAttempts)) {
-        let mut past = self.past.take().unwrap_or_default();
-        change(&mut past);
-        self.past = (*past != PastAttempts::default()).then_some(past);
-    }
-
-    pub(crate) fn error(&self) -> Option<&str> {
-        self.past.as_ref().and_then(|past| past.error.as_deref())
-    }
-
-    /// Returns the number of attempts whose lease was lost.
-    pub(crate) fn lost(&self) -> u32 {
-        self.past.as_ref().map_or(0, |past| past.lost)
-    }
 }
 
 impl Task {
@@ -150,7 +94,7 @@ impl Task {
                 self.history().map_or(self.enqueued_at, |history| history.last_at(self))
             }
             TaskState::Leased(_) => {
-                self.last_lease().map_or(self.enqueued_at, |last| last.started_at)
+                self.last_lease().map_or(self.enqueued_at, |last| last.started_at())
             }
             TaskState::Succeeded { finished_at, .. }
             | TaskState::Dead { finished_at, .. }

@@ -28,7 +28,11 @@ impl CommandCheck<'_> {
         let (mut refused, mut errors) = (Vec::new(), Vec::new());
         let count = settlements.len();
         for settlement in settlements {
-            match self.sees_lease(settlement.task, settlement.token) {
+            let mut sees = self.sees_lease(settlement.task, settlement.token);
+            if matches!(sees, Ok(true)) && !settlement.records().is_empty() {
+                sees = self.records_of(settlement.task).map(|()| true);
+            }
+            match sees {
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(Denied::Forbidden(error)) => errors.push(error),

@@ -78,6 +78,7 @@ fn imported(
                 expired: failed.expired,
                 attempt: failed.attempt,
                 error: failed.last_error,
+                error_key: None,
                 task_type: failed.task_type,
                 ..FailedTask::default()
             })

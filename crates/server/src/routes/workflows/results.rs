@@ -10,7 +10,7 @@ use ferry_types::{LeaseId, LogIndex, Permission, TaskId, WorkflowId};
 
 use super::{is_visible, last_task};
 use crate::access::{self, Grants};
-use crate::operations::prepare_read;
+use crate::operations::{prepare_read, read_disk};
 use crate::request::{ApiRequest, Page, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
@@ -88,15 +88,13 @@ async fn with_results(
     index: LogIndex,
     views: Vec<OutcomeView>,
 ) -> Result<Vec<(OutcomeView, Option<Bytes>)>, ApiError> {
-    let reader = services.replica.clone();
-    // The state in memory can be slightly ahead of the disk.
-    reader.applied(index, request.timeout).await?;
-    let read = move || {
+    read_disk(services, request, index, move |reader| {
         let mut outcomes = Vec::with_capacity(views.len());
         let mut bytes = 0;
-        for view in views {
+        for mut view in views {
+            reader.read_errors(view.error_key.zip(Some(&mut view.last_error)))?;
             let has_result = view.state == StateName::Succeeded;
-            let result = if has_result { reader.result(view.id).ok()? } else { None };
+            let result = if has_result { reader.result(view.id)? } else { None };
             bytes += result.as_ref().map_or(0, Bytes::len);
             bytes += view.last_error.as_ref().map_or(0, String::len);
             if bytes > BODY_BYTES_MAX && !outcomes.is_empty() {
@@ -104,9 +102,7 @@ async fn with_results(
             }
             outcomes.push((view, result));
         }
-        Some(outcomes)
-    };
-    // If the disk fails, the node stops anyway.
-    let outcomes = tokio::task::spawn_blocking(read).await;
-    outcomes.ok().flatten().ok_or_else(ApiError::shutting_down)
+        Ok(outcomes)
+    })
+    .await
 }

@@ -7,7 +7,7 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 
 use super::key::Key;
 use super::reclaim::ROW_BYTES;
-use super::settings::{FILES_PER_COMPACTION, LAST_LEVEL};
+use super::settings::{COMPACTION_BYTES, FILES_PER_COMPACTION, LAST_LEVEL};
 use super::tables::Tables;
 use crate::directory;
 use crate::state::keyspace::APPLIED_KEY;
@@ -100,11 +100,15 @@ impl Tables {
         // leaves the other files there alone.
         let key = Some(APPLIED_KEY.as_slice());
         let inputs = files.iter().filter(|it| it.level <= first || it.start_key.as_deref() <= key);
-        let (room, tombstones) =
-            (self.room(), inputs.clone().map(|it| it.num_deletions).sum::<u64>());
+        // After a start, most files report no counts.
+        let tombstones = |it: &LiveFile| match it.num_entries {
+            0 if it.level < LAST_LEVEL => it.size as u64,
+            _ => it.num_deletions * ROW_BYTES,
+        };
+        let (room, tombstones) = (self.room(), inputs.clone().map(tombstones).sum::<u64>());
         let live_rows_fit = || {
             self.scan(&(Key::ALL.start..Key::new(&[u8::MAX])), |live, _, _| {
-                live.bytes + tombstones * ROW_BYTES < room
+                live.bytes + tombstones < room
             })
         };
         if bytes(inputs) <= room || (room > 0 && live_rows_fit()?) {
@@ -176,13 +180,20 @@ impl Tables {
     }
 }
 
-/// Returns the size of a file and of those below it. RocksDB lists files by level and key.
+/// Returns the size of the files that a compaction of this one reads.
 fn with_next_level(upper: &LiveFile, files: &[LiveFile]) -> u64 {
-    let level = upper.level + 1;
-    let first = files.partition_point(|it| (it.level, &it.end_key) < (level, &upper.start_key));
-    let below =
-        files[first..].iter().take_while(|it| it.level == level && it.start_key <= upper.end_key);
-    bytes(below.chain([upper]))
+    let below = overlapping(files, upper.level + 1, std::slice::from_ref(upper));
+    // RocksDB adds the other files above those, up to twice its limit.
+    let expanded = bytes(below.iter().chain(overlapping(files, upper.level, below)));
+    bytes(below.iter().chain([upper])).max(expanded.min(2 * COMPACTION_BYTES))
+}
+
+/// Returns the files of a level within the keys of others. RocksDB lists files by level and key.
+fn overlapping<'a>(files: &'a [LiveFile], level: i32, others: &[LiveFile]) -> &'a [LiveFile] {
+    let Some((first, last)) = others.first().zip(others.last()) else { return &[] };
+    let rest =
+        &files[files.partition_point(|it| (it.level, &it.end_key) < (level, &first.start_key))..];
+    &rest[..rest.partition_point(|it| (it.level, &it.start_key) <= (level, &last.end_key))]
 }
 
 fn bytes<'a>(files: impl Iterator<Item = &'a LiveFile>) -> u64 {

@@ -196,3 +196,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn damage_below_a_range_tombstone_is_found() {
+    let mut queue = Queue::new();
+    queue.change(0..20_000, Some("waiting"));
+    let files = queue.db.files().live_files().expect("the disk works");
+    let largest = files.iter().max_by_key(|file| file.size).expect("there are files");
+    let path = queue.dir.path().join(largest.name.trim_start_matches('/'));
+    queue.change(1..19_999, None);
+    let mut content = fs::read(&path).expect("the file has live rows");
+    content[largest.size / 3] ^= 1;
+    fs::write(&path, content).expect("the disk works");
+    assert_eq!(all_rows(&queue.db), queue.model, "a scan does not read the block");
+    assert!(queue.db.verify().is_err());
+}

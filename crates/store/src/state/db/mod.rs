@@ -313,7 +313,11 @@ impl Db {
 
     /// Reads every block on disk, which verifies its checksum.
     pub(super) fn verify(&self) -> Result<(), StoreError> {
-        let mut rows = self.files().raw_iterator_opt(Self::scan_options());
+        let mut reading = Self::scan_options();
+        // A scan jumps over deleted ranges, but a compaction reads them.
+        #[expect(deprecated, reason = "the crate has no wrapper for `VerifyChecksum`")]
+        reading.set_ignore_range_deletions(true);
+        let mut rows = self.files().raw_iterator_opt(reading);
         rows.seek_to_first();
         while rows.valid() {
             rows.next();

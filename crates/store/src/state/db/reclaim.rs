@@ -16,7 +16,7 @@ use super::deletions::{Deletions, keys_of, whole};
 use super::flush::Flush;
 use super::key::{Key, KeyRanges};
 use super::memtable::Memtable;
-use super::settings::{FIRST_LEVEL_BYTES, LAST_LEVEL, LZ4_ACCELERATION};
+use super::settings::{BLOCK_BYTES, FIRST_LEVEL_BYTES, LAST_LEVEL, LZ4_ACCELERATION};
 use super::tables::Tables;
 use crate::state::keyspace::{APPLIED_KEY, Keyspace};
 
@@ -32,8 +32,8 @@ const STEP_FILES: usize = 8;
 const STEP_BYTES: u64 = 8 << 20;
 /// Memory for the live rows of a file.
 const LIVE_BYTES_MAX: u64 = 64 << 20;
-/// A smaller value counts with its full size.
-const COMPRESSED_BYTES_MIN: usize = 512;
+/// Size of a row's part of the filter and the index.
+const INDEX_BYTES: u64 = 2;
 /// Number of deleted rows from which the size of all is estimated.
 const SAMPLES: usize = 31;
 
@@ -79,7 +79,7 @@ pub(super) struct Live {
 impl Live {
     /// Estimates the space that these rows take in a file with their range of keys.
     fn size_in(self, file: &LiveFile) -> u64 {
-        // Only the last level has no other rows below it.
+        // Only the last level has no other rows below it. After a start, most files report 0 entries.
         let entries = if file.level == LAST_LEVEL { file.num_entries } else { 0 };
         let compressed = (file.size as u64 * self.rows).checked_div(entries);
         compressed.map_or(self.bytes, |bytes| bytes.min(self.bytes))
@@ -90,9 +90,7 @@ impl Tables {
     /// Estimates the size of the large rows that only the active memtable has deleted so far.
     pub(in crate::state) fn bytes_deleted_in_memory(&self) -> Result<u64, rocksdb::Error> {
         let mut bytes = 0;
-        for tag in [Keyspace::Payload, Keyspace::Result, Keyspace::Report, Keyspace::Record]
-            .map(|it| it as u8)
-        {
+        for tag in Keyspace::CONTENTS.map(|it| it as u8) {
             let memtables = self.lock();
             let rows = memtables.active.range(Key::new(&[tag])..Key::new(&[tag + 1]));
             let deleted: Vec<_> =
@@ -181,10 +179,16 @@ impl Tables {
         let mut reading = Db::scan_options();
         reading.set_iterate_range(keys.start.to_vec()..keys.end.to_vec());
         let (mut rows, mut live) = (self.files.raw_iterator_opt(reading), Live::default());
+        let (mut block, mut compressed) = (Vec::new(), 0);
         rows.seek_to_first();
         while let Some((key, value)) = rows.item() {
             live.rows += 1;
-            live.bytes += ROW_BYTES + (key.len() + compressed_bytes(value)) as u64;
+            [key, &[0; ROW_BYTES as usize], value].into_iter().for_each(|it| block.extend(it));
+            if block.len() >= BLOCK_BYTES {
+                compressed += compressed_bytes(&block);
+                block.clear();
+            }
+            live.bytes = compressed + block.len() as u64 + INDEX_BYTES * live.rows;
             live.memory_bytes += ROW_BYTES + (key.len() + value.len()) as u64;
             if !take(live, key, value) {
                 return Ok(false);
@@ -195,11 +199,10 @@ impl Tables {
     }
 }
 
-fn compressed_bytes(value: &[u8]) -> usize {
-    let mode = Some(CompressionMode::FAST(LZ4_ACCELERATION));
-    let compressed = (value.len() >= COMPRESSED_BYTES_MIN).then(|| compress(value, mode, false));
+fn compressed_bytes(block: &[u8]) -> u64 {
+    let compressed = compress(block, Some(CompressionMode::FAST(LZ4_ACCELERATION)), false);
     // RocksDB stores a block as it is unless that saves an eighth.
-    compressed.and_then(Result::ok).map_or(value.len(), |it| value.len().min(it.len() * 8 / 7))
+    compressed.map_or(block.len(), |it| block.len().min(it.len() * 8 / 7)) as u64
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ pub(super) const LAST_LEVEL: i32 = 6;
 /// Each such merge rewrites most of that level.
 pub(super) const FIRST_LEVEL_BYTES: u64 = 16 << 20;
 /// Rows are mostly read in order, and larger blocks are cheaper to write.
-const BLOCK_BYTES: usize = 16 << 10;
+pub(super) const BLOCK_BYTES: usize = 16 << 10;
 /// The format of the tables that all releases read. Snapshots carry tables to older nodes, so a new
 /// default of RocksDB must not change it.
 const TABLE_FORMAT: i32 = 7;

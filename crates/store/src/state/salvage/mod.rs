@@ -170,6 +170,7 @@ impl Unreadable {
         losses.tasks.extend(records::remove_incomplete_tasks(state)?);
         losses.tasks.extend(references::remove_tasks_without_payload(&db)?);
         records::repair(state)?;
+        references::remove_spilled_rows(&db)?;
         references::fail_dependencies(&db, references::repair(&db)?)?;
         losses.affects_log = self.affects_log();
         let reports =

@@ -10,7 +10,7 @@ use prost::Message;
 
 use crate::StoreError;
 use crate::state::db::Db;
-use crate::state::keyspace::{Keyspace, ended_key, payload_key, queue_key};
+use crate::state::keyspace::{Keyspace, ended_key, error_key, payload_key, queue_key};
 use crate::state::load;
 
 /// Returns the missing tasks that others wait for.
@@ -71,6 +71,24 @@ pub(super) fn remove_tasks_without_payload(db: &Db) -> Result<Vec<TaskId>, Store
         !is_lost
     })?;
     db.flush().map(|()| removed)
+}
+
+/// Deletes the errors and histories of lost tasks.
+pub(super) fn remove_spilled_rows(db: &Db) -> Result<(), StoreError> {
+    let (mut tasks, mut shared) = (BTreeSet::new(), BTreeSet::new());
+    retain(db, Keyspace::Task, |task: &mut TaskRow| {
+        tasks.insert(task.id.to_be_bytes());
+        shared.extend(task.failed.as_ref().and_then(|it| Some(error_key(it.error_key?))));
+        true
+    })?;
+    for keyspace in [Keyspace::Error, Keyspace::History] {
+        load::scan(db, keyspace, |key, _| {
+            let is_used =
+                key.get(1..9).is_some_and(|id| tasks.contains(id)) || shared.contains(key);
+            if is_used { Ok(()) } else { db.write(|table| table.delete(key)) }
+        })?;
+    }
+    db.flush()
 }
 
 /// Makes tasks count as failed for those that wait for them, as if they had been purged.

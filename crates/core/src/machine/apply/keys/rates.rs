@@ -9,6 +9,7 @@ use crate::command::Rate;
 use crate::machine::apply::context::ApplyContext;
 use crate::machine::apply::work::TASK_STEPS;
 use crate::machine::queue::{KeyBucket, TokenBucket};
+use crate::{Feature, Machine};
 
 impl ApplyContext<'_> {
     /// Changes the tokens of a task's key, if it has a rate. No transaction does this.
@@ -48,6 +49,14 @@ impl ApplyContext<'_> {
         }
     }
 
+    pub(crate) fn remove_deleted_buckets(&mut self) {
+        while let Some((number, key)) = self.machine.next_deleted_bucket()
+            && self.has_steps_left()
+        {
+            self.refresh_bucket(number, &key);
+        }
+    }
+
     fn change_bucket(
         &mut self,
         number: u32,
@@ -77,5 +86,11 @@ impl ApplyContext<'_> {
                 *self.changes.wakeups_by_queue.entry(number).or_default() += 1;
             }
         }
+    }
+}
+
+impl Machine {
+    pub(crate) fn next_deleted_bucket(&self) -> Option<(u32, Arc<str>)> {
+        self.queues.key_buckets.next_deleted().filter(|_| self.has(Feature::DeletedBuckets))
     }
 }

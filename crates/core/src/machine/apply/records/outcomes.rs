@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ferry_types::TaskId;
 
 use super::require_room_for;
+use crate::Feature;
 use crate::StateName;
 use crate::command::{Record, RecordKind};
 use crate::machine::apply::{ApplyContext, TASK_STEPS};
@@ -19,6 +20,7 @@ pub(in crate::machine::apply) struct Ending {
     /// `Unknown` if it was removed before its end.
     state: StateName,
     error: String,
+    is_dead_letter: bool,
 }
 
 impl Ending {
@@ -30,6 +32,7 @@ impl Ending {
             durable: task.durable().copied().unwrap_or_default(),
             state: if task.is_unfinished() { StateName::Unknown } else { task.state().name() },
             error: error_line(error, true).into(),
+            is_dead_letter: task.died_in().is_some(),
         }
     }
 }
@@ -38,9 +41,10 @@ impl ApplyContext<'_> {
     /// Notes what follows for the parent and the children. Neither changes yet.
     pub(in crate::machine::apply) fn note_ending(
         &mut self,
-        Ending { id, durable, state, error }: Ending,
+        Ending { id, durable, state, error, is_dead_letter }: Ending,
     ) {
-        let is_abandoned = !matches!(state, StateName::Succeeded | StateName::Dead);
+        let has_died = is_dead_letter && self.machine.has(Feature::DurableReturns);
+        let is_abandoned = !has_died && !matches!(state, StateName::Succeeded | StateName::Dead);
         if is_abandoned && durable.unfinished_children() > 0 {
             self.leave(LeftoverRow { task: id.get(), records: 0 });
         }

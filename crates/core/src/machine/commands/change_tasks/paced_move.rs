@@ -1,6 +1,7 @@
 //! Moves tasks at a rate. Each step waits for the time that the previous one has used up, so a move
 //! does not catch up after an outage.
 
+use crate::Feature;
 use crate::Rejection;
 use crate::command::{ChangeTasks, Sweep, TaskFilter};
 use crate::machine::Machine;
@@ -32,7 +33,8 @@ impl ApplyContext<'_> {
         if has_rate {
             self.move_next_tasks(number, &mut new)?;
         }
-        let reply = Swept { tasks: new.moved(), next: None, full: false, denied: new.denied };
+        let reply =
+            Swept { tasks: new.moved(), next: None, full: new.waits_for_room, denied: new.denied };
         let mut moves = self.machine.queues.paced_moves.take(number);
         if let Some(previous) = moves.first_mut() {
             previous.cancelled |= previous.next_at_ms.take().is_some();
@@ -47,7 +49,7 @@ impl ApplyContext<'_> {
     /// Does one step that is due (I11).
     pub(crate) fn continue_paced_move(&mut self) {
         let Some((at, number)) = self.machine.queues.paced_moves.next_step() else { return };
-        if at > self.machine.now() || self.machine.are_deadlines_held() {
+        if at > self.machine.now() {
             return;
         }
         let mut moves = self.machine.queues.paced_moves.take(number);
@@ -66,8 +68,13 @@ impl ApplyContext<'_> {
         let pause_ms = if step.full { FULL_PAUSE_MS } else { used_ms };
         paced.next_at_ms = step.next.map(|_| self.machine.now().as_millis() + pause_ms);
         paced.change.from = Some(Sweep { done: step.tasks, ..step.next.unwrap_or_default() });
+        if let Some(matches) = &mut paced.change.error_matches {
+            matches.forget_before(step.next.map_or(0, |next| next.after));
+            self.work.add(matches.blocks.len() as u64);
+        }
         paced.after = self.machine.queues.any(number).counts();
 
+        paced.waits_for_room = step.full && self.machine.has(Feature::MoveRules);
         paced.denied |= step.denied;
         Ok(())
     }
@@ -75,7 +82,7 @@ impl ApplyContext<'_> {
     fn store_paced_moves(&mut self, number: u32, mut moves: Vec<PacedMove>) {
         moves.truncate(MOVES_MAX);
         for ended in moves.iter_mut().filter(|it| it.next_at_ms.is_none()) {
-            ended.change.filter = TaskFilter::default();
+            (ended.change.filter, ended.change.error_matches) = (TaskFilter::default(), None);
         }
         self.machine.queues.paced_moves.put(number, moves);
         if self.changes.queues.insert(number) {

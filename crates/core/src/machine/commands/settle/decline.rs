@@ -75,13 +75,15 @@ impl ApplyContext<'_> {
     fn refund_tokens(&mut self, id: TaskId) {
         self.change_key_tokens(id, TokenBucket::refund);
         let Some(task) = self.machine.tasks.get(id) else { return };
+        let is_exempt = self.is_exempt_from_rates(task);
         let (limits, queue) = self.machine.queues.limits_and_queue(task.queue);
-        let mut has_rate = queue.bucket.refund(queue.settings.rate.as_ref());
+        let mut has_rate = !is_exempt && queue.bucket.refund(queue.settings.rate.as_ref());
         if has_rate && self.changes.queues.insert(task.queue) {
             self.work.add_bytes(queue.settings.footprint());
         }
         limits.for_each_applicable(queue.name.as_str(), task, |name, limit| {
-            if limit.bucket.refund(limit.settings.rate.as_ref()) {
+            let applies = !is_exempt || limit.settings.scope.task_type.is_some();
+            if applies && limit.bucket.refund(limit.settings.rate.as_ref()) {
                 self.changes.limits.insert(name.into());
                 has_rate = true;
             }

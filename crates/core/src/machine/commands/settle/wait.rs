@@ -21,8 +21,7 @@ impl ApplyContext<'_> {
             task.attempt -= 1;
             task.forget_declines();
             task.forget_losses();
-            // The permissions for a dead letter depend on its history.
-            if task.died_in().is_none() {
+            if !task.lacks_stored_death() {
                 task.forget_passes();
             }
             task.reschedule(TaskState::Scheduled, now + Duration::from_millis(delay_ms));

@@ -1,6 +1,6 @@
 use ferry_types::TaskId;
 
-use super::Db;
+use super::{Db, Key};
 use crate::StateOptions;
 use crate::state::db::tests::{Model, all_rows};
 use crate::state::keyspace::{APPLIED_KEY, payload_key, result_key};
@@ -66,5 +66,24 @@ fn reclaiming_changes_no_row_and_ends_with_little_waste() -> Result<(), Box<dyn 
         assert!(db.tables.file_bytes() < 2 * live + (128 << 10), "seed {seed}");
     }
     assert!(replaced > 10, "only {replaced} steps have replaced files");
+    Ok(())
+}
+
+#[test]
+fn the_size_of_small_compressible_rows_is_known_without_counts()
+-> Result<(), Box<dyn std::error::Error>> {
+    let dir = crate::directory::scratch()?;
+    let db = Db::create(dir.path(), OPTIONS)?;
+    let job = |id| format!(r#"{{"user": {id}, "text": "{}"}}"#, "Welcome! ".repeat(30));
+    db.write(|table| {
+        (0..20_000).for_each(|id| table.put(&payload_key(TaskId::new(id)), job(id).into()))
+    })?;
+    db.flush()?;
+    let (mut estimate, size) = (0, db.tables.file_bytes());
+    db.tables.scan(&(Key::new(&[0])..Key::new(&[u8::MAX])), |live, _, _| {
+        estimate = live.bytes;
+        true
+    })?;
+    assert!((size * 9 / 10..size * 3 / 2).contains(&estimate), "{estimate} for {size} bytes");
     Ok(())
 }

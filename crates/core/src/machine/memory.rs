@@ -1,0 +1,48 @@
+//! The memory that the state may still take, and that it can give back.
+
+use super::Machine;
+use super::tables::Namespace;
+use super::task::{DEATH_BYTES, KEY_BYTES};
+
+/// The sizes of the tables that evict rows.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct TableRows {
+    pub finished_tasks: u64,
+    /// The largest of the tables that `idempotency_keys_max` limits.
+    pub replies: u64,
+}
+
+impl Machine {
+    /// Returns the bytes that the unfinished tasks can add without a further admission: by running,
+    /// failing, expiring or being cancelled.
+    pub fn growth_bytes(&self) -> u64 {
+        let of_queues = self.queues.active().map(|(_, queue)| {
+            let bucket = queue.settings.key_rate.map_or(0, |_| KEY_BYTES);
+            let death = queue.settings.dead_letter_queue.as_ref().map_or(0, |_| DEATH_BYTES);
+            (bucket + death) * queue.counts().unfinished()
+        });
+        self.tasks.growth() + of_queues.sum::<u64>()
+    }
+
+    pub fn table_rows(&self) -> TableRows {
+        let replies = Namespace::ALL.map(|name| self.idempotency.namespace(name).len());
+        let replies = replies.into_iter().max().unwrap_or_default();
+        TableRows { finished_tasks: self.tasks.finished().rows(), replies }
+    }
+
+    /// Takes everything but the counters and the API keys, so that a snapshot can use the memory.
+    /// The rest can only authenticate requests.
+    pub fn unload(&mut self) -> Self {
+        let api_keys = std::mem::take(&mut self.api_keys);
+        let (counters, totals) = (self.counters, self.totals);
+        std::mem::replace(
+            self,
+            Self { counters, api_keys, totals, is_unloaded: true, ..Self::default() },
+        )
+    }
+
+    pub const fn is_unloaded(&self) -> bool {
+        self.is_unloaded
+    }
+}

@@ -1,0 +1,124 @@
+//! The part of a task that its leases leave behind.
+
+use std::num::NonZeroU64;
+
+use ferry_types::Timestamp;
+
+use super::Task;
+use super::short_time::ShortTime;
+use crate::row::{Moved, ReplacedError, SpilledError, StoredDeath};
+
+/// Data about the last lease, kept after it has ended.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct LastLease {
+    /// Its start plus one, so that an `Option` needs no further word.
+    start: NonZeroU64,
+    /// `None` if all values are defaults, so that equal tasks compare equal.
+    past: Option<Box<PastAttempts>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PastAttempts {
+    pub(super) error: Option<LastError>,
+    /// Number of lost leases.
+    pub(super) lost: u32,
+    /// Start of the first lease, if there was a later one.
+    pub(super) first_started_at: Option<ShortTime>,
+    pub(crate) moved: Option<Box<Moved>>,
+    /// Encoded `PastLeases`, which take a fifth of the memory in this form.
+    pub(super) leases: Option<Box<[u8]>>,
+    /// True if they have a `place`, for which the indexes ask often.
+    pub(super) has_place: bool,
+}
+
+/// The message of the last failure.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum LastError {
+    Text(Box<str>),
+    Spilled(SpilledError),
+}
+
+impl LastLease {
+    pub(super) fn new(started_at: Timestamp, past: PastAttempts) -> Self {
+        let past = (past != PastAttempts::default()).then(|| Box::new(past));
+        Self { past, ..Self::first(started_at) }
+    }
+
+    pub(crate) const fn first(started_at: Timestamp) -> Self {
+        Self { start: NonZeroU64::MIN.saturating_add(started_at.as_millis()), past: None }
+    }
+
+    /// Starts the next lease. `keeps_first` is for [`Feature::FirstStart`](crate::Feature::FirstStart).
+    pub(crate) fn next(last: Option<Self>, started_at: Timestamp, keeps_first: bool) -> Self {
+        let Some(mut last) = last else { return Self::first(started_at) };
+        if keeps_first {
+            let earlier = ShortTime::new(last.started_at());
+            let past = last.past.get_or_insert_default();
+            past.first_started_at.get_or_insert(earlier);
+            past.death_mut().into_iter().for_each(|death| death.has_report = false);
+        }
+        Self { past: last.past, ..Self::first(started_at) }
+    }
+
+    pub(crate) const fn started_at(&self) -> Timestamp {
+        Timestamp::from_millis(self.start.get() - 1)
+    }
+
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut PastAttempts)) {
+        let mut past = self.past.take().unwrap_or_default();
+        change(&mut past);
+        self.past = (*past != PastAttempts::default()).then_some(past);
+    }
+}
+
+impl PastAttempts {
+    /// A dead letter keeps the error with which it has died.
+    pub(crate) fn set_error(&mut self, error: Option<&str>) {
+        let old = std::mem::replace(&mut self.error, error.map(|it| LastError::Text(it.into())));
+        if let Some(death) = self.death_mut().filter(|death| death.error.is_none()) {
+            let (text, spilled) = match old {
+                Some(LastError::Text(text)) => (Some(text.into()), None),
+                Some(LastError::Spilled(spilled)) => (None, Some(spilled)),
+                None => (None, None),
+            };
+            death.error = Some(Box::new(ReplacedError { text, spilled }));
+        }
+    }
+
+    pub(crate) fn death_mut(&mut self) -> Option<&mut StoredDeath> {
+        self.moved.as_mut()?.death.as_mut()
+    }
+}
+
+impl Task {
+    pub(super) fn past(&self) -> Option<&PastAttempts> {
+        self.last_lease()?.past.as_deref()
+    }
+
+    /// Returns the last error, unless it is spilled.
+    pub(crate) fn last_error(&self) -> Option<&str> {
+        if let Some(LastError::Text(text)) = &self.past()?.error { Some(text) } else { None }
+    }
+
+    pub(crate) fn spilled_error(&self) -> Option<SpilledError> {
+        if let Some(LastError::Spilled(error)) = self.past()?.error { Some(error) } else { None }
+    }
+
+    pub(crate) fn has_error(&self) -> bool {
+        self.past().is_some_and(|past| past.error.is_some())
+    }
+
+    pub(crate) fn moved(&self) -> Option<&Moved> {
+        self.past()?.moved.as_deref()
+    }
+
+    /// Returns the error with which a dead letter has died, if it has had another since.
+    pub(crate) fn replaced_error(&self) -> Option<&ReplacedError> {
+        self.moved()?.death.as_ref()?.error.as_deref()
+    }
+
+    /// Returns true for a dead letter whose death is only in its history.
+    pub(crate) fn lacks_stored_death(&self) -> bool {
+        self.moved().is_some_and(|moved| moved.from.is_some() && moved.death.is_none())
+    }
+}

@@ -1,0 +1,40 @@
+//! Predicts the memory that a task may still take. Only admission uses the numbers, so they are no
+//! part of the format. A law in `tests/expensive` compares them with real allocations.
+
+use super::{Task, TaskState};
+
+/// The details, with an entry in the index of deadlines.
+const DETAILS: u64 = 112;
+/// The data of failed attempts.
+const PAST: u64 = 96;
+/// A lease, a short history and error, and the counters of records.
+const REST: u64 = 272;
+/// A failure task at its enqueue, without its labels.
+const FAILURE_TASK: u64 = 450;
+/// The stored death of a dead letter.
+pub(crate) const DEATH_BYTES: u64 = 160;
+/// The group of a key, or its bucket.
+pub(crate) const KEY_BYTES: u64 = 300;
+
+impl Task {
+    /// Returns the bytes that the rest of its life can add, without those that depend on its queue.
+    pub(crate) fn growth(&self) -> u64 {
+        if !self.is_unfinished() {
+            return 0;
+        }
+        let mut bytes = match (&self.details, self.past()) {
+            (None, _) => DETAILS + PAST + REST,
+            (Some(_), None) => PAST + REST,
+            (Some(_), Some(_)) => REST,
+        };
+        let Some(options) = &self.options else { return bytes };
+        if options.rules.on_failure {
+            bytes += FAILURE_TASK + PAST + REST + 2 * options.text_bytes() as u64;
+        }
+        // The indexes of keys and locks have only tasks that were ready.
+        if matches!(self.state(), TaskState::Scheduled | TaskState::Blocked) {
+            bytes += KEY_BYTES * (u64::from(self.key().is_some()) + self.locks().len() as u64);
+        }
+        bytes
+    }
+}

@@ -1,0 +1,66 @@
+use ferry_core::command::{Action, ChangeTasks, ErrorMatches, Nack, NewTask, TaskFilter};
+use ferry_core::{Command, Reply, StateName};
+use ferry_types::TaskId;
+use ferry_types::limits::HISTORY_MAX;
+
+use crate::Node;
+use crate::commands::{HOUR_MS, enqueue, settle, task, text};
+
+fn fail(node: &mut Node, number: usize) {
+    let nack = Nack { error: Some(text(number, 40)), delay_ms: Some(0), ..Nack::default() };
+    let leases = node.lease("q");
+    node.accept(settle(&leases, &Action::Nack(nack)));
+}
+
+#[test]
+fn a_history_has_the_latest_events_after_an_upgrade_and_any_number_of_failures() {
+    let mut node = Node::new();
+    node.entry.level = 3;
+    node.accept(enqueue("q", [task(|it| it.max_attempts = Some(0))]));
+    for attempt in 1..=320_usize {
+        node.entry.level += u32::from(attempt == 5);
+        fail(&mut node, attempt);
+        let history = node.checked.history(TaskId::new(1)).expect("the task exists");
+        let latest = attempt.saturating_sub(HISTORY_MAX / 2) + 1..=attempt;
+        assert!(
+            history.into_iter().filter_map(|it| it.error).eq(latest.map(|it| text(it, 40))),
+            "{attempt}"
+        );
+    }
+}
+
+#[test]
+fn a_failure_task_has_the_error_of_an_expired_task_that_is_gone() {
+    let mut node = Node::new();
+    node.entry.limits.finished_tasks_max = 0;
+    node.accept(enqueue("q", [task(|it| (it.on_failure, it.ttl_ms) = (true, Some(HOUR_MS)))]));
+    fail(&mut node, 1);
+    node.entry.at_ms += HOUR_MS;
+    node.finish_work();
+    fail(&mut node, 2);
+    let view = node.checked.with_errors(node.machine().task(TaskId::new(2)).expect("it exists"));
+    assert_eq!(node.state(1), None);
+    assert_eq!(
+        [view.failed.and_then(|it| it.error), view.last_error],
+        [1, 2].map(|it| Some(text(it, 40)))
+    );
+}
+
+#[test]
+fn a_change_ends_where_the_search_of_the_leader_has_ended() {
+    let mut node = Node::new();
+    node.accept(enqueue("q", vec![NewTask::default(); 3]));
+    fail(&mut node, 1);
+    let mut matches = ErrorMatches { until: Some(2), ..ErrorMatches::default() };
+    [2, 3].into_iter().for_each(|id| matches.insert(id));
+    let filter = TaskFilter { error: Some("1".into()), ..TaskFilter::default() };
+    let change = ChangeTasks { filter, error_matches: Some(matches), ..ChangeTasks::default() };
+    let Ok(Reply::TasksChanged(swept)) = node.run(Command::ChangeTasks(Box::new(change))) else {
+        panic!("it is refused")
+    };
+    assert_eq!(swept.next.map(|next| next.after), Some(2));
+    assert_eq!(
+        [1, 2, 3].map(|id| node.state(id) == Some(StateName::Cancelled)),
+        [false, true, false]
+    );
+}

@@ -1,0 +1,268 @@
+//! Divides the free disk space and memory of the voters among requests.
+//!
+//! The space below `disk_free_min_bytes` and `memory_free_min_bytes` is the reserve. New tasks get
+//! none of it. Work that ends a shortage gets a part, and the rest remains for deletions and for the
+//! node itself. Memory that accepted tasks may still take never counts as free.
+
+use ferry_core::TableRows;
+use ferry_core::command::TableLimits;
+use ferry_replica::{Resource, Shortage, Space};
+use ferry_types::NodeId;
+
+/// A written byte is in the log, in a table, and for a while in the output of a compaction.
+const COPIES: u64 = 3;
+
+/// Memory that a new task counts with until the next measurement.
+const TASK_MEMORY_BYTES: u64 = 1 << 10;
+/// A shortage of memory evicts this many rows of a table at a time, and leaves those of `TABLES_MIN`.
+const EVICTED_ROWS: u64 = 2_500;
+const TABLES_MIN: TableLimits = TableLimits {
+    finished_tasks_max: 10_000,
+    idempotency_keys_max: 20_000,
+    table_bytes_max: 8 << 20,
+    events_max: u64::MAX,
+};
+
+/// The kind of data that a command adds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Demand {
+    Tasks,
+    /// Children, large signals and retries of dead tasks, without which accepted work cannot end.
+    FollowUp,
+    /// Large results, errors or reports.
+    Results,
+    /// Signals, large settings, or new versions of many tasks.
+    Change,
+    /// Only its log entry and a small row.
+    Nothing,
+}
+
+/// The size of commands, and the number of their new tasks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Cost {
+    pub(crate) bytes: u64,
+    pub(crate) tasks: u64,
+}
+
+/// The node that lacks the space for a request.
+pub(crate) type Refusal = (NodeId, Shortage);
+
+#[derive(Default)]
+pub(crate) struct Budget {
+    /// This node and, on the leader, the other voters that answer.
+    nodes: Vec<(NodeId, Space)>,
+    voters: usize,
+    /// Commands that were admitted, and may be missing from the measurements.
+    earlier: Cost,
+    /// Commands that were admitted after the measurements.
+    recent: Cost,
+    /// True if results have arrived while half of the reserve was used. Workers without results
+    /// only free space, so they may go on.
+    results_use_reserve: bool,
+}
+
+impl Budget {
+    /// Takes new measurements. `waiting_bytes` are proposed, but not written yet.
+    pub(crate) fn update(
+        &mut self,
+        nodes: Vec<(NodeId, Space)>,
+        voters: usize,
+        waiting_bytes: u64,
+    ) {
+        (self.nodes, self.voters) = (nodes, voters);
+        self.earlier = std::mem::take(&mut self.recent);
+        self.earlier.bytes = self.earlier.bytes.max(waiting_bytes);
+        self.results_use_reserve &= self.disk_below(3, Cost::default()).is_some();
+    }
+
+    /// Returns true if requests may have taken a good part of the space that was measured.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.levels().any(|(_, level)| {
+            self.taken(level, Cost::default())
+                > level.free_bytes.saturating_sub(level.free_min_bytes) / 16
+        })
+    }
+
+    /// Returns a node that is short of disk space or memory.
+    pub(crate) fn shortage(&self) -> Option<Refusal> {
+        self.nodes.iter().find_map(|(node, space)| Some((*node, space.shortage?)))
+    }
+
+    pub(crate) fn admit(&mut self, demand: Demand, cost: Cost) -> Result<(), Refusal> {
+        if demand == Demand::Results {
+            self.results_use_reserve |= self.disk_below(2, cost).is_some();
+        }
+        // The estimate is too high on purpose, so new tasks get some leeway.
+        let is_short =
+            |(_, it): &Refusal| it.free_bytes < it.free_min_bytes - it.reserve_bytes() / 4;
+        let refusal = match demand {
+            Demand::Tasks => self
+                .shortage()
+                .or_else(|| self.levels().map(|it| self.after(it, cost)).find(is_short)),
+            // They stop before leases do, so that the accepted children can run.
+            Demand::FollowUp => self.below(self.levels(), 2, cost),
+            Demand::Results | Demand::Change => self.disk_below(1, cost),
+            Demand::Nothing => None,
+        };
+        refusal.map_or(Ok(()), Err)?;
+        self.recent.bytes += cost.bytes;
+        self.recent.tasks += cost.tasks;
+        Ok(())
+    }
+
+    /// Leases stop before results do, so that running tasks can finish.
+    pub(crate) fn pause_of_leases(&self) -> Option<Refusal> {
+        self.disk_below(if self.results_use_reserve { 3 } else { 1 }, Cost::default())
+    }
+
+    /// Lowers the limits of tables while a voter has little unused memory. Finished tasks go before
+    /// new tasks are refused. Stored responses, on which G5 depends, go only if the node is in danger.
+    pub(crate) fn table_limits(&self, mut limits: TableLimits, rows: TableRows) -> TableLimits {
+        let is_below = |level: fn(Shortage) -> u64| {
+            self.nodes
+                .iter()
+                .any(|(_, it)| it.memory.is_some_and(|min| it.unused_memory_bytes < level(min)))
+        };
+        let lower = |limit: &mut u64, rows: u64, min: u64| {
+            *limit = rows.saturating_sub(EVICTED_ROWS).max(min).min(*limit);
+        };
+        if is_below(|it| it.free_min_bytes + it.reserve_bytes() / 8) {
+            lower(
+                &mut limits.finished_tasks_max,
+                rows.finished_tasks,
+                TABLES_MIN.finished_tasks_max,
+            );
+        }
+        if is_below(|it| it.reserve_bytes() / 2) {
+            lower(&mut limits.idempotency_keys_max, rows.replies, TABLES_MIN.idempotency_keys_max);
+            lower(&mut limits.table_bytes_max, 0, TABLES_MIN.table_bytes_max);
+        }
+        limits
+    }
+
+    fn disk_below(&self, quarters: u64, cost: Cost) -> Option<Refusal> {
+        self.below(self.disks(), quarters, cost)
+    }
+
+    /// Returns a node that would keep less than these quarters of a reserve.
+    fn below(
+        &self,
+        levels: impl Iterator<Item = Refusal>,
+        quarters: u64,
+        cost: Cost,
+    ) -> Option<Refusal> {
+        // Only foreign files take that much. Like any failed minority, such nodes stop no work (G9).
+        let has_failed = |(_, it): &Refusal| it.resource() == Resource::Disk && it.is_exhausted();
+        let has_majority =
+            2 * (self.nodes.len() - self.disks().filter(has_failed).count()) > self.voters;
+        let counted = levels.filter(|it| !(has_majority && has_failed(it)));
+        counted
+            .map(|it| self.after(it, cost))
+            .find(|(_, level)| level.free_bytes < level.reserve_bytes() / 4 * quarters)
+    }
+
+    fn disks(&self) -> impl Iterator<Item = Refusal> {
+        self.nodes.iter().filter_map(|(node, space)| Some((*node, space.disk?)))
+    }
+
+    /// Returns the free part of each disk and memory.
+    fn levels(&self) -> impl Iterator<Item = Refusal> {
+        self.disks().chain(self.nodes.iter().filter_map(|(node, it)| Some((*node, it.memory?))))
+    }
+
+    fn after(&self, (node, level): Refusal, cost: Cost) -> Refusal {
+        let free_bytes = level.free_bytes.saturating_sub(self.taken(level, cost));
+        (node, Shortage { free_bytes, ..level })
+    }
+
+    fn taken(&self, level: Shortage, cost: Cost) -> u64 {
+        let Self { earlier, recent, .. } = self;
+        match level.resource() {
+            Resource::Disk => COPIES * (earlier.bytes + recent.bytes + cost.bytes),
+            Resource::Memory => TASK_MEMORY_BYTES * (earlier.tasks + recent.tasks + cost.tasks),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SMALL: Cost = Cost { bytes: 10, tasks: 1 };
+
+    /// Three voters with a minimum of 800 bytes.
+    fn budget(free: &[u64]) -> Budget {
+        let node = |(id, &free_bytes): (u64, &u64)| {
+            let disk = Some(Shortage { free_bytes, free_min_bytes: 800, ..Shortage::default() });
+            (
+                NodeId::new(id),
+                Space { disk, shortage: disk.filter(|_| free_bytes < 800), ..Space::default() },
+            )
+        };
+        let mut budget = Budget::default();
+        budget.update((1..).zip(free).map(node).collect(), 3, 0);
+        budget
+    }
+
+    #[test]
+    fn a_burst_between_two_measurements_leaves_the_reserve() {
+        let mut budget = budget(&[9_000, 900, 9_000]);
+        let mut admitted =
+            |demand| (0..100).filter(|_| budget.admit(demand, SMALL).is_ok()).count();
+        assert_eq!(
+            [Demand::Tasks, Demand::Results, Demand::Nothing].map(&mut admitted),
+            [10, 13, 100]
+        );
+    }
+
+    /// One voter with a minimum of 800 KiB of memory.
+    fn memory(free_kib: u64, unused_kib: u64) -> Budget {
+        let resource = Resource::Memory.into();
+        let memory =
+            Some(Shortage { resource, free_bytes: free_kib << 10, free_min_bytes: 800 << 10 });
+        let space = Space { memory, unused_memory_bytes: unused_kib << 10, ..Space::default() };
+        let mut budget = Budget::default();
+        budget.update(vec![(NodeId::new(1), space)], 1, 0);
+        budget
+    }
+
+    #[test]
+    fn a_burst_of_tasks_leaves_memory_for_children_and_stops_no_other_work() {
+        let mut budget = memory(900, 9_000);
+        let mut admitted =
+            |demand| (0..999).filter(|_| budget.admit(demand, SMALL).is_ok()).count();
+        let demands = [Demand::Tasks, Demand::FollowUp, Demand::Results, Demand::Change];
+        assert_eq!(demands.map(&mut admitted), [300, 200, 999, 999]);
+        assert_eq!(budget.pause_of_leases(), None);
+    }
+
+    #[test]
+    fn only_memory_that_is_really_used_evicts_rows_and_responses_go_last() {
+        let limits =
+            TableLimits { finished_tasks_max: 90_000, idempotency_keys_max: 90_000, ..TABLES_MIN };
+        let mut rows = TableRows::default();
+        (rows.finished_tasks, rows.replies) = (11_000, 50_000);
+        let lowered = [9_000, 850, 300].map(|unused| memory(0, unused).table_limits(limits, rows));
+        assert_eq!(
+            lowered.map(|it| (it.finished_tasks_max, it.idempotency_keys_max)),
+            [(90_000, 90_000), (10_000, 90_000), (10_000, 47_500)]
+        );
+    }
+
+    #[test]
+    fn leases_stop_early_only_if_their_results_are_large() {
+        let mut budget = budget(&[300; 3]);
+        assert_eq!(
+            (budget.admit(Demand::Nothing, SMALL), budget.pause_of_leases()),
+            (Ok(()), None)
+        );
+        assert!(budget.admit(Demand::Results, SMALL).is_ok() && budget.pause_of_leases().is_some());
+    }
+
+    #[test]
+    fn a_minority_without_any_space_stops_no_leases() {
+        assert!(budget(&[900, 900, 1]).pause_of_leases().is_none());
+        assert!(budget(&[900, 1, 1]).pause_of_leases().is_some());
+        assert!(budget(&[900, 1]).pause_of_leases().is_some());
+    }
+}

@@ -1,0 +1,86 @@
+//! Reads and searches the errors that tasks have spilled to disk.
+
+use ferry_core::command::{ChangeTasks, ErrorMatches, TaskFilter};
+use ferry_core::row::ErrorKey;
+use ferry_core::{Feature, TaskView};
+use ferry_types::{LogIndex, Permission};
+
+use super::read::read_disk;
+use crate::access;
+use crate::request::ApiRequest;
+use crate::response::ApiError;
+use crate::state::Services;
+
+/// Completes the task in a reply. That may be a stored one, so the error of a task that has moved
+/// since is left out: a worker of another queue may have replaced it.
+pub(crate) async fn with_errors(
+    services: &Services,
+    request: &ApiRequest,
+    index: LogIndex,
+    mut view: TaskView,
+) -> Result<TaskView, ApiError> {
+    if view.spilled_errors().next().is_none() {
+        return Ok(view);
+    }
+    read_disk(services, request, index, |replica| {
+        replica.read_errors(view.spilled_errors())?;
+        let has_moved =
+            replica.view(|_, machine| machine.queue_of_task(view.id) != Some(&view.queue));
+        if view.error_key.take().is_some() && has_moved {
+            view.last_error = None;
+        }
+        Ok(view)
+    })
+    .await
+}
+
+/// Returns those errors that a filter accepts, in order.
+pub(super) async fn matching(
+    services: &Services,
+    request: &ApiRequest,
+    index: LogIndex,
+    keys: Vec<ErrorKey>,
+    filter: &TaskFilter,
+) -> Result<Vec<ErrorKey>, ApiError> {
+    let wanted = filter.error_text().filter(|_| !keys.is_empty()).map(str::to_owned);
+    let Some(wanted) = wanted else { return Ok(keys) };
+    read_disk(services, request, index, move |disk| {
+        let mut texts = vec![None; keys.len()];
+        disk.read_errors(keys.iter().copied().zip(&mut texts))?;
+        let found = |(key, text): (_, Option<String>)| text?.contains(&wanted).then_some(key);
+        Ok(keys.into_iter().zip(texts).filter_map(found).collect())
+    })
+    .await
+}
+
+pub(super) fn needs_matches(services: &Services, change: &ChangeTasks) -> bool {
+    change.filter.error_text().is_some()
+        && services.replica.format_level() >= Feature::Spilling.level()
+}
+
+/// Searches the errors for the next step of a change. A move with a rate has no further steps, so
+/// all its errors are searched.
+pub(super) async fn add_matches(
+    services: &Services,
+    request: &ApiRequest,
+    change: &mut ChangeTasks,
+) -> Result<(), ApiError> {
+    let (mut matches, mut after) = (ErrorMatches::default(), change.from.map_or(0, |it| it.after));
+    loop {
+        let (index, (keys, until)) = access::view(services, request, |index, machine, grants| {
+            grants.check_filter(Permission::Manage, &change.filter)?;
+            Ok((index, machine.errors_to_search(change, after)))
+        })?;
+        for key in matching(services, request, index, keys, &change.filter).await? {
+            matches.insert(key.task);
+        }
+        match until.filter(|_| change.per_second.is_some()) {
+            Some(last) => after = last,
+            None => {
+                change.error_matches = Some(ErrorMatches { until, ..matches });
+                return Ok(());
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+}
