@@ -55,13 +55,17 @@ class Full:
         if self.groups:
             self.groups[node - 1].write_text(str(pid))
 
+    def measure(self):
+        """Fails if a node has exited."""
+        for pid in self.pids.values():
+            status = Path(f"/proc/{pid}/status").read_text()
+            self.peak = max(self.peak, int(status.split("RssAnon:")[1].split()[0]) << 10)
+
     def send(self, path, body, method="POST"):
-        """Repeats a request like a client. Fails if a node has exited."""
+        """Repeats a request like a client."""
         headers = {"Idempotency-Key": f"{next(self.keys)}k", "Ferry-Timeout-Ms": "60000"}
         for _ in range(100):
-            for pid in self.pids.values():
-                status = Path(f"/proc/{pid}/status").read_text()
-                self.peak = max(self.peak, int(status.split("RssAnon:")[1].split()[0]) << 10)
+            self.measure()
             url = f"{self.nodes.url(self.leader)}/v1/{path}"
             answer = self.http.request(method, url, json=body, headers=headers)
             if answer.status_code not in (429, 503, 504):
@@ -106,6 +110,7 @@ class Full:
 
     def until(self, condition):
         for _ in range(3000):
+            self.measure()
             if condition():
                 return
             time.sleep(0.1)
@@ -195,14 +200,53 @@ def test_a_full_cluster_drains(fate):
         assert not any(full.counts()[it] for it in UNFINISHED)
         assert {it: nodes.pid(it) for it in (1, 2, 3)} == full.pids
         print(f"{fate.__name__}: {len(full.accepted):,} tasks, at most {full.peak // MIB} MiB")
-        if LIMIT:
+        # Dead tasks keep their memory.
+        if LIMIT and fate is not fail:
             wait_until(lambda: full.send("queues/q/tasks", {"payload": 1}).is_success, "room")
 
 
+@pytest.mark.parametrize("fans", [[300], [40, 5], [6, 6, 6]], ids=str)
+def test_trees_of_children_end_although_all_memory_is_reserved(fans):
+    """A refused parent tries again at once, and the reserved memory never returns."""
+
+    def post(path, body):
+        return http.post(f"{nodes.url(1)}/v1/{path}", json=body)
+
+    def run(task):
+        depth = task["payload"]
+        if depth == len(fans) or "records" in task:
+            return {"action": "ack"}
+        children = {"name": "c", "queue": "q", "tasks": [{"payload": depth + 1}] * fans[depth]}
+        is_started = post(f"leases/{task['lease']['id']}/children", children).is_success
+        wake = {"outcomes": fans[depth]} if is_started else {}
+        return {"action": "release", "delay_ms": DAY_MS * is_started, "wake": wake}
+
+    with (
+        Nodes(1, **SMALL | {"memory_max_bytes": str(256 * MIB)}) as nodes,
+        httpx.Client(timeout=30, verify=TLS) as http,
+    ):
+        post("queues/q/tasks", {"tasks": [{"payload": 0}] * 8}).raise_for_status()
+        later = {"queue": "later", "payload": 0, "locks": list("abcdefgh"), "delay_ms": DAY_MS}
+        steps = [later | {"ref": f"r{it}"} for it in range(8000)]
+        post("workflows", {"tasks": steps}).raise_for_status()
+        wait_until(lambda: post("queues/later/tasks", {"payload": 0}).status_code == 507, "507")
+        assert nodes.metric(1, "ferry_memory_free_bytes") < 64 * MIB
+        for _ in range(2000):
+            if not (tasks := post("queues/q/dequeue", {"max": 4}).json()["tasks"]):
+                break
+            post(
+                "leases/settle",
+                {"settle": [{"lease": it["lease"]["id"], **run(it)} for it in tasks]},
+            )
+        assert not any(nodes.get("/v1/queues/q")["counts"][it] for it in UNFINISHED)
+
+
 def test_finished_tasks_make_room_before_new_ones_are_refused():
-    with Nodes(1, memory_max_bytes=str(208 * MIB), table_bytes_max=str(1 << 30)) as nodes:
-        for _ in range(100):
-            tasks = [{"payload": 1, "labels": {it: noise(200) for it in "abc"}} for _ in range(999)]
+    with Nodes(1, memory_max_bytes=str(240 * MIB), table_bytes_max=str(1 << 30)) as nodes:
+        for _ in range(70):
+            tasks = [
+                {"payload": 1, "labels": {it: noise(200) for it in "abcdefg"}} for _ in range(999)
+            ]
             wait_until(
                 lambda tasks=tasks: (
                     nodes.send(1, "POST", "/v1/queues/q/tasks", {"tasks": tasks}).is_success
@@ -210,7 +254,7 @@ def test_finished_tasks_make_room_before_new_ones_are_refused():
                 "room",
             )
             nodes.must(1, "POST", "tasks/change", {"action": "cancel", "filter": {"queue": "q"}})
-        assert 10_000 <= nodes.get("/v1/queues/q")["counts"]["cancelled"] < 90_000
+        assert 10_000 <= nodes.get("/v1/queues/q")["counts"]["cancelled"] < 65_000
 
 
 def test_idle_connections_leave_files_for_the_state():

@@ -111,6 +111,11 @@ def is_stored(request, body):
 
 
 def stored_part(body):
+    # A long error is read again too.
+    if len(body.get("last_error", "")) > 32:
+        body = {name: value for name, value in body.items() if name != "last_error"}
+    if "failed" in body:
+        body = body | {"failed": stored_part(body["failed"])}
     return {name: value for name, value in body.items() if name not in {*READ_AGAIN, "replayed"}}
 
 

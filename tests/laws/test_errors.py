@@ -67,3 +67,21 @@ def test_searches_and_changes_select_the_same_tasks(ferry):
     for queue, word in ("sms", "green"), ("q", "blue"):
         found = ferry.all("tasks", f"&queue={queue}")
         assert [it["last_error"] for it in found] == [error(word)] * 900
+
+
+def test_a_dead_letter_stays_in_its_group_only_while_it_fails_in_the_same_way(ferry):
+    same, _ = ferry.enqueue("sms"), ferry.enqueue("sms")
+    fail(ferry, "sms", "ab", dead=True)
+    [group] = ferry.all("failures")
+    fail(ferry, "failed", "c", dead=True)
+    ferry.must("POST", f"leases/{ferry.lease('failed')[0]}/nack", {"error": "other " * 20})
+    assert [it["id"] for it in ferry.all("tasks", f"&failure={group['failure']}")] == [same]
+
+
+def test_a_repeated_response_has_no_later_error(ferry):
+    path = f"tasks/{ferry.enqueue('q')}/retry"
+    fail(ferry, "q", ["first"], dead=True)
+    for _ in range(2):
+        assert ferry.must("POST", path, key="once")["last_error"] == error("first")
+    fail(ferry, "q", ["second"], dead=True)
+    assert "last_error" not in ferry.must("POST", path, key="once")

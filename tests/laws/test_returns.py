@@ -1,5 +1,7 @@
 """Tasks that come back by a move, an import or a restore."""
 
+import pytest
+
 from cluster import wait_until
 from subject import HOUR
 
@@ -47,14 +49,15 @@ def test_a_waiting_task_moves_with_its_wait(ferry):
     assert ferry.lease("sms")
 
 
-def test_the_children_of_a_purged_dead_letter_go_on(ferry):
+@pytest.mark.parametrize("action", ["delete", "cancel"])
+def test_the_children_of_a_dead_letter_outlast_only_its_deletion(ferry, action):
     ferry.enqueue("sms")
     [lease] = ferry.lease("sms")
     children = {"name": "parts", "queue": "q", "tasks": [{"payload": 1}]}
     ferry.must("POST", f"leases/{lease}/children", children)
     ferry.must("POST", f"leases/{lease}/nack", {"dead": True})
-    ferry.must("POST", "queues/failed/purge", {"state": "all"})
-    assert ferry.lease("q")
+    ferry.must("POST", "tasks/change", {"action": action, "filter": {"queue": "failed"}})
+    assert bool(ferry.lease("q")) == (action == "delete")
 
 
 def test_a_move_with_a_rate_shows_why_it_waits_and_ends_with_its_key(ferry):

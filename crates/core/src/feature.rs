@@ -129,11 +129,13 @@ pub enum Feature {
     FreeFailureTasks,
     /// The buckets of keys are removed with their queue.
     DeletedBuckets,
-    /// Records keep no task from returning to a queue, and the children of a dead letter outlast it.
+    /// Records keep no task from returning to a queue, and the children of a dead letter outlast its deletion.
     DurableReturns,
     /// A move can select scheduled tasks, and leave those with records. One with a rate records
     /// that it waits, and checks its API key for every target.
     MoveRules,
+    /// A task that begins to wait can give up its position.
+    YieldingWaits,
 }
 
 impl Feature {
@@ -194,7 +196,8 @@ impl Feature {
             | Self::FreeFailureTasks
             | Self::DeletedBuckets
             | Self::DurableReturns
-            | Self::MoveRules => 4,
+            | Self::MoveRules
+            | Self::YieldingWaits => 4,
         }
     }
 }
@@ -256,6 +259,7 @@ impl fmt::Display for Feature {
             Self::DeletedBuckets => "removing the buckets of a deleted queue",
             Self::DurableReturns => "returning a task with records to a full queue",
             Self::MoveRules => "leaving tasks with records out of a move",
+            Self::YieldingWaits => "giving up the position of a waiting task",
             Self::Spilling => "keeping errors on disk",
             Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })

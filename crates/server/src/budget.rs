@@ -14,6 +14,8 @@ const COPIES: u64 = 3;
 
 /// Memory that a new task counts with until the next measurement.
 const TASK_MEMORY_BYTES: u64 = 1 << 10;
+/// Children borrow memory only while fewer than these wait for their first worker.
+const NEW_CHILDREN_MAX: u64 = 1_000;
 /// A shortage of memory evicts this many rows of a table at a time, and leaves those of `TABLES_MIN`.
 const EVICTED_ROWS: u64 = 2_500;
 const TABLES_MIN: TableLimits = TableLimits {
@@ -42,6 +44,9 @@ pub(crate) enum Demand {
 pub(crate) struct Cost {
     pub(crate) bytes: u64,
     pub(crate) tasks: u64,
+    /// For children: the ancestors of their parent, and the children in all queues that have not started.
+    pub(crate) ancestors: u64,
+    pub(crate) new_children: u64,
 }
 
 /// The node that lacks the space for a request.
@@ -100,7 +105,9 @@ impl Budget {
                 .shortage()
                 .or_else(|| self.levels().map(|it| self.after(it, cost)).find(is_short)),
             // They stop before leases do, so that the accepted children can run.
-            Demand::FollowUp => self.below(self.levels(), 2, cost),
+            Demand::FollowUp => self
+                .disk_below(2, cost)
+                .or_else(|| self.below(self.levels(), 2, cost).filter(|_| !self.may_borrow(cost))),
             Demand::Results | Demand::Change => self.disk_below(1, cost),
             Demand::Nothing => None,
         };
@@ -138,6 +145,20 @@ impl Budget {
             lower(&mut limits.table_bytes_max, 0, TABLES_MIN.table_bytes_max);
         }
         limits
+    }
+
+    /// Returns true if work may take memory that is reserved for other tasks. These may be its parents,
+    /// or due in a month, so waiting for them could take forever. Each generation leaves a part to
+    /// the next, whose end frees memory.
+    fn may_borrow(&self, cost: Cost) -> bool {
+        let fits = |space: &Space| {
+            space.memory.is_none_or(|memory| {
+                let half = memory.reserve_bytes() / 2;
+                space.unused_memory_bytes
+                    >= half + half / (1 + cost.ancestors) + self.taken(memory, cost)
+            })
+        };
+        cost.new_children < NEW_CHILDREN_MAX && self.nodes.iter().all(|(_, space)| fits(space))
     }
 
     fn disk_below(&self, quarters: u64, cost: Cost) -> Option<Refusal> {
@@ -188,7 +209,7 @@ impl Budget {
 mod tests {
     use super::*;
 
-    const SMALL: Cost = Cost { bytes: 10, tasks: 1 };
+    const SMALL: Cost = Cost { bytes: 10, tasks: 1, ancestors: 0, new_children: NEW_CHILDREN_MAX };
 
     /// Three voters with a minimum of 800 bytes.
     fn budget(free: &[u64]) -> Budget {
@@ -234,6 +255,16 @@ mod tests {
         let demands = [Demand::Tasks, Demand::FollowUp, Demand::Results, Demand::Change];
         assert_eq!(demands.map(&mut admitted), [300, 200, 999, 999]);
         assert_eq!(budget.pause_of_leases(), None);
+    }
+
+    #[test]
+    fn each_generation_of_children_leaves_memory_to_the_next() {
+        let mut budget = memory(0, 900);
+        let admitted = [0, 1, 3].map(|ancestors| {
+            let cost = Cost { ancestors, new_children: 0, ..SMALL };
+            (0..999).filter(|_| budget.admit(Demand::FollowUp, cost).is_ok()).count()
+        });
+        assert_eq!(admitted, [100, 200, 100]);
     }
 
     #[test]

@@ -917,7 +917,7 @@ export interface Api {
         partly_counted?: Api["TaskState"][];
         /** @description The number of payloads that this request has searched; left out without a search. */
         payloads_searched?: number;
-        /** @description The tasks with their payloads. There can be fewer than `limit` although more pages follow, if the payloads are large or the query searches payloads. */
+        /** @description The tasks with their payloads. There can be fewer than `limit` although more pages follow, if the payloads are large or the query searches payloads or errors. */
         tasks: Api["TaskDocument"][];
     };
     /**

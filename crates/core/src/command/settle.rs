@@ -130,4 +130,7 @@ pub struct Release {
     /// Set if the task waits in a durable step. Never set together with `lost` or `late`.
     #[prost(message, optional, tag = "4")]
     pub wake: Option<Wake>,
+    /// With `wake`, puts the task behind all that exist now. The leader sets this in a shortage.
+    #[prost(bool, tag = "5")]
+    pub yields: bool,
 }

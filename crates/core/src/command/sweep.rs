@@ -70,6 +70,9 @@ pub struct ErrorMatches {
     /// The last id that was searched, at which the command ends. Not set if all were.
     #[prost(uint64, optional, tag = "2")]
     pub until: Option<u64>,
+    /// Log index at the start of the search. Errors that were spilled later do not match.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
 }
 
 impl ErrorMatches {

@@ -48,6 +48,13 @@ impl Command {
             Self::ChangeTasks(change) if change.free_unique_keys => Some(Feature::FreedUniqueKeys),
             Self::ChangeTasks(change) if change.error_matches.is_some() => Some(Feature::Spilling),
             Self::ChangeTasks(change) if change.leaves_records => Some(Feature::MoveRules),
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items
+                    .iter()
+                    .any(|it| matches!(it.action, Some(Action::Release(it)) if it.yields)) =>
+            {
+                Some(Feature::YieldingWaits)
+            }
             Self::Signal(_) | Self::StartChildren(_) => Some(Feature::Records),
             Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
                 if items.iter().any(is_durable) =>

@@ -1,5 +1,7 @@
 //! The memory that the state may still take, and that it can give back.
 
+use ferry_types::TaskId;
+
 use super::Machine;
 use super::tables::Namespace;
 use super::task::{DEATH_BYTES, KEY_BYTES};
@@ -23,6 +25,16 @@ impl Machine {
             (bucket + death) * queue.counts().unfinished()
         });
         self.tasks.growth() + of_queues.sum::<u64>()
+    }
+
+    /// Returns the number of children that wait for their first worker.
+    pub const fn new_children(&self) -> u64 {
+        self.tasks.new_children()
+    }
+
+    /// Returns the parent of a task, its parent, and so on.
+    pub fn ancestors(&self, id: TaskId) -> impl Iterator<Item = TaskId> {
+        std::iter::successors(Some(id), |id| self.tasks.get(*id)?.owed_parent()).skip(1)
     }
 
     pub fn table_rows(&self) -> TableRows {

@@ -149,7 +149,7 @@ impl Machine {
         // A worker can fail an attempt without reporting an error.
         let has_failed = matches!(self.outcome(task), StateName::Retrying | StateName::Dead);
         let has_details = self.has(Feature::FailureDetails);
-        let spilled = task.spilled_error().map(|error| FailureId::new(error.failure));
+        let spilled = task.spilled_error();
         let error = task.last_error().or((has_failed && spilled.is_none()).then_some(""));
         let error = error.map(|error| without_numbers(error_line(error, has_details), has_details));
         let died_in = task.died_in().filter(|_| self.has(Feature::DeadLetters));
@@ -162,8 +162,8 @@ impl Machine {
         queues
             .into_iter()
             .filter_map(move |queue| Some(failure_id(queue?, task_type, error.as_ref()?)))
-            .chain(spilled)
-            .chain(spilled.and_then(|_| self.replaced_failure(task)))
+            .chain(spilled.map(|error| FailureId::new(error.failure)))
+            .chain(spilled.filter(|it| it.repeats_death).and_then(|_| self.replaced_failure(task)))
     }
 
     /// Returns the group of the error with which a dead letter has died, if it has had another since.

@@ -22,6 +22,12 @@ pub struct SpilledError {
     /// Id of its group of failures.
     #[prost(fixed64, tag = "2")]
     pub failure: u64,
+    /// Log index at which it was spilled, which distinguishes it from a later error in its slot.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    /// True if it also belongs to the group of the error with which this dead letter has died.
+    #[prost(bool, tag = "4")]
+    pub repeats_death: bool,
 }
 
 impl SpilledError {

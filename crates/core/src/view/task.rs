@@ -38,6 +38,8 @@ pub struct TaskView {
     /// Missing until the caller has read [`spilled_errors`](Self::spilled_errors).
     pub last_error: Option<String>,
     pub error_key: Option<ErrorKey>,
+    /// The index at which that error was spilled.
+    pub error_index: Option<u64>,
     /// The current lease. A cancelled task keeps it until the lease ends.
     pub lease: Option<TaskLease>,
     pub options: TaskOptions,
@@ -83,6 +85,7 @@ impl TaskView {
             payload_token: row.past_leases.map_or(0, |past| past.payload_token),
             finished_at: row.finished_at_ms.map(Timestamp::from_millis),
             last_error: row.last_error,
+            error_index: row.spilled_error.map(|error| error.index),
             error_key: row.spilled_error.map(|error| error.key(row.id)),
             lease: lease.map(|(token, expires_at_ms)| TaskLease {
                 id: LeaseId { task: id, token: LeaseToken::new(token) },

@@ -51,7 +51,7 @@ fn a_change_ends_where_the_search_of_the_leader_has_ended() {
     let mut node = Node::new();
     node.accept(enqueue("q", vec![NewTask::default(); 3]));
     fail(&mut node, 1);
-    let mut matches = ErrorMatches { until: Some(2), ..ErrorMatches::default() };
+    let mut matches = ErrorMatches { until: Some(2), index: 3, ..ErrorMatches::default() };
     [2, 3].into_iter().for_each(|id| matches.insert(id));
     let filter = TaskFilter { error: Some("1".into()), ..TaskFilter::default() };
     let change = ChangeTasks { filter, error_matches: Some(matches), ..ChangeTasks::default() };
@@ -63,4 +63,21 @@ fn a_change_ends_where_the_search_of_the_leader_has_ended() {
         [1, 2, 3].map(|id| node.state(id) == Some(StateName::Cancelled)),
         [false, true, false]
     );
+}
+
+#[test]
+fn an_error_from_after_the_search_does_not_match() {
+    let mut node = Node::new();
+    node.accept(enqueue("q", [NewTask::default()]));
+    fail(&mut node, 1);
+    let mut matches = ErrorMatches { index: 3, ..ErrorMatches::default() };
+    matches.insert(1);
+    fail(&mut node, 2);
+    let filter = TaskFilter { error: Some("1".into()), ..TaskFilter::default() };
+    node.accept(Command::ChangeTasks(Box::new(ChangeTasks {
+        filter,
+        error_matches: Some(matches),
+        ..ChangeTasks::default()
+    })));
+    assert_eq!(node.state(1), Some(StateName::Ready));
 }

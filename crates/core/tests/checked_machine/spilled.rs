@@ -69,7 +69,7 @@ impl CheckedMachine {
             if let Some(Command::ChangeTasks(change)) = &mut proposal.command
                 && let Some(text) = change.filter.error_text()
             {
-                let mut matches = ErrorMatches::default();
+                let mut matches = ErrorMatches { index: self.index, ..ErrorMatches::default() };
                 let keys =
                     self.stored.tasks.values().filter_map(|it| Some(it.spilled_error?.key(it.id)));
                 keys.filter(|key| self.stored.spilled.errors[key].contains(text))

@@ -45,7 +45,9 @@ pub(super) fn add_to(entry: &mut Entry, machine: &Machine, random: &mut fastrand
                         Action::Extend(it) if !it.late => {
                             it.records = vec![record.clone(); random.usize(0..3)]
                         }
-                        Action::Release(it) if !it.late && !it.lost => it.wake = wake,
+                        Action::Release(it) if !it.late && !it.lost => {
+                            (it.wake, it.yields) = (wake, random.bool())
+                        }
                         _ => {}
                     }
                 }

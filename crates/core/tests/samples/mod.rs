@@ -211,7 +211,7 @@ fn settlements() -> Vec<Settlement> {
             decline_ms: None,
         }),
         Action::Extend(Extend { lease_ms: Some(32), late: false, records: Default::default() }),
-        Action::Release(Release { delay_ms: 33, lost: false, late: false, wake: None }),
+        Action::Release(Release { delay_ms: 33, ..Release::default() }),
     ];
     let settlement =
         |action| Settlement { task: 33, token: 34, action: Some(action), report: None };

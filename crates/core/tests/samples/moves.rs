@@ -24,7 +24,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
             ..ChangeTasks::default()
         }))
     };
-    let matches = ErrorMatches { blocks: [(904, 905)].into(), until: Some(906) };
+    let matches = ErrorMatches { blocks: [(904, 905)].into(), until: Some(906), index: 912 };
     let sweep = |error_matches, leaves_records| {
         Command::ChangeTasks(Box::new(ChangeTasks {
             error_matches,
@@ -48,7 +48,13 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
         ("command-settle-late", settle(Action::Ack(Ack { late: true, ..Ack::default() }))),
         (
             "command-settle-lost",
-            settle(Action::Release(Release { delay_ms: 0, lost: true, late: false, wake: None })),
+            settle(Action::Release(Release {
+                delay_ms: 0,
+                lost: true,
+                late: false,
+                wake: None,
+                yields: false,
+            })),
         ),
         (
             "command-dequeue-key-batch",
@@ -59,6 +65,10 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
         (
             "command-put-api-key-signing",
             Command::PutApiKey(Box::new(PutApiKey { api_key: "k".into(), settings })),
+        ),
+        (
+            "command-settle-yields",
+            settle(Action::Release(Release { yields: true, ..Release::default() })),
         ),
         ("command-change-tasks-error-matches", sweep(Some(matches), false)),
         ("command-change-tasks-leaves-records", sweep(None, true)),
@@ -72,7 +82,7 @@ pub(crate) fn task() -> TaskRow {
 }
 
 pub(crate) fn spilled_task() -> TaskRow {
-    let spilled = Some(SpilledError { slot: 1, failure: 907 });
+    let spilled = Some(SpilledError { slot: 1, failure: 907, index: 913, repeats_death: true });
     let error = Some(Box::new(ReplacedError { text: Some("e".into()), spilled }));
     let death = StoredDeath {
         at_ms: 908,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ferry_core::command::{
     Action, Dequeue, Extend, Operation, Settle, Settlement, Step, TaskAction, TaskFilter,
 };
-use ferry_core::{Command, Direction, Machine, Proposal, StateName};
+use ferry_core::{Command, Direction, Feature, Machine, Proposal, StateName};
 use ferry_types::TaskId;
 use ferry_types::limits::{LARGE_ROW_BYTES, REQUEST_TIMEOUT, TASKS_PER_REQUEST_MAX};
 use hyper::Method;
@@ -18,6 +18,8 @@ use crate::state::Services;
 
 /// A larger settlement adds more than the end of its lease frees.
 const SMALL_SETTLEMENT_BYTES: usize = 256;
+/// Later generations of children share one limit.
+const ANCESTORS_MAX: usize = 16;
 
 /// Refuses new tasks that would spend a third of their time in the queue of proposals. They would
 /// otherwise time out after the work for them is done, and delay the writes of workers.
@@ -42,8 +44,9 @@ pub(super) fn is_enqueue(request: &ApiRequest) -> bool {
 /// they cost no lease.
 pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Result<(), ApiError> {
     check_brake(services, command)?;
+    yield_in_shortage(services, command);
     let admit = |command: &Command| {
-        let cost = Cost { bytes: command.encoded_len() as u64, tasks: new_tasks(command) as u64 };
+        let cost = cost(services, command);
         services.resources.budget().admit(demand(command), cost)
     };
     let Err((node, shortage)) = admit(command) else { return Ok(()) };
@@ -55,6 +58,31 @@ pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Resul
         keep_leases(services, settlements(command));
         ApiError::work_paused(node, &shortage)
     })
+}
+
+fn cost(services: &Services, command: &Command) -> Cost {
+    let (bytes, tasks) = (command.encoded_len() as u64, new_tasks(command) as u64);
+    let Command::StartChildren(start) = command else {
+        return Cost { bytes, tasks, ..Cost::default() };
+    };
+    services.replica.view(|_, machine| {
+        let ancestors =
+            machine.ancestors(TaskId::new(start.task)).take(ANCESTORS_MAX).count() as u64;
+        Cost { bytes, tasks, ancestors, new_children: machine.new_children() }
+    })
+}
+
+/// Parents whose children were refused wait briefly, and try again. In their old positions, they would
+/// take all workers from the accepted children, which can end the shortage.
+fn yield_in_shortage(services: &Services, command: &mut Command) {
+    for settlement in settlements(command) {
+        if let Some(Action::Release(release)) = &mut settlement.action
+            && release.wake.is_some()
+        {
+            release.yields = services.replica.format_level() >= Feature::YieldingWaits.level()
+                && services.resources.budget().shortage().is_some();
+        }
+    }
 }
 
 /// Refuses to end tasks while a disk cannot take the changes to those that depend on them.
@@ -173,7 +201,11 @@ pub(super) fn demand(command: &Command) -> Demand {
         Command::Settle(settle) => settlements(settle.items.len()),
         Command::Dequeue(dequeue) => settlements(dequeue.settle.len() + dequeue.queues.len()),
         // Dead tasks have no memory reserved for further attempts.
-        Command::ChangeTasks(change) if change.action() == TaskAction::Retry => Demand::FollowUp,
+        Command::ChangeTasks(change)
+            if matches!(change.action(), TaskAction::Retry | TaskAction::Move) =>
+        {
+            Demand::FollowUp
+        }
         Command::ChangeTasks(change) if change.action() != TaskAction::Delete => Demand::Change,
         Command::PutQueue(_) | Command::PutSchedule(_) | Command::PutApiKey(_)
             if command.encoded_len() as u64 >= LARGE_ROW_BYTES =>

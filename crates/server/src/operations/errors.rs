@@ -11,8 +11,8 @@ use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
 
-/// Completes the task in a reply. That may be a stored one, so the error of a task that has moved
-/// since is left out: a worker of another queue may have replaced it.
+/// Completes the task in a reply. That may be a stored one, so an error that was replaced since is
+/// left out.
 pub(crate) async fn with_errors(
     services: &Services,
     request: &ApiRequest,
@@ -24,9 +24,8 @@ pub(crate) async fn with_errors(
     }
     read_disk(services, request, index, |replica| {
         replica.read_errors(view.spilled_errors())?;
-        let has_moved =
-            replica.view(|_, machine| machine.queue_of_task(view.id) != Some(&view.queue));
-        if view.error_key.take().is_some() && has_moved {
+        let present = replica.view(|_, machine| machine.task(view.id)?.error_index);
+        if view.error_key.take().is_some() && present != view.error_index {
             view.last_error = None;
         }
         Ok(view)
@@ -66,11 +65,13 @@ pub(super) async fn add_matches(
     change: &mut ChangeTasks,
 ) -> Result<(), ApiError> {
     let (mut matches, mut after) = (ErrorMatches::default(), change.from.map_or(0, |it| it.after));
+    let mut start = None;
     loop {
         let (index, (keys, until)) = access::view(services, request, |index, machine, grants| {
             grants.check_filter(Permission::Manage, &change.filter)?;
             Ok((index, machine.errors_to_search(change, after)))
         })?;
+        matches.index = *start.get_or_insert(index.get());
         for key in matching(services, request, index, keys, &change.filter).await? {
             matches.insert(key.task);
         }

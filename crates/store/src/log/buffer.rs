@@ -187,7 +187,17 @@ impl LogBuffer {
         // The next write replaces the last page, which must not be read at the same time.
         let page = PAGE_BODY_BYTES as u64;
         self.final_until = (number, end / page * page);
-        while self.cache.bytes() > self.options.cache_bytes {
+        self.shrink_cache(self.options.cache_bytes);
+    }
+
+    /// Frees the segments that a recovery has read, each of which a single cached entry would keep.
+    pub(super) fn finish_recovery(&mut self) {
+        self.shrink_cache(0);
+        self.cache.copy_payloads();
+    }
+
+    fn shrink_cache(&mut self, bytes_max: usize) {
+        while self.cache.bytes() > bytes_max {
             let first = self.cache.first().and_then(|index| self.index.get(index));
             if first.is_none_or(|location| (location.segment, location.end()) > self.final_until) {
                 break;

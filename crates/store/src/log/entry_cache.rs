@@ -32,6 +32,14 @@ impl EntryCache {
         self.bytes
     }
 
+    pub(super) fn copy_payloads(&mut self) {
+        for (entry, _) in &mut self.entries {
+            if let crate::Payload::Commands(commands) = &mut entry.payload {
+                *commands = bytes::Bytes::copy_from_slice(commands);
+            }
+        }
+    }
+
     pub(super) fn pop_first(&mut self) {
         if let Some((_, bytes)) = self.entries.pop_front() {
             self.bytes -= bytes;

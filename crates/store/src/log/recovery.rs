@@ -50,6 +50,7 @@ pub(super) fn open(
     if recorded_last != Some(segment.number()) {
         last_segment.write(segment.number())?;
     }
+    buffer.finish_recovery();
     Ok((buffer, SegmentWriter { files, last_segment, segment }))
 }
 

@@ -12,7 +12,7 @@ use super::work::TASK_STEPS;
 use crate::Change;
 use crate::machine::Machine;
 use crate::machine::task::Task;
-use crate::row::ErrorKey;
+use crate::row::{ErrorKey, SpilledError};
 
 /// The spilled rows of the tasks that an entry has removed, even if a transaction has undone that.
 #[derive(Debug, Default)]
@@ -54,9 +54,15 @@ impl Machine {
             self.tasks.change(id, &mut self.queues, Task::store_death_from_history);
         }
         let task = self.tasks.get(id).expect(EXISTS);
-        let failures = [self.failures_of(task).next(), self.replaced_failure(task)];
-        let failures = failures.map(|id| id.map_or(0, FailureId::get));
-        self.tasks.change(id, &mut self.queues, |task| task.spill(id, failures, rows));
+        let replaced = self.replaced_failure(task);
+        let repeats_death = self.failures_of(task).any(|failure| Some(failure) == replaced);
+        let errors = [self.failures_of(task).next(), replaced].map(|failure| SpilledError {
+            slot: 0,
+            failure: failure.map_or(0, FailureId::get),
+            index: task.index.get(),
+            repeats_death,
+        });
+        self.tasks.change(id, &mut self.queues, |task| task.spill(id, errors, rows));
         self.tasks.get(id).expect(EXISTS)
     }
 }

@@ -229,8 +229,9 @@ impl Machine {
         };
         let matches = command.error_matches.as_ref();
         let has_error = |id: TaskId, task: &Task| {
-            command.filter.error_text().and(task.spilled_error()).is_none()
-                || matches.is_some_and(|matches| matches.contains(id.get()))
+            command.filter.error_text().and(task.spilled_error()).is_none_or(|error| {
+                matches.is_some_and(|it| error.index <= it.index && it.contains(id.get()))
+            })
         };
         let is_wanted = |id: TaskId, task: &Task| {
             id.get() < from.before && is_changeable(id, task) && has_error(id, task)

@@ -238,7 +238,7 @@ impl ApplyContext<'_> {
             return Ok(accepted(lease.task, state, attempt));
         }
         if let Some(wake) = release.wake {
-            return Ok(self.begin_wait(lease.task, release.delay_ms, wake));
+            return Ok(self.begin_wait(lease.task, release, wake));
         }
         let attempt = attempt.saturating_sub(1);
         let now = self.machine.now();

@@ -44,6 +44,7 @@ struct TaskIndexes {
     kept_for_workflows: BTreeSet<TaskId>,
     /// Sum of [`Task::growth`].
     growth: u64,
+    new_children: u64,
 }
 
 impl Tasks {
@@ -84,6 +85,10 @@ impl Tasks {
 
     pub(crate) const fn growth(&self) -> u64 {
         self.indexes.growth
+    }
+
+    pub(crate) const fn new_children(&self) -> u64 {
+        self.indexes.new_children
     }
 
     pub(crate) const fn table(&self) -> &TaskPages {
@@ -232,10 +237,10 @@ impl Tasks {
     /// Makes a new task the child with this number.
     pub(crate) fn link(&mut self, parent: TaskId, id: TaskId, number: u32) {
         let mut task = self.table.get_mut(id).expect("the caller has just added the task");
-        self.indexes.growth -= task.growth();
+        self.indexes.remove(id, &task);
         let durable = task.durable_mut();
         (durable.parent, durable.child, durable.owes_outcome) = (parent.get(), number, true);
-        self.indexes.growth += task.growth();
+        self.indexes.insert(id, &task);
         self.children.insert((parent, id));
     }
 
@@ -297,6 +302,7 @@ impl Tasks {
 impl TaskIndexes {
     fn insert(&mut self, id: TaskId, task: &Task) {
         self.growth += task.growth();
+        self.new_children += u64::from(task.is_new_child());
         if let Some(deadline) = task.deadline() {
             self.deadlines.insert((deadline, id));
         }
@@ -310,6 +316,7 @@ impl TaskIndexes {
 
     fn remove(&mut self, id: TaskId, task: &Task) {
         self.growth -= task.growth();
+        self.new_children -= u64::from(task.is_new_child());
         if let Some(deadline) = task.deadline() {
             self.deadlines.remove(&(deadline, id));
         }

@@ -83,8 +83,8 @@ impl Task {
                 || self.failed().and_then(|it| it.error.as_deref()).is_some_and(is_long))
     }
 
-    /// `failures` are the groups of the last error and of the replaced one.
-    pub(crate) fn spill(&mut self, id: TaskId, failures: [u64; 2], rows: &mut Vec<Change>) {
+    /// `errors` stand for the last error and the replaced one, and lack only their slots.
+    pub(crate) fn spill(&mut self, id: TaskId, errors: [SpilledError; 2], rows: &mut Vec<Change>) {
         let has_long_error = self.last_error().is_some_and(is_long);
         if has_long_error {
             self.keep_failure();
@@ -94,10 +94,10 @@ impl Task {
             let written = std::mem::take(&mut details.history.written);
             rows.push(Change::PutHistory(id, details.spilled.add_history(), written.into()));
         }
-        self.spill_errors(id, failures, rows);
+        self.spill_errors(id, errors, rows);
     }
 
-    fn spill_errors(&mut self, id: TaskId, failures: [u64; 2], rows: &mut Vec<Change>) {
+    fn spill_errors(&mut self, id: TaskId, errors: [SpilledError; 2], rows: &mut Vec<Change>) {
         let mut slots = 0;
         let mut put = |slot: u32, text: String| {
             let key = ErrorKey { task: id.get(), slot };
@@ -110,7 +110,7 @@ impl Task {
             if let Some(replaced) = past.death_mut().and_then(|death| death.error.as_mut()) {
                 if let Some(text) = replaced.text.take_if(|text| is_long(text)) {
                     put(slot, text);
-                    replaced.spilled = Some(SpilledError { slot, failure: failures[1] });
+                    replaced.spilled = Some(SpilledError { slot, ..errors[1] });
                 }
                 slot = u32::from(replaced.spilled.is_some_and(|it| it.slot == 0));
             }
@@ -118,7 +118,7 @@ impl Task {
                 && is_long(text)
             {
                 put(slot, std::mem::take(text).into());
-                past.error = Some(LastError::Spilled(SpilledError { slot, failure: failures[0] }));
+                past.error = Some(LastError::Spilled(SpilledError { slot, ..errors[0] }));
             }
         });
         let details = self.details_mut();

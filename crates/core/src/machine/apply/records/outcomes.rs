@@ -43,8 +43,11 @@ impl ApplyContext<'_> {
         &mut self,
         Ending { id, durable, state, error, is_dead_letter }: Ending,
     ) {
-        let has_died = is_dead_letter && self.machine.has(Feature::DurableReturns);
-        let is_abandoned = !has_died && !matches!(state, StateName::Succeeded | StateName::Dead);
+        let is_deleted_letter = is_dead_letter
+            && state == StateName::Unknown
+            && self.machine.has(Feature::DurableReturns);
+        let is_abandoned =
+            !is_deleted_letter && !matches!(state, StateName::Succeeded | StateName::Dead);
         if is_abandoned && durable.unfinished_children() > 0 {
             self.leave(LeftoverRow { task: id.get(), records: 0 });
         }
