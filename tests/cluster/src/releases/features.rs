@@ -35,6 +35,17 @@ impl Example<'_> {
             | "TableShares" | "NumberedKeys" | "FirstStart" | "UnquotedKeys" | "WorkerOwners"
             | "TimeOffset" | "BackupTime" | "UnregisteredDrain" | "DeadLetters"
             | "WorkerReplies" | "SplitRequests" | "PastLeases" | "RealAges" | "CrowdedLocks" => {}
+            "FreeFailureTasks" | "DeletedBuckets" | "DurableReturns" | "YieldingWaits" => {}
+            "Spilling" => {
+                let nack = json!({"error": "no route to the host ".repeat(20), "dead": true});
+                self.attempt("nack", nack).await;
+                self.post("queues/*/redrive", json!({"filter": {"error": "no route"}})).await;
+            }
+            "MoveRules" => {
+                client.enqueue(name, json!({"payload": 1, "delay_ms": HOUR_MS})).await;
+                let filter = json!({"state": "scheduled"});
+                self.post("queues/*/move", json!({"to": "Spilling", "filter": filter})).await;
+            }
             "ApiKeys" => self.put("api-keys/*", json!({"secret_sha256": ["a".repeat(64)]})).await,
             "SigningKeys" => {
                 let key = json!({"id": "FERRYABCDEFGHIJKLMNO", "secret": "s".repeat(40)});
