@@ -7,7 +7,7 @@ use crate::machine::apply::ApplyContext;
 
 #[derive(Clone, Copy)]
 enum Pending {
-    /// Those of tasks, replies and keys, and then the tasks of deleted queues.
+    /// Deadlines of tasks, replies and keys. Also removes the tasks of deleted queues.
     Deadlines,
     PacedMove,
     /// The replies of this entry to requests with numbered keys.
