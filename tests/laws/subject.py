@@ -36,12 +36,12 @@ def without(names, records):
 
 
 class Subject(Cluster):
-    def __init__(self, clock, scratch, nodes=1, **settings):
-        self.scratch = scratch
+    def __init__(self, clock, scratch, nodes=1, shift=None, **settings):
+        self.clock, self.scratch = clock, scratch
         self.environment = {"LD_PRELOAD": str(clock), "CLOCK_ERROR_FILE": str(scratch / "shift")}
         # Each run begins at a full hour, so that cron expressions fire in the same steps.
         self.shift = 0
-        self._shift_clock(-int(time.time()) % 3600)
+        self._shift_clock(-int(time.time()) % 3600 if shift is None else shift)
         super().__init__(nodes, self.environment, **settings)
         self.connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
 

@@ -11,10 +11,12 @@ from generator import EXEMPT_FIELDS, EXEMPT_ROUTES, is_exempt
 from history import SETTINGS, History
 from permissions import Permissions
 from promises import Progress, Promises
+from restores import Restores
 from subject import Subject
 from transfers import Inverse, Reloads
 
-LAWS = [Repetitions, Independence, Acks, Records, Permissions, Promises, Inverse, Reloads, Progress]
+LAWS = [Repetitions, Independence, Acks, Records, Permissions, Promises]
+LAWS += [Inverse, Reloads, Restores, Progress]
 SEEDS = range(*map(int, os.environ.get("FERRY_SEEDS", "0..6").split("..")))
 STEPS = 500
 

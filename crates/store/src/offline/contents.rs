@@ -1,8 +1,8 @@
 //! Counts the rows of a source.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ferry_core::row::{CountersRow, QueueRow, ScheduleRow, TaskRow};
+use ferry_core::row::{CountersRow, QueueRow, ScheduleRow, TaskRow, WorkflowRow};
 use ferry_core::{FORMAT_LEVELS, StateName};
 use ferry_types::limits::FAILURE_SUFFIX;
 use ferry_types::{QueueName, ScheduleName};
@@ -28,8 +28,10 @@ pub struct Contents {
     pub workflows: u64,
     pub limits: u64,
     pub api_keys: u64,
-    /// Unfinished tasks that get a failure task if their lease or their time to live ends, by its type.
+    /// The failure tasks that the ends of leases and of times to live can add, by type.
     pub failure_tasks: BTreeMap<String, u64>,
+    /// Workflows that such an end can fail. Their rows follow those of the tasks.
+    endangered_workflows: BTreeSet<u64>,
     last_key: Vec<u8>,
 }
 
@@ -91,7 +93,9 @@ impl Contents {
                     *queue.tasks.entry(state).or_default() += 1;
                     queue.payload_bytes = queue.payload_bytes.checked_add(task.payload_bytes)?;
                     let has_deadline = task.ttl_ends_at_ms.or(task.expires_at_ms).is_some();
-                    if task.options.on_failure && has_deadline && !task.has_outcome() {
+                    let can_fail = has_deadline && !task.has_outcome();
+                    self.endangered_workflows.extend(task.workflow.filter(|_| can_fail));
+                    if task.options.on_failure && can_fail {
                         let name = format!("{}{FAILURE_SUFFIX}", task.options.task_type());
                         *self.failure_tasks.entry(name).or_default() += 1;
                     }
@@ -102,7 +106,15 @@ impl Contents {
                 schedule.parse::<ScheduleName>().ok()?;
                 self.schedules.insert(schedule, settings.paused);
             }
-            Keyspace::Workflow => self.workflows += 1,
+            Keyspace::Workflow => {
+                self.workflows += 1;
+                let WorkflowRow { first_task, options, .. } = WorkflowRow::decode(value).ok()?;
+                if self.endangered_workflows.remove(&first_task)
+                    && let Some(task) = options.and_then(|it| it.on_failure)
+                {
+                    *self.failure_tasks.entry(task.task_type).or_default() += 1;
+                }
+            }
             Keyspace::Limit => self.limits += 1,
             Keyspace::ApiKey => self.api_keys += 1,
             Keyspace::Meta
