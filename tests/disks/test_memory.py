@@ -4,6 +4,7 @@ FERRY_MEMORY_MIB=512 runs this at full size, with default settings and control g
 """
 
 import itertools
+import json
 import os
 import resource
 import socket
@@ -23,7 +24,6 @@ LIMIT = int(os.environ.get("FERRY_MEMORY_MIB", "0")) * MIB
 SMALL = {"memory_max_bytes": str(184 * MIB), "memory_reserved_percent": "1000"}
 DAY_MS = 86_400_000
 UNFINISHED = ("scheduled", "ready", "leased", "retrying")
-FRAMES = "".join(f'\n  File "/app/{noise(12)}.py", line {it}, in send' for it in range(75))
 
 
 @contextmanager
@@ -151,7 +151,7 @@ def succeed(full):
 
 def fail(full):
     def nack():
-        return {"action": "nack", "delay_ms": DAY_MS, "error": noise(300) + FRAMES}
+        return {"action": "nack", "delay_ms": DAY_MS, "error": noise(4000)}
 
     full.fill()
     full.run_all(nack)
@@ -205,9 +205,11 @@ def test_a_full_cluster_drains(fate):
             wait_until(lambda: full.send("queues/q/tasks", {"payload": 1}).is_success, "room")
 
 
-@pytest.mark.parametrize("fans", [[300], [40, 5], [6, 6, 6]], ids=str)
-def test_trees_of_children_end_although_all_memory_is_reserved(fans):
-    """A refused parent tries again at once, and the reserved memory never returns."""
+@pytest.mark.parametrize(
+    ("fans", "queue"), [([300], "q"), ([300], "low"), ([40, 5], "low"), ([6, 6, 6], "q")], ids=str
+)
+def test_trees_of_children_end_although_all_memory_is_reserved(fans, queue):
+    """A refused parent tries again at once, before its children. No reserved memory returns."""
 
     def post(path, body):
         return http.post(f"{nodes.url(1)}/v1/{path}", json=body)
@@ -216,7 +218,8 @@ def test_trees_of_children_end_although_all_memory_is_reserved(fans):
         depth = task["payload"]
         if depth == len(fans) or "records" in task:
             return {"action": "ack"}
-        children = {"name": "c", "queue": "q", "tasks": [{"payload": depth + 1}] * fans[depth]}
+        child = {"payload": depth + 1, "priority": 8 - depth}
+        children = {"name": "c", "queue": queue, "tasks": [child] * fans[depth]}
         is_started = post(f"leases/{task['lease']['id']}/children", children).is_success
         wake = {"outcomes": fans[depth]} if is_started else {}
         return {"action": "release", "delay_ms": DAY_MS * is_started, "wake": wake}
@@ -225,20 +228,48 @@ def test_trees_of_children_end_although_all_memory_is_reserved(fans):
         Nodes(1, **SMALL | {"memory_max_bytes": str(256 * MIB)}) as nodes,
         httpx.Client(timeout=30, verify=TLS) as http,
     ):
-        post("queues/q/tasks", {"tasks": [{"payload": 0}] * 8}).raise_for_status()
+        post("queues/q/tasks", {"tasks": [{"payload": 0, "priority": 9}] * 12}).raise_for_status()
         later = {"queue": "later", "payload": 0, "locks": list("abcdefgh"), "delay_ms": DAY_MS}
         steps = [later | {"ref": f"r{it}"} for it in range(8000)]
         post("workflows", {"tasks": steps}).raise_for_status()
         wait_until(lambda: post("queues/later/tasks", {"payload": 0}).status_code == 507, "507")
         assert nodes.metric(1, "ferry_memory_free_bytes") < 64 * MIB
         for _ in range(2000):
-            if not (tasks := post("queues/q/dequeue", {"max": 4}).json()["tasks"]):
-                break
-            post(
-                "leases/settle",
-                {"settle": [{"lease": it["lease"]["id"], **run(it)} for it in tasks]},
-            )
-        assert not any(nodes.get("/v1/queues/q")["counts"][it] for it in UNFINISHED)
+            dequeue = {"queues": sorted({"q", queue}, reverse=True), "max": 8, "wait_ms": 50}
+            if tasks := post("dequeue", dequeue).json()["tasks"]:
+                settle = [{"lease": it["lease"]["id"], **run(it)} for it in tasks]
+                post("leases/settle", {"settle": settle})
+            elif not any(nodes.get("/v1/queues/q")["counts"][it] for it in UNFINISHED):
+                return
+        raise AssertionError("the parents starve their children")
+
+
+def test_parents_that_wait_for_room_outlast_a_restart_and_wake_when_it_returns():
+    with Nodes(1, **SMALL) as nodes, nodes.connect(1) as post:
+        nodes.must(1, "POST", "queues/q/tasks", {"tasks": [{"payload": 0}] * 300})
+        leases = nodes.must(1, "POST", "queues/q/dequeue", {"max": 300, "lease_ms": 600_000})
+        children = json.dumps({"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 1000})
+        refused = 0
+        for lease in (it["lease"]["id"] for it in leases["tasks"]):
+            if post(f"/v1/leases/{lease}/children", children) == 507:
+                refused += 1
+                assert post(f"/v1/leases/{lease}/release", '{"delay_ms": 1000, "wake": {}}') == 200
+        nodes.kill(1)
+        nodes.start(1)
+        assert nodes.get("/v1/queues/q")["counts"]["scheduled"] > 100
+        nodes.must(1, "DELETE", "queues/parts?force=true")
+        wait_until(lambda: nodes.get("/v1/queues/q")["counts"]["ready"] == refused, "all wake")
+
+
+@pytest.mark.parametrize(("settings", "reserves"), [({}, True), ({"format_level_max": "3"}, False)])
+def test_only_a_new_cluster_reserves_memory_by_default(settings, reserves):
+    with Nodes(1, **settings) as nodes:
+        nodes.must(1, "POST", "queues/q/tasks", {"payload": 1, "type": "t", "on_failure": True})
+        nodes.snapshot(1)
+        # A node measures before it is ready.
+        nodes.kill(1)
+        nodes.start(1)
+        assert bool(nodes.metric(1, "ferry_memory_reserved_bytes")) == reserves
 
 
 def test_finished_tasks_make_room_before_new_ones_are_refused():

@@ -77,7 +77,8 @@ class Permissions(Law):
             # A dead letter takes its records back to the queue in which it died.
             if "moved_from" in old and task.get("records", 0) > old.get("records", 0):
                 added = (self.subject.records(task) or [])[old.get("records", 0) :]
-                if any(it["kind"] not in ("signal", "outcome") for it in added):
+                steps = [it["name"] for it in added if it["kind"] not in ("signal", "outcome")]
+                if not all(it.startswith(f"$ferry:only-in:{old['queue']} ") for it in steps):
                     self.require_writer(request, old["moved_from"], task)
         self.follow(
             [it for it in self.history.tasks.values() if before.get(it["id"]) != it], request

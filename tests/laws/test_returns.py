@@ -3,6 +3,7 @@
 import pytest
 
 from cluster import wait_until
+from sequences import Ferry
 from subject import HOUR
 
 CHARGE = {"records": [{"name": "charge", "value": "x" * 2000}]}
@@ -14,16 +15,38 @@ def record(ferry, queue, **end):
     ferry.must("POST", f"leases/{lease}/release", end)
 
 
-def test_no_key_forges_the_records_of_another_queue(ferry):
-    ferry.add_key("reader", consume=["failed"])
-    ferry.add_key("producer", produce=["sms"], manage=["own"])
-    task = ferry.enqueue("sms")
-    ferry.end("sms")
-    path = f"/v1/leases/{ferry.lease('failed')[0]}/extend"
-    assert ferry.send("POST", path, CHARGE, caller="reader").status == 403
-    assert ferry.send("POST", path, {}, caller="reader").status == 200
-    assert "records" not in ferry.task(task)
+@pytest.mark.parametrize("name", ["charge", "c" * 256, "$ferry:only-in:sms charge"], ids=len)
+def test_the_steps_of_a_dead_letter_count_only_where_their_worker_may_write(ferry, name):
+    def names(lease):
+        return [it["name"] for it in ferry.must("GET", f"leases/{lease}/records")["records"]]
 
+    ferry.add_key("reader", consume=["failed"])
+    ferry.enqueue("sms")
+    ferry.end("sms")
+    [lease] = ferry.lease("failed")
+    records = [{"name": name}, {"kind": "decision", "name": "ok", "value": {"signal": 0}}]
+    ferry.must("POST", f"leases/{lease}/extend", {"records": records}, caller="reader")
+    assert names(lease) == [name, "ok"]
+    ferry.must("POST", f"leases/{lease}/release", {})
+    ferry.run("import", ferry.export_and_purge("failed"))
+    ferry.must("POST", "queues/failed/move", {})
+    assert names(*ferry.lease("sms")) == [f"$ferry:only-in:failed {name}"]
+
+
+def test_settings_decide_which_keys_bring_records_into_a_queue(clock, tmp_path):
+    settings = {"legacy_rules": "move_records", "guard_dead_letter_queues": "true"}
+    with Ferry(clock, tmp_path, **settings) as ferry:
+        ferry.add_key("app", produce=["pay", "own"], manage=["own", "new"])
+        ferry.enqueue("own"), ferry.enqueue("pay")
+        record(ferry, "own")
+        assert ferry.must("POST", "queues/own/move", {"to": "pay"}, caller="app") == {"moved": 1}
+        for queue, status in ("pay", 403), ("own", 201):
+            put = ferry.send("PUT", "/v1/queues/new", {"dead_letter_queue": queue}, caller="app")
+            assert put.status == status
+
+
+def test_a_producer_moves_no_records_into_a_queue(ferry):
+    ferry.add_key("producer", produce=["sms"], manage=["own"])
     forged, _ = ferry.enqueue("own"), ferry.enqueue("own")
     record(ferry, "own")
     moved = ferry.must("POST", "queues/own/move", {"to": "sms"}, caller="producer")

@@ -1,13 +1,14 @@
-"""`legacy_rules` brings back the rules of release 0.1.0, except those that lost messages."""
+"""`legacy_rules` brings back the rules of earlier releases, except those that lost messages."""
 
 import pytest
 
-from conftest import FIFO, Cluster, kill, new_queue, redrive
+from conftest import FIFO, Cluster, kill, new_queue, redrive, with_headers
 
 
 @pytest.fixture(scope="module")
 def node():
-    with Cluster(nodes=1, legacy_rules="sqs_counts, sqs_order, sqs_route, sqs_times") as node:
+    rules = "sqs_counts, sqs_order, sqs_route, sqs_times, sqs_traces"
+    with Cluster(nodes=1, legacy_rules=rules) as node:
         yield node
 
 
@@ -69,3 +70,9 @@ def test_requests_count_as_other(node, queue):
     metrics = node.http("GET", f"{node.urls[0]}/metrics")[2]
     assert 'ferry_http_requests_total{route="other",status="200"}' in metrics
     assert 'ferry_http_requests_total{route="sqs",status="200"}' not in metrics
+
+
+def test_a_trace_with_only_a_root_is_kept(node, create):
+    queue = create()
+    queue.through(with_headers(node.client(node.urls[0]), {"X-Amzn-Trace-Id": "Root=1-57"})).send()
+    assert only_task(node, queue)["labels"] == {"AWSTraceHeader": "Root=1-57"}

@@ -38,7 +38,7 @@ pub use queue::{
 pub use schedule::{
     CatchUp, Cron, DeleteSchedule, Fire, Firing, PutSchedule, Recurrence, ScheduleSettings,
 };
-pub use settle::{Ack, Action, Extend, Nack, Release, Report, Settle, Settlement};
+pub use settle::{Ack, Action, Extend, Nack, Release, Report, RoomWait, Settle, Settlement};
 pub use sweep::{ChangeTasks, ErrorMatches, Sweep, TaskAction, TaskFilter};
 pub use task::record::{Record, RecordKind, Signal, StartChildren, Wake};
 pub use task::{Cancel, ChangeTask, Retry, RunNow};

@@ -134,8 +134,8 @@ pub enum Feature {
     /// A move can select scheduled tasks, and leave those with records. One with a rate records
     /// that it waits, and checks its API key for every target.
     MoveRules,
-    /// A task that begins to wait can give up its position.
-    YieldingWaits,
+    /// A parent can wait for the room that its children need.
+    RoomWaits,
 }
 
 impl Feature {
@@ -197,7 +197,7 @@ impl Feature {
             | Self::DeletedBuckets
             | Self::DurableReturns
             | Self::MoveRules
-            | Self::YieldingWaits => 4,
+            | Self::RoomWaits => 4,
         }
     }
 }
@@ -259,7 +259,7 @@ impl fmt::Display for Feature {
             Self::DeletedBuckets => "removing the buckets of a deleted queue",
             Self::DurableReturns => "returning a task with records to a full queue",
             Self::MoveRules => "leaving tasks with records out of a move",
-            Self::YieldingWaits => "giving up the position of a waiting task",
+            Self::RoomWaits => "waiting for room",
             Self::Spilling => "keeping errors on disk",
             Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })

@@ -63,7 +63,7 @@ pub use event::EventName;
 pub use feature::Feature;
 pub use format_level::{FORMAT_LEVELS, UnreadableEntry};
 pub use machine::dead_letter::Death;
-pub use machine::memory::TableRows;
+pub use machine::memory::{RoomLine, TableRows};
 pub use machine::restore::RestoreBuilder;
 pub use machine::{Applied, Machine, Outcome};
 pub use rejection::Rejection;

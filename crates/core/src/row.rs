@@ -86,6 +86,9 @@ pub struct CountersRow {
     /// Real time at which the last recorded backup was taken, or 0 if there is none.
     #[prost(uint64, tag = "16")]
     pub last_backup_ms: u64,
+    /// True if the level has risen from 2 or 3, at which nodes reserved no memory, to 4 or more.
+    #[prost(bool, tag = "17")]
+    pub predates_reservations: bool,
 }
 
 impl CountersRow {

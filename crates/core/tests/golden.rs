@@ -352,6 +352,8 @@ fn check_bounds(golden: &mut Golden) {
         ..CountersRow::default()
     };
     golden.check(("row-counters-bounds", counters));
+    golden
+        .check(("row-counters-upgraded", CountersRow { predates_reservations: true, ..counters }));
     let old = OldKeyRules { updated: Some("k".into()), fair: true, key_concurrency: Some(506) };
     let queue = QueueRow { old_key_rules: Some(Box::new(old)), ..rows().queue };
     golden.check(("row-queue-old-key-rules", queue));

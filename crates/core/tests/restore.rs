@@ -25,6 +25,7 @@ const COUNTERS: CountersRow = CountersRow {
     last_backup_ms: 0,
     time_offset: None,
     deadlines_held: false,
+    predates_reservations: false,
     recent_events_bytes: 0,
     recent_events_from: 0,
     fitting_events_from: 0,

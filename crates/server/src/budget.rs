@@ -4,8 +4,8 @@
 //! none of it. Work that ends a shortage gets a part, and the rest remains for deletions and for the
 //! node itself. Memory that accepted tasks may still take never counts as free.
 
-use ferry_core::TableRows;
-use ferry_core::command::TableLimits;
+use ferry_core::command::{RoomWait, TableLimits};
+use ferry_core::{Machine, TableRows};
 use ferry_replica::{Resource, Shortage, Space};
 use ferry_types::NodeId;
 
@@ -14,7 +14,7 @@ const COPIES: u64 = 3;
 
 /// Memory that a new task counts with until the next measurement.
 const TASK_MEMORY_BYTES: u64 = 1 << 10;
-/// Children borrow memory only while fewer than these wait for their first worker.
+/// Children borrow memory only while fewer than these wait for their first worker in their queue.
 const NEW_CHILDREN_MAX: u64 = 1_000;
 /// A shortage of memory evicts this many rows of a table at a time, and leaves those of `TABLES_MIN`.
 const EVICTED_ROWS: u64 = 2_500;
@@ -44,9 +44,19 @@ pub(crate) enum Demand {
 pub(crate) struct Cost {
     pub(crate) bytes: u64,
     pub(crate) tasks: u64,
-    /// For children: the ancestors of their parent, and the children in all queues that have not started.
+    /// For children: the ancestors of their parent, and the children in their queue that have not started.
     pub(crate) ancestors: u64,
     pub(crate) new_children: u64,
+}
+
+impl Cost {
+    pub(crate) fn of_parent(machine: &Machine, room: RoomWait) -> Self {
+        Self {
+            ancestors: room.ancestors.into(),
+            new_children: machine.new_children(room),
+            ..Self::default()
+        }
+    }
 }
 
 /// The node that lacks the space for a request.
@@ -104,10 +114,7 @@ impl Budget {
             Demand::Tasks => self
                 .shortage()
                 .or_else(|| self.levels().map(|it| self.after(it, cost)).find(is_short)),
-            // They stop before leases do, so that the accepted children can run.
-            Demand::FollowUp => self
-                .disk_below(2, cost)
-                .or_else(|| self.below(self.levels(), 2, cost).filter(|_| !self.may_borrow(cost))),
+            Demand::FollowUp => self.refusal_of_follow_up(cost),
             Demand::Results | Demand::Change => self.disk_below(1, cost),
             Demand::Nothing => None,
         };
@@ -115,6 +122,19 @@ impl Budget {
         self.recent.bytes += cost.bytes;
         self.recent.tasks += cost.tasks;
         Ok(())
+    }
+
+    /// Returns true if refused children fit with a margin, so that their parents do not try in vain.
+    pub(crate) fn has_room_again(&self, parent: Cost) -> bool {
+        let cost =
+            Cost { bytes: 1 << 20, tasks: 100, new_children: 2 * parent.new_children, ..parent };
+        self.refusal_of_follow_up(cost).is_none()
+    }
+
+    /// They stop before leases do, so that the accepted children can run.
+    fn refusal_of_follow_up(&self, cost: Cost) -> Option<Refusal> {
+        self.disk_below(2, cost)
+            .or_else(|| self.below(self.levels(), 2, cost).filter(|_| !self.may_borrow(cost)))
     }
 
     /// Leases stop before results do, so that running tasks can finish.

@@ -25,6 +25,7 @@ mod key_catch_up;
 mod observability;
 pub mod offline;
 mod operations;
+mod parents;
 mod request;
 mod response;
 mod routes;

@@ -55,7 +55,7 @@ pub trait Node: Sync {
     fn cluster(&self) -> &str;
 }
 
-/// Rules of release 0.1.0 that differ from those of AWS.
+/// Rules of earlier releases.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct LegacyRules {
@@ -65,6 +65,8 @@ pub struct LegacyRules {
     pub order: bool,
     /// A shorter retention and a longer delay apply only to new messages.
     pub times: bool,
+    /// The trace header of a load balancer is kept.
+    pub traces: bool,
 }
 
 /// A queue of the cluster.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use ferry_types::limits::{
-    DELAY_MAX, PAYLOAD_BYTES_MAX, RECORD_NAME_BYTES_MAX, RECORDS_MAX, TASKS_PER_REQUEST_MAX,
-    UNIQUE_KEY_BYTES_MAX,
+    DELAY_MAX, PAYLOAD_BYTES_MAX, RECORD_NAME_BYTES_MAX, RECORD_SCOPE_PREFIX, RECORDS_MAX,
+    TASKS_PER_REQUEST_MAX, UNIQUE_KEY_BYTES_MAX,
 };
 use ferry_types::{QueueName, TaskId, Timestamp};
 use schemars::JsonSchema;
@@ -256,7 +256,10 @@ impl RecordDocument {
                 ));
             }
         }
-        check_content(&self.name, self.value.as_deref())
+        let scoped = self.name.strip_prefix(RECORD_SCOPE_PREFIX).and_then(|it| it.split_once(' '));
+        let scoped =
+            scoped.filter(|(queue, name)| queue.parse::<QueueName>().is_ok() && !name.is_empty());
+        check_content(scoped.map_or(&self.name, |(_, name)| name), self.value.as_deref())
     }
 }
 

@@ -130,7 +130,18 @@ pub struct Release {
     /// Set if the task waits in a durable step. Never set together with `lost` or `late`.
     #[prost(message, optional, tag = "4")]
     pub wake: Option<Wake>,
-    /// With `wake`, puts the task behind all that exist now. The leader sets this in a shortage.
-    #[prost(bool, tag = "5")]
-    pub yields: bool,
+    /// With `wake`, set by the leader if it has refused the children of this lease.
+    #[prost(message, optional, tag = "5")]
+    pub room: Option<RoomWait>,
+}
+
+/// The line in which a parent waits until its children fit into the disks and the memory.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct RoomWait {
+    /// Number of the parent's own ancestors.
+    #[prost(uint32, tag = "1")]
+    pub ancestors: u32,
+    /// Number of the queue of the children, or `u32::MAX` if it does not exist yet.
+    #[prost(uint32, tag = "2")]
+    pub queue: u32,
 }

@@ -49,11 +49,11 @@ impl Command {
             Self::ChangeTasks(change) if change.error_matches.is_some() => Some(Feature::Spilling),
             Self::ChangeTasks(change) if change.leaves_records => Some(Feature::MoveRules),
             Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
-                if items
-                    .iter()
-                    .any(|it| matches!(it.action, Some(Action::Release(it)) if it.yields)) =>
+                if items.iter().any(
+                    |it| matches!(it.action, Some(Action::Release(it)) if it.room.is_some()),
+                ) =>
             {
-                Some(Feature::YieldingWaits)
+                Some(Feature::RoomWaits)
             }
             Self::Signal(_) | Self::StartChildren(_) => Some(Feature::Records),
             Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })

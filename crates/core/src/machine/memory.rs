@@ -1,10 +1,17 @@
 //! The memory that the state may still take, and that it can give back.
 
+use std::collections::BTreeMap;
+
 use ferry_types::TaskId;
 
 use super::Machine;
 use super::tables::Namespace;
+pub use super::tables::RoomLine;
 use super::task::{DEATH_BYTES, KEY_BYTES};
+use crate::command::RoomWait;
+
+/// Later generations of children share one line.
+const ANCESTORS_MAX: u32 = 16;
 
 /// The sizes of the tables that evict rows.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,14 +34,26 @@ impl Machine {
         self.tasks.growth() + of_queues.sum::<u64>()
     }
 
-    /// Returns the number of children that wait for their first worker.
-    pub const fn new_children(&self) -> u64 {
-        self.tasks.new_children()
+    /// Returns true if the cluster has run at a level at which no memory was reserved.
+    pub const fn predates_reservations(&self) -> bool {
+        // A new cluster goes from level 1 to its highest one.
+        self.counters.predates_reservations || matches!(self.counters.level, 2 | 3)
     }
 
-    /// Returns the parent of a task, its parent, and so on.
-    pub fn ancestors(&self, id: TaskId) -> impl Iterator<Item = TaskId> {
-        std::iter::successors(Some(id), |id| self.tasks.get(*id)?.owed_parent()).skip(1)
+    /// Returns the line in which a task would wait if its children for this queue were refused.
+    pub fn room_wait(&self, parent: TaskId, queue: &str) -> RoomWait {
+        let family = std::iter::successors(Some(parent), |id| self.tasks.get(*id)?.owed_parent());
+        let ancestors = (0..=ANCESTORS_MAX).zip(family).last().map_or(0, |(count, _)| count);
+        RoomWait { ancestors, queue: self.queues.number(queue).unwrap_or(u32::MAX) }
+    }
+
+    pub const fn room_lines(&self) -> &BTreeMap<RoomWait, RoomLine> {
+        &self.tasks.room().lines
+    }
+
+    /// Returns the number of children that wait for their first worker in the queue of a line.
+    pub fn new_children(&self, room: RoomWait) -> u64 {
+        self.tasks.room().new_children.get(&room.queue).copied().unwrap_or_default()
     }
 
     pub fn table_rows(&self) -> TableRows {

@@ -2,7 +2,7 @@
 
 use ferry_types::limits::{RECORD_BASE_BYTES, RECORDS_BYTES_MAX, RECORDS_MAX, SIGNALS_PART};
 
-use crate::command::{Record, RecordKind, Wake};
+use crate::command::{Record, RecordKind, RoomWait, Wake};
 
 /// A record of a task. Only on disk.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -54,6 +54,9 @@ pub struct Durable {
     /// True until the task first ends, if it has a parent.
     #[prost(bool, tag = "11")]
     pub owes_outcome: bool,
+    /// Set if its last wait was for room.
+    #[prost(message, optional, tag = "12")]
+    pub room: Option<RoomWait>,
 }
 
 impl Durable {

@@ -62,6 +62,9 @@ impl TaskView {
         let id = TaskId::new(row.id);
         let state = row.state();
         let priority = u8::try_from(row.priority).ok().and_then(Priority::new);
+        // Its time is only a last resort, which an export must not take to another cluster.
+        let waits_for_room = state == StateName::Scheduled
+            && row.durable.as_ref().is_some_and(|it| it.room.is_some());
         let has_lease = state == StateName::Leased || row.held;
         let lease = row.token.zip(row.expires_at_ms).filter(|_| has_lease);
         Self {
@@ -75,7 +78,7 @@ impl TaskView {
             payload_is_bytes: row.payload_is_bytes,
             has_report: row.has_report,
             enqueued_at: Timestamp::from_millis(row.enqueued_at_ms),
-            run_at: row.run_at_ms.map(Timestamp::from_millis),
+            run_at: row.run_at_ms.filter(|_| !waits_for_room).map(Timestamp::from_millis),
             started_at: row.started_at_ms.map(Timestamp::from_millis),
             first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),
             moved: row.moved,

@@ -81,3 +81,15 @@ fn an_error_from_after_the_search_does_not_match() {
     })));
     assert_eq!(node.state(1), Some(StateName::Ready));
 }
+
+#[test]
+fn a_cluster_remembers_that_it_has_run_without_reservations() {
+    for (first, predates) in [(1, false), (2, true), (3, true)] {
+        let mut machine = ferry_core::Machine::default();
+        for (index, level) in (1..).zip([first, 4, 4]) {
+            let entry = ferry_core::Entry { level, ..Default::default() };
+            machine.apply(ferry_types::LogIndex::new(index), entry);
+            assert_eq!(machine.predates_reservations(), predates);
+        }
+    }
+}

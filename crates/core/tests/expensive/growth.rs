@@ -4,8 +4,8 @@
 
 use fastrand::Rng;
 use ferry_core::command::{
-    Ack, Action, Nack, NewTask, OnConflict, PutQueue, QueueSettings, Rate, Release, TableLimits,
-    TaskAction,
+    Ack, Action, Nack, NewTask, OnConflict, PutQueue, QueueSettings, Rate, Release, RoomWait,
+    TableLimits, TaskAction, Wake,
 };
 use ferry_core::reply::Lease;
 use ferry_core::{Command, Entry, FORMAT_LEVELS, Machine, Reply};
@@ -103,6 +103,11 @@ impl History {
                     .chain(held.iter().map(|it| set_priority(it.task, 3)))
                     .collect(),
             ),
+            9 => {
+                let (wake, room) = (Some(Wake::default()), Some(RoomWait::default()));
+                let release = Release { delay_ms: 1_000, wake, room, ..Release::default() };
+                ("lack room", vec![settle(&held, &Action::Release(release))])
+            }
             7 | 8 => ("hold", Vec::new()),
             _ => ("fail", nack(false)),
         };

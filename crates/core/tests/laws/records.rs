@@ -1,6 +1,6 @@
 //! Adds records and waits to entries, and checks outcomes. The checked machine has the other laws of I14.
 
-use ferry_core::command::{Action, Dequeue, Record, RecordKind, Settle, Wake};
+use ferry_core::command::{Action, Dequeue, Record, RecordKind, RoomWait, Settle, Wake};
 use ferry_core::{Applied, Change, Command, Entry, EventName, Machine, StateName};
 use ferry_types::TaskId;
 
@@ -46,7 +46,8 @@ pub(super) fn add_to(entry: &mut Entry, machine: &Machine, random: &mut fastrand
                             it.records = vec![record.clone(); random.usize(0..3)]
                         }
                         Action::Release(it) if !it.late && !it.lost => {
-                            (it.wake, it.yields) = (wake, random.bool())
+                            let room = RoomWait { ancestors: random.u32(..2), queue: 1 };
+                            (it.wake, it.room) = (wake, random.bool().then_some(room));
                         }
                         _ => {}
                     }

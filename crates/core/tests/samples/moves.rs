@@ -2,7 +2,7 @@
 
 use ferry_core::command::{
     Ack, Action, ApiKeySettings, ChangeTasks, Dequeue, ErrorMatches, FailedTask, PutApiKey,
-    PutQueue, QueueSettings, Release, Settle, Settlement, SigningKey, TaskAction,
+    PutQueue, QueueSettings, Release, RoomWait, Settle, Settlement, SigningKey, TaskAction,
 };
 use ferry_core::row::{ErrorKey, Moved, ReplacedError, SpilledError, StoredDeath, TaskRow};
 use ferry_core::{Command, Entry};
@@ -53,7 +53,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
                 lost: true,
                 late: false,
                 wake: None,
-                yields: false,
+                room: None,
             })),
         ),
         (
@@ -67,8 +67,11 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
             Command::PutApiKey(Box::new(PutApiKey { api_key: "k".into(), settings })),
         ),
         (
-            "command-settle-yields",
-            settle(Action::Release(Release { yields: true, ..Release::default() })),
+            "command-settle-room",
+            settle(Action::Release(Release {
+                room: Some(RoomWait { ancestors: 914, queue: 915 }),
+                ..Release::default()
+            })),
         ),
         ("command-change-tasks-error-matches", sweep(Some(matches), false)),
         ("command-change-tasks-leaves-records", sweep(None, true)),

@@ -1,8 +1,8 @@
 //! Records, signals and children.
 
 use ferry_core::command::{
-    Action, Enqueue, Extend, Import, ImportedTask, Record, Release, Settle, Settlement, Signal,
-    StartChildren, Wake,
+    Action, Enqueue, Extend, Import, ImportedTask, Record, Release, RoomWait, Settle, Settlement,
+    Signal, StartChildren, Wake,
 };
 use ferry_core::rejection::{KeyNotOwned, RecordsFull};
 use ferry_core::reply::{Accepted, Refused};
@@ -25,7 +25,12 @@ pub(crate) fn check(golden: &mut crate::Golden) {
         parent: 7,
         child: 8,
         owes_outcome: true,
+        room: None,
     };
+    golden.check((
+        "row-durable-room",
+        Durable { room: Some(RoomWait { ancestors: 9, queue: 10 }), ..durable },
+    ));
     golden.check((
         "row-task-durable",
         TaskRow { durable: Some(Box::new(durable)), ..TaskRow::default() },

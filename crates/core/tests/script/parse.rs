@@ -187,7 +187,7 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
             lost: words.flag("as_lost"),
             late: false,
             wake: None,
-            yields: false,
+            room: None,
         }),
     };
     let report = words.option("report").map(|text| {

@@ -332,9 +332,9 @@ fn settlement() -> impl Strategy<Value = RandomSettlement> {
             }),
         2 => option::of(half_seconds(1..12)).prop_map(|lease_ms| Action::Extend(Extend { lease_ms, late: false, records: Default::default()})),
         2 => option::weighted(0.3, half_seconds(1..10)).prop_map(|delay| {
-            Action::Release(Release { delay_ms: delay.unwrap_or(0), lost: false, late: false, wake: None, yields: false })
+            Action::Release(Release { delay_ms: delay.unwrap_or(0), lost: false, late: false, wake: None, room: None })
         }),
-        1 => Just(Action::Release(Release { delay_ms: 0, lost: true, late: false, wake: None, yields: false })),
+        1 => Just(Action::Release(Release { delay_ms: 0, lost: true, late: false, wake: None, room: None })),
     ];
     let token_offset = prop_oneof![20 => Just(0), 1 => 1..3_u64];
     let report = |lines| Report { progress: Bytes::new(), log: vec!["line".into(); lines] };

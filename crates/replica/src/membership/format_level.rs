@@ -102,20 +102,21 @@ impl ClusterLevel {
 
     /// Makes sure that the cluster has a feature before the leader proposes a command with it.
     pub(crate) async fn require(&self, feature: Feature) -> Result<(), ProposeError> {
-        self.check(feature).await?;
-        self.raise(feature.level()).await
+        self.raise(self.check(feature).await?).await
     }
 
-    /// Checks that the cluster has a feature, or that all members can read it.
-    async fn check(&self, feature: Feature) -> Result<(), FeatureUnavailable> {
+    /// Checks that the cluster has a feature, or that all members can read it. Returns the level
+    /// to go to. A new cluster skips those in between, which tells it from an upgraded one.
+    async fn check(&self, feature: Feature) -> Result<u32, FeatureUnavailable> {
         let has_feature = || self.current().max(*self.levels().own.start()) >= feature.level();
         if has_feature() {
-            return Ok(());
+            return Ok(feature.level());
         }
         let mut nodes = self.ask_members().await;
+        let common = nodes.values().min().copied().flatten().unwrap_or_default();
         nodes.retain(|_, level| *level < Some(feature.level()));
         if nodes.is_empty() || has_feature() {
-            return Ok(());
+            return Ok(common.max(feature.level()));
         }
         Err(FeatureUnavailable { feature, nodes })
     }
@@ -171,7 +172,7 @@ impl Replica {
     /// # Errors
     /// A member is too old or does not answer.
     pub async fn check_feature(&self, feature: Feature) -> Result<(), FeatureUnavailable> {
-        self.inner.level.check(feature).await
+        self.inner.level.check(feature).await.map(drop)
     }
 }
 

@@ -16,7 +16,7 @@ use ferry_core::{Feature, Machine, Rejection};
 use ferry_types::{Permission, TaskId, WorkflowId};
 
 use super::{Grants, view};
-use crate::config::LegacyRules;
+use crate::config::Config;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
@@ -40,8 +40,7 @@ pub(crate) async fn authorize(
     }
     let mut check = |is_current| {
         view(services, request, |index, machine, grants| {
-            let legacy = services.config.legacy_rules;
-            let check = CommandCheck { machine, grants, is_current, legacy };
+            let check = CommandCheck { machine, grants, is_current, config: &services.config };
             match check.command(command) {
                 Ok(()) => Ok(true),
                 Err(Denied::NotApplied) => Ok(false),
@@ -96,7 +95,7 @@ struct CommandCheck<'a> {
     grants: &'a Grants<'a>,
     /// True if the state contains all tasks whose ids clients can know.
     is_current: bool,
-    legacy: LegacyRules,
+    config: &'a Config,
 }
 
 impl CommandCheck<'_> {
@@ -111,7 +110,10 @@ impl CommandCheck<'_> {
                 self.queue(Permission::Manage, &imported.task.queue)?;
                 if let Some(letter) = &imported.dead_letter {
                     self.payload_for(&letter.from)?;
-                    imported.records.first().map_or(Ok(()), |_| self.records_for(&letter.from))?;
+                    imported
+                        .records
+                        .first()
+                        .map_or(Ok(()), |_| self.moves_records_to(&letter.from))?;
                 }
                 imported.original_dependencies.retain(|it| !self.is_hidden(it.task));
                 imported.task.task.options.depends_on.retain(|task| !self.is_hidden(*task));
@@ -136,12 +138,13 @@ impl CommandCheck<'_> {
                 let current = current.and_then(|settings| settings.dead_letter_queue.as_ref());
                 let new =
                     put.settings.dead_letter_queue.as_ref().filter(|new| Some(*new) != current);
-                new.map_or(Ok(()), |queue| self.queue(Permission::Produce, queue))
+                new.map_or(Ok(()), |queue| self.dead_letter_queue(queue))
             }
             Command::Signal(signal) => self.signal(signal),
             Command::StartChildren(start) => {
                 self.lease(start.task, start.token)?;
-                self.records_of(start.task).and_then(|()| self.enqueue(&start.enqueue))
+                self.confine_records(start.task, std::slice::from_mut(&mut start.record));
+                self.enqueue(&start.enqueue)
             }
             Command::DeleteQueue(delete) => self.queue(Permission::Manage, &delete.queue),
             Command::PauseQueue(pause) => self.queue(Permission::Manage, &pause.queue),
@@ -212,10 +215,11 @@ impl CommandCheck<'_> {
                 // A move with a rate must not outlast the permission.
                 if self.machine.has(Feature::MoveRules) {
                     change.api_key = self.grants.owner().into();
+                    change.leaves_records = self.moves_records_to(queue).is_err();
                 }
-                self.moved_records(change)
+                Ok(())
             }
-            None if change.action() == TaskAction::Move && !self.legacy.move_back => {
+            None if change.action() == TaskAction::Move && !self.config.legacy_rules.move_back => {
                 self.move_back(change)
             }
             None => Ok(()),

@@ -215,6 +215,12 @@ pub const KEYS: &[ConfigKey] = &[
         meaning: "Allow requests without an API key. They have all permissions.",
     },
     ConfigKey {
+        name: "guard_dead_letter_queues",
+        kind: Kind::Boolean,
+        default: Fallback::Text("false"),
+        meaning: "To choose a dead-letter queue, an API key also needs consume or manage for it, because dead letters bring their recorded steps.",
+    },
+    ConfigKey {
         name: "join",
         kind: Kind::Boolean,
         default: Fallback::Text("false"),
@@ -315,12 +321,12 @@ pub const KEYS: &[ConfigKey] = &[
         0,
         "The memory that this node plans with on Linux, if its machine and its container have more. 0 sets no such limit.",
     ),
-    integer(
-        "memory_reserved_percent",
-        (0, 1_000),
-        100,
-        "Scales the memory that is reserved for each unfinished task. With less, more tasks fit, but the nodes can run out of memory if many of them fail.",
-    ),
+    ConfigKey {
+        name: "memory_reserved_percent",
+        kind: Kind::Integer { min: 0, max: 1_000 },
+        default: Fallback::Absent("100; 0 in a cluster of 0.1.0 or 0.2.0, also after its upgrade"),
+        meaning: "Scales the memory that is reserved for each unfinished task. With less, more tasks fit, but the nodes can run out of memory if many of them fail.",
+    },
     ConfigKey {
         name: "format_level_max",
         kind: Kind::Integer { min: 1, max: 1_000 },
@@ -339,7 +345,7 @@ pub const KEYS: &[ConfigKey] = &[
         name: "legacy_rules",
         kind: Kind::Rules,
         default: Fallback::Absent("none"),
-        meaning: "Rules of release 0.1.0 that replace the later ones, for programs that depend on \
+        meaning: "Rules of earlier releases that replace the later ones, for programs that depend on \
                   them. Give all nodes the same list.",
     },
     ConfigKey {

@@ -1,4 +1,4 @@
-//! Rules of release 0.1.0 that contradict those of later releases.
+//! Rules of earlier releases that contradict those of later ones.
 //!
 //! A request does not show which of the two its program expects, so the operator chooses. The rules
 //! change only the commands that a node proposes and its responses, never what an entry does.
@@ -11,6 +11,8 @@ pub struct LegacyRules {
     pub(crate) dead_letter_results: bool,
     /// A move back needs no permission for its targets.
     pub(crate) move_back: bool,
+    /// Whoever may move or import a task may do so with its records.
+    pub(crate) move_records: bool,
     /// Deleting tasks frees their unique keys.
     pub(crate) unique_keys: bool,
     /// Metrics count SQS requests as `other`.
@@ -33,14 +35,16 @@ impl LegacyRules {
         Self::default().by_name().map(|(name, _)| name).join(", ")
     }
 
-    const fn by_name(&mut self) -> [(&'static str, &mut bool); 7] {
+    const fn by_name(&mut self) -> [(&'static str, &mut bool); 9] {
         [
             ("dead_letter_results", &mut self.dead_letter_results),
             ("move_back", &mut self.move_back),
+            ("move_records", &mut self.move_records),
             ("sqs_counts", &mut self.sqs.counts),
             ("sqs_order", &mut self.sqs.order),
             ("sqs_route", &mut self.sqs_route),
             ("sqs_times", &mut self.sqs.times),
+            ("sqs_traces", &mut self.sqs.traces),
             ("unique_keys", &mut self.unique_keys),
         ]
     }

@@ -51,6 +51,7 @@ pub struct Config {
     pub bootstrap: Bootstrap,
     /// True if enqueuing into a queue that does not exist creates it.
     pub auto_create_queues: bool,
+    pub guard_dead_letter_queues: bool,
     /// Time for which the response for an `Idempotency-Key` is stored.
     pub idempotency_retention: Duration,
     pub table_limits: TableLimits,
@@ -72,7 +73,8 @@ pub struct Config {
     pub memory_free_min_bytes: u64,
     /// 0 if only the machine and the container limit the memory.
     pub memory_max_bytes: u64,
-    pub memory_reserved_percent: u64,
+    /// `None` if it follows the age of the cluster.
+    pub memory_reserved_percent: Option<u64>,
     /// The format level of the cluster does not rise above this one.
     pub format_level_max: u32,
     /// Senders whose Rust client is that of release 0.0.2.
@@ -164,6 +166,7 @@ impl Config {
             address,
             protection,
             bootstrap,
+            guard_dead_letter_queues: values.boolean("guard_dead_letter_queues"),
             auto_create_queues: values.boolean("auto_create_queues"),
             idempotency_retention: millis("idempotency_retention_ms"),
             table_limits: TableLimits {
@@ -182,7 +185,7 @@ impl Config {
             disk_free_min_bytes: values.integer("disk_free_min_bytes"),
             memory_free_min_bytes: values.integer("memory_free_min_bytes"),
             memory_max_bytes: values.integer("memory_max_bytes"),
-            memory_reserved_percent: values.integer("memory_reserved_percent"),
+            memory_reserved_percent: values.get_integer("memory_reserved_percent"),
             rejected_entry: values.get_integer("reject_entry").map(|index| RejectedEntry {
                 index,
                 on_majority: values.boolean("reject_entry_on_majority"),

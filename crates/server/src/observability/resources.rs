@@ -23,6 +23,7 @@ use super::ballast::Ballast;
 use super::memory;
 use crate::budget::Budget;
 use crate::config::Config;
+use crate::parents::{self, RefusedParents};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while writes could use up the free space within a longer one.
@@ -39,7 +40,7 @@ pub(crate) struct ResourceMonitor {
     /// Without the reserved memory.
     pub(crate) memory: ResourceGauge,
     memory_max_bytes: u64,
-    memory_reserved_percent: u64,
+    memory_reserved_percent: Option<u64>,
     /// Memory that the unfinished tasks may still take.
     pub(crate) reserved_bytes: AtomicU64,
     unused_memory_bytes: AtomicU64,
@@ -48,6 +49,7 @@ pub(crate) struct ResourceMonitor {
     pub(crate) state_bytes: AtomicU64,
     table_rows: watch::Sender<TableRows>,
     budget: Mutex<Budget>,
+    pub(crate) refused_parents: RefusedParents,
 }
 
 /// The free space of one resource, and the minimum below which new tasks are rejected.
@@ -89,6 +91,7 @@ impl ResourceMonitor {
             state_bytes: AtomicU64::default(),
             table_rows: watch::Sender::default(),
             budget: Mutex::default(),
+            refused_parents: RefusedParents::default(),
         });
         monitor.measure(replica.clone()).await;
         monitor.budget().update(vec![(monitor.node, monitor.own_space())], 1, 0);
@@ -155,10 +158,12 @@ impl ResourceMonitor {
             nodes.insert(0, (self.node, own));
             self.budget().update(nodes, voters, replica.backlog().bytes());
             let evicts = self.limit_tables(replica, is_leader).await;
+            let has_parents = is_leader && self.wake_parents(replica).await;
             let outdated = async {
                 sleep(INTERVAL_SHORT).await;
                 while start.elapsed() < INTERVAL
                     && !evicts
+                    && !has_parents
                     && !self.budget().is_outdated()
                     && own.shortage.is_some() == self.own_space().shortage.is_some()
                 {
@@ -171,6 +176,20 @@ impl ResourceMonitor {
                     changed = leader.changed() => if changed.is_err() { return },
             }
         }
+    }
+
+    /// Returns true if parents wait for room.
+    async fn wake_parents(&self, replica: &Replica) -> bool {
+        let (wakes, has_parents) = replica.view(|_, machine| {
+            (parents::wakes(machine, &self.budget()), !machine.room_lines().is_empty())
+        });
+        if !wakes.is_empty() {
+            // After a failure, the parents are still in their lines.
+            for answer in replica.propose_all(wakes, INTERVAL).await {
+                let _ = answer.await;
+            }
+        }
+        has_parents
     }
 
     /// Returns true if a shortage of memory has evicted rows.
@@ -187,19 +206,25 @@ impl ResourceMonitor {
 
     async fn measure(&self, replica: Replica) {
         let (data_dir, ballast) = (self.data_dir.clone(), self.ballast.clone());
-        let max_bytes = self.memory_max_bytes;
+        let (max_bytes, percent) = (self.memory_max_bytes, self.memory_reserved_percent);
         // A disk that hangs must not block a thread of the runtime.
         let measure = move || {
             let promised = replica.plan_disk_space();
             let disk = measure_disk(&data_dir)
                 .map(|it| (it.size_bytes, ballast.adapt(it.free_bytes, promised)));
-            let tables = replica.view(|_, machine| (machine.growth_bytes(), machine.table_rows()));
+            let tables = replica.view(|_, machine| {
+                // An upgrade must not refuse the backlog for which a cluster was sized.
+                let percent =
+                    percent.unwrap_or(if machine.predates_reservations() { 0 } else { 100 });
+                (machine.growth_bytes().saturating_mul(percent) / 100, machine.table_rows())
+            });
             // macOS compresses and swaps memory, so little free memory is no shortage there.
             let memory = ferry_system::is_linux().then(|| memory::free_within(max_bytes));
             (disk, memory, replica.state_bytes(), tables)
         };
         // An error means that the runtime is shutting down.
-        let Ok((disk, memory, state, (growth, rows))) = tokio::task::spawn_blocking(measure).await
+        let Ok((disk, memory, state, (reserved, rows))) =
+            tokio::task::spawn_blocking(measure).await
         else {
             return;
         };
@@ -208,7 +233,6 @@ impl ResourceMonitor {
             self.disk_size_bytes.store(size_bytes, Ordering::Relaxed);
         }
         self.disk.record_and_log(&disk.map(|(_, free_bytes)| free_bytes));
-        let reserved = growth.saturating_mul(self.memory_reserved_percent) / 100;
         self.reserved_bytes.store(reserved, Ordering::Relaxed);
         self.table_rows.send_replace(rows);
         if let Some(memory) = memory {

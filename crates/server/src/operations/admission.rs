@@ -6,20 +6,18 @@ use std::time::Duration;
 use ferry_core::command::{
     Action, Dequeue, Extend, Operation, Settle, Settlement, Step, TaskAction, TaskFilter,
 };
-use ferry_core::{Command, Direction, Feature, Machine, Proposal, StateName};
+use ferry_core::{Command, Direction, Machine, Proposal, StateName};
 use ferry_types::TaskId;
 use ferry_types::limits::{LARGE_ROW_BYTES, REQUEST_TIMEOUT, TASKS_PER_REQUEST_MAX};
 use hyper::Method;
 
-use crate::budget::{Cost, Demand};
+use crate::budget::{Cost, Demand, Refusal};
 use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
 
 /// A larger settlement adds more than the end of its lease frees.
 const SMALL_SETTLEMENT_BYTES: usize = 256;
-/// Later generations of children share one limit.
-const ANCESTORS_MAX: usize = 16;
 
 /// Refuses new tasks that would spend a third of their time in the queue of proposals. They would
 /// otherwise time out after the work for them is done, and delay the writes of workers.
@@ -44,43 +42,39 @@ pub(super) fn is_enqueue(request: &ApiRequest) -> bool {
 /// they cost no lease.
 pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Result<(), ApiError> {
     check_brake(services, command)?;
-    yield_in_shortage(services, command);
-    let admit = |command: &Command| {
-        let cost = cost(services, command);
-        services.resources.budget().admit(demand(command), cost)
-    };
-    let Err((node, shortage)) = admit(command) else { return Ok(()) };
+    hold_back_parents(services, command);
+    let Err((node, shortage)) = admit(services, command) else { return Ok(()) };
     if demand(command) != Demand::Results {
         return Err(ApiError::out_of_space(node, &shortage));
     }
     settlements(command).iter_mut().for_each(|item| item.report = None);
-    admit(command).map_err(|_| {
+    admit(services, command).map_err(|_| {
         keep_leases(services, settlements(command));
         ApiError::work_paused(node, &shortage)
     })
 }
 
-fn cost(services: &Services, command: &Command) -> Cost {
+fn admit(services: &Services, command: &Command) -> Result<(), Refusal> {
     let (bytes, tasks) = (command.encoded_len() as u64, new_tasks(command) as u64);
-    let Command::StartChildren(start) = command else {
-        return Cost { bytes, tasks, ..Cost::default() };
-    };
-    services.replica.view(|_, machine| {
-        let ancestors =
-            machine.ancestors(TaskId::new(start.task)).take(ANCESTORS_MAX).count() as u64;
-        Cost { bytes, tasks, ancestors, new_children: machine.new_children() }
-    })
+    let admit =
+        |rest| services.resources.budget().admit(demand(command), Cost { bytes, tasks, ..rest });
+    let Command::StartChildren(start) = command else { return admit(Cost::default()) };
+    let (room, parent) = services.replica.view(|_, machine| {
+        let room = machine.room_wait(TaskId::new(start.task), &start.enqueue.queue);
+        (room, Cost::of_parent(machine, room))
+    });
+    let admitted = admit(parent);
+    services.resources.refused_parents.note(start.token, admitted.is_err().then_some(room));
+    admitted
 }
 
-/// Parents whose children were refused wait briefly, and try again. In their old positions, they would
-/// take all workers from the accepted children, which can end the shortage.
-fn yield_in_shortage(services: &Services, command: &mut Command) {
-    for settlement in settlements(command) {
-        if let Some(Action::Release(release)) = &mut settlement.action
+fn hold_back_parents(services: &Services, command: &mut Command) {
+    for Settlement { token, action, .. } in settlements(command) {
+        if let Some(Action::Release(release)) = action
             && release.wake.is_some()
         {
-            release.yields = services.replica.format_level() >= Feature::YieldingWaits.level()
-                && services.resources.budget().shortage().is_some();
+            let parents = &services.resources.refused_parents;
+            services.replica.view(|_, machine| parents.hold_back(machine, *token, release));
         }
     }
 }

@@ -52,7 +52,7 @@ pub(crate) fn settlement(settlement: api::Settlement) -> command::Settlement {
             let has_no_timeout = delay_ms == 0 && wake.is_some_and(|it| it != api::Wake::default());
             let delay_ms = if has_no_timeout { DELAY_MAX.as_secs() * 1_000 } else { delay_ms };
             let wake = wake.map(record::wake);
-            (Action::Release(command::Release { delay_ms, lost, late, wake, yields: false }), None)
+            (Action::Release(command::Release { delay_ms, lost, late, wake, room: None }), None)
         }
     };
     command::Settlement {

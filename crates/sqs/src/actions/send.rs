@@ -181,8 +181,9 @@ async fn enqueue(
     struct Batch<'a> {
         tasks: Vec<&'a NewTask>,
     }
+    let is_wanted = |it: &&str| !is_of_load_balancer(it) || context.node.0.legacy_rules().traces;
     // In the payload, a header that a proxy adds would change what native workers get.
-    if let Some(trace) = context.trace.filter(|it| !is_of_load_balancer(it)).and_then(shortened) {
+    if let Some(trace) = context.trace.filter(is_wanted).and_then(shortened) {
         tasks.iter_mut().for_each(|task| _ = task.labels.insert(TRACE_HEADER.into(), trace.into()));
     }
     let first = |index: usize| {

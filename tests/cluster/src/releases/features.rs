@@ -35,7 +35,7 @@ impl Example<'_> {
             | "TableShares" | "NumberedKeys" | "FirstStart" | "UnquotedKeys" | "WorkerOwners"
             | "TimeOffset" | "BackupTime" | "UnregisteredDrain" | "DeadLetters"
             | "WorkerReplies" | "SplitRequests" | "PastLeases" | "RealAges" | "CrowdedLocks" => {}
-            "FreeFailureTasks" | "DeletedBuckets" | "DurableReturns" | "YieldingWaits" => {}
+            "FreeFailureTasks" | "DeletedBuckets" | "DurableReturns" | "RoomWaits" => {}
             "Spilling" => {
                 let nack = json!({"error": "no route to the host ".repeat(20), "dead": true});
                 self.attempt("nack", nack).await;

@@ -47,6 +47,7 @@ const SERVER: Layers = Layers {
     parent: &[],
     order: &[
         &["shares", "budget"],
+        &["parents"],
         &["response", "waiters"],
         &["request"],
         &["config", "forwarder", "key_catch_up", "translate"],

@@ -197,7 +197,7 @@ impl Machine {
     }
 
     /// Returns true if a move would bring the records of a task into a queue that has not had them.
-    pub fn brings_records(&self, id: TaskId, to: Option<&str>) -> bool {
+    fn brings_records(&self, id: TaskId, to: Option<&str>) -> bool {
         self.records_of_task(id) > Some(0) && to.is_some() && self.died_in(id) != to
     }
 

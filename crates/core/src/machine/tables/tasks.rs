@@ -7,6 +7,7 @@ use ferry_types::{Priority, TaskId, Timestamp};
 
 use super::attributes::AttributeIndex;
 use super::copies::Copies;
+use super::room::RoomIndex;
 use super::shares::Shares;
 use super::waits::Waits;
 use super::workflows::Workflows;
@@ -44,7 +45,7 @@ struct TaskIndexes {
     kept_for_workflows: BTreeSet<TaskId>,
     /// Sum of [`Task::growth`].
     growth: u64,
-    new_children: u64,
+    room: RoomIndex,
 }
 
 impl Tasks {
@@ -87,8 +88,8 @@ impl Tasks {
         self.indexes.growth
     }
 
-    pub(crate) const fn new_children(&self) -> u64 {
-        self.indexes.new_children
+    pub(crate) const fn room(&self) -> &RoomIndex {
+        &self.indexes.room
     }
 
     pub(crate) const fn table(&self) -> &TaskPages {
@@ -302,7 +303,9 @@ impl Tasks {
 impl TaskIndexes {
     fn insert(&mut self, id: TaskId, task: &Task) {
         self.growth += task.growth();
-        self.new_children += u64::from(task.is_new_child());
+        if let Some(durable) = task.durable() {
+            self.room.update(id, task, durable, true);
+        }
         if let Some(deadline) = task.deadline() {
             self.deadlines.insert((deadline, id));
         }
@@ -316,7 +319,9 @@ impl TaskIndexes {
 
     fn remove(&mut self, id: TaskId, task: &Task) {
         self.growth -= task.growth();
-        self.new_children -= u64::from(task.is_new_child());
+        if let Some(durable) = task.durable() {
+            self.room.update(id, task, durable, false);
+        }
         if let Some(deadline) = task.deadline() {
             self.deadlines.remove(&(deadline, id));
         }

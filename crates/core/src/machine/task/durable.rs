@@ -25,13 +25,6 @@ impl Task {
         self.durable().is_none_or(|it| it.records == it.signals && !it.owes_outcome)
     }
 
-    /// Returns true for a child that waits for its first worker.
-    pub(crate) fn is_new_child(&self) -> bool {
-        self.durable().is_some_and(|it| it.parent > 0)
-            && self.last_lease().is_none()
-            && *self.state() == TaskState::Ready
-    }
-
     /// Returns the parent, unless that has got the outcome.
     pub(crate) fn owed_parent(&self) -> Option<TaskId> {
         self.durable().filter(|it| it.owes_outcome).map(|it| TaskId::new(it.parent))
@@ -51,6 +44,7 @@ impl Task {
         if wake.is_some() || self.durable().is_some() {
             let durable = self.durable_mut();
             (durable.waits, durable.wake) = (wake.is_some(), wake.unwrap_or_default());
+            durable.room = None;
         }
     }
 

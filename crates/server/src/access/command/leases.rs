@@ -1,7 +1,7 @@
 //! The permission to settle a lease.
 
 use ferry_core::Rejection;
-use ferry_core::command::Settlement;
+use ferry_core::command::{Action, Settlement};
 use ferry_core::rejection::LeaseNotFound;
 use ferry_types::{Permission, TaskId};
 
@@ -28,11 +28,10 @@ impl CommandCheck<'_> {
         let (mut refused, mut errors) = (Vec::new(), Vec::new());
         let count = settlements.len();
         for settlement in settlements {
-            let mut sees = self.sees_lease(settlement.task, settlement.token);
-            if matches!(sees, Ok(true)) && !settlement.records().is_empty() {
-                sees = self.records_of(settlement.task).map(|()| true);
+            if let Some(Action::Extend(extend)) = &mut settlement.action {
+                self.confine_records(settlement.task, &mut extend.records);
             }
-            match sees {
+            match self.sees_lease(settlement.task, settlement.token) {
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(Denied::Forbidden(error)) => errors.push(error),

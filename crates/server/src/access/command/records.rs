@@ -1,39 +1,40 @@
 //! Records reach a queue only from API keys that could write them there.
 
 use ferry_core::Feature;
-use ferry_core::command::{ChangeTasks, Signal};
+use ferry_core::command::{Record, Signal};
 use ferry_types::{Permission, TaskId};
 
 use super::{CommandCheck, Denied};
+use crate::access::record_scope;
 
 impl CommandCheck<'_> {
-    /// Checks that the worker of a task may add records. A dead letter takes them back to the queue
-    /// in which it died.
-    pub(super) fn records_of(&self, task: u64) -> Result<(), Denied> {
-        self.machine.died_in(TaskId::new(task)).map_or(Ok(()), |queue| self.records_for(queue))
+    /// A dead letter takes its records back to the queue in which it died. If the caller may not
+    /// write there, confines them to the dead-letter queue.
+    pub(super) fn confine_records(&self, task: u64, records: &mut [Record]) {
+        let id = TaskId::new(task);
+        if self.machine.has(Feature::MoveRules)
+            && self.machine.died_in(id).is_some_and(|it| self.moves_records_to(it).is_err())
+            && let Some(queue) = self.machine.queue_of_task(id)
+        {
+            records.iter_mut().for_each(|record| record_scope::confine(record, queue));
+        }
+    }
+
+    pub(super) fn moves_records_to(&self, queue: &str) -> Result<(), Denied> {
+        if self.config.legacy_rules.move_records { Ok(()) } else { self.records_for(queue) }
+    }
+
+    pub(super) fn dead_letter_queue(&self, queue: &str) -> Result<(), Denied> {
+        self.queue(Permission::Produce, queue)?;
+        if self.config.guard_dead_letter_queues { self.records_for(queue) } else { Ok(()) }
     }
 
     /// Workers write the records of a queue, and so do imports.
-    pub(super) fn records_for(&self, queue: &str) -> Result<(), Denied> {
+    fn records_for(&self, queue: &str) -> Result<(), Denied> {
         match self.grants.allows(Permission::Manage, queue) {
             true => Ok(()),
             false => self.queue(Permission::Consume, queue),
         }
-    }
-
-    /// Lets the state machine leave the tasks whose records the caller may not bring into the
-    /// target. Below its level, refuses a step that has one.
-    pub(super) fn moved_records(&self, change: &mut ChangeTasks) -> Result<(), Denied> {
-        let Some(Err(denied)) = change.to.as_deref().map(|to| self.records_for(to)) else {
-            return Ok(());
-        };
-        if self.machine.has(Feature::MoveRules) {
-            change.leaves_records = true;
-            return Ok(());
-        }
-        let (tasks, _) = self.machine.preview_change(change).unwrap_or_default();
-        let brings_records = |id| self.machine.brings_records(id, change.to.as_deref());
-        if tasks.into_iter().any(brings_records) { Err(denied) } else { Ok(()) }
     }
 
     /// Like a replacement, a signal changes a task that another producer may have enqueued. A dead

@@ -61,19 +61,25 @@ async fn list(
     is_visible: impl FnOnce(LogIndex, &Machine, &Grants<'_>) -> Result<bool, ApiError>,
 ) -> Result<Response, Exit> {
     let freshness = prepare_read(services, request).await?;
-    let (index, count, now, offset) = access::view(services, request, |index, machine, grants| {
-        let count =
-            is_visible(index, machine, grants)?.then(|| machine.records_of_task(id)).flatten();
-        let count = count.ok_or_else(|| ApiError::rejected(&missing, index))?;
-        Ok((index, count, machine.now(), machine.time_offset()))
-    })?;
+    let is_for_worker = matches!(missing, Rejection::LeaseNotFound(_));
+    let (index, count, scope, now, offset) =
+        access::view(services, request, |index, machine, grants| {
+            let count =
+                is_visible(index, machine, grants)?.then(|| machine.records_of_task(id)).flatten();
+            let count = count.ok_or_else(|| ApiError::rejected(&missing, index))?;
+            let scope = machine.queue_of_task(id).filter(|_| is_for_worker).cloned();
+            Ok((index, count, scope, machine.now(), machine.time_offset()))
+        })?;
     let reader = services.replica.clone();
     // The state in memory can be slightly ahead of the disk.
     reader.applied(index, request.timeout).await?;
     let read = move || {
         // If the disk fails, the node stops anyway.
         let records = reader.records(id, count).map_err(|_| ApiError::shutting_down())?;
-        let records = records.ok_or_else(|| ApiError::rejected(&missing, index))?;
+        let mut records = records.ok_or_else(|| ApiError::rejected(&missing, index))?;
+        if let Some(queue) = &scope {
+            access::show_records_in(queue, &mut records);
+        }
         let mut list = RecordList::default();
         list.records =
             records.into_iter().map(|it| translate::record_document(it, offset)).collect();

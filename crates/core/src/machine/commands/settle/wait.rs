@@ -15,23 +15,19 @@ impl ApplyContext<'_> {
     /// Ends the lease of a task without counting it. The task is ready at once if it has reached a
     /// total, so a record that its worker has not seen wakes it too (I14).
     pub(super) fn begin_wait(&mut self, id: TaskId, release: Release, wake: Wake) -> Accepted {
-        let Release { delay_ms, yields, .. } = release;
-        let place = self.machine.counters.next_task;
-        self.machine.counters.next_task += u64::from(yields);
+        let Release { delay_ms, room, .. } = release;
         let (now, mut reply) = (self.machine.now(), Accepted::default());
         self.change_task(id, EventName::Released, |task| {
             task.keep_token();
             task.attempt -= 1;
             task.forget_declines();
             task.forget_losses();
-            if yields {
-                task.change_past_leases(|past| past.place = Some(place));
-            }
             if !task.lacks_stored_death() {
                 task.forget_passes();
             }
             task.reschedule(TaskState::Scheduled, now + Duration::from_millis(delay_ms));
             task.set_wake(Some(wake));
+            task.durable_mut().room = room;
             if delay_ms == 0 || task.is_woken() {
                 task.reschedule(TaskState::Ready, now);
             }
