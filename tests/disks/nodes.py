@@ -74,8 +74,9 @@ class Nodes(Cluster):
     def connect(self, node):
         """Yields a function that posts over one connection, and returns the status."""
 
-        def post(path, body):
+        def post(path, body, key=None):
             headers = {"Content-Type": "application/json", "Ferry-Timeout-Ms": "30000"}
+            headers |= {"Idempotency-Key": key} if key else {}
             connection.request("POST", path, body, headers)
             response = connection.getresponse()
             response.read()

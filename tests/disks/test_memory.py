@@ -4,7 +4,6 @@ FERRY_MEMORY_MIB=512 runs this at full size, with default settings and control g
 """
 
 import itertools
-import json
 import os
 import resource
 import socket
@@ -23,6 +22,7 @@ LIMIT = int(os.environ.get("FERRY_MEMORY_MIB", "0")) * MIB
 # Few tasks fill these nodes.
 SMALL = {"memory_max_bytes": str(184 * MIB), "memory_reserved_percent": "1000"}
 DAY_MS = 86_400_000
+WAIT_FOR_ROOM = {"delay_ms": 1000, "wake": {}}
 UNFINISHED = ("scheduled", "ready", "leased", "retrying")
 
 
@@ -190,7 +190,36 @@ def get_signals(full):
     full.run_all()
 
 
-@pytest.mark.parametrize("fate", [succeed, fail, expire, cancel, get_signals])
+def call_children(full):
+    def run(tasks):
+        with full.nodes.connect(full.leader) as post:
+            return [{"lease": it["lease"]["id"], **end(it, post)} for it in tasks]
+
+    def end(task, post):
+        if "parent" in task or "records" in task:
+            ended.append(task["id"])
+            return {"action": "ack"}
+        child = b'{"name": "c", "queue": "q", "tasks": [{"payload": 1}]}'
+        status = post(f"/v1/leases/{task['lease']['id']}/children", child, key=noise(32))
+        assert status in (201, 507)
+        return {"action": "release"} | (
+            WAIT_FOR_ROOM if status == 507 else {"wake": {"outcomes": 1}}
+        )
+
+    full.fill()
+    full.must("queues/other", {}, "PUT")
+    full.install_snapshot()
+    ended, dequeue = [], {"max": 1000, "lease_ms": 600_000, "wait_ms": 20_000}
+    with ThreadPoolExecutor(32) as pool:
+        while len(ended) < 2 * len(full.accepted):
+            tasks = full.must("queues/q/dequeue", dequeue)["tasks"]
+            assert tasks, f"the backlog stalls: {full.counts()}"
+            ends = pool.map(run, (tasks[it::32] for it in range(32)))
+            full.must("leases/settle", {"settle": list(itertools.chain(*ends))})
+    assert set(ended) >= set(full.accepted)
+
+
+@pytest.mark.parametrize("fate", [succeed, fail, expire, cancel, get_signals, call_children])
 def test_a_full_cluster_drains(fate):
     with ExitStack() as stack:
         groups = [stack.enter_context(control_group(it)) for it in (1, 2, 3) if LIMIT]
@@ -203,62 +232,6 @@ def test_a_full_cluster_drains(fate):
         # Dead tasks keep their memory.
         if LIMIT and fate is not fail:
             wait_until(lambda: full.send("queues/q/tasks", {"payload": 1}).is_success, "room")
-
-
-@pytest.mark.parametrize(
-    ("fans", "queue"), [([300], "q"), ([300], "low"), ([40, 5], "low"), ([6, 6, 6], "q")], ids=str
-)
-def test_trees_of_children_end_although_all_memory_is_reserved(fans, queue):
-    """A refused parent tries again at once, before its children. No reserved memory returns."""
-
-    def post(path, body):
-        return http.post(f"{nodes.url(1)}/v1/{path}", json=body)
-
-    def run(task):
-        depth = task["payload"]
-        if depth == len(fans) or "records" in task:
-            return {"action": "ack"}
-        child = {"payload": depth + 1, "priority": 8 - depth}
-        children = {"name": "c", "queue": queue, "tasks": [child] * fans[depth]}
-        is_started = post(f"leases/{task['lease']['id']}/children", children).is_success
-        wake = {"outcomes": fans[depth]} if is_started else {}
-        return {"action": "release", "delay_ms": DAY_MS * is_started, "wake": wake}
-
-    with (
-        Nodes(1, **SMALL | {"memory_max_bytes": str(256 * MIB)}) as nodes,
-        httpx.Client(timeout=30, verify=TLS) as http,
-    ):
-        post("queues/q/tasks", {"tasks": [{"payload": 0, "priority": 9}] * 12}).raise_for_status()
-        later = {"queue": "later", "payload": 0, "locks": list("abcdefgh"), "delay_ms": DAY_MS}
-        steps = [later | {"ref": f"r{it}"} for it in range(8000)]
-        post("workflows", {"tasks": steps}).raise_for_status()
-        wait_until(lambda: post("queues/later/tasks", {"payload": 0}).status_code == 507, "507")
-        assert nodes.metric(1, "ferry_memory_free_bytes") < 64 * MIB
-        for _ in range(2000):
-            dequeue = {"queues": sorted({"q", queue}, reverse=True), "max": 8, "wait_ms": 50}
-            if tasks := post("dequeue", dequeue).json()["tasks"]:
-                settle = [{"lease": it["lease"]["id"], **run(it)} for it in tasks]
-                post("leases/settle", {"settle": settle})
-            elif not any(nodes.get("/v1/queues/q")["counts"][it] for it in UNFINISHED):
-                return
-        raise AssertionError("the parents starve their children")
-
-
-def test_parents_that_wait_for_room_outlast_a_restart_and_wake_when_it_returns():
-    with Nodes(1, **SMALL) as nodes, nodes.connect(1) as post:
-        nodes.must(1, "POST", "queues/q/tasks", {"tasks": [{"payload": 0}] * 300})
-        leases = nodes.must(1, "POST", "queues/q/dequeue", {"max": 300, "lease_ms": 600_000})
-        children = json.dumps({"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 1000})
-        refused = 0
-        for lease in (it["lease"]["id"] for it in leases["tasks"]):
-            if post(f"/v1/leases/{lease}/children", children) == 507:
-                refused += 1
-                assert post(f"/v1/leases/{lease}/release", '{"delay_ms": 1000, "wake": {}}') == 200
-        nodes.kill(1)
-        nodes.start(1)
-        assert nodes.get("/v1/queues/q")["counts"]["scheduled"] > 100
-        nodes.must(1, "DELETE", "queues/parts?force=true")
-        wait_until(lambda: nodes.get("/v1/queues/q")["counts"]["ready"] == refused, "all wake")
 
 
 @pytest.mark.parametrize(("settings", "reserves"), [({}, True), ({"format_level_max": "3"}, False)])

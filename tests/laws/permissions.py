@@ -78,7 +78,8 @@ class Permissions(Law):
             if "moved_from" in old and task.get("records", 0) > old.get("records", 0):
                 added = (self.subject.records(task) or [])[old.get("records", 0) :]
                 steps = [it["name"] for it in added if it["kind"] not in ("signal", "outcome")]
-                if not all(it.startswith(f"$ferry:only-in:{old['queue']} ") for it in steps):
+                is_void = re.compile(rf"\$ferry:not-in:(\S+,)?{old['moved_from']}[, ]").match
+                if not all(map(is_void, steps)):
                     self.require_writer(request, old["moved_from"], task)
         self.follow(
             [it for it in self.history.tasks.values() if before.get(it["id"]) != it], request

@@ -15,22 +15,36 @@ def record(ferry, queue, **end):
     ferry.must("POST", f"leases/{lease}/release", end)
 
 
-@pytest.mark.parametrize("name", ["charge", "c" * 256, "$ferry:only-in:sms charge"], ids=len)
-def test_the_steps_of_a_dead_letter_count_only_where_their_worker_may_write(ferry, name):
-    def names(lease):
-        return [it["name"] for it in ferry.must("GET", f"leases/{lease}/records")["records"]]
+@pytest.mark.parametrize("name", ["charge", "c" * 256], ids=len)
+@pytest.mark.parametrize("deaths", [1, 2])
+def test_the_steps_of_a_dead_letter_count_everywhere_but_in_forbidden_origins(ferry, name, deaths):
+    def names(queue):
+        [lease] = ferry.lease(queue)
+        records = ferry.must("GET", f"leases/{lease}/records")["records"]
+        ferry.must("POST", f"leases/{lease}/release", {})
+        return [it["name"] for it in records if "name" in it]
 
-    ferry.add_key("reader", consume=["failed"])
+    ferry.add_key("reader", consume=["failed", "last"], produce=["q"])
+    for queue in "last", "other":
+        ferry.must("PUT", f"queues/{queue}", {})
+    ferry.must("PATCH", "queues/failed", {"dead_letter_queue": "last"})
     ferry.enqueue("sms")
-    ferry.end("sms")
-    [lease] = ferry.lease("failed")
-    records = [{"name": name}, {"kind": "decision", "name": "ok", "value": {"signal": 0}}]
+    *origins, queue = ["sms", "failed", "last"][: deaths + 1]
+    for origin in origins:
+        ferry.end(origin)
+    [lease] = ferry.lease(queue)
+    records = [{"name": name}, {"name": "$ferry:not-in:q ok"}]
     ferry.must("POST", f"leases/{lease}/extend", {"records": records}, caller="reader")
-    assert names(lease) == [name, "ok"]
+    children = {"name": "parts", "queue": "q", "tasks": [{"payload": 1}]}
+    ferry.must("POST", f"leases/{lease}/children", children, caller="reader")
     ferry.must("POST", f"leases/{lease}/release", {})
-    ferry.run("import", ferry.export_and_purge("failed"))
-    ferry.must("POST", "queues/failed/move", {})
-    assert names(*ferry.lease("sms")) == [f"$ferry:only-in:failed {name}"]
+    ferry.end("q")
+    assert names(queue) == [name, "ok", "parts"]
+    ferry.run("import", ferry.export_and_purge(queue))
+    ferry.must("POST", f"queues/{queue}/move", {"to": "other"})
+    assert names("other") == [name, "ok", "parts"]
+    ferry.must("POST", "queues/other/move", {"to": "sms"})
+    assert names("sms") == []
 
 
 def test_settings_decide_which_keys_bring_records_into_a_queue(clock, tmp_path):

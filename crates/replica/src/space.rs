@@ -33,6 +33,8 @@ pub struct Space {
     pub memory: Option<Shortage>,
     /// The memory that is free, including what is reserved.
     pub unused_memory_bytes: u64,
+    /// The node had applied the log up to this index. Reported from 0.3.0 on.
+    pub index: Option<u64>,
 }
 
 impl Space {

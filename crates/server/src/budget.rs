@@ -4,8 +4,8 @@
 //! none of it. Work that ends a shortage gets a part, and the rest remains for deletions and for the
 //! node itself. Memory that accepted tasks may still take never counts as free.
 
-use ferry_core::command::{RoomWait, TableLimits};
-use ferry_core::{Machine, TableRows};
+use ferry_core::TableRows;
+use ferry_core::command::TableLimits;
 use ferry_replica::{Resource, Shortage, Space};
 use ferry_types::NodeId;
 
@@ -14,8 +14,8 @@ const COPIES: u64 = 3;
 
 /// Memory that a new task counts with until the next measurement.
 const TASK_MEMORY_BYTES: u64 = 1 << 10;
-/// Children borrow memory only while fewer than these wait for their first worker in their queue.
-const NEW_CHILDREN_MAX: u64 = 1_000;
+/// Borrowed memory counts this many times as much meanwhile, so that it never exceeds its share.
+const BORROWED_FACTOR: u64 = 4;
 /// A shortage of memory evicts this many rows of a table at a time, and leaves those of `TABLES_MIN`.
 const EVICTED_ROWS: u64 = 2_500;
 const TABLES_MIN: TableLimits = TableLimits {
@@ -29,8 +29,10 @@ const TABLES_MIN: TableLimits = TableLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Demand {
     Tasks,
-    /// Children, large signals and retries of dead tasks, without which accepted work cannot end.
+    /// Children and retries of dead tasks, without which accepted work cannot end.
     FollowUp,
+    /// It takes no memory.
+    LargeSignal,
     /// Large results, errors or reports.
     Results,
     /// Signals, large settings, or new versions of many tasks.
@@ -44,19 +46,15 @@ pub(crate) enum Demand {
 pub(crate) struct Cost {
     pub(crate) bytes: u64,
     pub(crate) tasks: u64,
-    /// For children: the ancestors of their parent, and the children in their queue that have not started.
-    pub(crate) ancestors: u64,
-    pub(crate) new_children: u64,
+    /// For children, the ancestors of their parent.
+    pub(crate) ancestors: u32,
 }
 
-impl Cost {
-    pub(crate) fn of_parent(machine: &Machine, room: RoomWait) -> Self {
-        Self {
-            ancestors: room.ancestors.into(),
-            new_children: machine.new_children(room),
-            ..Self::default()
-        }
-    }
+/// The tasks that cannot be evicted, and the memory that they may still take.
+#[derive(Clone, Copy)]
+pub(crate) struct Load {
+    pub(crate) tasks: u64,
+    pub(crate) growth_bytes: u64,
 }
 
 /// The node that lacks the space for a request.
@@ -74,6 +72,9 @@ pub(crate) struct Budget {
     /// True if results have arrived while half of the reserve was used. Workers without results
     /// only free space, so they may go on.
     results_use_reserve: bool,
+    /// The load when half of the reserve of memory was gone, and what it has grown by since.
+    load_before_borrowing: Option<Load>,
+    borrowed_bytes: u64,
 }
 
 impl Budget {
@@ -88,6 +89,18 @@ impl Budget {
         self.earlier = std::mem::take(&mut self.recent);
         self.earlier.bytes = self.earlier.bytes.max(waiting_bytes);
         self.results_use_reserve &= self.disk_below(3, Cost::default()).is_some();
+    }
+
+    /// Takes the load that belongs to the last measurements, on the leader.
+    pub(crate) fn update_load(&mut self, load: Option<Load>) {
+        let mut memories = self.nodes.iter().filter_map(|(_, it)| it.memory);
+        let borrows = memories.any(|it| it.free_bytes < it.reserve_bytes() / 2);
+        self.load_before_borrowing =
+            load.filter(|_| borrows).map(|it| self.load_before_borrowing.unwrap_or(it));
+        self.borrowed_bytes = self.load_before_borrowing.zip(load).map_or(0, |(before, load)| {
+            let by_count = load.tasks.saturating_sub(before.tasks) * TASK_MEMORY_BYTES;
+            by_count.max(load.growth_bytes.saturating_sub(before.growth_bytes))
+        });
     }
 
     /// Returns true if requests may have taken a good part of the space that was measured.
@@ -115,6 +128,7 @@ impl Budget {
                 .shortage()
                 .or_else(|| self.levels().map(|it| self.after(it, cost)).find(is_short)),
             Demand::FollowUp => self.refusal_of_follow_up(cost),
+            Demand::LargeSignal => self.disk_below(2, cost),
             Demand::Results | Demand::Change => self.disk_below(1, cost),
             Demand::Nothing => None,
         };
@@ -125,9 +139,8 @@ impl Budget {
     }
 
     /// Returns true if refused children fit with a margin, so that their parents do not try in vain.
-    pub(crate) fn has_room_again(&self, parent: Cost) -> bool {
-        let cost =
-            Cost { bytes: 1 << 20, tasks: 100, new_children: 2 * parent.new_children, ..parent };
+    pub(crate) fn has_room_again(&self, ancestors: u32) -> bool {
+        let cost = Cost { bytes: 1 << 20, tasks: 250 >> ancestors.min(5), ancestors };
         self.refusal_of_follow_up(cost).is_none()
     }
 
@@ -168,17 +181,18 @@ impl Budget {
     }
 
     /// Returns true if work may take memory that is reserved for other tasks. These may be its parents,
-    /// or due in a month, so waiting for them could take forever. Each generation leaves a part to
-    /// the next, whose end frees memory.
+    /// or due in a month, so waiting for them could take forever. The load can grow by a quarter of
+    /// the reserve. Each generation leaves a part of that to the next, whose end frees memory.
     fn may_borrow(&self, cost: Cost) -> bool {
-        let fits = |space: &Space| {
+        self.nodes.iter().all(|(_, space)| {
             space.memory.is_none_or(|memory| {
-                let half = memory.reserve_bytes() / 2;
-                space.unused_memory_bytes
-                    >= half + half / (1 + cost.ancestors) + self.taken(memory, cost)
+                let quarter = memory.reserve_bytes() / 4;
+                let left = quarter / (2 + u64::from(cost.ancestors));
+                let taken = BORROWED_FACTOR * self.taken(memory, cost) + left;
+                self.borrowed_bytes + taken <= quarter
+                    && space.unused_memory_bytes >= quarter / 2 + taken
             })
-        };
-        cost.new_children < NEW_CHILDREN_MAX && self.nodes.iter().all(|(_, space)| fits(space))
+        })
     }
 
     fn disk_below(&self, quarters: u64, cost: Cost) -> Option<Refusal> {
@@ -229,7 +243,7 @@ impl Budget {
 mod tests {
     use super::*;
 
-    const SMALL: Cost = Cost { bytes: 10, tasks: 1, ancestors: 0, new_children: NEW_CHILDREN_MAX };
+    const SMALL: Cost = Cost { bytes: 10, tasks: 1, ancestors: 0 };
 
     /// Three voters with a minimum of 800 bytes.
     fn budget(free: &[u64]) -> Budget {
@@ -281,10 +295,21 @@ mod tests {
     fn each_generation_of_children_leaves_memory_to_the_next() {
         let mut budget = memory(0, 900);
         let admitted = [0, 1, 3].map(|ancestors| {
-            let cost = Cost { ancestors, new_children: 0, ..SMALL };
+            let cost = Cost { ancestors, ..SMALL };
             (0..999).filter(|_| budget.admit(Demand::FollowUp, cost).is_ok()).count()
         });
-        assert_eq!(admitted, [100, 200, 100]);
+        assert_eq!(admitted, [25, 8, 7]);
+    }
+
+    #[test]
+    fn borrowed_memory_counts_until_its_tasks_have_finished() {
+        let mut budget = memory(0, 900_000);
+        let admitted =
+            [(500, 0), (600, 0), (500, 100 << 10), (500, 0)].map(|(tasks, growth_bytes)| {
+                budget.update_load(Some(Load { tasks, growth_bytes }));
+                budget.admit(Demand::FollowUp, SMALL).is_ok()
+            });
+        assert_eq!(admitted, [true, false, false, true]);
     }
 
     #[test]

@@ -43,8 +43,8 @@ pub const RECORD_BASE_BYTES: u32 = 160;
 pub const SIGNALS_PART: u32 = 4;
 /// Maximum length of the name of a record, in bytes.
 pub const RECORD_NAME_BYTES_MAX: usize = 256;
-/// This, a queue and a space precede the name of a record that counts only in that queue.
-pub const RECORD_SCOPE_PREFIX: &str = "$ferry:only-in:";
+/// This, a list of queues and a space precede the name of a record that does not count in them.
+pub const RECORD_SCOPE_PREFIX: &str = "$ferry:not-in:";
 /// Maximum number of records that a worker appends with one request.
 pub const RECORDS_PER_REQUEST_MAX: usize = 1_000;
 /// Maximum number of records in one import request.

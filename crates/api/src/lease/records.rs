@@ -220,6 +220,17 @@ impl PartialEq for NewRecord {
 impl Eq for NewRecord {}
 
 impl RecordDocument {
+    /// Splits a stored name into the queues in which its record does not count, and the step's name.
+    #[doc(hidden)]
+    pub fn split_name(stored: &str) -> (Vec<QueueName>, &str) {
+        let split = || {
+            let (queues, name) = stored.strip_prefix(RECORD_SCOPE_PREFIX)?.split_once(' ')?;
+            let queues = queues.split(',').map(|it| it.parse().ok()).collect::<Option<_>>()?;
+            (!name.is_empty()).then_some((queues, name))
+        };
+        split().unwrap_or((Vec::new(), stored))
+    }
+
     /// Checks the exported records of a task. Returns the numbers of its unfinished children.
     ///
     /// # Errors
@@ -256,10 +267,7 @@ impl RecordDocument {
                 ));
             }
         }
-        let scoped = self.name.strip_prefix(RECORD_SCOPE_PREFIX).and_then(|it| it.split_once(' '));
-        let scoped =
-            scoped.filter(|(queue, name)| queue.parse::<QueueName>().is_ok() && !name.is_empty());
-        check_content(scoped.map_or(&self.name, |(_, name)| name), self.value.as_deref())
+        check_content(Self::split_name(&self.name).1, self.value.as_deref())
     }
 }
 

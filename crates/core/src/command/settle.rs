@@ -135,13 +135,10 @@ pub struct Release {
     pub room: Option<RoomWait>,
 }
 
-/// The line in which a parent waits until its children fit into the disks and the memory.
+/// A parent waits until its children fit into the disks and the memory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct RoomWait {
     /// Number of the parent's own ancestors.
     #[prost(uint32, tag = "1")]
     pub ancestors: u32,
-    /// Number of the queue of the children, or `u32::MAX` if it does not exist yet.
-    #[prost(uint32, tag = "2")]
-    pub queue: u32,
 }

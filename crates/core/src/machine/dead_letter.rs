@@ -10,6 +10,8 @@
 //! | its old leases | [`Machine::is_lease_of_other_queue`] |
 //! | imports | [`Task::has_moved`] |
 
+use std::collections::BTreeMap;
+
 use ferry_types::{LogIndex, QueueName, TaskId, Timestamp};
 
 use super::Machine;
@@ -92,6 +94,23 @@ impl Machine {
     /// Returns the queue in which a dead letter has died.
     pub fn died_in(&self, id: TaskId) -> Option<&str> {
         self.known_task(id)?.died_in()
+    }
+
+    /// Returns that queue, and all whose dead letters can reach it. A task knows only its last death.
+    pub fn possible_origins(&self, id: TaskId) -> Vec<&str> {
+        let Some(last) = self.died_in(id) else { return Vec::new() };
+        let mut sources = BTreeMap::<_, Vec<_>>::new();
+        for (_, queue) in self.queues.active().filter(|(_, it)| it.name.as_str() != last) {
+            if let Some(target) = queue.settings.dead_letter_queue.as_deref() {
+                sources.entry(target).or_default().push(queue.name.as_str());
+            }
+        }
+        let (mut origins, mut next) = (Vec::new(), vec![last]);
+        while let Some(queue) = next.pop() {
+            origins.push(queue);
+            next.extend(sources.remove(queue).unwrap_or_default());
+        }
+        origins
     }
 
     /// Returns true if a token is from before the last move of a task. Such a lease is lost for good.

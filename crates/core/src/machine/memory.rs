@@ -1,7 +1,5 @@
 //! The memory that the state may still take, and that it can give back.
 
-use std::collections::BTreeMap;
-
 use ferry_types::TaskId;
 
 use super::Machine;
@@ -40,20 +38,24 @@ impl Machine {
         self.counters.predates_reservations || matches!(self.counters.level, 2 | 3)
     }
 
-    /// Returns the line in which a task would wait if its children for this queue were refused.
-    pub fn room_wait(&self, parent: TaskId, queue: &str) -> RoomWait {
+    /// Returns the number of unfinished and dead tasks, which no shortage evicts.
+    pub fn lasting_tasks(&self) -> u64 {
+        self.queues
+            .active()
+            .map(|(_, queue)| queue.counts())
+            .map(|it| it.unfinished() + it.dead)
+            .sum()
+    }
+
+    /// Returns how a task would wait if its children were refused.
+    pub fn room_wait(&self, parent: TaskId) -> RoomWait {
         let family = std::iter::successors(Some(parent), |id| self.tasks.get(*id)?.owed_parent());
-        let ancestors = (0..=ANCESTORS_MAX).zip(family).last().map_or(0, |(count, _)| count);
-        RoomWait { ancestors, queue: self.queues.number(queue).unwrap_or(u32::MAX) }
+        RoomWait { ancestors: (0..=ANCESTORS_MAX).zip(family).last().map_or(0, |(count, _)| count) }
     }
 
-    pub const fn room_lines(&self) -> &BTreeMap<RoomWait, RoomLine> {
-        &self.tasks.room().lines
-    }
-
-    /// Returns the number of children that wait for their first worker in the queue of a line.
-    pub fn new_children(&self, room: RoomWait) -> u64 {
-        self.tasks.room().new_children.get(&room.queue).copied().unwrap_or_default()
+    /// Returns the parents that wait for room, latest generation first.
+    pub fn room_lines(&self) -> impl Iterator<Item = (RoomWait, &RoomLine)> {
+        self.tasks.room().lines.iter().rev().map(|((room, _), line)| (*room, line))
     }
 
     pub fn table_rows(&self) -> TableRows {

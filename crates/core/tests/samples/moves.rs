@@ -69,7 +69,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
         (
             "command-settle-room",
             settle(Action::Release(Release {
-                room: Some(RoomWait { ancestors: 914, queue: 915 }),
+                room: Some(RoomWait { ancestors: 914 }),
                 ..Release::default()
             })),
         ),

@@ -27,10 +27,8 @@ pub(crate) fn check(golden: &mut crate::Golden) {
         owes_outcome: true,
         room: None,
     };
-    golden.check((
-        "row-durable-room",
-        Durable { room: Some(RoomWait { ancestors: 9, queue: 10 }), ..durable },
-    ));
+    golden
+        .check(("row-durable-room", Durable { room: Some(RoomWait { ancestors: 9 }), ..durable }));
     golden.check((
         "row-task-durable",
         TaskRow { durable: Some(Box::new(durable)), ..TaskRow::default() },

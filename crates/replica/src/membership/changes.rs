@@ -76,8 +76,8 @@ impl Replica {
         time::timeout_at(deadline, adding).await.map_err(late)?.map_err(admin_error)?;
         // openraft accepts a lag of some entries, for which the node may have no room.
         time::timeout_at(deadline, self.wait_for_catch_up(id)).await.map_err(late)??;
-        let status = peers.status(id, &address.peer, STATUS_TIMEOUT).await;
-        let is_short = status.map_err(|_| AdminError::NotCaughtUp { id })?.is_short;
+        let is_short = is_short_at(peers, id, &address, self.applied_index().get());
+        let is_short = time::timeout_at(deadline, is_short).await.map_err(late)?;
         if is_short && self.inner.space.borrow().shortage.is_none() {
             return Err(AdminError::ShortOfSpace { id });
         }
@@ -159,6 +159,16 @@ async fn wait_for_contact(peers: &PeerClient, id: NodeId, address: &NodeAddress)
     while let Err(error) = peers.status(id, &address.peer, CONTACT_INTERVAL).await {
         tracing::debug!(node = %id, %error, "waiting for the new node to answer");
         time::sleep(CONTACT_INTERVAL).await;
+    }
+}
+
+/// Returns true if a node is short of disk space or memory once it has applied an entry.
+async fn is_short_at(peers: &PeerClient, id: NodeId, address: &NodeAddress, index: u64) -> bool {
+    loop {
+        match peers.status(id, &address.peer, STATUS_TIMEOUT).await {
+            Ok(it) if it.measured_index.is_none_or(|at| at >= index) => return it.is_short,
+            Ok(_) | Err(_) => time::sleep(CONTACT_INTERVAL).await,
+        }
     }
 }
 

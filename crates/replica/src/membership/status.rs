@@ -132,6 +132,7 @@ impl Replica {
                             shortage: status.shortage,
                             disk: status.disk,
                             memory: status.memory,
+                            index: status.measured_index,
                             unused_memory_bytes: status.unused_memory_bytes,
                         },
                         fsync: Duration::from_millis(status.fsync_ms),

@@ -116,6 +116,7 @@ fn status(service: &PeerService) -> StatusReply {
         disk: counted.disk,
         memory: counted.memory,
         unused_memory_bytes: counted.unused_memory_bytes,
+        measured_index: space.index,
         is_short: space.shortage.is_some(),
         fsync_ms: fsync.as_millis().try_into().unwrap_or(u64::MAX),
         has_lost_leader: service.contact.has_lost_leader(),

@@ -262,6 +262,9 @@ pub(crate) struct StatusReply {
     /// True if the node has a shortage, even one that it leaves out because it is catching up.
     #[prost(bool, tag = "28")]
     pub(crate) is_short: bool,
+    /// The index that the node had applied when it measured its space.
+    #[prost(uint64, optional, tag = "29")]
+    pub(crate) measured_index: Option<u64>,
 }
 
 /// A resource of which a node has less than its configuration requires.

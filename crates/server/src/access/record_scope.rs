@@ -1,32 +1,28 @@
-//! Keeps the records that a worker adds to a dead letter from counting in other queues.
+//! Keeps the records that a worker adds to a dead letter from counting in the queues that the task
+//! came from, unless the worker may write there.
 //!
-//! Their stored names begin with a prefix, which only the workers of that queue do not see. For all
-//! others they are unknown steps, also after an export and an import.
+//! The stored name begins with a list of these queues, so it outlasts moves, exports and imports.
 
+use ferry_api::RecordDocument;
 use ferry_core::command::{Record, RecordKind};
 use ferry_types::QueueName;
 use ferry_types::limits::RECORD_SCOPE_PREFIX;
 
-fn prefix(queue: &QueueName) -> String {
-    format!("{RECORD_SCOPE_PREFIX}{queue} ")
-}
-
-pub(super) fn confine(record: &mut Record, queue: &QueueName) {
-    let prefix = prefix(queue);
+pub(super) fn exclude(record: &mut Record, queues: &[&str]) {
     // A command can be checked twice.
-    if !record.name.starts_with(&prefix) || record.name == prefix {
-        record.name.insert_str(0, &prefix);
-    }
+    let (_, name) = RecordDocument::split_name(&record.name);
+    record.name = format!("{RECORD_SCOPE_PREFIX}{} {name}", queues.join(","));
 }
 
 /// Changes the records to those that the workers of a queue see.
 pub(crate) fn show_records_in(queue: &QueueName, records: &mut Vec<Record>) {
-    let prefix = prefix(queue);
     records.retain_mut(|record| {
-        if let Some(name) = record.name.strip_prefix(&prefix) {
-            record.name = name.into();
+        let (excluded, name) = RecordDocument::split_name(&record.name);
+        // Waits count the signals, so none may be missing.
+        if excluded.is_empty() || record.kind() == RecordKind::Signal {
+            return true;
         }
-        // Under any name, a decision would use up a signal.
-        record.kind() != RecordKind::Decision || !record.name.starts_with(RECORD_SCOPE_PREFIX)
+        record.name = name.into();
+        !excluded.contains(queue)
     });
 }

@@ -8,7 +8,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
 use ferry_core::TableRows;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use super::ballast::Ballast;
 use super::memory;
-use crate::budget::Budget;
+use crate::budget::{Budget, Load};
 use crate::config::Config;
 use crate::parents::{self, RefusedParents};
 
@@ -44,6 +44,8 @@ pub(crate) struct ResourceMonitor {
     /// Memory that the unfinished tasks may still take.
     pub(crate) reserved_bytes: AtomicU64,
     unused_memory_bytes: AtomicU64,
+    measured_index: AtomicU64,
+    overbooking: Once,
     /// 0 until the disk has been measured.
     disk_size_bytes: AtomicU64,
     pub(crate) state_bytes: AtomicU64,
@@ -87,6 +89,8 @@ impl ResourceMonitor {
             memory_reserved_percent: config.memory_reserved_percent,
             reserved_bytes: AtomicU64::default(),
             unused_memory_bytes: AtomicU64::default(),
+            measured_index: AtomicU64::default(),
+            overbooking: Once::new(),
             disk_size_bytes: AtomicU64::default(),
             state_bytes: AtomicU64::default(),
             table_rows: watch::Sender::default(),
@@ -109,6 +113,7 @@ impl ResourceMonitor {
 
     fn own_space(&self) -> Space {
         Space {
+            index: Some(self.measured_index.load(Ordering::Relaxed)),
             shortage: self.disk.shortage().or_else(|| self.memory.shortage()),
             disk: self.disk.level(),
             memory: self.memory.level(),
@@ -156,7 +161,14 @@ impl ResourceMonitor {
                 if is_leader { replica.space_elsewhere().await } else { (Vec::new(), 1) };
             let (own, start) = (self.own_space(), Instant::now());
             nodes.insert(0, (self.node, own));
-            self.budget().update(nodes, voters, replica.backlog().bytes());
+            let load = replica
+                .view(|_, it| Load { tasks: it.lasting_tasks(), growth_bytes: it.growth_bytes() });
+            {
+                let mut budget = self.budget();
+                budget.update(nodes, voters, replica.backlog().bytes());
+                // A follower's load also grows by what others admit.
+                budget.update_load(is_leader.then_some(load));
+            }
             let evicts = self.limit_tables(replica, is_leader).await;
             let has_parents = is_leader && self.wake_parents(replica).await;
             let outdated = async {
@@ -181,7 +193,7 @@ impl ResourceMonitor {
     /// Returns true if parents wait for room.
     async fn wake_parents(&self, replica: &Replica) -> bool {
         let (wakes, has_parents) = replica.view(|_, machine| {
-            (parents::wakes(machine, &self.budget()), !machine.room_lines().is_empty())
+            (parents::wakes(machine, &self.budget()), machine.room_lines().next().is_some())
         });
         if !wakes.is_empty() {
             // After a failure, the parents are still in their lines.
@@ -206,24 +218,20 @@ impl ResourceMonitor {
 
     async fn measure(&self, replica: Replica) {
         let (data_dir, ballast) = (self.data_dir.clone(), self.ballast.clone());
-        let (max_bytes, percent) = (self.memory_max_bytes, self.memory_reserved_percent);
+        let (max_bytes, index) = (self.memory_max_bytes, replica.applied_index());
         // A disk that hangs must not block a thread of the runtime.
         let measure = move || {
             let promised = replica.plan_disk_space();
             let disk = measure_disk(&data_dir)
                 .map(|it| (it.size_bytes, ballast.adapt(it.free_bytes, promised)));
-            let tables = replica.view(|_, machine| {
-                // An upgrade must not refuse the backlog for which a cluster was sized.
-                let percent =
-                    percent.unwrap_or(if machine.predates_reservations() { 0 } else { 100 });
-                (machine.growth_bytes().saturating_mul(percent) / 100, machine.table_rows())
-            });
+            let tables = replica
+                .view(|_, it| (it.growth_bytes(), it.predates_reservations(), it.table_rows()));
             // macOS compresses and swaps memory, so little free memory is no shortage there.
             let memory = ferry_system::is_linux().then(|| memory::free_within(max_bytes));
             (disk, memory, replica.state_bytes(), tables)
         };
         // An error means that the runtime is shutting down.
-        let Ok((disk, memory, state, (reserved, rows))) =
+        let Ok((disk, memory, state, (growth, is_old, rows))) =
             tokio::task::spawn_blocking(measure).await
         else {
             return;
@@ -233,12 +241,26 @@ impl ResourceMonitor {
             self.disk_size_bytes.store(size_bytes, Ordering::Relaxed);
         }
         self.disk.record_and_log(&disk.map(|(_, free_bytes)| free_bytes));
-        self.reserved_bytes.store(reserved, Ordering::Relaxed);
         self.table_rows.send_replace(rows);
-        if let Some(memory) = memory {
-            memory.iter().for_each(|it| self.unused_memory_bytes.store(*it, Ordering::Relaxed));
-            self.memory.record_and_log(&memory.map(|unused| unused.saturating_sub(reserved)));
+        self.record_memory(memory, growth, is_old);
+        self.measured_index.store(index.get(), Ordering::Relaxed);
+    }
+
+    fn record_memory(&self, unused: Option<io::Result<u64>>, growth: u64, is_old_cluster: bool) {
+        // An upgrade must not refuse the backlog for which a cluster was sized.
+        let percent = self.memory_reserved_percent.or((!is_old_cluster).then_some(100));
+        let reserved = growth.saturating_mul(percent.unwrap_or(0)) / 100;
+        self.reserved_bytes.store(reserved, Ordering::Relaxed);
+        let Some(unused) = unused else { return };
+        if let Ok(unused) = unused {
+            self.unused_memory_bytes.store(unused, Ordering::Relaxed);
+            if percent.is_none() && growth > unused / 2 {
+                self.overbooking.call_once(|| {
+                    tracing::warn!("a larger backlog could use up the memory if it fails; set memory_reserved_percent to 100");
+                });
+            }
         }
+        self.memory.record_and_log(&unused.map(|unused| unused.saturating_sub(reserved)));
     }
 }
 

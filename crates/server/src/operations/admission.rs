@@ -42,7 +42,9 @@ pub(super) fn is_enqueue(request: &ApiRequest) -> bool {
 /// they cost no lease.
 pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Result<(), ApiError> {
     check_brake(services, command)?;
-    hold_back_parents(services, command);
+    for settlement in settlements(command) {
+        services.resources.refused_parents.hold_back(&services.replica, settlement);
+    }
     let Err((node, shortage)) = admit(services, command) else { return Ok(()) };
     if demand(command) != Demand::Results {
         return Err(ApiError::out_of_space(node, &shortage));
@@ -56,27 +58,14 @@ pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Resul
 
 fn admit(services: &Services, command: &Command) -> Result<(), Refusal> {
     let (bytes, tasks) = (command.encoded_len() as u64, new_tasks(command) as u64);
-    let admit =
-        |rest| services.resources.budget().admit(demand(command), Cost { bytes, tasks, ..rest });
-    let Command::StartChildren(start) = command else { return admit(Cost::default()) };
-    let (room, parent) = services.replica.view(|_, machine| {
-        let room = machine.room_wait(TaskId::new(start.task), &start.enqueue.queue);
-        (room, Cost::of_parent(machine, room))
-    });
-    let admitted = admit(parent);
-    services.resources.refused_parents.note(start.token, admitted.is_err().then_some(room));
+    let admit = |ancestors| {
+        services.resources.budget().admit(demand(command), Cost { bytes, tasks, ancestors })
+    };
+    let Command::StartChildren(start) = command else { return admit(0) };
+    let room = services.replica.view(|_, machine| machine.room_wait(TaskId::new(start.task)));
+    let admitted = admit(room.ancestors);
+    services.resources.refused_parents.note(start.token, admitted.is_err());
     admitted
-}
-
-fn hold_back_parents(services: &Services, command: &mut Command) {
-    for Settlement { token, action, .. } in settlements(command) {
-        if let Some(Action::Release(release)) = action
-            && release.wake.is_some()
-        {
-            let parents = &services.resources.refused_parents;
-            services.replica.view(|_, machine| parents.hold_back(machine, *token, release));
-        }
-    }
 }
 
 /// Refuses to end tasks while a disk cannot take the changes to those that depend on them.
@@ -176,7 +165,7 @@ pub(super) fn demand(command: &Command) -> Demand {
         Command::Enqueue(_) | Command::SubmitWorkflow(_) | Command::Import(_) => Demand::Tasks,
         Command::StartChildren(_) => Demand::FollowUp,
         Command::Signal(_) if command.encoded_len() as u64 >= 4 * LARGE_ROW_BYTES => {
-            Demand::FollowUp
+            Demand::LargeSignal
         }
         Command::Signal(_) => Demand::Change,
         Command::Settle(Settle { items }) | Command::Dequeue(Dequeue { settle: items, .. })

@@ -50,6 +50,13 @@ fn because(reason: WaitReason, message: String) -> WaitsFor {
 }
 
 fn in_step(until: Timestamp, durable: &Durable, now: Timestamp) -> WaitsFor {
+    if durable.room.is_some() {
+        let message = format!(
+            "Its children wait for free memory or disk space. It tries again {} at the latest.",
+            at(until, now)
+        );
+        return WaitsFor { until: Some(until), ..because(WaitReason::Time, message) };
+    }
     let children = match durable.wake.outcomes.saturating_sub(durable.outcomes) {
         0 => None,
         1 => Some("1 child".to_owned()),

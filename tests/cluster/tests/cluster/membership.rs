@@ -43,6 +43,23 @@ async fn a_node_that_would_stop_all_enqueues_stays_a_learner() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn a_node_that_is_too_small_for_the_backlog_stays_a_learner() {
+    let mut cluster = Cluster::start(1).await;
+    let tasks =
+        json!({"tasks": vec![json!({"payload": 1, "type": "t", "on_failure": true}); 1_000]});
+    for _ in 0..10 {
+        cluster.client(1).post("/v1/queues/mail/tasks", tasks.clone()).await.expect(201);
+    }
+    cluster.write_joining_node(2);
+    let mut command = cluster.node(2).command();
+    command.args(["--memory-max-bytes=260000000", "--memory-reserved-percent=1000"]);
+    cluster.node(2).start_as(command);
+    let node = json!({"id": 2, "http": cluster.client(2).base(), "peer": cluster.peer_address(2)});
+    cluster.client(1).post("/v1/cluster/nodes", node).await.expect_problem(409, "wrong_state");
+}
+
+#[tokio::test]
 async fn a_removed_node_does_not_count_for_the_majority() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

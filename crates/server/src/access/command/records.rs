@@ -8,15 +8,15 @@ use super::{CommandCheck, Denied};
 use crate::access::record_scope;
 
 impl CommandCheck<'_> {
-    /// A dead letter takes its records back to the queue in which it died. If the caller may not
-    /// write there, confines them to the dead-letter queue.
+    /// Makes new records of a dead letter void in those of its origins in which the caller may not write.
     pub(super) fn confine_records(&self, task: u64, records: &mut [Record]) {
-        let id = TaskId::new(task);
-        if self.machine.has(Feature::MoveRules)
-            && self.machine.died_in(id).is_some_and(|it| self.moves_records_to(it).is_err())
-            && let Some(queue) = self.machine.queue_of_task(id)
-        {
-            records.iter_mut().for_each(|record| record_scope::confine(record, queue));
+        if records.is_empty() || !self.machine.has(Feature::MoveRules) {
+            return;
+        }
+        let mut origins = self.machine.possible_origins(TaskId::new(task));
+        origins.retain(|queue| self.moves_records_to(queue).is_err());
+        if !origins.is_empty() {
+            records.iter_mut().for_each(|record| record_scope::exclude(record, &origins));
         }
     }
 

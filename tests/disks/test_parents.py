@@ -1,0 +1,108 @@
+"""Children in a shortage of memory: they go on, and take a bounded amount."""
+
+import json
+import os
+import time
+from contextlib import contextmanager
+
+import httpx
+import pytest
+
+from cluster import TLS, wait_until
+from nodes import MIB, Nodes
+from test_memory import DAY_MS, SMALL, UNFINISHED, WAIT_FOR_ROOM
+
+# The children of each generation, and their queue.
+TREES = [([300], "q"), ([40, 5], "low")]
+if not os.environ.get("FERRY_TEST_ONCE"):
+    TREES += [([300], "low"), ([6, 6, 6], "q")]
+
+
+@contextmanager
+def all_reserved():
+    """Yields a node with 12 parents, whose children can borrow room for 2,000."""
+    sizes = {"memory_max_bytes": str(200 * MIB), "memory_free_min_bytes": str(16 * MIB)}
+    with Nodes(1, **SMALL | sizes) as nodes:
+        nodes.must(1, "POST", "queues/q/tasks", {"tasks": [{"payload": 0, "priority": 9}] * 12})
+        later = {"queue": "later", "payload": 0, "locks": list("abcdefgh"), "delay_ms": DAY_MS}
+        nodes.must(
+            1, "POST", "workflows", {"tasks": [later | {"ref": f"r{it}"} for it in range(8000)]}
+        )
+        wait_until(lambda: nodes.metric(1, "ferry_memory_free_bytes") == 0, "all is reserved")
+        wait_until(
+            lambda: (
+                nodes.send(1, "POST", "/v1/queues/later/tasks", {"payload": 0}).status_code == 507
+            ),
+            "507",
+        )
+        yield nodes
+
+
+@pytest.mark.parametrize(("fans", "queue"), TREES, ids=str)
+def test_trees_of_children_end_although_all_memory_is_reserved(fans, queue):
+    """A refused parent tries again at once, before its children. No reserved memory returns."""
+
+    def post(path, body):
+        return http.post(f"{nodes.url(1)}/v1/{path}", json=body)
+
+    def run(task):
+        depth = task["payload"]
+        if depth == len(fans) or "records" in task:
+            return {"action": "ack"}
+        child = {"payload": depth + 1, "priority": 8 - depth}
+        children = {"name": "c", "queue": queue, "tasks": [child] * fans[depth]}
+        is_started = post(f"leases/{task['lease']['id']}/children", children).is_success
+        wake = {"outcomes": fans[depth]} if is_started else {}
+        return {"action": "release", "delay_ms": DAY_MS * is_started, "wake": wake}
+
+    with all_reserved() as nodes, httpx.Client(timeout=30, verify=TLS) as http:
+        for _ in range(2000):
+            dequeue = {"queues": sorted({"q", queue}, reverse=True), "max": 8, "wait_ms": 50}
+            if tasks := post("dequeue", dequeue).json()["tasks"]:
+                settle = [{"lease": it["lease"]["id"], **run(it)} for it in tasks]
+                post("leases/settle", {"settle": settle})
+            elif not any(nodes.get("/v1/queues/q")["counts"][it] for it in UNFINISHED):
+                return
+        raise AssertionError("the parents starve their children")
+
+
+@pytest.mark.parametrize("fate", ["wait", "retry", "die"])
+def test_children_borrow_a_bounded_amount_whatever_becomes_of_them(fate):
+    def start(lease):
+        for _ in range(20):
+            if nodes.send(1, "POST", f"/v1/leases/{lease}/children", children).is_success:
+                return True
+            time.sleep(0.05)
+        return False
+
+    child = {"payload": 1, "type": "t", "on_failure": True, "delay_ms": DAY_MS * (fate == "wait")}
+    children = {"name": "c", "queue": "parts", "tasks": [child] * 400}
+    nack = {"dead": True} if fate == "die" else {"delay_ms": DAY_MS}
+    with all_reserved() as nodes:
+        for started, task in enumerate(
+            nodes.must(1, "POST", "queues/q/dequeue", {"max": 12})["tasks"]
+        ):
+            if not start(task["lease"]["id"]):
+                assert started
+                return
+            if tasks := nodes.must(1, "POST", "queues/parts/dequeue", {"max": 1000})["tasks"]:
+                settle = [{"lease": it["lease"]["id"], "action": "nack", **nack} for it in tasks]
+                nodes.must(1, "POST", "leases/settle", {"settle": settle})
+        raise AssertionError("all children were accepted")
+
+
+def test_parents_that_wait_for_room_outlast_a_restart_and_wake_when_it_returns():
+    with Nodes(1, **SMALL) as nodes, nodes.connect(1) as post:
+        nodes.must(1, "POST", "queues/q/tasks", {"tasks": [{"payload": 0}] * 300})
+        leases = nodes.must(1, "POST", "queues/q/dequeue", {"max": 300, "lease_ms": 600_000})
+        children = json.dumps({"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 1000})
+        refused = 0
+        for lease in (it["lease"]["id"] for it in leases["tasks"]):
+            if post(f"/v1/leases/{lease}/children", children) == 507:
+                refused += 1
+                assert post(f"/v1/leases/{lease}/release", json.dumps(WAIT_FOR_ROOM)) == 200
+        assert "free memory" in nodes.get("/v1/tasks/t300")["waits_for"]["message"]
+        nodes.kill(1)
+        nodes.start(1)
+        nodes.must(1, "DELETE", "queues/parts?force=true")
+        wait_until(lambda: nodes.get("/v1/queues/q")["counts"]["ready"] == refused, "all wake")
