@@ -66,6 +66,37 @@ def test_trees_of_children_end_although_all_memory_is_reserved(fans, queue):
         raise AssertionError("the parents starve their children")
 
 
+def hand_over(nodes, lease):
+    successor = {"enqueue": {"queue": "q", "payload": 1}}
+    nodes.must(1, "POST", "transactions", {"operations": [{"ack": {"lease": lease}}, successor]})
+
+
+def test_dead_children_that_have_taken_all_room_can_be_redriven():
+    def fills():
+        children = {"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 250}
+        is_started = nodes.send(1, "POST", f"/v1/leases/{lease}/children", children).is_success
+        if is_started:
+            tasks = nodes.must(1, "POST", "queues/parts/dequeue", {"max": 250})["tasks"]
+            settle = [{"lease": it["lease"]["id"], "action": "nack", "dead": True} for it in tasks]
+            nodes.must(1, "POST", "leases/settle", {"settle": settle})
+        return is_started and nodes.get("/v1/queues/parts")["counts"]["dead"] > 2048
+
+    with all_reserved() as nodes:
+        # A late generation can borrow more than a redrive.
+        lease = nodes.must(1, "POST", "queues/q/dequeue", {})["tasks"][0]["lease"]["id"]
+        for _ in range(4):
+            child = {"name": "c", "queue": "parts", "tasks": [{"payload": 1}]}
+            path = f"/v1/leases/{lease}/children"
+            wait_until(
+                lambda path=path, child=child: nodes.send(1, "POST", path, child).is_success, "room"
+            )
+            lease = nodes.must(1, "POST", "queues/parts/dequeue", {})["tasks"][0]["lease"]["id"]
+        wait_until(fills, "the children have died")
+        wait_until(
+            lambda: nodes.send(1, "POST", "/v1/queues/parts/redrive", {}).is_success, "a redrive"
+        )
+
+
 @pytest.mark.parametrize("fate", ["wait", "retry", "die"])
 def test_children_borrow_a_bounded_amount_whatever_becomes_of_them(fate):
     def start(lease):
@@ -84,6 +115,7 @@ def test_children_borrow_a_bounded_amount_whatever_becomes_of_them(fate):
         ):
             if not start(task["lease"]["id"]):
                 assert started
+                hand_over(nodes, task["lease"]["id"])
                 return
             if tasks := nodes.must(1, "POST", "queues/parts/dequeue", {"max": 1000})["tasks"]:
                 settle = [{"lease": it["lease"]["id"], "action": "nack", **nack} for it in tasks]

@@ -16,8 +16,10 @@ def record(ferry, queue, **end):
 
 
 @pytest.mark.parametrize("name", ["charge", "c" * 256], ids=len)
-@pytest.mark.parametrize("deaths", [1, 2])
-def test_the_steps_of_a_dead_letter_count_everywhere_but_in_forbidden_origins(ferry, name, deaths):
+@pytest.mark.parametrize(("deaths", "tenants"), [(1, 0), (2, 0), (2, 40)])
+def test_the_steps_of_a_dead_letter_count_everywhere_but_in_forbidden_origins(
+    ferry, name, deaths, tenants
+):
     def names(queue):
         [lease] = ferry.lease(queue)
         records = ferry.must("GET", f"leases/{lease}/records")["records"]
@@ -27,8 +29,10 @@ def test_the_steps_of_a_dead_letter_count_everywhere_but_in_forbidden_origins(fe
     ferry.add_key("reader", consume=["failed", "last"], produce=["q"])
     for queue in "last", "other":
         ferry.must("PUT", f"queues/{queue}", {})
+    for tenant in range(tenants):
+        ferry.must("PUT", f"queues/tenant-{tenant:030}", {"dead_letter_queue": "failed"})
     ferry.must("PATCH", "queues/failed", {"dead_letter_queue": "last"})
-    ferry.enqueue("sms")
+    task = ferry.enqueue("sms")
     *origins, queue = ["sms", "failed", "last"][: deaths + 1]
     for origin in origins:
         ferry.end(origin)
@@ -39,6 +43,7 @@ def test_the_steps_of_a_dead_letter_count_everywhere_but_in_forbidden_origins(fe
     ferry.must("POST", f"leases/{lease}/children", children, caller="reader")
     ferry.must("POST", f"leases/{lease}/release", {})
     ferry.end("q")
+    assert len(ferry.must("GET", f"tasks/{task}/records")["records"][0]["name"]) < 600
     assert names(queue) == [name, "ok", "parts"]
     ferry.run("import", ferry.export_and_purge(queue))
     ferry.must("POST", f"queues/{queue}/move", {"to": "other"})

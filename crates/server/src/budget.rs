@@ -5,7 +5,7 @@
 //! node itself. Memory that accepted tasks may still take never counts as free.
 
 use ferry_core::TableRows;
-use ferry_core::command::TableLimits;
+use ferry_core::command::{RoomWait, TableLimits};
 use ferry_replica::{Resource, Shortage, Space};
 use ferry_types::NodeId;
 
@@ -29,7 +29,7 @@ const TABLES_MIN: TableLimits = TableLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Demand {
     Tasks,
-    /// Children and retries of dead tasks, without which accepted work cannot end.
+    /// Children, successors and retries of dead tasks, without which accepted work cannot end.
     FollowUp,
     /// It takes no memory.
     LargeSignal,
@@ -51,7 +51,7 @@ pub(crate) struct Cost {
 }
 
 /// The tasks that cannot be evicted, and the memory that they may still take.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Load {
     pub(crate) tasks: u64,
     pub(crate) growth_bytes: u64,
@@ -74,7 +74,7 @@ pub(crate) struct Budget {
     results_use_reserve: bool,
     /// The load when half of the reserve of memory was gone, and what it has grown by since.
     load_before_borrowing: Option<Load>,
-    borrowed_bytes: u64,
+    borrowed: Load,
 }
 
 impl Budget {
@@ -97,10 +97,11 @@ impl Budget {
         let borrows = memories.any(|it| it.free_bytes < it.reserve_bytes() / 2);
         self.load_before_borrowing =
             load.filter(|_| borrows).map(|it| self.load_before_borrowing.unwrap_or(it));
-        self.borrowed_bytes = self.load_before_borrowing.zip(load).map_or(0, |(before, load)| {
-            let by_count = load.tasks.saturating_sub(before.tasks) * TASK_MEMORY_BYTES;
-            by_count.max(load.growth_bytes.saturating_sub(before.growth_bytes))
-        });
+        let (before, load) = self.load_before_borrowing.zip(load).unwrap_or_default();
+        self.borrowed = Load {
+            tasks: load.tasks.saturating_sub(before.tasks),
+            growth_bytes: load.growth_bytes.saturating_sub(before.growth_bytes),
+        };
     }
 
     /// Returns true if requests may have taken a good part of the space that was measured.
@@ -140,7 +141,7 @@ impl Budget {
 
     /// Returns true if refused children fit with a margin, so that their parents do not try in vain.
     pub(crate) fn has_room_again(&self, ancestors: u32) -> bool {
-        let cost = Cost { bytes: 1 << 20, tasks: 250 >> ancestors.min(5), ancestors };
+        let cost = Cost { bytes: 1 << 20, tasks: 250 >> ancestors.min(7), ancestors };
         self.refusal_of_follow_up(cost).is_none()
     }
 
@@ -184,13 +185,18 @@ impl Budget {
     /// or due in a month, so waiting for them could take forever. The load can grow by a quarter of
     /// the reserve. Each generation leaves a part of that to the next, whose end frees memory.
     fn may_borrow(&self, cost: Cost) -> bool {
+        let [ancestors, last] = [cost.ancestors, RoomWait::ANCESTORS_MAX].map(u64::from);
+        // A retry adds no task, and is how dead children give their memory back.
+        let by_count = self.borrowed.tasks * TASK_MEMORY_BYTES * cost.tasks.min(1);
+        let borrowed = by_count.max(self.borrowed.growth_bytes);
         self.nodes.iter().all(|(_, space)| {
             space.memory.is_none_or(|memory| {
                 let quarter = memory.reserve_bytes() / 4;
-                let left = quarter / (2 + u64::from(cost.ancestors));
+                // The first generations get the most, and the last ones still room for a task.
+                let left =
+                    quarter * 7 / 8 / (2 + ancestors) + quarter / 16 * (last - ancestors) / last;
                 let taken = BORROWED_FACTOR * self.taken(memory, cost) + left;
-                self.borrowed_bytes + taken <= quarter
-                    && space.unused_memory_bytes >= quarter / 2 + taken
+                borrowed + taken <= quarter && space.unused_memory_bytes >= quarter / 2 + taken
             })
         })
     }
@@ -240,105 +246,4 @@ impl Budget {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SMALL: Cost = Cost { bytes: 10, tasks: 1, ancestors: 0 };
-
-    /// Three voters with a minimum of 800 bytes.
-    fn budget(free: &[u64]) -> Budget {
-        let node = |(id, &free_bytes): (u64, &u64)| {
-            let disk = Some(Shortage { free_bytes, free_min_bytes: 800, ..Shortage::default() });
-            (
-                NodeId::new(id),
-                Space { disk, shortage: disk.filter(|_| free_bytes < 800), ..Space::default() },
-            )
-        };
-        let mut budget = Budget::default();
-        budget.update((1..).zip(free).map(node).collect(), 3, 0);
-        budget
-    }
-
-    #[test]
-    fn a_burst_between_two_measurements_leaves_the_reserve() {
-        let mut budget = budget(&[9_000, 900, 9_000]);
-        let mut admitted =
-            |demand| (0..100).filter(|_| budget.admit(demand, SMALL).is_ok()).count();
-        assert_eq!(
-            [Demand::Tasks, Demand::Results, Demand::Nothing].map(&mut admitted),
-            [10, 13, 100]
-        );
-    }
-
-    /// One voter with a minimum of 800 KiB of memory.
-    fn memory(free_kib: u64, unused_kib: u64) -> Budget {
-        let resource = Resource::Memory.into();
-        let memory =
-            Some(Shortage { resource, free_bytes: free_kib << 10, free_min_bytes: 800 << 10 });
-        let space = Space { memory, unused_memory_bytes: unused_kib << 10, ..Space::default() };
-        let mut budget = Budget::default();
-        budget.update(vec![(NodeId::new(1), space)], 1, 0);
-        budget
-    }
-
-    #[test]
-    fn a_burst_of_tasks_leaves_memory_for_children_and_stops_no_other_work() {
-        let mut budget = memory(900, 9_000);
-        let mut admitted =
-            |demand| (0..999).filter(|_| budget.admit(demand, SMALL).is_ok()).count();
-        let demands = [Demand::Tasks, Demand::FollowUp, Demand::Results, Demand::Change];
-        assert_eq!(demands.map(&mut admitted), [300, 200, 999, 999]);
-        assert_eq!(budget.pause_of_leases(), None);
-    }
-
-    #[test]
-    fn each_generation_of_children_leaves_memory_to_the_next() {
-        let mut budget = memory(0, 900);
-        let admitted = [0, 1, 3].map(|ancestors| {
-            let cost = Cost { ancestors, ..SMALL };
-            (0..999).filter(|_| budget.admit(Demand::FollowUp, cost).is_ok()).count()
-        });
-        assert_eq!(admitted, [25, 8, 7]);
-    }
-
-    #[test]
-    fn borrowed_memory_counts_until_its_tasks_have_finished() {
-        let mut budget = memory(0, 900_000);
-        let admitted =
-            [(500, 0), (600, 0), (500, 100 << 10), (500, 0)].map(|(tasks, growth_bytes)| {
-                budget.update_load(Some(Load { tasks, growth_bytes }));
-                budget.admit(Demand::FollowUp, SMALL).is_ok()
-            });
-        assert_eq!(admitted, [true, false, false, true]);
-    }
-
-    #[test]
-    fn only_memory_that_is_really_used_evicts_rows_and_responses_go_last() {
-        let limits =
-            TableLimits { finished_tasks_max: 90_000, idempotency_keys_max: 90_000, ..TABLES_MIN };
-        let mut rows = TableRows::default();
-        (rows.finished_tasks, rows.replies) = (11_000, 50_000);
-        let lowered = [9_000, 850, 300].map(|unused| memory(0, unused).table_limits(limits, rows));
-        assert_eq!(
-            lowered.map(|it| (it.finished_tasks_max, it.idempotency_keys_max)),
-            [(90_000, 90_000), (10_000, 90_000), (10_000, 47_500)]
-        );
-    }
-
-    #[test]
-    fn leases_stop_early_only_if_their_results_are_large() {
-        let mut budget = budget(&[300; 3]);
-        assert_eq!(
-            (budget.admit(Demand::Nothing, SMALL), budget.pause_of_leases()),
-            (Ok(()), None)
-        );
-        assert!(budget.admit(Demand::Results, SMALL).is_ok() && budget.pause_of_leases().is_some());
-    }
-
-    #[test]
-    fn a_minority_without_any_space_stops_no_leases() {
-        assert!(budget(&[900, 900, 1]).pause_of_leases().is_none());
-        assert!(budget(&[900, 1, 1]).pause_of_leases().is_some());
-        assert!(budget(&[900, 1]).pause_of_leases().is_some());
-    }
-}
+mod tests;

@@ -222,11 +222,13 @@ impl Eq for NewRecord {}
 impl RecordDocument {
     /// Splits a stored name into the queues in which its record does not count, and the step's name.
     #[doc(hidden)]
-    pub fn split_name(stored: &str) -> (Vec<QueueName>, &str) {
+    pub fn split_name(stored: &str) -> (Vec<&str>, &str) {
         let split = || {
             let (queues, name) = stored.strip_prefix(RECORD_SCOPE_PREFIX)?.split_once(' ')?;
-            let queues = queues.split(',').map(|it| it.parse().ok()).collect::<Option<_>>()?;
-            (!name.is_empty()).then_some((queues, name))
+            let is_valid = !name.is_empty()
+                && queues.len() <= 2 * RECORD_NAME_BYTES_MAX
+                && !queues.contains(char::is_control);
+            is_valid.then(|| (queues.split(',').collect(), name))
         };
         split().unwrap_or((Vec::new(), stored))
     }

@@ -142,3 +142,8 @@ pub struct RoomWait {
     #[prost(uint32, tag = "1")]
     pub ancestors: u32,
 }
+
+impl RoomWait {
+    /// Later generations count as this one.
+    pub const ANCESTORS_MAX: u32 = 1_000;
+}

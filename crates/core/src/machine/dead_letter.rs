@@ -96,9 +96,8 @@ impl Machine {
         self.known_task(id)?.died_in()
     }
 
-    /// Returns that queue, and all whose dead letters can reach it. A task knows only its last death.
-    pub fn possible_origins(&self, id: TaskId) -> Vec<&str> {
-        let Some(last) = self.died_in(id) else { return Vec::new() };
+    /// Returns a queue, and then all whose dead letters can reach it.
+    pub fn possible_origins<'a>(&'a self, last: &'a str) -> Vec<&'a str> {
         let mut sources = BTreeMap::<_, Vec<_>>::new();
         for (_, queue) in self.queues.active().filter(|(_, it)| it.name.as_str() != last) {
             if let Some(target) = queue.settings.dead_letter_queue.as_deref() {

@@ -8,9 +8,6 @@ pub use super::tables::RoomLine;
 use super::task::{DEATH_BYTES, KEY_BYTES};
 use crate::command::RoomWait;
 
-/// Later generations of children share one line.
-const ANCESTORS_MAX: u32 = 16;
-
 /// The sizes of the tables that evict rows.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
@@ -50,7 +47,12 @@ impl Machine {
     /// Returns how a task would wait if its children were refused.
     pub fn room_wait(&self, parent: TaskId) -> RoomWait {
         let family = std::iter::successors(Some(parent), |id| self.tasks.get(*id)?.owed_parent());
-        RoomWait { ancestors: (0..=ANCESTORS_MAX).zip(family).last().map_or(0, |(count, _)| count) }
+        RoomWait {
+            ancestors: (0..=RoomWait::ANCESTORS_MAX)
+                .zip(family)
+                .last()
+                .map_or(0, |(count, _)| count),
+        }
     }
 
     /// Returns the parents that wait for room, latest generation first.

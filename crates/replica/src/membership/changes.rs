@@ -14,6 +14,7 @@ use tokio::time::{self, Instant};
 use super::status::STATUS_TIMEOUT;
 use crate::peer::PeerClient;
 use crate::raft::{Config, Raft};
+use crate::wire::StatusReply;
 use crate::{AdminError, Replica};
 
 /// Time limit for a new node's answer, and pause before it is asked again.
@@ -76,9 +77,15 @@ impl Replica {
         time::timeout_at(deadline, adding).await.map_err(late)?.map_err(admin_error)?;
         // openraft accepts a lag of some entries, for which the node may have no room.
         time::timeout_at(deadline, self.wait_for_catch_up(id)).await.map_err(late)??;
-        let is_short = is_short_at(peers, id, &address, self.applied_index().get());
-        let is_short = time::timeout_at(deadline, is_short).await.map_err(late)?;
-        if is_short && self.inner.space.borrow().shortage.is_none() {
+        let status = measurement_at(peers, id, &address, self.applied_index().get());
+        let status = time::timeout_at(deadline, status).await.map_err(late)?;
+        let own = *self.inner.space.borrow();
+        // In a shortage, a node may replace an equal one.
+        let is_smaller = status.memory.is_some_and(|it| {
+            status.unused_memory_bytes + it.reserve_bytes() / 2 < own.unused_memory_bytes
+                && it.is_exhausted()
+        });
+        if status.is_short && (own.shortage.is_none() || is_smaller) {
             return Err(AdminError::ShortOfSpace { id });
         }
         change(raft, ChangeMembers::AddVoterIds(voter), timeout).await
@@ -162,11 +169,16 @@ async fn wait_for_contact(peers: &PeerClient, id: NodeId, address: &NodeAddress)
     }
 }
 
-/// Returns true if a node is short of disk space or memory once it has applied an entry.
-async fn is_short_at(peers: &PeerClient, id: NodeId, address: &NodeAddress, index: u64) -> bool {
+/// Returns the status of a node once it has applied an entry, and then measured its space.
+async fn measurement_at(
+    peers: &PeerClient,
+    id: NodeId,
+    address: &NodeAddress,
+    index: u64,
+) -> StatusReply {
     loop {
         match peers.status(id, &address.peer, STATUS_TIMEOUT).await {
-            Ok(it) if it.measured_index.is_none_or(|at| at >= index) => return it.is_short,
+            Ok(it) if it.measured_index.is_none_or(|at| at >= index) => return it,
             Ok(_) | Err(_) => time::sleep(CONTACT_INTERVAL).await,
         }
     }

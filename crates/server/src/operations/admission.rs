@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferry_core::command::{
-    Action, Dequeue, Extend, Operation, Settle, Settlement, Step, TaskAction, TaskFilter,
+    Action, Dequeue, Extend, Operation, RoomWait, Settle, Settlement, Step, TaskAction, TaskFilter,
 };
 use ferry_core::{Command, Direction, Machine, Proposal, StateName};
 use ferry_types::TaskId;
@@ -61,7 +61,14 @@ fn admit(services: &Services, command: &Command) -> Result<(), Refusal> {
     let admit = |ancestors| {
         services.resources.budget().admit(demand(command), Cost { bytes, tasks, ancestors })
     };
-    let Command::StartChildren(start) = command else { return admit(0) };
+    let Command::StartChildren(start) = command else {
+        // Successors that only replace their tasks can take the last room.
+        return admit(if (1..=acks(command)).contains(&tasks) {
+            RoomWait::ANCESTORS_MAX
+        } else {
+            0
+        });
+    };
     let room = services.replica.view(|_, machine| machine.room_wait(TaskId::new(start.task)));
     let admitted = admit(room.ancestors);
     services.resources.refused_parents.note(start.token, admitted.is_err());
@@ -154,6 +161,12 @@ fn new_tasks(command: &Command) -> usize {
     }
 }
 
+/// Returns the number of tasks that a transaction completes.
+fn acks(command: &Command) -> u64 {
+    let Command::Transact(transact) = command else { return 0 };
+    transact.operations.iter().filter(|it| matches!(it.step, Some(Step::Ack(_)))).count() as u64
+}
+
 /// Firings also add tasks, but `schedules` proposes none during a shortage.
 pub(super) fn demand(command: &Command) -> Demand {
     let settlements = |count: usize| match command.encoded_len() > count * SMALL_SETTLEMENT_BYTES {
@@ -173,7 +186,9 @@ pub(super) fn demand(command: &Command) -> Demand {
         {
             Demand::Results
         }
-        Command::Transact(transact) if transact.operations.iter().any(adds) => Demand::Tasks,
+        Command::Transact(transact) if transact.operations.iter().any(adds) => {
+            if acks(command) > 0 { Demand::FollowUp } else { Demand::Tasks }
+        }
         Command::ChangeTask(change) if change.payload.is_some() => Demand::Tasks,
         // Ordinary workers are needed to end a shortage.
         Command::PutSchedule(put) if put.settings.footprint() >= 4 * LARGE_ROW_BYTES => {

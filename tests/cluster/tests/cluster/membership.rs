@@ -48,7 +48,7 @@ async fn a_node_that_is_too_small_for_the_backlog_stays_a_learner() {
     let mut cluster = Cluster::start(1).await;
     let tasks =
         json!({"tasks": vec![json!({"payload": 1, "type": "t", "on_failure": true}); 1_000]});
-    for _ in 0..10 {
+    for _ in 0..20 {
         cluster.client(1).post("/v1/queues/mail/tasks", tasks.clone()).await.expect(201);
     }
     cluster.write_joining_node(2);
@@ -56,6 +56,18 @@ async fn a_node_that_is_too_small_for_the_backlog_stays_a_learner() {
     command.args(["--memory-max-bytes=260000000", "--memory-reserved-percent=1000"]);
     cluster.node(2).start_as(command);
     let node = json!({"id": 2, "http": cluster.client(2).base(), "peer": cluster.peer_address(2)});
+    cluster
+        .client(1)
+        .post("/v1/cluster/nodes", node.clone())
+        .await
+        .expect_problem(409, "wrong_state");
+
+    // Also if the leader is short of space itself.
+    cluster.node(1).kill();
+    let mut command = cluster.node(1).command();
+    command.arg(format!("--memory-free-min-bytes={}", 1_u64 << 50));
+    cluster.node(1).start_as(command);
+    cluster.leader().await;
     cluster.client(1).post("/v1/cluster/nodes", node).await.expect_problem(409, "wrong_state");
 }
 

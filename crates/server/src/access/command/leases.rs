@@ -3,6 +3,7 @@
 use ferry_core::Rejection;
 use ferry_core::command::{Action, Settlement};
 use ferry_core::rejection::LeaseNotFound;
+use ferry_types::limits::RECORDS_MAX;
 use ferry_types::{Permission, TaskId};
 
 use super::{CommandCheck, Denied};
@@ -26,10 +27,15 @@ impl CommandCheck<'_> {
         settlements: &mut [Settlement],
     ) -> Result<Result<(), ApiError>, Denied> {
         let (mut refused, mut errors) = (Vec::new(), Vec::new());
-        let count = settlements.len();
+        let (count, mut confined) = (settlements.len(), 0);
         for settlement in settlements {
             if let Some(Action::Extend(extend)) = &mut settlement.action {
-                self.confine_records(settlement.task, &mut extend.records);
+                confined += self.confine_records(settlement.task, &mut extend.records);
+                // Their names have grown beyond the size of the request.
+                if confined > RECORDS_MAX as usize {
+                    let rule = format!("must add at most {RECORDS_MAX} records to dead letters");
+                    return Err(ApiError::invalid("settle", rule).into());
+                }
             }
             match self.sees_lease(settlement.task, settlement.token) {
                 Ok(true) => continue,

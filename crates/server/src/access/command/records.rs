@@ -9,15 +9,20 @@ use crate::access::record_scope;
 
 impl CommandCheck<'_> {
     /// Makes new records of a dead letter void in those of its origins in which the caller may not write.
-    pub(super) fn confine_records(&self, task: u64, records: &mut [Record]) {
-        if records.is_empty() || !self.machine.has(Feature::MoveRules) {
-            return;
-        }
-        let mut origins = self.machine.possible_origins(TaskId::new(task));
+    /// Returns the number of changed records.
+    pub(super) fn confine_records(&self, task: u64, records: &mut [Record]) -> usize {
+        let applies = !records.is_empty() && self.machine.has(Feature::MoveRules);
+        let Some(last) = self.machine.died_in(TaskId::new(task)).filter(|_| applies) else {
+            return 0;
+        };
+        // A task knows only its last death.
+        let mut origins = self.machine.possible_origins(last);
         origins.retain(|queue| self.moves_records_to(queue).is_err());
-        if !origins.is_empty() {
-            records.iter_mut().for_each(|record| record_scope::exclude(record, &origins));
+        if origins.is_empty() {
+            return 0;
         }
+        record_scope::exclude(records, &origins, last);
+        records.len()
     }
 
     pub(super) fn moves_records_to(&self, queue: &str) -> Result<(), Denied> {
