@@ -106,15 +106,25 @@ def test_children_borrow_a_bounded_amount_whatever_becomes_of_them(fate):
             time.sleep(0.05)
         return False
 
+    def start_after_restart(lease):
+        nodes.kill(1)
+        nodes.start(1)
+        return start(lease)
+
     child = {"payload": 1, "type": "t", "on_failure": True, "delay_ms": DAY_MS * (fate == "wait")}
     children = {"name": "c", "queue": "parts", "tasks": [child] * 400}
     nack = {"dead": True} if fate == "die" else {"delay_ms": DAY_MS}
     with all_reserved() as nodes:
         for started, task in enumerate(
-            nodes.must(1, "POST", "queues/q/dequeue", {"max": 12})["tasks"]
+            nodes.must(1, "POST", "queues/q/dequeue", {"max": 12, "lease_ms": 600_000})["tasks"]
         ):
             if not start(task["lease"]["id"]):
                 assert started
+                # The first new leader can admit a request before it has applied the last one.
+                assert not all(start_after_restart(task["lease"]["id"]) for _ in range(3))
+                if fate == "die":
+                    nodes.must(1, "DELETE", "queues/parts?force=true")
+                    assert start(task["lease"]["id"])
                 hand_over(nodes, task["lease"]["id"])
                 return
             if tasks := nodes.must(1, "POST", "queues/parts/dequeue", {"max": 1000})["tasks"]:

@@ -7,6 +7,7 @@
 mod api_key;
 mod assign;
 mod audit;
+mod borrowing;
 mod dequeue;
 mod enqueue;
 mod import;
@@ -26,6 +27,7 @@ use ferry_types::limits::TABLE_BYTES_MAX;
 pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey, SigningKey};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
 pub use audit::{Audit, RecordBackup, RecordChange};
+pub use borrowing::{Load, RecordBorrowing};
 pub use dequeue::{Dequeue, OnLoss};
 pub use enqueue::{
     AttemptLimits, Enqueue, NewTask, OnConflict, Requirements, TaskOptions, Unique, UniqueEnd,
@@ -119,7 +121,7 @@ pub struct Proposal {
     /// Always set: [`Entry::read`] rejects proposals whose command is missing or unknown.
     #[prost(
         oneof = "Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35, 36, 37"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35, 36, 37, 38"
     )]
     pub command: Option<Command>,
     /// Key under which the reply is cached. Without a key, the reply is not cached.
@@ -257,4 +259,7 @@ pub enum Command {
     /// Enqueues children of a leased task.
     #[prost(message, boxed, tag = "37")]
     StartChildren(Box<StartChildren>),
+    /// Records that children have begun or ceased to borrow memory.
+    #[prost(message, tag = "38")]
+    RecordBorrowing(RecordBorrowing),
 }

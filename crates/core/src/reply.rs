@@ -93,7 +93,7 @@ pub enum Reply {
     /// Reply to `DeleteApiKey`.
     #[prost(message, tag = "24")]
     ApiKeyDeleted(ApiKeyDeleted),
-    /// Reply to `RecordChange` and `RecordBackup`.
+    /// Reply to `RecordChange`, `RecordBackup` and `RecordBorrowing`.
     #[prost(message, tag = "25")]
     ChangeRecorded(ChangeRecorded),
     /// Only in stored rows, from format level 2.

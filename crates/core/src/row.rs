@@ -12,7 +12,7 @@ mod time_offset;
 use bytes::Bytes;
 
 use crate::command::{
-    FailedTask, Report, Requirements, TaskOptions, WorkerSettings, WorkflowOptions,
+    FailedTask, Load, Report, Requirements, TaskOptions, WorkerSettings, WorkflowOptions,
 };
 use crate::event::EventName;
 use crate::rejection::StateCounts;
@@ -89,6 +89,9 @@ pub struct CountersRow {
     /// True if the level has risen from 2 or 3, at which nodes reserved no memory, to 4 or more.
     #[prost(bool, tag = "17")]
     pub predates_reservations: bool,
+    /// Set while children may borrow reserved memory.
+    #[prost(message, optional, tag = "18")]
+    pub load_before_borrowing: Option<Load>,
 }
 
 impl CountersRow {

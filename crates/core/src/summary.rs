@@ -69,6 +69,7 @@ impl Command {
             Self::Signal(it) => format!("signal t{}", it.task),
             Self::StartChildren(it) => format!("start children of t{}", it.task),
             Self::RecordBackup(_) => "record a backup".into(),
+            Self::RecordBorrowing(_) => "record borrowed memory".into(),
         }
     }
 }

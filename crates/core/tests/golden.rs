@@ -12,8 +12,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use ferry_core::command::{
-    Action, ChangeTasks, DeadLetter, DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, Nack,
-    PutQueue, RecordBackup, Settle, Settlement, SubmitWorkflow, TableLimits, TaskFilter,
+    Action, ChangeTasks, DeadLetter, DeadTask, Dequeue, DigestAt, Fire, Import, ImportedTask, Load,
+    Nack, PutQueue, RecordBackup, Settle, Settlement, SubmitWorkflow, TableLimits, TaskFilter,
     TaskIdentity, WorkflowOptions, WorkflowTask,
 };
 use ferry_core::rejection::{Deferred, TableFull};
@@ -354,6 +354,8 @@ fn check_bounds(golden: &mut Golden) {
     golden.check(("row-counters-bounds", counters));
     golden
         .check(("row-counters-upgraded", CountersRow { predates_reservations: true, ..counters }));
+    let load_before_borrowing = Some(Load { tasks: 917, growth_bytes: 918 });
+    golden.check(("row-counters-borrowing", CountersRow { load_before_borrowing, ..counters }));
     let old = OldKeyRules { updated: Some("k".into()), fair: true, key_concurrency: Some(506) };
     let queue = QueueRow { old_key_rules: Some(Box::new(old)), ..rows().queue };
     golden.check(("row-queue-old-key-rules", queue));

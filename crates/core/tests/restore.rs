@@ -26,6 +26,7 @@ const COUNTERS: CountersRow = CountersRow {
     time_offset: None,
     deadlines_held: false,
     predates_reservations: false,
+    load_before_borrowing: None,
     recent_events_bytes: 0,
     recent_events_from: 0,
     fitting_events_from: 0,

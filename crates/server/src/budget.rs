@@ -4,8 +4,10 @@
 //! none of it. Work that ends a shortage gets a part, and the rest remains for deletions and for the
 //! node itself. Memory that accepted tasks may still take never counts as free.
 
+pub(crate) mod keeper;
+
 use ferry_core::TableRows;
-use ferry_core::command::{RoomWait, TableLimits};
+use ferry_core::command::{Load, RoomWait, TableLimits};
 use ferry_replica::{Resource, Shortage, Space};
 use ferry_types::NodeId;
 
@@ -50,13 +52,6 @@ pub(crate) struct Cost {
     pub(crate) ancestors: u32,
 }
 
-/// The tasks that cannot be evicted, and the memory that they may still take.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Load {
-    pub(crate) tasks: u64,
-    pub(crate) growth_bytes: u64,
-}
-
 /// The node that lacks the space for a request.
 pub(crate) type Refusal = (NodeId, Shortage);
 
@@ -91,17 +86,26 @@ impl Budget {
         self.results_use_reserve &= self.disk_below(3, Cost::default()).is_some();
     }
 
-    /// Takes the load that belongs to the last measurements, on the leader.
-    pub(crate) fn update_load(&mut self, load: Option<Load>) {
+    /// Takes the load that belongs to the last measurements. Returns the load before borrowing, which
+    /// the leader stores if it differs from the `stored` one.
+    pub(crate) fn update_load(
+        &mut self,
+        load: Load,
+        stored: Option<Load>,
+        leads: bool,
+    ) -> Option<Load> {
         let mut memories = self.nodes.iter().filter_map(|(_, it)| it.memory);
         let borrows = memories.any(|it| it.free_bytes < it.reserve_bytes() / 2);
-        self.load_before_borrowing =
-            load.filter(|_| borrows).map(|it| self.load_before_borrowing.unwrap_or(it));
-        let (before, load) = self.load_before_borrowing.zip(load).unwrap_or_default();
+        self.load_before_borrowing = match leads {
+            true => borrows.then(|| stored.or(self.load_before_borrowing).unwrap_or(load)),
+            false => stored,
+        };
+        let before = self.load_before_borrowing.unwrap_or(load);
         self.borrowed = Load {
             tasks: load.tasks.saturating_sub(before.tasks),
             growth_bytes: load.growth_bytes.saturating_sub(before.growth_bytes),
         };
+        self.load_before_borrowing
     }
 
     /// Returns true if requests may have taken a good part of the space that was measured.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ferry_core::command::{Action, RunNow, Settlement};
-use ferry_core::{Command, Feature, Machine, Proposal};
+use ferry_core::{Command, Feature, Machine};
 use ferry_replica::Replica;
 use ferry_types::TaskId;
 
@@ -63,7 +63,7 @@ impl RefusedParents {
 }
 
 /// Returns the commands that wake the next parents whose children fit.
-pub(crate) fn wakes(machine: &Machine, budget: &Budget) -> Vec<Proposal> {
+pub(crate) fn wakes(machine: &Machine, budget: &Budget) -> Vec<Command> {
     let open = machine.room_lines().filter(|(room, _)| budget.has_room_again(room.ancestors));
     let woken = open.flat_map(|(_, line)| {
         // At least one, because no worker may be able to run the woken ones.
@@ -72,6 +72,5 @@ pub(crate) fn wakes(machine: &Machine, budget: &Budget) -> Vec<Proposal> {
             .map_or(WAKES_MAX, |_| WOKEN_MAX.saturating_sub(line.woken.len()).max(1));
         line.waiting.iter().take(count)
     });
-    let commands = woken.take(WAKES_MAX).map(|id| Command::RunNow(RunNow { task: id.get() }));
-    commands.map(|it| Proposal { command: Some(it), ..Proposal::default() }).collect()
+    woken.take(WAKES_MAX).map(|id| Command::RunNow(RunNow { task: id.get() })).collect()
 }

@@ -135,6 +135,7 @@ impl Command {
                 Some(Feature::FailureFilter)
             }
             Self::RecordBackup(_) => Some(Feature::BackupTime),
+            Self::RecordBorrowing(_) => Some(Feature::RoomWaits),
             Self::SubmitWorkflow(submit) if submit.options.is_some() => {
                 Some(Feature::WorkflowOptions)
             }

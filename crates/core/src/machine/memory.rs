@@ -6,7 +6,7 @@ use super::Machine;
 use super::tables::Namespace;
 pub use super::tables::RoomLine;
 use super::task::{DEATH_BYTES, KEY_BYTES};
-use crate::command::RoomWait;
+use crate::command::{Load, RoomWait};
 
 /// The sizes of the tables that evict rows.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,13 +35,16 @@ impl Machine {
         self.counters.predates_reservations || matches!(self.counters.level, 2 | 3)
     }
 
-    /// Returns the number of unfinished and dead tasks, which no shortage evicts.
-    pub fn lasting_tasks(&self) -> u64 {
-        self.queues
-            .active()
-            .map(|(_, queue)| queue.counts())
-            .map(|it| it.unfinished() + it.dead)
-            .sum()
+    pub fn load(&self) -> Load {
+        let counts = self.queues.active().map(|(_, queue)| queue.counts());
+        Load {
+            tasks: counts.map(|it| it.unfinished() + it.dead).sum(),
+            growth_bytes: self.growth_bytes(),
+        }
+    }
+
+    pub const fn load_before_borrowing(&self) -> Option<Load> {
+        self.counters.load_before_borrowing
     }
 
     /// Returns how a task would wait if its children were refused.

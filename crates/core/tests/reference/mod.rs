@@ -344,6 +344,7 @@ impl Reference {
             Command::RecordChange(RecordChange {}) => Ok(Reply::ChangeRecorded(ChangeRecorded {})),
             Command::Import(_)
             | Command::RecordBackup(_)
+            | Command::RecordBorrowing(_)
             | Command::Signal(_)
             | Command::StartChildren(_) => {
                 unreachable!("only the histories of the laws have such steps")

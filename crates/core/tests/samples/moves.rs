@@ -1,8 +1,9 @@
 //! Dead-letter queues, annotations, signing keys, and the options of commands that came with them.
 
 use ferry_core::command::{
-    Ack, Action, ApiKeySettings, ChangeTasks, Dequeue, ErrorMatches, FailedTask, PutApiKey,
-    PutQueue, QueueSettings, Release, RoomWait, Settle, Settlement, SigningKey, TaskAction,
+    Ack, Action, ApiKeySettings, ChangeTasks, Dequeue, ErrorMatches, FailedTask, Load, PutApiKey,
+    PutQueue, QueueSettings, RecordBorrowing, Release, RoomWait, Settle, Settlement, SigningKey,
+    TaskAction,
 };
 use ferry_core::row::{ErrorKey, Moved, ReplacedError, SpilledError, StoredDeath, TaskRow};
 use ferry_core::{Command, Entry};
@@ -75,6 +76,12 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
         ),
         ("command-change-tasks-error-matches", sweep(Some(matches), false)),
         ("command-change-tasks-leaves-records", sweep(None, true)),
+        (
+            "command-record-borrowing",
+            Command::RecordBorrowing(RecordBorrowing {
+                since: Some(Load { tasks: 915, growth_bytes: 916 }),
+            }),
+        ),
     ];
     all.map(|(name, command)| (name, super::entry(command))).into()
 }

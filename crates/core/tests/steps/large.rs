@@ -3,8 +3,8 @@
 
 use ferry_core::Command;
 use ferry_core::command::{
-    DeadLetter, DeadTask, Import, ImportedTask, RecordBackup, StartChildren, SubmitWorkflow,
-    TaskIdentity, WorkflowTask,
+    DeadLetter, DeadTask, Import, ImportedTask, Load, RecordBackup, RecordBorrowing, StartChildren,
+    SubmitWorkflow, TaskIdentity, WorkflowTask,
 };
 use ferry_types::limits::{
     DEPENDENCIES_MAX, DUE_PER_ENTRY_MAX, LARGE_ROW_BYTES, LOCK_CLASSES_MAX,
@@ -29,6 +29,10 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         20 => Just(RandomCommand::Plain(Command::Signal(Box::default()))),
         40 => children(),
         2 => Just(RandomCommand::Plain(backup)),
+        2 => option::of(0..3_u64).prop_map(|tasks| {
+            let since = tasks.map(|tasks| Load { tasks, growth_bytes: 1 });
+            RandomCommand::Plain(Command::RecordBorrowing(RecordBorrowing { since }))
+        }),
     ];
     let extra = option::weighted(0.9, (command, option::of(super::key())));
     (super::step(), extra, select(vec![0, 2 * LARGE_ROW_BYTES])).prop_map(

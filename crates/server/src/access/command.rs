@@ -1,6 +1,8 @@
 mod leases;
 mod records;
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferry_api::routes::Access;
@@ -40,7 +42,13 @@ pub(crate) async fn authorize(
     }
     let mut check = |is_current| {
         view(services, request, |index, machine, grants| {
-            let check = CommandCheck { machine, grants, is_current, config: &services.config };
+            let check = CommandCheck {
+                machine,
+                grants,
+                is_current,
+                config: &services.config,
+                closed_origins: RefCell::default(),
+            };
             match check.command(command) {
                 Ok(()) => Ok(true),
                 Err(Denied::NotApplied) => Ok(false),
@@ -96,6 +104,8 @@ struct CommandCheck<'a> {
     /// True if the state contains all tasks whose ids clients can know.
     is_current: bool,
     config: &'a Config,
+    /// By the queue of a last death, the possible origins in which the caller may not write records.
+    closed_origins: RefCell<BTreeMap<&'a str, Vec<&'a str>>>,
 }
 
 impl CommandCheck<'_> {
@@ -190,6 +200,7 @@ impl CommandCheck<'_> {
             | Command::DeleteApiKey(_)
             | Command::RecordChange(_)
             | Command::RecordBackup(_)
+            | Command::RecordBorrowing(_)
             | Command::EndSessions(_)
             | Command::Assign(_)
             | Command::Fire(_) => Ok(()),

@@ -46,12 +46,12 @@ fn a_burst_of_tasks_leaves_memory_for_children_and_stops_no_other_work() {
 fn each_generation_of_children_leaves_memory_to_the_next() {
     let (mut budget, mut load) = (memory(0, 900_000), Load::default());
     budget.nodes[0].1.memory.as_mut().expect("it is measured").free_min_bytes = 128 << 20;
-    budget.update_load(Some(load));
+    budget.update_load(load, None, true);
     for ancestors in 0..=RoomWait::ANCESTORS_MAX {
         let before = load.tasks;
         while budget.may_borrow(Cost { ancestors, ..SMALL }) {
             load.tasks += 1;
-            budget.update_load(Some(load));
+            budget.update_load(load, None, true);
         }
         assert!(load.tasks > before, "generation {ancestors} has no room");
     }
@@ -62,7 +62,7 @@ fn each_generation_of_children_leaves_memory_to_the_next() {
 fn borrowed_memory_counts_until_its_tasks_have_finished() {
     let mut budget = memory(0, 900_000);
     let admitted = [(500, 0), (600, 0), (500, 100 << 10), (500, 0)].map(|(tasks, growth_bytes)| {
-        budget.update_load(Some(Load { tasks, growth_bytes }));
+        budget.update_load(Load { tasks, growth_bytes }, None, true);
         budget.admit(Demand::FollowUp, SMALL).is_ok()
     });
     assert_eq!(admitted, [true, false, false, true]);

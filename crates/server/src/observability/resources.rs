@@ -14,26 +14,24 @@ use std::time::Duration;
 use ferry_core::TableRows;
 use ferry_replica::{Replica, Resource, Shortage, Space};
 use ferry_system::files::measure_disk;
-use ferry_types::NodeId;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::ballast::Ballast;
 use super::memory;
-use crate::budget::{Budget, Load};
+use crate::budget::{Budget, keeper};
 use crate::config::Config;
-use crate::parents::{self, RefusedParents};
+use crate::parents::RefusedParents;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while writes could use up the free space within a longer one.
-const INTERVAL_SHORT: Duration = Duration::from_millis(100);
+pub(crate) const INTERVAL_SHORT: Duration = Duration::from_millis(100);
 /// More than a node writes in the long interval.
 const PLENTY_BYTES: u64 = 1 << 30;
 
 /// Free disk space and memory of this node. On the leader, also those of the other voters.
 pub(crate) struct ResourceMonitor {
-    node: NodeId,
     data_dir: PathBuf,
     ballast: Ballast,
     pub(crate) disk: ResourceGauge,
@@ -49,7 +47,7 @@ pub(crate) struct ResourceMonitor {
     /// 0 until the disk has been measured.
     disk_size_bytes: AtomicU64,
     pub(crate) state_bytes: AtomicU64,
-    table_rows: watch::Sender<TableRows>,
+    pub(crate) table_rows: watch::Sender<TableRows>,
     budget: Mutex<Budget>,
     pub(crate) refused_parents: RefusedParents,
 }
@@ -80,7 +78,6 @@ impl ResourceMonitor {
     /// Measures once, then starts a loop that measures every second. The caller must stop the loop.
     pub(crate) async fn start(config: &Config, replica: Replica) -> (Arc<Self>, JoinHandle<()>) {
         let monitor = Arc::new(Self {
-            node: config.node,
             data_dir: config.data_dir.clone(),
             ballast: Ballast::new(config),
             disk: ResourceGauge::new(Resource::Disk, config.disk_free_min_bytes),
@@ -98,7 +95,10 @@ impl ResourceMonitor {
             refused_parents: RefusedParents::default(),
         });
         monitor.measure(replica.clone()).await;
-        monitor.budget().update(vec![(monitor.node, monitor.own_space())], 1, 0);
+        monitor.budget().update(vec![(config.node, monitor.own_space())], 1, 0);
+        replica.view(|_, it| {
+            monitor.budget().update_load(it.load(), it.load_before_borrowing(), false)
+        });
         (Arc::clone(&monitor), tokio::spawn(monitor.run(replica)))
     }
 
@@ -111,7 +111,7 @@ impl ResourceMonitor {
         Some(self.disk_size_bytes.load(Ordering::Relaxed)).filter(|&size| size > 0)
     }
 
-    fn own_space(&self) -> Space {
+    pub(crate) fn own_space(&self) -> Space {
         Space {
             index: Some(self.measured_index.load(Ordering::Relaxed)),
             shortage: self.disk.shortage().or_else(|| self.memory.shortage()),
@@ -125,7 +125,7 @@ impl ResourceMonitor {
         tokio::select! {
                 biased;
                 () = self.keep_measuring(&replica) => {}
-                () = self.keep_budget(&replica) => {}
+                () = keeper::run(&self, &replica) => {}
         }
     }
 
@@ -150,70 +150,6 @@ impl ResourceMonitor {
             }
             self.measure(replica.clone()).await;
         }
-    }
-
-    async fn keep_budget(&self, replica: &Replica) {
-        let mut leader = replica.leader();
-        loop {
-            let is_leader =
-                leader.borrow_and_update().as_ref().is_some_and(|(id, _)| *id == self.node);
-            let (mut nodes, voters) =
-                if is_leader { replica.space_elsewhere().await } else { (Vec::new(), 1) };
-            let (own, start) = (self.own_space(), Instant::now());
-            nodes.insert(0, (self.node, own));
-            let load = replica
-                .view(|_, it| Load { tasks: it.lasting_tasks(), growth_bytes: it.growth_bytes() });
-            {
-                let mut budget = self.budget();
-                budget.update(nodes, voters, replica.backlog().bytes());
-                // A follower's load also grows by what others admit.
-                budget.update_load(is_leader.then_some(load));
-            }
-            let evicts = self.limit_tables(replica, is_leader).await;
-            let has_parents = is_leader && self.wake_parents(replica).await;
-            let outdated = async {
-                sleep(INTERVAL_SHORT).await;
-                while start.elapsed() < INTERVAL
-                    && !evicts
-                    && !has_parents
-                    && !self.budget().is_outdated()
-                    && own.shortage.is_some() == self.own_space().shortage.is_some()
-                {
-                    sleep(INTERVAL_SHORT).await;
-                }
-            };
-            tokio::select! {
-                    () = outdated => {}
-                    // A new leader asks the other voters immediately.
-                    changed = leader.changed() => if changed.is_err() { return },
-            }
-        }
-    }
-
-    /// Returns true if parents wait for room.
-    async fn wake_parents(&self, replica: &Replica) -> bool {
-        let (wakes, has_parents) = replica.view(|_, machine| {
-            (parents::wakes(machine, &self.budget()), machine.room_lines().next().is_some())
-        });
-        if !wakes.is_empty() {
-            // After a failure, the parents are still in their lines.
-            for answer in replica.propose_all(wakes, INTERVAL).await {
-                let _ = answer.await;
-            }
-        }
-        has_parents
-    }
-
-    /// Returns true if a shortage of memory has evicted rows.
-    async fn limit_tables(&self, replica: &Replica, is_leader: bool) -> bool {
-        let (configured, rows) = (replica.table_limits(), *self.table_rows.borrow());
-        let limits = self.budget().table_limits(configured, rows);
-        let evicts = is_leader
-            && limits != configured
-            && (rows.finished_tasks > limits.finished_tasks_max
-                || rows.replies > limits.idempotency_keys_max);
-        replica.limit_tables(limits, evicts).await;
-        evicts
     }
 
     async fn measure(&self, replica: Replica) {

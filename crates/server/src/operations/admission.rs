@@ -232,6 +232,7 @@ pub(super) fn demand(command: &Command) -> Demand {
         | Command::PutApiKey(_)
         | Command::DeleteApiKey(_)
         | Command::RecordBackup(_)
+        | Command::RecordBorrowing(_)
         | Command::RecordChange(_) => Demand::Nothing,
     }
 }

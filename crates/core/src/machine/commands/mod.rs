@@ -163,6 +163,11 @@ impl ApplyContext<'_> {
             Command::StartChildren(start) => self.start_children(*start).map(Reply::Enqueued),
             Command::Import(import) => self.import(import).map(Reply::Enqueued),
             Command::RecordBackup(backup) => Ok(Reply::ChangeRecorded(self.record_backup(backup))),
+            Command::RecordBorrowing(record) => {
+                let stored = &mut self.machine.counters.load_before_borrowing;
+                *stored = record.since.map(|load| stored.unwrap_or(load));
+                Ok(Reply::ChangeRecorded(ChangeRecorded {}))
+            }
         }
     }
 

@@ -16,12 +16,16 @@ impl CommandCheck<'_> {
             return 0;
         };
         // A task knows only its last death.
-        let mut origins = self.machine.possible_origins(last);
-        origins.retain(|queue| self.moves_records_to(queue).is_err());
+        let mut known = self.closed_origins.borrow_mut();
+        let origins = known.entry(last).or_insert_with(|| {
+            let mut origins = self.machine.possible_origins(last);
+            origins.retain(|queue| self.moves_records_to(queue).is_err());
+            origins
+        });
         if origins.is_empty() {
             return 0;
         }
-        record_scope::exclude(records, &origins, last);
+        record_scope::exclude(records, origins, last);
         records.len()
     }
 

@@ -1,0 +1,20 @@
+//! The start and the end of a time in which children borrow reserved memory.
+
+/// Only leaders read what this stores, so that each goes on from the loans of the last.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct RecordBorrowing {
+    /// The load at the start, which is ignored if one is stored. Absent at the end.
+    #[prost(message, optional, tag = "1")]
+    pub since: Option<Load>,
+}
+
+/// The tasks that no shortage evicts.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Load {
+    /// Number of unfinished and dead tasks.
+    #[prost(uint64, tag = "1")]
+    pub tasks: u64,
+    /// Memory that they may still take.
+    #[prost(uint64, tag = "2")]
+    pub growth_bytes: u64,
+}

@@ -1,0 +1,78 @@
+//! Gives the budget new measurements, and on the leader proposes what follows from them.
+
+use ferry_core::command::RecordBorrowing;
+use ferry_core::{Command, Feature, Proposal};
+use ferry_replica::Replica;
+use tokio::time::{Instant, sleep};
+
+use crate::observability::resources::{INTERVAL, INTERVAL_SHORT, ResourceMonitor};
+use crate::parents;
+
+pub(crate) async fn run(monitor: &ResourceMonitor, replica: &Replica) {
+    let mut leader = replica.leader();
+    loop {
+        let leads =
+            leader.borrow_and_update().as_ref().is_some_and(|(id, _)| *id == replica.node());
+        let (mut nodes, voters) =
+            if leads { replica.space_elsewhere().await } else { (Vec::new(), 1) };
+        let (own, start) = (monitor.own_space(), Instant::now());
+        nodes.insert(0, (replica.node(), own));
+        let waiting_bytes = replica.backlog().bytes();
+        let (commands, has_parents) = replica.view(|_, machine| {
+            let (load, stored) = (machine.load(), machine.load_before_borrowing());
+            let mut budget = monitor.budget();
+            budget.update(nodes, voters, waiting_bytes);
+            let since = budget.update_load(load, stored, leads);
+            if !leads || !machine.has(Feature::RoomWaits) {
+                return (Vec::new(), false);
+            }
+            let mut commands = parents::wakes(machine, &budget);
+            if since != stored {
+                commands.push(Command::RecordBorrowing(RecordBorrowing { since }));
+            }
+            (commands, machine.room_lines().next().is_some())
+        });
+        let evicts = limit_tables(monitor, replica, leads).await;
+        propose(replica, commands).await;
+        let outdated = async {
+            sleep(INTERVAL_SHORT).await;
+            while start.elapsed() < INTERVAL
+                && !evicts
+                && !has_parents
+                && !monitor.budget().is_outdated()
+                && own.shortage.is_some() == monitor.own_space().shortage.is_some()
+            {
+                sleep(INTERVAL_SHORT).await;
+            }
+        };
+        tokio::select! {
+            () = outdated => {}
+            // A new leader asks the other voters immediately.
+            changed = leader.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// After a failure, the next round finds the same commands.
+async fn propose(replica: &Replica, commands: Vec<Command>) {
+    if commands.is_empty() {
+        return;
+    }
+    let proposals =
+        commands.into_iter().map(|it| Proposal { command: Some(it), ..Proposal::default() });
+    for answer in replica.propose_all(proposals.collect(), INTERVAL).await {
+        let _ = answer.await;
+    }
+}
+
+/// Returns true if a shortage of memory has evicted rows.
+async fn limit_tables(monitor: &ResourceMonitor, replica: &Replica, leads: bool) -> bool {
+    let (configured, rows) = (replica.table_limits(), *monitor.table_rows.borrow());
+    let limits = monitor.budget().table_limits(configured, rows);
+    let evicts = leads
+        && limits != configured
+        && (rows.finished_tasks > limits.finished_tasks_max
+            || rows.replies > limits.idempotency_keys_max);
+    replica.limit_tables(limits, evicts).await;
+    evicts
+}
