@@ -4,6 +4,7 @@
     PROGRAM enqueue JSON    enqueues `echo` with this input, and prints the id
     PROGRAM workflow        submits echo([echo(echo("a")), echo("b")]), and prints the last id
     PROGRAM call NAME...    makes the calls of `requests.toml`, and prints the outcome of each
+    PROGRAM listen          does so for each line of stdin; the id of a task waits for its result
     PROGRAM produce FROM TO enqueues `notify` or `added` for these users; not in Rust
 
 A worker prints `started ID` and `ended ID` around each call. The task `echo` returns its input. The

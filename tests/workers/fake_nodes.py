@@ -17,12 +17,13 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
 class Node(ThreadingHTTPServer):
-    def __init__(self, address, answers, task):
+    def __init__(self, address, answers, task, liveness=None):
         super().__init__(address, Handler, bind_and_activate=False)
         self.socket.bind(address)
         self.port = self.socket.getsockname()[1]
         self.answers = itertools.chain(answers, itertools.repeat(answers[-1]))
         self.task, self.requests, self.closed = task, [], threading.Event()
+        self.liveness, self.is_frozen = liveness, answers == ["frozen"]
         self.cleanup = contextlib.ExitStack()
         if answers == ["off"]:
             # Linux drops the packets for a listener whose backlog is full.
@@ -64,7 +65,20 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def do_GET(self):
-        self.do_POST()
+        if not self.path.startswith("/v1/cluster/liveness"):
+            return self.do_POST()
+        node = self.server
+        if node.is_frozen or ("?" in self.path and not self.path.endswith("=none")):
+            node.closed.wait()
+            self.close_connection = True
+            return None
+        # The loss becomes known only while the client waits for it.
+        text = json.dumps(node.liveness if "?" in self.path else {"live": [], "lost": []})
+        self.send_response_only(200 if node.liveness else 404)
+        self.send_header("ferry-node", node.server_address[0][-1])
+        self.send_header("content-length", len(text))
+        self.end_headers()
+        return self.wfile.write(text.encode())
 
     def response(self, answer, body):
         match answer.split():

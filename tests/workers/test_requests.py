@@ -17,10 +17,16 @@ pytestmark = [only_pull, pytest.mark.parametrize(("language", "variables"), CLIE
 def run(queue, variables, case):
     task, calls = queue.task(queue.enqueue("echo", 1)), case.get("calls", ["enqueue"])
     with contextlib.ExitStack() as stack:
-        nodes, urls = [], []
+        nodes, urls, liveness = [], [], None
+        if "lost" in case:
+            live = [it for it in range(1, len(case["nodes"]) + 1) if it not in case["lost"]]
+            liveness = {"live": live, "lost": case["lost"]}
+            variables = {**variables, "FERRY_WHOLE_TIMEOUT": 1}
         for number, answers in enumerate(case["nodes"], 1):
             port = nodes[0].port if nodes and case.get("one_name") else 0
-            nodes.append(stack.enter_context(Node((f"127.0.0.{number}", port), answers, task)))
+            nodes.append(
+                stack.enter_context(Node((f"127.0.0.{number}", port), answers, task, liveness))
+            )
             urls.append(f"http://127.0.0.{number}:{nodes[-1].port}")
         if case.get("one_name"):
             queue.gate.write_text("127.0.0.1 ferry.test\n127.0.0.2 ferry.test\n")

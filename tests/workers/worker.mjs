@@ -1,6 +1,7 @@
 // The program of `conftest.py` in JavaScript.
 
 import { existsSync } from "node:fs";
+import { createInterface } from "node:readline";
 import { setImmediate, setTimeout } from "node:timers/promises";
 
 const { env } = process;
@@ -67,7 +68,7 @@ function stepFor(user) {
 async function call(name) {
   if (name === "together") return (await Promise.all([1, 2, 3].map((value) => echo.enqueue(value))))[0];
   if (name === "enqueue") return echo.enqueue(1);
-  const job = ferry.job(env.JOB ?? "t1");
+  const job = ferry.job(name === "wait" ? (env.JOB ?? "t1") : name);
   await job.result();
   return job;
 }
@@ -77,7 +78,8 @@ const options = { name: env.NAME };
 for (const [name, seconds] of Object.entries(times)) if (seconds) options[name] = seconds * 1000;
 
 const [command, argument, ...more] = process.argv.slice(2);
-for (const name of command === "call" ? [argument, ...more] : []) {
+const lines = command === "listen" ? createInterface(process.stdin) : [];
+for await (const name of command === "call" ? [argument, ...more] : lines) {
   console.log(
     await call(name).then(
       ({ id }) => `done: ${id}`,

@@ -109,7 +109,7 @@ async def call(name):
         return (await asyncio.gather(*map(echo.aenqueue, range(3))))[0].id
     if name == "enqueue":
         return (await echo.aenqueue(1) if is_async else echo.enqueue(1)).id
-    job = app.job(os.environ.get("JOB", "t1"))
+    job = app.job(os.environ.get("JOB", "t1") if name == "wait" else name)
     await job.aresult() if is_async else job.result()
     return job.id
 
@@ -132,6 +132,9 @@ if __name__ == "__main__":
             os.execv(sys.executable, command)
         case ["call", *names]:
             asyncio.run(call_all(names))
+        case ["listen"]:
+            sys.stdout.reconfigure(line_buffering=True)
+            asyncio.run(call_all(map(str.strip, sys.stdin)))
         case ["produce", first, end]:
             print(*(job.id for job in app.enqueue_many(map(step_for, range(int(first), int(end))))))
         case ["enqueue", value]:

@@ -137,6 +137,17 @@ impl StoredBackup {
     }
 }
 
+/// The voters that answer the leader, and those that do not.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Liveness {
+    /// The voters that are not known to be lost.
+    pub live: Vec<NodeId>,
+    /// The voters that do not answer the leader. Repeat their open requests at another node. Empty
+    /// if this node has not heard a leader lately.
+    pub lost: Vec<NodeId>,
+}
+
 /// A hash of a node's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Digest {

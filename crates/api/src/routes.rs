@@ -281,6 +281,9 @@ routes! {
     "/v1/cluster/snapshot" {
         TAKE_SNAPSHOT = Post, Access::Admin;
     }
+    "/v1/cluster/liveness" {
+        GET_LIVENESS = Get, AnyKey;
+    }
     "/v1/cluster/digest" {
         GET_DIGEST = Get, Access::Admin;
     }

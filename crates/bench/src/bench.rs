@@ -108,7 +108,8 @@ impl<T: Target> Bench<T> {
             }
             Scenario::Backlog => backlog::run(self, plan, options, listener).await,
             Scenario::Failover => {
-                Ok(Outcome::Failover(failover::run(self, plan, listener).await?).into())
+                Ok(Outcome::Failover(failover::run(self, plan, options.freezes, listener).await?)
+                    .into())
             }
         }
     }

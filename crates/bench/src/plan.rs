@@ -51,6 +51,8 @@ pub struct Options {
     pub fill_errors_max: u64,
     /// Time for which local nodes must be idle after the backlog scenario has filled its queue.
     pub idle_after_filling: Duration,
+    /// True if the failover scenario freezes the leader, and kills it only after the recovery.
+    pub freezes: bool,
 }
 
 /// Current phase of a scenario, with its progress.

@@ -54,7 +54,15 @@ pub trait Target: Send + Sync + 'static {
     /// If the leader cannot be killed, for example because this program did not start it.
     fn kill_leader(&self, queue: &str) -> impl Future<Output = Result<(), RequestError>> + Send;
 
-    /// Restarts the killed node and waits until it has caught up.
+    /// Freezes the leader of the queue with SIGSTOP.
+    ///
+    /// # Errors
+    /// If the leader cannot be frozen.
+    fn freeze_leader(&self, _queue: &str) -> impl Future<Output = Result<(), RequestError>> + Send {
+        async { Err(RequestError::new("this target cannot be frozen")) }
+    }
+
+    /// Restarts the killed or frozen node and waits until it has caught up.
     fn restart_killed(&self, queue: &str) -> impl Future<Output = Result<(), RequestError>> + Send;
 }
 

@@ -25,7 +25,7 @@ impl Client {
         let stale = ("consistency".to_owned(), "stale".to_owned());
         let query = self.shared.has_stale_reads.then_some(stale).into_iter().collect();
         let call = Call { query, ..self.call(routes::GET_BACKUP, None) };
-        Ok(Backup { response: call.open(&self.shared).await? })
+        Ok(Backup { response: call.open(&self.shared).await?.0 })
     }
 }
 

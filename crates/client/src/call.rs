@@ -14,7 +14,7 @@ use crate::attempt::{Attempt, Success, evaluate};
 use crate::client::Shared;
 use crate::retries::{Retries, time_left};
 use crate::servers::Server;
-use crate::{Cause, Client, Error, leader, outbox};
+use crate::{Cause, Client, Error, leader, lookout, outbox};
 
 /// Longest time that the network may take, in addition to the time limit of the node.
 pub(crate) const NETWORK_TIME: Duration = Duration::from_millis(500);
@@ -139,23 +139,29 @@ impl Call {
 
     /// Opens a stream on the first server that accepts it. Fails if a server rejects the request or
     /// the time limit is reached.
-    pub(crate) async fn open(&self, shared: &Shared) -> Result<Response, Error> {
+    pub(crate) async fn open(
+        &self,
+        shared: &Arc<Shared>,
+    ) -> Result<(Response, Arc<Server>), Error> {
         let mut retries = Retries::new(self, shared);
         let mut server = shared.servers.preferred();
         loop {
             let node = shared.servers.get(server);
             let limit = time_left(retries.begin());
             let sent = self.send(shared, |key| self.request(shared, &node.url, limit, key));
-            let sent = tokio::time::timeout(limit + self.network_time(), sent).await;
+            let sent = tokio::select! {
+                sent = tokio::time::timeout(limit + self.network_time(), sent) => sent.ok(),
+                () = lookout::until_lost(shared, node.index) => None,
+            };
             let url = || node.name();
             let cause = match sent {
-                Err(_elapsed) => Cause::Timeout { url: url() },
-                Ok(Err(error)) => Cause::from_failed(url(), &error),
-                Ok(Ok(response)) if response.status().is_success() => {
+                None => Cause::Timeout { url: url() },
+                Some(Err(error)) => Cause::from_failed(url(), &error),
+                Some(Ok(response)) if response.status().is_success() => {
                     shared.servers.fail_over(server);
-                    return Ok(response);
+                    return Ok((response, node));
                 }
-                Ok(Ok(response)) => match evaluate(&node, response).await {
+                Some(Ok(response)) => match evaluate(&node, response).await {
                     Attempt::Refused(problem) => return Err(Error::Refused(problem)),
                     Attempt::NotWritten(cause) | Attempt::Unknown(cause) => cause,
                     Attempt::Blocked(cause) => retries.blocked(cause),
@@ -223,13 +229,31 @@ impl Call {
         request
     }
 
-    /// Sends the request to one node, once.
+    /// Sends the request to one node, once, and waits unless that node is lost.
     pub(crate) async fn attempt(
         &self,
         shared: &Arc<Shared>,
         server: &Server,
         deadline: Instant,
     ) -> Attempt {
+        if shared.lookout.is_lost(server.index) {
+            return Attempt::NotWritten(server.lost());
+        }
+        let may_move =
+            !matches!(self.retry, Retry::IfNotApplied) || self.path == routes::WRITES.path;
+        tokio::select! {
+            biased;
+            attempt = self.exchange(shared, server, deadline) => {
+                if matches!(attempt, Attempt::Unknown(Cause::Timeout { .. })) {
+                    shared.lookout.give_up(server.index);
+                }
+                attempt
+            }
+            () = lookout::until_lost(shared, server.index), if may_move => Attempt::Unknown(server.lost()),
+        }
+    }
+
+    async fn exchange(&self, shared: &Arc<Shared>, server: &Server, deadline: Instant) -> Attempt {
         let limit = time_left(deadline);
         let timeout = limit + self.wait + self.network_time();
         let request =

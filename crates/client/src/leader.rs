@@ -26,16 +26,20 @@ pub(crate) fn follow(shared: &Arc<Shared>, response: &Response) {
 
 async fn find(shared: Arc<Shared>, leader: u64) {
     let (servers, first) = (&shared.servers, shared.servers.preferred());
-    for index in first..first + servers.count() {
+    for index in (first..first + servers.count()).map(|it| it % servers.count()) {
+        if shared.lookout.is_lost(index) {
+            continue;
+        }
         let mut url = servers.get(index).url.clone();
         url.set_path(routes::LIVEZ.path);
         let response = shared.http.get().get(url).timeout(PROBE_TIMEOUT).send().await;
         if response.is_ok_and(|response| node(&response) == Some(leader)) {
+            shared.lookout.identify(index, Some(leader));
             return servers.prefer_leader(index, leader);
         }
     }
 }
 
-fn node(response: &Response) -> Option<u64> {
+pub(crate) fn node(response: &Response) -> Option<u64> {
     response.headers().get(headers::FERRY_NODE)?.to_str().ok()?.parse().ok()
 }

@@ -38,6 +38,7 @@ mod client;
 mod deprecated;
 mod error;
 mod leader;
+mod lookout;
 mod outbox;
 mod process;
 mod request;

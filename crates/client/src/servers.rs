@@ -2,18 +2,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use reqwest::Url;
 
-use crate::Error;
 use crate::outbox::Outbox;
+use crate::{Cause, Error};
 
 #[derive(Debug)]
 pub(crate) struct Server {
+    pub(crate) index: usize,
     pub(crate) url: Url,
     pub(crate) outbox: Outbox,
 }
 
 impl Server {
-    fn new(url: Url) -> Arc<Self> {
-        Arc::new(Self { url, outbox: Outbox::default() })
+    fn new((index, url): (usize, Url)) -> Arc<Self> {
+        Arc::new(Self { index, url, outbox: Outbox::default() })
+    }
+
+    pub(crate) fn lost(&self) -> Cause {
+        Cause::Timeout { url: self.name() }
     }
 
     /// Returns the URL for messages, without a password.
@@ -45,7 +50,7 @@ impl Servers {
         if urls.is_empty() {
             return Err(Error::Invalid("no server URL is given".to_owned()));
         }
-        let servers = urls.into_iter().map(Server::new).collect();
+        let servers = urls.into_iter().enumerate().map(Server::new).collect();
         Ok(Self { state: Mutex::new(State { servers, preferred: 0, leader: None }) })
     }
 
@@ -112,7 +117,8 @@ impl Servers {
             let has_known_scheme =
                 state.servers.iter().any(|known| known.url.scheme() == url.scheme());
             if has_known_scheme && state.servers.iter().all(|known| known.url != url) {
-                state.servers.push(Server::new(url));
+                let index = state.servers.len();
+                state.servers.push(Server::new((index, url)));
                 state.leader = None;
             }
         }

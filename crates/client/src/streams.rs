@@ -11,7 +11,8 @@ use serde_json::value::RawValue;
 
 use crate::call::Call;
 use crate::client::json;
-use crate::{Cause, Client, Error};
+use crate::servers::Server;
+use crate::{Cause, Client, Error, lookout};
 
 /// Time without any data after which a stream of assignments counts as lost. Nodes send an empty
 /// line every 3 seconds.
@@ -54,8 +55,8 @@ impl Client {
     /// is not registered.
     pub async fn assignments(&self, worker: &WorkerName) -> Result<Assignments, Error> {
         let call = self.call(routes::ASSIGNMENTS, Some(worker.as_str()));
-        let response = call.open(&self.shared).await?;
-        Ok(Assignments { lines: Lines::new(response, ASSIGNMENTS_SILENCE_MAX) })
+        let (response, server) = call.open(&self.shared).await?;
+        Ok(Assignments { lines: Lines::new(self, &server, response, ASSIGNMENTS_SILENCE_MAX) })
     }
 
     /// Opens the stream of changes to the tasks of all queues, or of one queue. It starts after a
@@ -73,10 +74,10 @@ impl Client {
         let after_index = after.map(|index| ("after_index".to_owned(), index.to_string()));
         let query = queue.into_iter().chain(after_index).collect();
         let call = Call { query, ..self.call(routes::FOLLOW_EVENTS, None) };
-        let response = call.open(&self.shared).await?;
+        let (response, server) = call.open(&self.shared).await?;
         let index = response.headers().get(FERRY_INDEX).and_then(|value| value.to_str().ok());
         let index = index.and_then(|index| index.parse().ok()).map(LogIndex::new);
-        let lines = Lines::new(response, EVENTS_SILENCE_MAX);
+        let lines = Lines::new(self, &server, response, EVENTS_SILENCE_MAX);
         Ok(Events { lines, last_index: index.or(after), next_index: None, is_named: false })
     }
 }
@@ -179,6 +180,8 @@ fn has_fields(json: &RawValue, names: &[&str]) -> bool {
 /// Splits the body of a response into lines.
 #[derive(Debug)]
 struct Lines {
+    client: Client,
+    server: usize,
     response: reqwest::Response,
     /// Time without any data after which the connection counts as lost.
     silence_max: Duration,
@@ -188,8 +191,20 @@ struct Lines {
 }
 
 impl Lines {
-    const fn new(response: reqwest::Response, silence_max: Duration) -> Self {
-        Self { response, silence_max, text: Vec::new(), searched: 0 }
+    fn new(
+        client: &Client,
+        server: &Server,
+        response: reqwest::Response,
+        silence_max: Duration,
+    ) -> Self {
+        Self {
+            client: client.clone(),
+            server: server.index,
+            response,
+            silence_max,
+            text: Vec::new(),
+            searched: 0,
+        }
     }
 
     /// Returns the next line with its line end, or `None` at the end of the body. Cancel-safe.
@@ -201,7 +216,14 @@ impl Lines {
                 return Ok(Some(line));
             }
             self.searched = self.text.len();
-            match tokio::time::timeout(self.silence_max, self.response.chunk()).await {
+            let chunk = tokio::select! {
+                biased;
+                chunk = tokio::time::timeout(self.silence_max, self.response.chunk()) => chunk,
+                () = lookout::until_lost(&self.client.shared, self.server) => {
+                    return Err(self.connection_lost("the node is lost".to_owned()));
+                }
+            };
+            match chunk {
                 Ok(Ok(Some(chunk))) => self.text.extend_from_slice(&chunk),
                 Ok(Ok(None)) => return Ok(None),
                 Ok(Err(error)) => return Err(self.connection_lost(error.to_string())),

@@ -30,6 +30,8 @@ pub struct ReplicaOptions {
     pub heartbeat: Duration,
     /// Minimum and maximum time without a heartbeat before an election starts.
     pub election: (Duration, Duration),
+    /// Shortest silence of the leader that starts an election before that time.
+    pub leader_silence: Option<Duration>,
     /// Number of log entries after which a snapshot is taken.
     pub snapshot_entries: u64,
     /// Total size of log entries, in bytes, after which a snapshot is taken.

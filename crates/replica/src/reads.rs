@@ -172,9 +172,13 @@ impl Reads {
     }
 
     async fn ask_leader(&self) -> Option<u64> {
-        let (id, address) = self.leader.receiver().borrow().clone()?;
+        let mut leader = self.leader.clone();
+        let (id, address) = leader.current()?;
         let request = Body::ReadIndex(Empty {});
-        let reply = self.peers.call(id, &address.peer, request, LEADER_TIMEOUT).await.ok()?;
+        let reply = tokio::select! {
+            reply = self.peers.call(id, &address.peer, request, LEADER_TIMEOUT) => reply.ok()?,
+            Ok(()) = leader.changed() => return None,
+        };
         if let Body::ReadIndexed(reply) = reply { reply.index } else { None }
     }
 }

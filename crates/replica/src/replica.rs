@@ -18,13 +18,14 @@ use crate::apply::applier::Applier;
 use crate::background::{FailStop, Loops};
 use crate::leadership::disk_watch;
 use crate::leadership::leader_contact::LeaderContact;
+use crate::leadership::silence::Silence;
 use crate::leadership::slow_election::SlowElections;
 use crate::membership::format_level::ClusterLevel;
 use crate::peer::SnapshotRoom;
 use crate::propose::clock::SharedClock;
 use crate::propose::proposer::Proposer;
 use crate::propose::survey::ClockSurvey;
-use crate::raft::{ConsensusThread, Raft};
+use crate::raft::Raft;
 use crate::reads::Reads;
 
 use crate::start::Started;
@@ -66,9 +67,9 @@ pub(crate) struct Inner {
 
     pub(crate) elections: Arc<SlowElections>,
     pub(crate) snapshot_room: SnapshotRoom,
-    /// The thread that applies entries, and the thread that watches the disk.
+    /// The threads that apply entries, watch the disk and send pulses.
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
-    pub(crate) _consensus_thread: ConsensusThread,
+    pub(crate) silence: Arc<Silence>,
 }
 
 impl Drop for Inner {

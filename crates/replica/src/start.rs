@@ -18,24 +18,26 @@ use crate::apply::divergence::{CheckedDigests, DivergenceMonitor, StateChecks};
 use crate::apply::marker::Marker;
 use crate::apply::rejection::Rejection;
 use crate::background::{FailStop, Loops};
-use crate::leadership::fast_failover;
+use crate::leadership::fast_failover::Failover;
 use crate::leadership::known_commit::KnownCommit;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::leadership::leader_watch::LeaderWatch;
+use crate::leadership::pulse;
+use crate::leadership::silence::Silence;
 use crate::leadership::slow_election::SlowElections;
 use crate::membership::bootstrap;
 use crate::membership::format_level::{ClusterLevel, FormatLevels};
 use crate::options::Bootstrap;
 use crate::peer::{
-    Admissions, Handshake, Heartbeats, Listener, NewMembers, PeerClient, PeerService,
-    RequestConnection, SnapshotRoom,
+    Admissions, Handshake, Listener, NewMembers, PeerClient, PeerService, RequestConnection,
+    SnapshotRoom,
 };
 use crate::propose::brake::Brake;
 use crate::propose::clock::SharedClock;
 use crate::propose::deadline_timer;
 use crate::propose::proposer::{EntryLevel, Proposer};
 use crate::propose::survey::{ClockSurvey, Surveys};
-use crate::raft::{ConsensusThread, LogStorage, NetworkFactory, Raft, StateMachine};
+use crate::raft::{LogStorage, NetworkFactory, Raft, StateMachine};
 use crate::reads::{FollowerAcks, LeaderReads, Reads};
 use crate::replica::Inner;
 use crate::snapshotter::{SnapshotReceivers, Snapshotter};
@@ -94,6 +96,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         Applier::start(opened, clock.clone(), effects, fail_stop.clone(), checks, recovery)
             .map_err(StartError::Thread)?;
     let (receivers, acks) = (SnapshotReceivers::default(), FollowerAcks::new());
+    let elections = Arc::new(SlowElections::new(peers.clone(), options.election.0));
     let network = NetworkFactory {
         peers: peers.clone(),
         append_timeout: options.election.1,
@@ -101,8 +104,8 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         surveys: surveys.clone(),
         receivers: receivers.clone(),
         acks: acks.clone(),
+        elections: elections.clone(),
     };
-    let consensus_thread = ConsensusThread::start().map_err(StartError::Thread)?;
     let raft = Raft::new(
         options.node.get(),
         Arc::new(raft_config(&options)?),
@@ -110,18 +113,17 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         storage,
         StateMachine::new(applier.clone(), state.clone(), fail_stop.clone()),
     );
-    let raft = consensus_thread.run(raft).await.map_err(StartError::Thread)?;
-    let raft = raft.map_err(|error| StartError::Consensus(error.to_string()))?;
+    let raft = raft.await.map_err(|error| StartError::Consensus(error.to_string()))?;
 
     let (loops, stop) = (Loops::new(fail_stop.clone()), CancellationToken::new());
     let contact = LeaderContact::new();
     let (leader, watch_leader) =
         LeaderWatch::new(raft.clone(), options.election.1, contact.clone(), stop.clone());
     loops.spawn("leader watch", watch_leader);
-    let elections = Arc::new(SlowElections::new(raft.clone(), peers.clone(), options.election.0));
+    let silence = Arc::new(Silence::new(raft.clone(), log.clone(), contact.clone(), &options));
     loops.spawn(
         "slow elections",
-        stop.clone().run_until_cancelled_owned(elections.clone().run(is_voting)),
+        stop.clone().run_until_cancelled_owned(elections.clone().run(raft.clone(), is_voting)),
     );
     let progress = applier.progress();
     if let Some(entry) = options.rejected_entry {
@@ -176,11 +178,13 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         space: watch::Sender::default(),
         snapshot_room: SnapshotRoom::default(),
         threads: Mutex::new(vec![apply_thread]),
-        _consensus_thread: consensus_thread,
+        silence,
     };
     let (requests, requests_receiver) = mpsc::channel(REQUEST_CONNECTIONS_QUEUED_MAX);
     spawn_leadership_loops(&inner, listener, requests, digests.own.clone());
     spawn_maintenance_loops(&inner, digests, receivers);
+    let pulse = pulse::start(&inner).map_err(StartError::Thread)?;
+    inner.threads.lock().expect("nothing panics while holding the lock").push(pulse);
     Ok((inner, effects_receiver, requests_receiver))
 }
 
@@ -220,22 +224,24 @@ fn spawn_leadership_loops(
         space: inner.space.subscribe(),
         log: inner.log.clone(),
         elections: inner.elections.clone(),
-        heartbeats: Heartbeats::new(inner.log.clone()),
+        silence: inner.silence.clone(),
         snapshot_room: inner.snapshot_room.clone(),
         leader: reads.leader.clone(),
         election_timeout: inner.options.election.1,
         stop: stop.clone(),
     };
     loops.spawn("listener", listener.run(service));
-    let failover = fast_failover::run(
-        raft.clone(),
-        inner.log.clone(),
-        reads.peers.clone(),
-        reads.leader.clone(),
-        disconnects_receiver,
-        stop.clone(),
+    let failover = Failover {
+        raft: raft.clone(),
+        log: inner.log.clone(),
+        peers: reads.peers.clone(),
+        leader: reads.leader.clone(),
+        silence: inner.silence.clone(),
+    };
+    loops.spawn(
+        "failover",
+        stop.clone().run_until_cancelled_owned(failover.run(disconnects_receiver)),
     );
-    loops.spawn("failover", failover);
     let pauses = inner.contact.clone().watch_pauses(inner.options.election.1);
     loops.spawn("pause watch", stop.clone().run_until_cancelled_owned(pauses));
     let (data_dir, commit) = (inner.options.data_dir.clone(), reads.peers.handshake.commit.clone());
@@ -378,7 +384,7 @@ fn raft_config(options: &ReplicaOptions) -> Result<Config, StartError> {
         enable_leader_restore: Some(false),
         // openraft requires more than twice the leader's lease.
         quorum_loss_probe_interval: Some(2 * millis(election_max) + 1),
-        backoff: "20ms 40ms 80ms ...500ms".to_owned(),
+        backoff: Some("20ms 40ms 80ms ...500ms".to_owned()),
         ..Config::default()
     };
     config.validate().map_err(|error| StartError::Consensus(error.to_string()))

@@ -23,6 +23,7 @@ pub(crate) struct Case {
     pub(crate) worker_threads: Option<u16>,
     /// Time that a proxy adds to each round trip between two nodes.
     pub(crate) round_trip: Option<Duration>,
+    freezes: bool,
     payload_bytes: usize,
     /// Limit on the tasks of a run, which bounds its disk space.
     tasks_max: Option<u64>,
@@ -66,6 +67,7 @@ const fn case(name: &'static str, scenario: Scenario, concurrency: usize, batch:
         is_secure: false,
         worker_threads: None,
         round_trip: None,
+        freezes: false,
         payload_bytes: 256,
         tasks_max: None,
         backlog: 0,
@@ -94,6 +96,7 @@ pub(crate) const COMMON: &[Case] = &[
     case("16k-batch", Batch, 4, 100).large(),
     case("16k-drain-64", Drain, 64, 1).large(),
     case("failover", Failover, 16, 1),
+    Case { freezes: true, ..case("frozen", Failover, 16, 1).shared() },
     case("five-enqueue-64", Enqueue, 64, 1).five_nodes(),
     case("five-client-enqueue-64", Enqueue, 64, 1).shared().five_nodes(),
     case("five-batch", Batch, 16, 100).five_nodes(),
@@ -167,6 +170,7 @@ impl Case {
         let duration = window.unwrap_or(size.duration);
         let mut options = Options::default();
         options.fill_errors_max = FILL_ERRORS_MAX;
+        options.freezes = self.freezes;
         options.tasks_max = self.tasks_max.map(scaled);
         if self.scenario == Mixed {
             options.drained_before = scaled(self.backlog);

@@ -173,12 +173,28 @@ pub(crate) struct Pool<M> {
     pub(crate) addresses: Vec<SocketAddr>,
     /// Number of clients after which a connection is replaced by a new one.
     clients_max: u64,
+    avoided: Mutex<Option<SocketAddr>>,
     connections: tokio::sync::Mutex<HashMap<SocketAddr, Arc<Connection<M>>>>,
 }
 
 impl<M: Send + 'static> Pool<M> {
     pub(crate) fn new(addresses: Vec<SocketAddr>, clients_max: u64) -> Self {
-        Self { addresses, clients_max, connections: tokio::sync::Mutex::default() }
+        Self {
+            addresses,
+            clients_max,
+            avoided: Mutex::default(),
+            connections: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Makes all clients leave a node at once. Real clients would first have to notice its silence.
+    pub(crate) async fn avoid(&self, node: Option<usize>) {
+        let mut connections = self.connections.lock().await;
+        let address = node.map(|it| self.addresses[it]);
+        *lock(&self.avoided) = address;
+        if let Some(connection) = address.and_then(|it| connections.remove(&it)) {
+            *lock(&connection.inboxes) = Err(RequestError::new("the node is frozen"));
+        }
     }
 
     /// Returns a connection to a node, or to the next one that responds.
@@ -194,6 +210,9 @@ impl<M: Send + 'static> Pool<M> {
         let mut last_error = RequestError::new("the cluster has no nodes");
         let (before, after) = self.addresses.split_at(node);
         for address in after.iter().chain(before) {
+            if *lock(&self.avoided) == Some(*address) {
+                continue;
+            }
             let existing = connections.get(address).filter(|connection| {
                 let clients = connection.next_inbox.load(Ordering::Relaxed);
                 lock(&connection.inboxes).is_ok() && clients <= self.clients_max

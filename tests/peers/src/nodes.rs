@@ -48,6 +48,10 @@ impl Nodes {
         self.nodes()[index].process.signal(Signal::SIGKILL);
     }
 
+    pub(crate) fn freeze(&self, index: usize) {
+        self.nodes()[index].process.signal(Signal::SIGSTOP);
+    }
+
     /// Kills a node and waits until it has exited.
     pub(crate) fn stop(&self, index: usize) {
         self.nodes()[index].process.kill();

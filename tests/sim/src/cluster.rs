@@ -68,11 +68,13 @@ impl Cluster {
     pub(crate) fn start(directory: PathBuf) -> Result<Self, Error> {
         let size = random::pick(&[3, 3, 5]);
         let (latency, sync_time) = (random::millis(1..32), random::millis(1..64));
+        let distance = Duration::from_millis(random::pick(&[0, 0, 0, 0, 20, 75]));
         tracing::info!(
-            "{size} nodes; packets take up to {latency:.0?}, syncs up to {sync_time:.0?}"
+            "{size} nodes, {distance:?} apart; packets take up to {latency:.0?} more, syncs up to {sync_time:.0?}"
         );
         kernel::with(|kernel| {
             kernel.network.latency_max = latency;
+            kernel.network.distance = distance;
             kernel.hosts.iter_mut().for_each(|host| host.disk.sync_time_max = sync_time);
         });
         // The newest features need the newest level on all nodes, which chance alone rarely gives.
@@ -92,6 +94,7 @@ impl Cluster {
             settings: vec![
                 ("cluster", "simulation".into()),
                 ("heartbeat_ms", random::pick(&["150", "250", "250"]).into()),
+                ("leader_silence_ms", random::pick(&["0", "300", "300"]).into()),
                 ("snapshot_entries", random::pick(&["40", "150", "150", "5000"]).into()),
                 ("log_entries_kept", random::pick(&["0", "5", "50"]).into()),
                 ("idempotency_retention_ms", "3600000".into()),

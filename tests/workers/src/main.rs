@@ -51,6 +51,12 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
                 calls::make(&client, &queue.parse()?, call).await;
             }
         }
+        ["listen"] => {
+            let next = || std::io::stdin().lines().next();
+            while let Some(call) = tokio::task::spawn_blocking(next).await? {
+                calls::make(&client, &queue.parse()?, &call?).await;
+            }
+        }
         ["workflow"] => {
             let step = |name: &str, payload: Value, earlier: &[&str]| json!({"ref": name, "queue": queue, "type": "echo", "payload": payload, "depends_on": earlier});
             let tasks = [
@@ -64,7 +70,7 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
                 client.submit_workflow_with_options(&serde_json::from_str(&workflow)?).await?;
             println!("{}", submitted.tasks[3].id);
         }
-        _ => return Err("expected jobs, work, enqueue, call or workflow".into()),
+        _ => return Err("expected jobs, work, enqueue, call, listen or workflow".into()),
     }
     Ok(())
 }

@@ -169,6 +169,13 @@ pub(super) struct EventsHeaders {
 }
 
 #[derive(Deserialize, JsonSchema)]
+pub(super) struct LivenessQuery {
+    /// The lost voters that the client knows, such as `1,3`, or `none`. The node answers when others
+    /// are lost, or after 25 seconds. By default, it answers at once.
+    lost: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct DigestQuery {
     /// The log index, which may be in the future. By default, the current one.
     index: Option<LogIndex>,

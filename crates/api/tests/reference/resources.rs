@@ -132,6 +132,7 @@ pub(crate) const RESOURCES: &[Resource] = &[
             GET_HISTORY,
             LIST_ACTIVITIES,
             TAKE_SNAPSHOT,
+            GET_LIVENESS,
             GET_DIGEST,
             SET_TIME,
             GET_BACKUP,

@@ -128,6 +128,14 @@ impl Ferry {
         }
     }
 
+    /// Returns the leader, and remembers it for the restart.
+    async fn choose_victim(&self) -> Result<u64, RequestError> {
+        let status = self.status_with_leader().await?;
+        let leader = status.leader.ok_or_else(|| RequestError::new("there is no leader"))?;
+        *self.killed.lock().expect("no thread panics while it holds the lock") = Some(leader.get());
+        Ok(leader.get())
+    }
+
     /// Returns the URLs of all nodes, beginning with the leader.
     pub(super) async fn urls_from_leader(&self) -> Result<Vec<String>, RequestError> {
         let status = self.status_with_leader().await?;
@@ -258,11 +266,11 @@ impl Target for Ferry {
     }
 
     async fn kill_leader(&self, _: &str) -> Result<(), RequestError> {
-        let status = self.status_with_leader().await?;
-        let leader = status.leader.ok_or_else(|| RequestError::new("there is no leader"))?;
-        self.dev_cluster()?.kill(leader.get()).await?;
-        *self.killed.lock().expect("no thread panics while it holds the lock") = Some(leader.get());
-        Ok(())
+        self.dev_cluster()?.kill(self.choose_victim().await?).await
+    }
+
+    async fn freeze_leader(&self, _: &str) -> Result<(), RequestError> {
+        self.dev_cluster()?.freeze(self.choose_victim().await?).await
     }
 
     async fn restart_killed(&self, _: &str) -> Result<(), RequestError> {

@@ -35,8 +35,14 @@ impl DevCluster {
         self.run_dev("kill", node).await
     }
 
-    /// Restarts a killed node without waiting until it is ready.
+    pub(super) async fn freeze(&self, node: u64) -> Result<(), RequestError> {
+        self.run_dev("freeze", node).await
+    }
+
+    /// Restarts a killed or frozen node without waiting until it is ready.
     pub(super) async fn restart(&self, node: u64) -> Result<(), RequestError> {
+        // Fails for a node that is dead already.
+        let _ = self.kill(node).await;
         self.run_dev("start", node).await
     }
 

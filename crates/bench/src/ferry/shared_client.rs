@@ -95,6 +95,10 @@ impl Target for SharedClient {
         self.cluster.kill_leader(queue).await
     }
 
+    async fn freeze_leader(&self, queue: &str) -> Result<(), RequestError> {
+        self.cluster.freeze_leader(queue).await
+    }
+
     async fn restart_killed(&self, queue: &str) -> Result<(), RequestError> {
         self.cluster.restart_killed(queue).await
     }

@@ -15,7 +15,7 @@ use crate::{
 /// Time for which the load continues after the new leader has acknowledged its first task.
 const LOAD_AFTER_RECOVERY: Duration = Duration::from_secs(2);
 /// Time limit for the system to accept tasks again, and for the producers to stop.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Pause of a producer that cannot connect to any node.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -30,6 +30,7 @@ const WAITS_FOR_MISSING: u32 = 20;
 pub(crate) async fn run<T: Target>(
     bench: &Bench<T>,
     plan: &Plan,
+    freezes: bool,
     listener: Listener<'_>,
 ) -> Result<Failover, RequestError> {
     let target = bench.target();
@@ -37,7 +38,7 @@ pub(crate) async fn run<T: Target>(
     for done in 0..plan.rounds {
         listener(Progress::Killing { done, total: plan.rounds });
         let queue = bench.create_queue().await?;
-        rounds.push(run_round(target, &queue, plan).await?);
+        rounds.push(run_round(target, &queue, plan, freezes).await?);
     }
     Ok(Failover::new(target.name(), plan.concurrency, rounds))
 }
@@ -46,6 +47,7 @@ async fn run_round<T: Target>(
     target: &Arc<T>,
     queue: &str,
     plan: &Plan,
+    freezes: bool,
 ) -> Result<FailoverRound, RequestError> {
     let load = Arc::new(Load::default());
     let mut loops = JoinSet::new();
@@ -56,7 +58,13 @@ async fn run_round<T: Target>(
     }
     sleep(plan.warmup).await;
     let kill_started = Instant::now();
-    target.kill_leader(queue).await?;
+    if freezes {
+        target.freeze_leader(queue).await?;
+        // The last confirmations of the frozen node are still on their way.
+        sleep(5 * POLL_INTERVAL).await;
+    } else {
+        target.kill_leader(queue).await?;
+    }
     let killed = Instant::now();
     while !load.acknowledged.any_after(killed) {
         if killed.elapsed() > RECOVERY_TIMEOUT {

@@ -25,6 +25,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
   ferry dev --http-port 0 --print-urls --data-dir /tmp/test
   ferry dev kill 2          in another terminal: simulate a crash
   ferry dev start 2
+  ferry dev freeze 1        simulate a lost machine
+  ferry dev resume 1
 
 With --http-port P, node N uses port P + N - 1 for HTTP and port P + 99 + N for traffic between nodes.")]
 pub(crate) struct Dev {
@@ -58,6 +60,16 @@ enum Action {
     },
     /// Restart a node that was killed; returns once its process runs
     Start {
+        /// Node number, from 1
+        node: u16,
+    },
+    /// Freeze a node, which then is silent like a lost machine (SIGSTOP)
+    Freeze {
+        /// Node number, from 1
+        node: u16,
+    },
+    /// Let a frozen node run again
+    Resume {
         /// Node number, from 1
         node: u16,
     },
@@ -95,6 +107,16 @@ impl Dev {
                 let document = json!({ "node": node, "pid": pid, "killed": true });
                 output.show(&document, |_| format!("killed node {node} (process {pid})"))
             }
+            Some(Action::Freeze { node }) => {
+                let pid = signal_node(directory, node, Signal::SIGSTOP)?;
+                let document = json!({ "node": node, "pid": pid, "frozen": true });
+                output.show(&document, |_| format!("froze node {node} (process {pid})"))
+            }
+            Some(Action::Resume { node }) => {
+                let pid = signal_node(directory, node, Signal::SIGCONT)?;
+                let document = json!({ "node": node, "pid": pid, "frozen": false });
+                output.show(&document, |_| format!("resumed node {node} (process {pid})"))
+            }
             Some(Action::Start { node }) => {
                 let pid = request_start(directory, node)?;
                 let document = json!({ "node": node, "pid": pid });
@@ -104,8 +126,8 @@ impl Dev {
     }
 }
 
-/// Kills a node and waits until `ferry dev` has noticed, so that the node can be restarted at once.
-async fn kill_node(directory: &Path, node: u16) -> Result<u32, Failure> {
+/// Returns the id of the process that has got the signal.
+fn signal_node(directory: &Path, node: u16, signal: Signal) -> Result<u32, Failure> {
     let Some(state) = State::load(directory)? else {
         let directory = directory.display();
         return Err(Failure::new(format!("no cluster is running in {directory}")));
@@ -116,8 +138,14 @@ async fn kill_node(directory: &Path, node: u16) -> Result<u32, Failure> {
     if !is_node(pid, &layout.config(node)) {
         return Err(not_running());
     }
-    send_signal(pid, Signal::SIGKILL)
-        .map_err(|error| Failure::new(format!("cannot kill node {node}: {error}")))?;
+    send_signal(pid, signal)
+        .map_err(|error| Failure::new(format!("cannot send {signal} to node {node}: {error}")))?;
+    Ok(pid)
+}
+
+/// Kills a node and waits until `ferry dev` has noticed, so that the node can be restarted at once.
+async fn kill_node(directory: &Path, node: u16) -> Result<u32, Failure> {
+    let pid = signal_node(directory, node, Signal::SIGKILL)?;
     let deadline = Instant::now() + KILL_TIMEOUT;
     while Instant::now() < deadline {
         let state = State::load(directory)?;

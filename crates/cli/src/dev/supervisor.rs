@@ -181,6 +181,8 @@ impl Supervisor {
     /// Stops all nodes gracefully and kills those that take too long.
     async fn stop(mut self) -> Result<(), Failure> {
         self.signal_all(Signal::SIGTERM);
+        // Some may be frozen.
+        self.signal_all(Signal::SIGCONT);
         let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
         loop {
             match tokio::time::timeout_at(deadline, self.exits.join_next()).await {

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from cluster import TIMEOUT, wait_until
 from ferry_queue import App, DistributedQueue, shutdown
-from ferry_queue.transport import cluster
+from ferry_queue.transport import cluster, lookout
 
 CLONE_NEWPID = 0x20000000
 PR_SET_PDEATHSIG = 1
@@ -72,7 +72,7 @@ def everywhere(function: Callable[[], object]) -> None:
 
 
 def blocking() -> None:
-    cluster.SEARCH_WAIT = TIMEOUT
+    cluster.SEARCH_WAIT = lookout.END_WAIT = TIMEOUT
     refresh.enqueue(7)
     assert threading.active_count() == 1
     app.enqueue_many([refresh.step(7)] * 2)

@@ -5,6 +5,7 @@
  * 2. If the cluster rejects a request, the error is thrown at once. Other failures are retried on the next node until
  *    the timeout, with a growing delay after each round.
  * 3. Requests go to the leader if it is among the known nodes.
+ * 4. All requests leave a node that the cluster has lost.
  */
 
 import { performance } from "node:perf_hooks";
@@ -13,6 +14,7 @@ import { type Duration, milliseconds, sleep } from "../time.js";
 import { Connection, type Message } from "./connection.js";
 import { ApiKey, Authority } from "./credentials.js";
 import { decode } from "./json.js";
+import { Lookout } from "./lookout.js";
 import type { Api } from "./openapi.js";
 import { Outbox } from "./outbox.js";
 import { type Answer, AttemptFailed, Blocked, errorFrom, newKey, type Request, type Sender } from "./request.js";
@@ -65,6 +67,7 @@ export class Cluster implements Sender {
   readonly urls: readonly string[];
   readonly #nodes: Node[];
   readonly #apiKey: ApiKey;
+  readonly #lookout: Lookout;
   readonly #timeoutMs: number;
   readonly #nodeShare = process.env.FERRY_WHOLE_TIMEOUT === "1" ? 1 : NODE_SHARE;
   readonly #hint: string;
@@ -84,6 +87,8 @@ export class Cluster implements Sender {
       return { connection, outbox: new Outbox((request, deadline) => this.#attempt(connection, request, deadline)) };
     });
     this.#apiKey = new ApiKey(options.apiKey);
+    const connections = this.#nodes.map(({ connection }) => connection);
+    this.#lookout = new Lookout(connections, this.#apiKey);
     this.#timeoutMs = milliseconds(options.timeout ?? "30s", "timeout");
     this.#hint = servers ? "" : "; start a cluster with `ferry dev`, or set FERRY_SERVER";
   }
@@ -144,9 +149,11 @@ export class Cluster implements Sender {
   /** Reads a stream of JSON lines, and reconnects whenever it ends. Returns when the signal is aborted. */
   async stream(path: string, signal: AbortSignal, onLine: (line: string) => void): Promise<void> {
     let failures = 0;
+    let index = this.#preferred;
     while (!signal.aborted) {
       const headers = { accept: "application/x-ndjson" };
-      const { connection } = this.#node(this.#preferred + failures);
+      const { connection } = this.#node(index);
+      const startedAt = performance.now();
       try {
         await this.#exchange(connection, {
           method: "GET",
@@ -157,9 +164,11 @@ export class Cluster implements Sender {
           onLine,
         });
         failures = 0;
+        index = this.#preferred;
       } catch (error) {
         if (!(error instanceof AttemptFailed)) throw error;
-        failures += 1;
+        failures = performance.now() - startedAt > DELAY_MAX_MS ? 0 : failures + 1;
+        index += 1;
       }
       await sleep(Math.min(DELAY_FIRST_MS * (1 + failures), DELAY_MAX_MS), signal);
     }
@@ -191,7 +200,7 @@ export class Cluster implements Sender {
     for (;;) {
       const sent = this.#apiKey.secret;
       if (sent) message.headers.authorization = `Bearer ${sent}`;
-      const { status, node, text, location } = await connection.exchange(message);
+      const { status, node, text, location } = await this.#lookout.exchange(connection, message);
       if ((status === 401 || status === 403) && this.#apiKey.wasReplaced(sent)) continue;
       if ((status === 204 && !expects) || (status === 200 && message.onLine)) return { document: undefined, node };
       const document = decodeOrNot(text);
@@ -216,6 +225,7 @@ export class Cluster implements Sender {
     for (const [index, { connection }] of this.#nodes.entries()) {
       connection.exchange(probe).then(
         ({ node }) => {
+          this.#lookout.identify(connection, node);
           if (node === leader && leader === this.#leader) this.#preferred = index;
         },
         () => {},

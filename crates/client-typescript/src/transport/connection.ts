@@ -8,7 +8,7 @@ import type { Duplex } from "node:stream";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { urlToHttpOptions } from "node:url";
 import type { Authority } from "./credentials.js";
-import { AttemptFailed } from "./request.js";
+import { AttemptFailed, TimedOut } from "./request.js";
 
 // A literal, because a bundled application has no package.json of this package.
 const USER_AGENT = "ferry-node/0.3.0";
@@ -70,8 +70,8 @@ export class Connection {
     for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
   }
 
-  /** Sends a message once. Throws AttemptFailed if no complete response arrives. */
-  exchange(message: Message): Promise<Response> {
+  /** Sends a message once. Throws AttemptFailed if no complete response arrives. `onStart` can end the wait. */
+  exchange(message: Message, onStart?: (fail: (error: Error) => void) => void): Promise<Response> {
     return new Promise((resolve, reject) => {
       const { method, signal } = message;
       const headers = { ...message.headers, "user-agent": USER_AGENT };
@@ -79,20 +79,21 @@ export class Connection {
       const request = (this.#isSecure ? https : http).request(options);
       let isConnected = false;
       let waitMs = message.waitMs;
-      const fail = (error: NodeJS.ErrnoException): void => {
+      const fail = (error: NodeJS.ErrnoException, Failure = AttemptFailed): void => {
         clearTimeout(timer);
         request.destroy();
-        reject(new AttemptFailed(describe(error), isConnected));
+        reject(new Failure(describe(error), isConnected));
       };
       const onSilence = (): void => {
         if (isConnected && waitMs) timer = setTimeout(onSilence, waitMs);
         // Data may have arrived while the application blocked the event loop.
         else setImmediate(failUnlessRead, request.socket?.bytesRead);
+        if (message.isInBackground) timer.unref();
         waitMs = 0;
       };
       const failUnlessRead = (bytesBefore: number | undefined): void => {
         if (request.destroyed) return;
-        if (request.socket?.bytesRead === bytesBefore) fail(new Error("timed out"));
+        if (request.socket?.bytesRead === bytesBefore) fail(new Error("timed out"), TimedOut);
         else timer.refresh();
       };
       let timer = setTimeout(onSilence, message.silenceMs);
@@ -127,6 +128,7 @@ export class Connection {
           });
         });
       });
+      onStart?.(fail);
       request.end(message.body);
     });
   }

@@ -51,6 +51,9 @@ export class AttemptFailed extends Error {
   }
 }
 
+/** The node has been silent for the whole time of an attempt. */
+export class TimedOut extends AttemptFailed {}
+
 /** A proxy has not passed the request on, and would not do so the next time. */
 export class Blocked extends AttemptFailed {}
 

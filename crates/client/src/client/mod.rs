@@ -23,6 +23,7 @@ use serde_json::value::RawValue;
 use crate::Keys;
 use crate::api_key::ApiKey;
 use crate::call::{Call, Retry};
+use crate::lookout::Lookout;
 use crate::retries::share_of;
 use crate::servers::Servers;
 use crate::{Error, Request};
@@ -42,6 +43,7 @@ pub struct Client {
 pub(crate) struct Shared {
     pub(crate) http: Connections,
     pub(crate) servers: Servers,
+    pub(crate) lookout: Lookout,
     pub(crate) api_key: Option<ApiKey>,
     pub(crate) try_timeout: Duration,
     pub(crate) timeout: Duration,
@@ -207,6 +209,7 @@ impl ClientBuilder {
         let keys = Keys::default();
         let shared = Shared {
             http,
+            lookout: Lookout::default(),
             servers,
             api_key,
             try_timeout,

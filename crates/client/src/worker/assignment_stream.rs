@@ -73,7 +73,13 @@ impl AssignmentStream {
         loop {
             let started = Instant::now();
             let ended = self.receive(arrived).await;
-            let pause = backoff.next_pause(started.elapsed());
+            let pause = match &ended {
+                // No other worker has ended this stream, and the next node may have tasks.
+                Err(Error::Unanswered { .. }) if started.elapsed() > 2 * PAUSE_MIN => {
+                    Duration::ZERO
+                }
+                Ok(()) | Err(_) => backoff.next_pause(started.elapsed()),
+            };
             match ended {
                 Ok(()) if backoff.suggests_name_conflict() => {
                     self.worker.report(Event::NameConflict(&self.registration.name));

@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 
 use super::{Cluster, TIMEOUT, enqueue, free_address_at, options, run};
 use crate::peer::{Connection, Handshake};
-use crate::wire::{Body, Empty, Purpose};
+use crate::wire::{Body, Purpose, StatusRequest};
 use crate::{Bootstrap, Replica, ReplicaOptions};
 
 struct Authority(ferry_test_certificates::Authority);
@@ -144,7 +144,7 @@ async fn removing_a_node_revokes_its_certificate() {
     let refused = rejection(&removed_handshake, leader).await;
     assert!(refused.contains("member"), "{refused}");
     let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while open.call(Body::Status(Empty {}), TIMEOUT).await.is_ok() {
+    while open.call(Body::Status(StatusRequest::default()), TIMEOUT).await.is_ok() {
         assert!(tokio::time::Instant::now() < deadline, "an open connection still works");
     }
     cluster.stop().await;

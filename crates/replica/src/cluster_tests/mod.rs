@@ -198,6 +198,7 @@ fn options(
         bootstrap: Bootstrap::Members(members),
         heartbeat: Duration::from_millis(100),
         // Most tests rely on their first leader, which must outlast a stall of a busy machine.
+        leader_silence: None,
         election: (Duration::from_secs(2), Duration::from_secs(3)),
         snapshot_entries: 200,
         snapshot_bytes: 64 << 20,

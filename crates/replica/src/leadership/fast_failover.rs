@@ -1,5 +1,5 @@
-//! Replaces a dead leader without waiting for an election timeout. The connections of a dead
-//! process close, so followers notice at once. If a majority has lost the leader, the follower with
+//! Replaces a lost leader without waiting for an election timeout. The connections of a dead
+//! process close, and a lost machine falls silent. If a majority has lost the leader, the follower with
 //! the longest log starts an election as if leadership had been transferred to it. Raft's safety
 //! does not depend on timers, so this is safe.
 
@@ -7,16 +7,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferry_store::{Log, LogId, Member};
+use ferry_store::{Log, LogId};
 use ferry_types::{NodeAddress, NodeId};
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
-use tokio_util::sync::CancellationToken;
 
 use super::leader_watch::LeaderWatch;
+use super::silence::Silence;
 use crate::peer::PeerClient;
 use crate::raft::{Raft, convert};
 
@@ -25,6 +27,9 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Pause before the voters are asked again, if some of them have not noticed the leader's death.
 const RETRY_PAUSE: Duration = Duration::from_millis(1);
+
+/// Time that the other voters have once a majority has lost the leader.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Time that a fallback candidate waits for the preferred one before it starts an election itself.
 const PREFERRED_CANDIDATE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -45,43 +50,79 @@ pub(crate) enum Candidacy {
     Fallback,
 }
 
-/// Starts an election when the leader dies. `disconnects` yields the nodes whose connections have
-/// closed.
-pub(crate) async fn run(
-    raft: Raft,
-    log: Log,
-    peers: Arc<PeerClient>,
-    mut leader: LeaderWatch,
-    mut disconnects: mpsc::Receiver<NodeId>,
-    stop: CancellationToken,
-) {
-    let own_id = NodeId::new(*raft.node_id());
-    loop {
-        let disconnected = tokio::select! {
-            () = stop.cancelled() => return,
-            disconnected = disconnects.recv() => disconnected,
-        };
-        let Some(disconnected) = disconnected else { return };
-        let Some((id, address)) = leader.current() else { continue };
-        if id != disconnected || id == own_id || !is_lost(&raft, &peers, id, &address).await {
-            continue;
+pub(crate) struct Failover {
+    pub(crate) raft: Raft,
+    pub(crate) log: Log,
+    pub(crate) peers: Arc<PeerClient>,
+    pub(crate) leader: LeaderWatch,
+    pub(crate) silence: Arc<Silence>,
+}
+
+impl Failover {
+    /// `disconnects` yields the nodes whose connections have closed.
+    pub(crate) async fn run(self, disconnects: mpsc::Receiver<NodeId>) {
+        tokio::join!(self.after_disconnects(disconnects), self.after_silence());
+    }
+
+    async fn after_disconnects(&self, mut disconnects: mpsc::Receiver<NodeId>) {
+        while let Some(node) = disconnects.recv().await {
+            if let Some((address, leader)) = self.if_leader(node)
+                && is_lost(&self.raft, &self.peers, node, &address).await
+                && self.replace(node, leader).await
+            {
+                while disconnects.try_recv().is_ok() {}
+            }
         }
-        let candidacy = candidacy(&raft, &peers, own_id, id).await;
+    }
+
+    async fn after_silence(&self) {
+        let mut checks = JoinSet::new();
+        loop {
+            let (node, patience) = self.silence.wait().await;
+            let Some((address, leader)) = self.if_leader(node) else { continue };
+            let deadline = Instant::now() + self.silence.most.saturating_sub(patience);
+            self.replace(node, leader).await;
+            while checks.try_join_next().is_some() {}
+            if self.if_leader(node).is_none() {
+                let (peers, silence) = (self.peers.clone(), self.silence.clone());
+                // Raft's timers would have kept a leader that answers by the deadline.
+                checks.spawn(time::timeout_at(deadline, async move {
+                    while peers.status(node, &address.peer, silence.most).await.is_err() {
+                        time::sleep(STATUS_TIMEOUT).await;
+                    }
+                    tracing::warn!(%node, "the replaced leader had only paused; waiting longer next time");
+                    silence.regret(patience);
+                }));
+            }
+        }
+    }
+
+    /// If this other node leads, returns its address and a watch for the next change.
+    fn if_leader(&self, node: NodeId) -> Option<(NodeAddress, LeaderWatch)> {
+        let mut leader = self.leader.clone();
+        let (id, address) = leader.current()?;
+        (id == node && id != self.peers.handshake.node).then_some((address, leader))
+    }
+
+    /// Returns false if an election is forbidden.
+    async fn replace(&self, lost: NodeId, mut leader: LeaderWatch) -> bool {
+        let own_id = self.peers.handshake.node;
+        let candidacy = candidacy(&self.raft, &self.peers, own_id, lost).await;
         if candidacy == Candidacy::Forbidden {
-            continue;
+            return false;
         }
-        tracing::info!(leader = %id, "the leader is not reachable from a majority");
+        tracing::info!(leader = %lost, "the leader is not reachable from a majority");
         // The preferred candidate first finishes a write, and then saves its vote.
-        let patience = PREFERRED_CANDIDATE_TIMEOUT + 2 * log.last_fsync().max(log.disk_wait());
-        if candidacy == Candidacy::Fallback
-            && time::timeout(patience, leader.changed()).await.is_ok()
+        let fsyncs = 2 * self.log.last_fsync().max(self.log.disk_wait());
+        let patience = PREFERRED_CANDIDATE_TIMEOUT + fsyncs + self.peers.travel_time(lost);
+        if candidacy == Candidacy::Preferred
+            || time::timeout(patience, leader.changed()).await.is_err()
         {
-            continue;
+            start_election(&self.raft, own_id, lost).await;
+            // Ends early if a leader is elected.
+            let _ = time::timeout(ELECTION_PAUSE, leader.changed()).await;
         }
-        start_election(&raft, own_id, id).await;
-        // Ends early if a leader is elected.
-        let _ = time::timeout(ELECTION_PAUSE, leader.changed()).await;
-        while disconnects.try_recv().is_ok() {}
+        true
     }
 }
 
@@ -95,11 +136,8 @@ pub(crate) async fn is_lost(
     address: &NodeAddress,
 ) -> bool {
     let term = raft.server_metrics().borrow_watched().vote.leader_id.term;
-    let status = peers.status(leader, &address.peer, STATUS_TIMEOUT);
-    match time::timeout(STATUS_TIMEOUT, status).await {
-        Ok(Ok(status)) => !status.leads && status.term <= term,
-        Ok(Err(_)) | Err(_) => true,
-    }
+    let status = peers.status_within(leader, &address.peer, STATUS_TIMEOUT).await;
+    status.is_none_or(|status| !status.leads && status.term <= term)
 }
 
 /// Asks the other voters if they have lost the leader as well, and how long their logs are.
@@ -112,36 +150,30 @@ pub(crate) async fn candidacy(
     let server = raft.server_metrics().borrow_watched().clone();
     let term = server.vote.leader_id.term;
     let membership = server.membership_config.membership();
-    let others: Vec<(NodeId, &Member)> = membership
-        .voter_ids()
-        .filter(|id| *id != own_id.get() && *id != lost_leader.get())
-        .filter_map(|id| Some((NodeId::new(id), membership.get_node(&id)?)))
-        .collect();
-    let ask = |(id, member): &(NodeId, &Member)| {
-        let (id, address) = (*id, member.address.peer.clone());
-        async move {
-            // A voter that hangs must not delay the others.
-            let status = peers.status(id, &address, STATUS_TIMEOUT);
-            Some((id, time::timeout(STATUS_TIMEOUT, status).await.ok()?.ok()?))
-        }
+    let ask = |id: u64| {
+        let (address, id) = (membership.get_node(&id)?.address.peer.clone(), NodeId::new(id));
+        Some(async move { (id, opinion(peers, id, &address, term).await) })
     };
-    let deadline = Instant::now() + STATUS_TIMEOUT;
-    let last_entries: BTreeMap<NodeId, Option<LogId>> = loop {
-        let answers: Vec<_> =
-            join_all(others.iter().map(ask)).await.into_iter().flatten().collect();
-        if answers.iter().all(|(_, status)| status.has_lost_leader && status.term <= term) {
-            let last = |status: crate::wire::StatusReply| status.last.map(LogId::from);
-            break answers.into_iter().map(|(id, status)| (id, last(status))).collect();
+    let others =
+        membership.voter_ids().filter(|id| *id != own_id.get() && *id != lost_leader.get());
+    let mut opinions: FuturesUnordered<_> = others.filter_map(ask).collect();
+    let mut last_entries = BTreeMap::new();
+    loop {
+        let agrees =
+            |id: &&u64| **id == own_id.get() || last_entries.contains_key(&NodeId::new(**id));
+        let mut configs = membership.get_joint_config().iter();
+        let has_majority =
+            configs.all(|config| config.iter().filter(agrees).count() * 2 > config.len());
+        let next = match has_majority {
+            true => time::timeout(STRAGGLER_TIMEOUT, opinions.next()).await.ok().flatten(),
+            false => opinions.next().await,
+        };
+        match next {
+            Some((id, Opinion::Lost { last })) => _ = last_entries.insert(id, last),
+            Some((_, Opinion::Unknown)) => {}
+            None if has_majority => break,
+            Some((_, Opinion::Heard)) | None => return Candidacy::Forbidden,
         }
-        if Instant::now() > deadline {
-            return Candidacy::Forbidden;
-        }
-        time::sleep(RETRY_PAUSE).await;
-    };
-    let agrees = |id: &&u64| **id == own_id.get() || last_entries.contains_key(&NodeId::new(**id));
-    let mut configs = membership.get_joint_config().iter();
-    if !configs.all(|config| config.iter().filter(agrees).count() * 2 > config.len()) {
-        return Candidacy::Forbidden;
     }
     let own = raft.data_metrics().borrow_watched().last_log.map(|id| convert::stored_log_id(&id));
     if last_entries.into_iter().all(|(id, last)| (last, id) < (own, own_id)) {
@@ -149,6 +181,28 @@ pub(crate) async fn candidacy(
     } else {
         Candidacy::Fallback
     }
+}
+
+/// What another voter says about the leader.
+enum Opinion {
+    Lost { last: Option<LogId> },
+    Heard,
+    Unknown,
+}
+
+/// Gives a voter a moment to notice the loss of the leader.
+async fn opinion(peers: &PeerClient, voter: NodeId, address: &str, term: u64) -> Opinion {
+    let start = Instant::now();
+    while let Some(status) = peers.status_within(voter, address, STATUS_TIMEOUT).await {
+        if status.has_lost_leader && status.term <= term {
+            return Opinion::Lost { last: status.last.map(LogId::from) };
+        }
+        if start.elapsed() > STATUS_TIMEOUT + peers.travel_time(voter) {
+            return Opinion::Heard;
+        }
+        time::sleep(RETRY_PAUSE.max(start.elapsed() / 8)).await;
+    }
+    Opinion::Unknown
 }
 
 /// Starts an election as if `lost_leader` had transferred leadership, unless there already is a new

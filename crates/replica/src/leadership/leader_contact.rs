@@ -15,7 +15,9 @@ pub(crate) struct LeaderContact {
     goal: Arc<Mutex<Option<(Instant, u64)>>>,
     /// Time of the last accepted append.
     heard: Arc<AtomicU64>,
-    /// Time at which a connection from the leader last closed.
+    /// Time of the last pulse.
+    pulse: Arc<AtomicU64>,
+    /// Time at which the leader last closed a connection, or was found silent.
     disconnected: Arc<AtomicU64>,
     /// Time at which the process was last seen running.
     awake: Arc<AtomicU64>,
@@ -32,6 +34,7 @@ impl LeaderContact {
             caught_up: never(),
             goal,
             heard: never(),
+            pulse: never(),
             disconnected: never(),
             awake: never(),
             resumed: never(),
@@ -60,14 +63,23 @@ impl LeaderContact {
         self.record(&self.caught_up, at);
     }
 
-    /// Records that a connection from the leader has closed.
+    /// Records that the leader has closed a connection, or has fallen silent.
     pub(crate) fn record_disconnect(&self) {
         self.record(&self.disconnected, Instant::now());
     }
 
-    /// Returns true if a connection from the leader has closed and no append was accepted since.
+    pub(crate) fn record_pulse(&self) {
+        self.record(&self.pulse, Instant::now());
+    }
+
+    /// Returns the time of the last append or pulse.
+    pub(crate) fn last_sign(&self) -> Option<Instant> {
+        self.time(&self.heard).max(self.time(&self.pulse))
+    }
+
+    /// Returns true if the leader was not heard since the last disconnect.
     pub(crate) fn has_lost_leader(&self) -> bool {
-        self.disconnected.load(Ordering::Relaxed) >= self.heard.load(Ordering::Relaxed)
+        self.time(&self.disconnected) >= self.last_sign()
     }
 
     /// Returns the age of this node's state; `None` if it has not caught up since the start.
@@ -117,7 +129,10 @@ impl LeaderContact {
     }
 
     fn since(&self, time: &AtomicU64) -> Option<Duration> {
-        let since_start = time.load(Ordering::Relaxed).checked_sub(1)?;
-        Some(self.start.elapsed().saturating_sub(Duration::from_millis(since_start)))
+        Some(self.time(time)?.elapsed())
+    }
+
+    fn time(&self, time: &AtomicU64) -> Option<Instant> {
+        Some(self.start + Duration::from_millis(time.load(Ordering::Relaxed).checked_sub(1)?))
     }
 }

@@ -160,6 +160,7 @@ mod tests {
             data_dir: dir.path().to_owned(),
             bootstrap: Bootstrap::Members(members.clone()),
             heartbeat: Duration::from_millis(100),
+            leader_silence: None,
             election: (Duration::from_millis(400), Duration::from_millis(800)),
             snapshot_entries: count,
             snapshot_bytes: 1 << 20,

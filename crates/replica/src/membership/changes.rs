@@ -163,7 +163,7 @@ pub(crate) async fn complete_interrupted(raft: Raft) {
 }
 
 async fn wait_for_contact(peers: &PeerClient, id: NodeId, address: &NodeAddress) {
-    while let Err(error) = peers.status(id, &address.peer, CONTACT_INTERVAL).await {
+    while let Err(error) = peers.status(id, &address.peer, STATUS_TIMEOUT).await {
         tracing::debug!(node = %id, %error, "waiting for the new node to answer");
         time::sleep(CONTACT_INTERVAL).await;
     }

@@ -137,8 +137,8 @@ impl ClusterLevel {
         let others = server.membership_config.nodes().filter(|(id, _)| **id != server.id);
         let ask = async |id: NodeId, address: String| {
             // The answer comes from the process that has made the last handshake.
-            let status = self.reads.peers.status(id, &address, STATUS_TIMEOUT);
-            let has_answered = matches!(time::timeout(STATUS_TIMEOUT, status).await, Ok(Ok(_)));
+            let status = self.reads.peers.status_within(id, &address, STATUS_TIMEOUT);
+            let has_answered = status.await.is_some();
             (id, self.levels().of(id).filter(|_| has_answered))
         };
         let asked = others.map(|(id, member)| ask(NodeId::new(*id), member.address.peer.clone()));

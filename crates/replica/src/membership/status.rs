@@ -75,7 +75,7 @@ pub enum Membership {
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Replica {
-    /// Asks all members for their status. Takes at most half a second.
+    /// Asks all members for their status. Takes at most half a second, plus their distance.
     pub async fn status(&self) -> ClusterStatus {
         let inner = &self.inner;
         let metrics = inner.raft.metrics().borrow_watched().clone();
@@ -119,9 +119,10 @@ impl Replica {
                     };
                 }
                 let asked = Instant::now();
-                let status = inner.reads.peers.status(node.id, &node.address.peer, STATUS_TIMEOUT);
-                match tokio::time::timeout(STATUS_TIMEOUT, status).await {
-                    Ok(Ok(status)) => NodeStatus {
+                let status =
+                    inner.reads.peers.status_within(node.id, &node.address.peer, STATUS_TIMEOUT);
+                match status.await {
+                    Some(status) => NodeStatus {
                         reachable: true,
                         last_log_index: status.last.map(|id| LogId::from(id).index),
                         applied_index: status.applied.map(LogIndex::new),
@@ -138,7 +139,7 @@ impl Replica {
                         fsync: Duration::from_millis(status.fsync_ms),
                         ..node
                     },
-                    Ok(Err(_)) | Err(_) => node,
+                    None => node,
                 }
             }
         };

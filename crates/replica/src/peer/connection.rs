@@ -12,7 +12,7 @@ use super::{Handshake, PeerStream, stream};
 use crate::wire::{Body, Frame, FrameCodec, HandshakeReply, Message, Purpose};
 
 /// Time limit for connecting, including the handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// Time limit for sending a message. It is exceeded if the other node does not read.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);

@@ -26,6 +26,7 @@ use super::{
 use crate::apply::applier::Progress;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::leadership::leader_watch::LeaderWatch;
+use crate::leadership::silence::Silence;
 use crate::leadership::slow_election::SlowElections;
 use crate::propose::clock::SharedClock;
 use crate::propose::survey::Surveys;
@@ -55,7 +56,7 @@ pub(crate) struct PeerService {
     pub(crate) state: State,
     pub(crate) elections: Arc<SlowElections>,
     pub(crate) log: Log,
-    pub(crate) heartbeats: super::Heartbeats,
+    pub(crate) silence: Arc<Silence>,
     pub(crate) contact: LeaderContact,
     pub(crate) clock: SharedClock,
     pub(crate) surveys: Surveys,
@@ -232,7 +233,7 @@ async fn serve(service: &PeerService, accepted: Accepted) -> io::Result<()> {
     let Accepted { request, connection, mut admission } = accepted;
     let caller = NodeId::new(request.node);
     let serving: BoxFuture<'_, io::Result<()>> = match request.purpose() {
-        Purpose::Calls => serve_calls::run(service, connection).boxed(),
+        Purpose::Calls => serve_calls::run(service, caller, connection).boxed(),
         Purpose::Appends => serve_appends::run(service, connection).boxed(),
         Purpose::Snapshot => serve_snapshot::run(service, connection).boxed(),
         Purpose::Requests => {

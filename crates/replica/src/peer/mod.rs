@@ -8,7 +8,6 @@
 mod admission;
 mod connection;
 mod handshake;
-mod heartbeats;
 mod listener;
 mod new_members;
 mod peer_client;
@@ -27,7 +26,6 @@ pub use stream::PeerStream;
 pub(crate) use admission::Admissions;
 pub(crate) use connection::{Connection, decode_frame, encode_frame};
 pub(crate) use handshake::Handshake;
-pub(crate) use heartbeats::Heartbeats;
 pub(crate) use listener::{Listener, PeerService};
 pub(crate) use new_members::NewMembers;
 pub(crate) use peer_client::PeerClient;

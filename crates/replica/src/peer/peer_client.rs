@@ -1,27 +1,44 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferry_types::NodeId;
 
-use super::connection::invalid;
+use super::connection::{CONNECT_TIMEOUT, invalid};
 use super::{Connection, Handshake};
-use crate::wire::{Body, Empty, Purpose, StatusReply};
+use crate::wire::{Body, Purpose, StatusReply, StatusRequest};
 
-/// Sends short requests to other nodes, such as votes and status requests. Keeps one idle
-/// connection to each node.
+const IDLE_CONNECTIONS_MAX: usize = 8;
+/// Round trips of a call on a new connection: TCP, TLS, the handshake, the call, and one to spare.
+const CALL_ROUND_TRIPS: u32 = 5;
+
+/// Sends short requests to other nodes, such as votes and status requests. Its time limits are for
+/// a node nearby, and grow with the distance.
 pub(crate) struct PeerClient {
     pub(crate) handshake: Handshake,
-    idle: Mutex<BTreeMap<NodeId, Connection>>,
+    peers: Mutex<BTreeMap<NodeId, Peer>>,
+}
+
+#[derive(Default)]
+struct Peer {
+    idle: Vec<Connection>,
+    /// The durations of the last two status requests.
+    round_trips: [Option<Duration>; 2],
 }
 
 impl PeerClient {
     pub(crate) fn new(handshake: Handshake) -> Self {
-        Self { handshake, idle: Mutex::default() }
+        Self { handshake, peers: Mutex::default() }
     }
 
-    /// Sends a request and waits for the reply. All requests are safe to repeat. If the idle
+    /// Returns the time that the distance of a node can add to a call.
+    pub(crate) fn travel_time(&self, node: NodeId) -> Duration {
+        let round_trip = self.peer(node, |it| it.round_trips.into_iter().flatten().min());
+        (CALL_ROUND_TRIPS * round_trip.unwrap_or_default()).min(CONNECT_TIMEOUT)
+    }
+
+    /// Sends a request and waits for the reply. All requests are safe to repeat. If an idle
     /// connection does not answer within half of `timeout`, the request is repeated on a new one.
     pub(crate) async fn call(
         &self,
@@ -30,17 +47,21 @@ impl PeerClient {
         request: Body,
         timeout: Duration,
     ) -> io::Result<Body> {
-        if let Some(mut connection) = self.take_idle(node)
-            && let Ok(reply) = connection.call(request.clone(), timeout / 2).await
-        {
-            self.put_idle(node, connection);
-            return Ok(reply);
+        let timeout = timeout + self.travel_time(node);
+        if let Some(mut connection) = self.peer(node, |it| it.idle.pop()) {
+            if let Ok(reply) =
+                self.exchange(node, &mut connection, request.clone(), timeout / 2).await
+            {
+                self.put_idle(node, connection);
+                return Ok(reply);
+            }
+            self.peer(node, |it| it.idle.clear());
         }
         // Two new nodes may end up in different incarnations, so their connection is not kept.
         let may_keep = self.handshake.identity.incarnation().is_some();
         let mut connection =
             Connection::open(&self.handshake, node, address, Purpose::Calls).await?;
-        let reply = connection.call(request, timeout).await?;
+        let reply = self.exchange(node, &mut connection, request, timeout).await?;
         if may_keep {
             self.put_idle(node, connection);
         }
@@ -53,17 +74,53 @@ impl PeerClient {
         address: &str,
         timeout: Duration,
     ) -> io::Result<StatusReply> {
-        let reply = self.call(node, address, Body::Status(Empty {}), timeout).await?;
+        let reply =
+            self.call(node, address, Body::Status(StatusRequest::default()), timeout).await?;
         let Body::StatusIs(status) = reply else { return Err(unexpected(&reply)) };
         Ok(status)
     }
 
-    fn take_idle(&self, node: NodeId) -> Option<Connection> {
-        self.idle.lock().expect("nothing panics while holding the lock").remove(&node)
+    /// Like [`status`](Self::status), but `limit` includes connecting and repeating.
+    pub(crate) async fn status_within(
+        &self,
+        node: NodeId,
+        address: &str,
+        limit: Duration,
+    ) -> Option<StatusReply> {
+        let status = self.status(node, address, limit);
+        tokio::time::timeout(limit + self.travel_time(node), status).await.ok()?.ok()
+    }
+
+    async fn exchange(
+        &self,
+        node: NodeId,
+        connection: &mut Connection,
+        request: Body,
+        timeout: Duration,
+    ) -> io::Result<Body> {
+        let start = Instant::now();
+        let reply = connection.call(request, timeout).await?;
+        if matches!(reply, Body::StatusIs(_)) {
+            self.peer(node, |it| it.round_trips = [it.round_trips[1], Some(start.elapsed())]);
+        }
+        Ok(reply)
     }
 
     fn put_idle(&self, node: NodeId, connection: Connection) {
-        self.idle.lock().expect("nothing panics while holding the lock").insert(node, connection);
+        self.peer(node, |it| {
+            it.idle.push(connection);
+            it.idle.truncate(IDLE_CONNECTIONS_MAX);
+        });
+    }
+
+    fn peer<T>(&self, node: NodeId, change: impl FnOnce(&mut Peer) -> T) -> T {
+        change(
+            self.peers
+                .lock()
+                .expect("nothing panics while holding the lock")
+                .entry(node)
+                .or_default(),
+        )
     }
 }
 

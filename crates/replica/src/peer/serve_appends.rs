@@ -6,9 +6,8 @@ use ferry_store::LogEntry;
 use ferry_types::Timestamp;
 use futures::future::OptionFuture;
 use futures::{FutureExt, SinkExt, StreamExt};
-use openraft::alias::VoteOf;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 
 use super::connection::invalid;
 use super::{Connection, PeerService, decode_frame, encode_frame};
@@ -29,7 +28,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Information in an append besides its entries. It is used only after consensus has accepted the
 /// sender as the leader, so that a deposed leader cannot set this node's clock.
 struct LeaderInfo {
-    vote: VoteOf<Config>,
     /// Replicated time of the leader.
     at: Timestamp,
     /// The commit index. `None` until the leader has committed an entry of its own, because it may
@@ -43,14 +41,12 @@ type Append = (LeaderInfo, AppendEntriesRequest<Config>);
 
 /// Passes appends to consensus and replies in order, each time after the entries are on disk. Ends
 /// after the first rejected append.
-pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io::Result<()> {
-    let first = answer_heartbeats(service, &mut connection).await?;
+pub(crate) async fn run(service: &PeerService, connection: Connection) -> io::Result<()> {
     let (mut replies, frames) = connection.frames.split();
     // Contains one item for each append that consensus is processing.
     let (infos, accepted) = std::sync::mpsc::channel();
     let (checker, pacer) = (service.clone(), service.space.clone());
-    let requests = futures::stream::iter(first.map(Ok))
-        .chain(frames)
+    let requests = frames
         .then(move |frame| {
             let append = frame.and_then(append_request);
             let pause = append.as_ref().ok().and_then(|it| catch_up_pause(*pacer.borrow(), it));
@@ -73,22 +69,19 @@ pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io
         for result in ready {
             let result = result.map_err(io::Error::other)?;
             let info = accepted.try_recv().map_err(io::Error::other)??;
-            if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+            if !matches!(result, Err(AppendError::HigherVote(_))) {
                 follow(service, &info);
-            }
-            if let Ok(matching) = result {
-                service.heartbeats.record(info.vote, matching);
             }
             let reply = match result {
                 Ok(matching) => AppendReply {
                     matching: matching.map(|id| convert::stored_log_id(&id).into()),
                     ..AppendReply::default()
                 },
-                Err(StreamAppendError::Conflict(at)) => AppendReply {
+                Err(AppendError::Conflict { log_id: at, .. }) => AppendReply {
                     conflict: Some(convert::stored_log_id(&at).into()),
                     ..AppendReply::default()
                 },
-                Err(StreamAppendError::HigherVote(vote)) => AppendReply {
+                Err(AppendError::HigherVote(vote)) => AppendReply {
                     higher: Some(convert::stored_vote(&vote).into()),
                     ..AppendReply::default()
                 },
@@ -99,25 +92,6 @@ pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io
     }
     // The sender closed the connection, or its last message was invalid.
     accepted.try_recv().map_or(Ok(()), |info| info.map(|_| ()))
-}
-
-/// Returns the first request that only consensus can answer. Heartbeats have a connection of their own.
-async fn answer_heartbeats(
-    service: &PeerService,
-    connection: &mut Connection,
-) -> io::Result<Option<Frame>> {
-    while let Some(frame) = connection.frames.next().await.transpose()? {
-        let (info, request) = check_leader(service, append_request(frame.clone())?)?;
-        if !service.heartbeats.accepts(&request) {
-            return Ok(Some(frame));
-        }
-        follow(service, &info);
-        let matching = request.prev_log_id.map(|id| convert::stored_log_id(&id).into());
-        // Consensus still learns of the leader and its commit, although nothing waits for its answer.
-        drop(service.raft.stream_append(futures::stream::iter([request])));
-        connection.send(Body::Appended(AppendReply { matching, ..AppendReply::default() })).await?;
-    }
-    Ok(None)
 }
 
 /// Returns the size of a large append that the cluster has committed without this node. A node that
@@ -187,7 +161,7 @@ fn append_request(frame: Frame) -> io::Result<Append> {
     };
     let own_commit = request.leader_commit.filter(|id| id.leader_id == request.vote.leader_id);
     let committed = own_commit.map(|id| id.index);
-    Ok((LeaderInfo { vote: request.vote, at, committed, received: Instant::now(), bytes }, request))
+    Ok((LeaderInfo { at, committed, received: Instant::now(), bytes }, request))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 use std::io;
 
+use ferry_types::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderError, TransferLeaderRequest};
 
@@ -8,29 +9,38 @@ use super::{Connection, PeerService};
 use crate::propose::clock::wall_clock;
 use crate::raft::convert;
 use crate::wire::{
-    Body, ReadIndexReply, StatusReply, TransferReply, TransferRequest, VoteReply, VoteRequest,
+    Body, ReadIndexReply, StatusReply, StatusRequest, TransferReply, TransferRequest, VoteReply,
+    VoteRequest,
 };
 
 /// Answers calls until the caller disconnects.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other messages are rejected")]
-pub(crate) async fn run(service: &PeerService, mut connection: Connection) -> io::Result<()> {
+pub(crate) async fn run(
+    service: &PeerService,
+    caller: NodeId,
+    mut connection: Connection,
+) -> io::Result<()> {
     loop {
         let reply = match connection.receive().await? {
             Body::Vote(request) | Body::PreVote(request) if !may_lead(service, request).await => {
                 Body::Voted(refusal(service))
             }
             Body::Vote(request) => {
-                let reply = service.raft.vote(vote_request(request)).await;
+                let reply = service.raft.vote(vote_request(service, request)).await;
                 Body::Voted(vote_reply(reply.map_err(io::Error::other)?))
             }
             Body::PreVote(request) => {
-                let reply = service.raft.pre_vote(vote_request(request)).await;
+                let reply = service.raft.pre_vote(vote_request(service, request)).await;
                 Body::Voted(vote_reply(reply.map_err(io::Error::other)?))
             }
             Body::Transfer(request) => Body::Transferred(transfer(service, request).await?),
             Body::ReadIndex(_) => {
                 let index = service.reads.index().await;
                 Body::ReadIndexed(ReadIndexReply { index })
+            }
+            Body::Status(StatusRequest { pulse: Some(pulse) }) => {
+                service.silence.record(caller, pulse);
+                Body::StatusIs(StatusReply::default())
             }
             Body::Status(_) => Body::StatusIs(status(service)),
             other => return Err(unexpected(&other)),
@@ -52,11 +62,16 @@ fn refusal(service: &PeerService) -> VoteReply {
     vote_reply(openraft::raft::VoteResponse::new(vote, last, false))
 }
 
-fn vote_request(request: VoteRequest) -> openraft::raft::VoteRequest<crate::raft::Config> {
+fn vote_request(
+    service: &PeerService,
+    request: VoteRequest,
+) -> openraft::raft::VoteRequest<crate::raft::Config> {
+    // No read relies on the lease of a leader, so it does not matter which one allowed a transfer.
+    let leader = service.raft.server_metrics().borrow_watched().vote;
     openraft::raft::VoteRequest {
         vote: convert::vote(request.vote.into()),
         last_log_id: request.last.map(|id| convert::log_id(id.into())),
-        leadership_transfer: request.is_transfer,
+        leadership_transfer_from: request.is_transfer.then_some(leader),
     }
 }
 

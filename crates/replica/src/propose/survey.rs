@@ -109,8 +109,8 @@ impl ClockSurvey {
                 return Some((id, Some(ClockReading::own())));
             }
             let (address, asked) = (&membership.get_node(&voter)?.address.peer, Instant::now());
-            let status = time::timeout(timeout, self.peers.status(id, address, timeout)).await;
-            Some((id, ClockReading::of(&status.ok()?.ok()?, asked)))
+            let status = self.peers.status_within(id, address, timeout).await?;
+            Some((id, ClockReading::of(&status, asked)))
         };
         let answers = join_all(membership.voter_ids().map(ask).collect::<Vec<_>>()).await;
         Answers { voters: answers.len(), clocks: answers.into_iter().flatten().collect() }

@@ -13,7 +13,7 @@ use futures::stream::{SplitSink, SplitStream};
 use futures::{FutureExt, SinkExt, Stream, StreamExt};
 use openraft::alias::EntryOf;
 use openraft::errors::{NetworkError, RPCError};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::time;
 use tokio_util::codec::Framed;
 use tokio_util::task::AbortOnDropHandle;
@@ -34,7 +34,7 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 const COMMIT_DELAY_AFTER_LARGE: Duration = Duration::from_millis(5);
 const LARGE_APPEND_BYTES: usize = 8 << 10;
 
-type AppendResult = Result<StreamAppendResult<Config>, RPCError<Config>>;
+type Reply = Result<AppendResult<Config>, RPCError<Config>>;
 type Frames = Framed<PeerStream, FrameCodec>;
 type Writer = AbortOnDropHandle<io::Result<SplitSink<Frames, Frame>>>;
 
@@ -70,7 +70,7 @@ pub(crate) fn run<'s, S>(
     timeout: Duration,
     clock: SharedClock,
     acks: (NodeId, FollowerAcks),
-) -> Pin<Box<dyn Stream<Item = AppendResult> + Send + 's>>
+) -> Pin<Box<dyn Stream<Item = Reply> + Send + 's>>
 where
     S: Stream<Item = AppendEntriesRequest<Config>> + Send + Unpin + 'static,
 {
@@ -134,7 +134,7 @@ where
 
 impl Session<'_> {
     /// Returns the next result, or `None` when all requests are sent and answered.
-    async fn next(&mut self) -> io::Result<Option<StreamAppendResult<Config>>> {
+    async fn next(&mut self) -> io::Result<Option<AppendResult<Config>>> {
         loop {
             if self.sink.is_some() && self.sent.lock().is_empty() {
                 return Ok(None);
@@ -152,7 +152,7 @@ impl Session<'_> {
                     let reply = decode_frame(reply.ok_or_else(closed)??)?;
                     let result = append_result(reply)?;
                     let sent = self.sent.lock().pop_front().ok_or_else(without_request)?;
-                    if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+                    if !matches!(result, Err(AppendError::HigherVote(_))) {
                         self.acks.1.record(self.acks.0, sent);
                     }
                     return Ok(Some(result));
@@ -204,15 +204,15 @@ fn append_request(request: AppendEntriesRequest<Config>, at: Timestamp) -> Appen
     }
 }
 
-fn append_result(reply: Body) -> io::Result<StreamAppendResult<Config>> {
+fn append_result(reply: Body) -> io::Result<AppendResult<Config>> {
     let Body::Appended(AppendReply { matching, conflict, higher }) = reply else {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "unexpected reply to an append"));
     };
     if let Some(at) = conflict {
-        return Ok(Err(StreamAppendError::Conflict(convert::log_id(at.into()))));
+        return Ok(Err(AppendError::Conflict { log_id: convert::log_id(at.into()), hint: None }));
     }
     if let Some(vote) = higher {
-        return Ok(Err(StreamAppendError::HigherVote(convert::vote(vote.into()))));
+        return Ok(Err(AppendError::HigherVote(convert::vote(vote.into()))));
     }
     Ok(Ok(matching.map(|id| convert::log_id(id.into()))))
 }

@@ -9,13 +9,11 @@ pub(crate) mod convert;
 mod log_storage;
 mod network;
 mod state_machine;
-mod thread;
 mod types;
 
 pub(crate) use log_storage::LogStorage;
 pub(crate) use network::NetworkFactory;
 pub(crate) use state_machine::StateMachine;
-pub(crate) use thread::ConsensusThread;
 pub(crate) use types::{Callback, Commands, Config};
 
 /// openraft with Ferry's types.

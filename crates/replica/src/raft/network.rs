@@ -15,14 +15,15 @@ use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::types::Config;
 use super::{append_stream, convert};
 use crate::background::run_blocking;
+use crate::leadership::slow_election::SlowElections;
 use crate::peer::{Connection, PeerClient};
 use crate::propose::clock::SharedClock;
 use crate::propose::survey::Surveys;
@@ -53,6 +54,7 @@ pub(crate) struct NetworkFactory {
     pub(crate) surveys: Surveys,
     pub(crate) receivers: SnapshotReceivers,
     pub(crate) acks: FollowerAcks,
+    pub(crate) elections: Arc<SlowElections>,
 }
 
 impl RaftNetworkFactory<Config> for NetworkFactory {
@@ -68,6 +70,7 @@ impl RaftNetworkFactory<Config> for NetworkFactory {
             surveys: self.surveys.clone(),
             receivers: self.receivers.clone(),
             acks: self.acks.clone(),
+            elections: self.elections.clone(),
             connection: None,
         }
     }
@@ -83,6 +86,7 @@ pub(crate) struct Network {
     surveys: Surveys,
     receivers: SnapshotReceivers,
     acks: FollowerAcks,
+    elections: Arc<SlowElections>,
     /// An idle connection for appends.
     connection: Option<Connection>,
 }
@@ -106,10 +110,15 @@ impl Network {
         let request = wire::VoteRequest {
             vote: convert::stored_vote(&request.vote).into(),
             last: request.last_log_id.map(|id| convert::stored_log_id(&id).into()),
-            is_transfer: request.leadership_transfer,
+            is_transfer: request.leadership_transfer_from.is_some(),
         };
         self.check_candidacy(&request).await.map_err(unreachable)?;
-        let Body::Voted(reply) = self.call(body(request), option).await? else {
+        let body = body(request);
+        let reply = match matches!(body, Body::Vote(_)) {
+            true => self.elections.ask(self.target, &self.address, body).await.map_err(unreachable),
+            false => self.call(body, option).await,
+        };
+        let Body::Voted(reply) = reply? else {
             return Err(unexpected_reply());
         };
         let last = reply.last.map(|id| convert::log_id(id.into()));
@@ -219,13 +228,13 @@ impl RaftNetworkV2<Config> for Network {
         &mut self,
         request: AppendEntriesRequest<Config>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Config>, RPCError<Config>> {
+    ) -> Result<AppendResult<Config>, RPCError<Config>> {
         let requests = futures::stream::iter([request]);
         let mut replies = RaftNetworkV2::stream_append(self, requests, option).await?;
         let reply = replies.next().await.ok_or_else(unexpected_reply)??;
         // Polls the stream to its end, so that the connection is kept for the next request.
         let _ = replies.next().await;
-        Ok(AppendEntriesResponse::from(reply))
+        Ok(reply)
     }
 
     fn stream_append<'s, S>(
@@ -234,10 +243,7 @@ impl RaftNetworkV2<Config> for Network {
         _option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<Config>, RPCError<Config>>>,
-            RPCError<Config>,
-        >,
+        Result<BoxStream<'s, Result<AppendResult<Config>, RPCError<Config>>>, RPCError<Config>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<Config>> + OptionalSend + Unpin + 'static,

@@ -53,7 +53,9 @@ impl RaftTypeConfig for Config {
     type Term = u64;
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Commands, u64, Member>;
+    type Membership = openraft::impls::Membership<u64, Member>;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, Member>;
+    type Payload = EntryPayload<Commands, Self::Membership>;
     type Entry = openraft::Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = openraft::TokioRuntime;
     type Responder<T>

@@ -36,7 +36,7 @@ pub(crate) enum Body {
     #[prost(message, tag = "9")]
     ReadIndexed(ReadIndexReply),
     #[prost(message, tag = "10")]
-    Status(Empty),
+    Status(StatusRequest),
     #[prost(message, tag = "11")]
     StatusIs(StatusReply),
     #[prost(message, tag = "12")]
@@ -207,6 +207,21 @@ pub(crate) struct ReadIndexReply {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StatusRequest {
+    /// If set, the reply may be empty. Releases up to 0.2.0 neither send nor read it.
+    #[prost(message, optional, tag = "1")]
+    pub(crate) pulse: Option<Pulse>,
+}
+
+/// Shows that the process of the leader runs.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Pulse {
+    /// The voters that do not answer it.
+    #[prost(uint64, repeated, tag = "1")]
+    pub(crate) lost: Vec<u64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct StatusReply {
     #[prost(uint32, tag = "1")]
     pub(crate) pid: u32,
@@ -220,7 +235,7 @@ pub(crate) struct StatusReply {
     pub(crate) applied: Option<u64>,
     #[prost(message, optional, tag = "6")]
     pub(crate) shortage: Option<Shortage>,
-    /// True if a connection from its leader has closed and no append was accepted since.
+    /// True if its leader has closed a connection or fallen silent, and was not heard since.
     #[prost(bool, tag = "7")]
     pub(crate) has_lost_leader: bool,
     /// Latest digest of the node's state.

@@ -10,7 +10,7 @@ pub use message::{Resource, Shortage};
 pub(crate) use frame::{Frame, FrameCodec};
 pub(crate) use handshake::{HandshakeReply, HandshakeRequest, Purpose, RejectReason};
 pub(crate) use message::{
-    AppendReply, AppendRequest, Body, Empty, LogIdMessage, Message, ReadIndexReply, SnapshotBegin,
-    SnapshotChunk, SnapshotEnd, SnapshotFile, SnapshotReply, StatusReply, TransferReply,
-    TransferRequest, VoteReply, VoteRequest,
+    AppendReply, AppendRequest, Body, Empty, LogIdMessage, Message, Pulse, ReadIndexReply,
+    SnapshotBegin, SnapshotChunk, SnapshotEnd, SnapshotFile, SnapshotReply, StatusReply,
+    StatusRequest, TransferReply, TransferRequest, VoteReply, VoteRequest,
 };

@@ -295,6 +295,12 @@ pub const KEYS: &[ConfigKey] = &[
         "A follower starts an election if the leader is silent for this time, plus a random time \
          between election_min_ms and this time.",
     ),
+    ConfigKey {
+        name: "leader_silence_ms",
+        kind: Kind::Integer { min: 0, max: 300_000 },
+        default: Fallback::Absent("300; 0 if one of the three timers above is set"),
+        meaning: "The followers replace a leader before the election timeout if its process is silent for this time. Distance, load and slow disks lengthen it. 0 turns this off.",
+    },
     integer("snapshot_entries", (10, u32::MAX as u64), 50_000, "Log entries between snapshots."),
     integer("snapshot_bytes", (1 << 20, 1 << 40), 256 << 20, "Log bytes between snapshots."),
     integer(

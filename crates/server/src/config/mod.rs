@@ -61,6 +61,8 @@ pub struct Config {
     pub heartbeat: Duration,
     /// Minimum and maximum time without a leader before an election starts.
     pub election: (Duration, Duration),
+    /// Shortest silence of the leader that starts an election before that time.
+    pub leader_silence: Option<Duration>,
     /// Log entries between two snapshots.
     pub snapshot_entries: u64,
     /// Log bytes between two snapshots.
@@ -134,6 +136,7 @@ impl Config {
             bootstrap: self.bootstrap.clone(),
             heartbeat: self.heartbeat,
             election: self.election,
+            leader_silence: self.leader_silence,
             snapshot_entries: self.snapshot_entries,
             snapshot_bytes: self.snapshot_bytes,
             log_entries_kept: self.log_entries_kept,
@@ -179,6 +182,7 @@ impl Config {
             connections_max: count("connections_max"),
             heartbeat: millis("heartbeat_ms"),
             election: (millis("election_min_ms"), millis("election_max_ms")),
+            leader_silence: values.leader_silence(),
             snapshot_entries: values.integer("snapshot_entries"),
             snapshot_bytes: values.integer("snapshot_bytes"),
             log_entries_kept: values.integer("log_entries_kept"),
@@ -255,6 +259,14 @@ impl Values {
                 None
             }
         }
+    }
+
+    /// Timers that an operator has set keep their meaning.
+    fn leader_silence(&self) -> Option<Duration> {
+        let timers = ["heartbeat_ms", "election_min_ms", "election_max_ms"];
+        let are_default = timers.iter().all(|name| self.origin(name) == "default");
+        let millis = self.get_integer("leader_silence_ms").or(are_default.then_some(300));
+        millis.filter(|it| *it > 0).map(Duration::from_millis)
     }
 
     /// Checks that two heartbeats fit into the shortest election timeout, and that the election

@@ -39,6 +39,7 @@ const NOT_OFFLOADED: &[Route] = &[
     routes::GET_TASK_RESULT,
     routes::GET_QUEUE,
     routes::GET_CLUSTER,
+    routes::GET_LIVENESS,
     routes::LIVEZ,
     routes::READYZ,
 ];

@@ -144,6 +144,10 @@ pub(crate) fn text(process: &ProcessState) -> String {
     for (name, help, value) in services.replica.metrics() {
         out.gauge(name, help).by("group", [(GroupId::FIRST, value)]);
     }
+    let help =
+        "Leaders that this node gave up for their silence, and that answered a moment later.";
+    out.counter("ferry_raft_needless_elections_total", help)
+        .by("group", [(GroupId::FIRST, services.replica.needless_elections())]);
     out.gauge("ferry_raft_members", "Members of the cluster, including learners.")
         .by("group", [(GroupId::FIRST, services.replica.members().len())]);
     out.into_text()

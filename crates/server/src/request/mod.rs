@@ -216,6 +216,7 @@ struct NoFields {}
 /// A request to a route that works before the replica has started.
 pub(crate) struct LocalRequest {
     pub(crate) headers: HeaderMap,
+    pub(crate) query: Query,
 }
 
 impl LocalRequest {

@@ -8,6 +8,7 @@ mod cluster;
 mod events;
 mod leases;
 mod limits;
+mod liveness;
 mod local;
 mod queues;
 mod register;
@@ -104,6 +105,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::TRANSFER_LEADER, cluster::transfer)
         .on(routes::SET_TIME, cluster::set_time)
         .on(routes::TAKE_SNAPSHOT, cluster::snapshot)
+        .on(routes::GET_LIVENESS, liveness::get)
         .on(routes::GET_DIGEST, cluster::digest)
         .on(routes::GET_BACKUP, cluster::backup::get)
         .on(routes::RECORD_BACKUP, cluster::backup::record)

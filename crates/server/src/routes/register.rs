@@ -109,7 +109,8 @@ impl FromRequestParts<State> for LocalRequest {
     async fn from_request_parts(parts: &mut Parts, process: &State) -> Result<Self, ApiError> {
         let rules = RouteRules::of(&parts.extensions);
         access::admit(process, &parts.headers, rules.access).await?;
-        Query::parse(parts.uri.query().unwrap_or(""))?.allow(rules.parameters)?;
-        Ok(Self { headers: parts.headers.clone() })
+        let query = Query::parse(parts.uri.query().unwrap_or(""))?;
+        query.allow(rules.parameters)?;
+        Ok(Self { headers: parts.headers.clone(), query })
     }
 }

@@ -104,6 +104,13 @@ fn configuration(
 }
 
 impl Cluster {
+    async fn find_leader(&self, queue: &str) -> Result<usize, RequestError> {
+        let info = self.call_api(&format!("STREAM.INFO.{queue}"), &json!({})).await?;
+        let leader = leader(&info).ok_or_else(|| RequestError::new("there is no leader"))?;
+        self.leaders.lock().await.insert(queue.to_owned(), leader);
+        Ok(leader)
+    }
+
     /// Opens a session with a node, or with another one if it does not respond.
     async fn session(&self, node: usize) -> Result<Session, RequestError> {
         Session::new(&self.pool.get(node, connect).await?)
@@ -203,10 +210,15 @@ impl Target for Nats {
     }
 
     async fn kill_leader(&self, queue: &str) -> Result<(), RequestError> {
-        let info = self.cluster.call_api(&format!("STREAM.INFO.{queue}"), &json!({})).await?;
-        let leader = leader(&info).ok_or_else(|| RequestError::new("there is no leader"))?;
-        self.cluster.leaders.lock().await.insert(queue.to_owned(), leader);
+        let leader = self.cluster.find_leader(queue).await?;
         self.cluster.nodes.kill(leader);
+        Ok(())
+    }
+
+    async fn freeze_leader(&self, queue: &str) -> Result<(), RequestError> {
+        let leader = self.cluster.find_leader(queue).await?;
+        self.cluster.nodes.freeze(leader);
+        self.cluster.pool.avoid(Some(leader)).await;
         Ok(())
     }
 
@@ -214,6 +226,7 @@ impl Target for Nats {
         let killed = self.cluster.leaders.lock().await.get(queue).copied();
         if let Some(killed) = killed {
             self.cluster.nodes.stop(killed);
+            self.cluster.pool.avoid(None).await;
             self.cluster.nodes.start(killed)?;
         }
         self.cluster.forget_consumer(queue).await;

@@ -149,9 +149,17 @@ impl Target for RabbitMq {
         Ok(())
     }
 
+    async fn freeze_leader(&self, queue: &str) -> Result<(), RequestError> {
+        let leader = self.leader(queue).await;
+        self.nodes.freeze(leader);
+        self.pool.avoid(Some(leader)).await;
+        Ok(())
+    }
+
     async fn restart_killed(&self, queue: &str) -> Result<(), RequestError> {
         let killed = self.leader(queue).await;
         self.nodes.stop(killed);
+        self.pool.avoid(None).await;
         self.nodes.start(killed)?;
         self.wait_until_ready(killed).await?;
         self.wait_until_all_online().await

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use ferry_bench::RequestError;
 
-const MAIN_ROWS: [&str; 7] = [
+const MAIN_ROWS: [&str; 8] = [
     "enqueue C = 1, p50 ms",
     "enqueue C = 64, tasks/s",
     "enqueue C = 256, tasks/s",
@@ -14,6 +14,7 @@ const MAIN_ROWS: [&str; 7] = [
     "drain C = 16 by 100, tasks/s",
     "mixed at 1,000 tasks/s, p99 ms",
     "leader killed: longest gap, ms",
+    "leader frozen: longest gap, ms",
 ];
 
 /// Replaces the content between the markers in a Markdown file.

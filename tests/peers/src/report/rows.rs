@@ -137,6 +137,7 @@ pub(super) const ROWS: &[Row] = &[
     row("resident bytes per waiting task and node, 200,000 waiting", &["memory"], WAITING_TASK_BYTES),
     row("resident bytes per waiting task and node, 5,000,000 waiting", &["backlog-5m"], WAITING_TASK_BYTES),
     row("leader killed: longest gap, ms", &["failover"], LONGEST_GAP_MS),
+    row("leader frozen: longest gap, ms", &["frozen"], LONGEST_GAP_MS),
     total("leader killed: acknowledged tasks", ACKNOWLEDGED),
     total("leader killed: lost tasks", MISSING),
     total("leader killed: duplicated tasks", DUPLICATED),

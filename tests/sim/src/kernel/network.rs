@@ -40,6 +40,8 @@ pub(crate) enum LinkState {
 #[derive(Default)]
 pub(crate) struct Network {
     pub(crate) latency_max: Duration,
+    /// Time that each packet takes in addition.
+    pub(crate) distance: Duration,
     /// By sender and receiver.
     pub(crate) links: [[Link; HOSTS]; HOSTS],
     sockets: BTreeMap<RawFd, Socket>,
@@ -233,7 +235,7 @@ impl Kernel {
     fn send_packet(&mut self, id: RawFd, packet: Packet, delay: Duration) {
         let extra = self.link(id).extra_latency_max * self.random.u32(..100) / 100;
         let latency = extra + self.random_duration(LATENCY_MIN..self.network.latency_max);
-        let at = self.now + delay + latency;
+        let at = self.now + delay + self.network.distance + latency;
         let socket = self.socket(id);
         if !socket.is_closed || matches!(packet, Packet::Reset) {
             socket.sent.push_back((at, packet));

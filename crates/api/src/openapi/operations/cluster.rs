@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 
 use super::{Kind, Operation, local, read, write};
-use crate::openapi::parameters::{BackupQuery, DigestQuery};
+use crate::openapi::parameters::{BackupQuery, DigestQuery, LivenessQuery};
 use crate::routes::*;
 use crate::*;
 
@@ -141,6 +141,10 @@ pub(super) fn cluster() -> Vec<Operation> {
         )
         .returns::<ClusterStatus>(200)
         .fails(&[Code::DiskFull, Code::ShuttingDown, Code::OutcomeUnknown]),
+        local(GET_LIVENESS, "getLiveness", "Get the nodes that the cluster has lost. A client that waits for one node asks the others.")
+        .query::<LivenessQuery>()
+        .returns::<Liveness>(200)
+        .fails(&[Code::TooManyWaiters, Code::NoLeader, Code::ShuttingDown]),
         local(
             GET_DIGEST,
             "getDigest",

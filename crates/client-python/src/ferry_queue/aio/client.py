@@ -20,7 +20,6 @@ from ferry_queue.transport.attempt import (
     Request,
     answer_from,
     api_path,
-    failure_from,
 )
 from ferry_queue.transport.cluster import (
     DELAY_FIRST,
@@ -31,6 +30,7 @@ from ferry_queue.transport.cluster import (
     Retries,
 )
 from ferry_queue.transport.connections import Connections
+from ferry_queue.transport.lookout import LINGER
 from ferry_queue.transport.servers import Servers as Servers
 
 T = TypeVar("T")
@@ -55,7 +55,7 @@ class Client:
         self.cluster = servers
         self.servers = servers.servers
         self._connections = {
-            url: Connections(endpoint, servers.authority)
+            url: Connections(endpoint, servers.authority, servers.watch(url, LINGER))
             for url, endpoint in servers.endpoints.items()
         }
         self._outboxes = {url: Outbox(partial(self._attempt, url)) for url in self.servers.urls}
@@ -112,6 +112,7 @@ class Client:
 
     async def stream(self, url: str, request: Request, silence_max: float) -> AsyncIterator[bytes]:
         """Yields the lines of a stream. Raises like one attempt of a request, or OSError."""
+        self.cluster.check_node(url)
         connection = await self._connections[url].connect(NODE_TIMEOUT)
         try:
             sent = self.cluster.api_key.secret
@@ -168,12 +169,13 @@ class Client:
         return await self._attempt(url, request, limit)
 
     async def _attempt(self, url: str, request: Request, limit: float) -> Answer:
+        self.cluster.check_node(url)
         connections, time_max = self._connections[url], limit + self.cluster.response_delay
         while True:
             sent, message = self.cluster.api_key.secret, self.cluster.message(url, request, limit)
             try:
                 response = await connections.exchange(message, time_max, time_max + request.wait)
             except OSError as error:
-                raise failure_from(error) from error
+                raise self.cluster.failure_at(url, error) from error
             if not self.cluster.has_new_key(response, sent):
                 return answer_from(response, request)

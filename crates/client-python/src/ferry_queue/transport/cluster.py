@@ -4,6 +4,7 @@
 2. If the cluster rejects a request, the error is raised at once. Other failures are retried on the
    next node until the timeout, with a growing delay after each round.
 3. Requests go to the leader if it is among the known nodes.
+4. All requests leave a node that the cluster has lost.
 """
 
 from __future__ import annotations
@@ -13,11 +14,12 @@ import math
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable
+from functools import partial
 from os import PathLike, environ
 from typing import Any, TypeVar
 
 from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown, RequestRejected
-from ferry_queue.process import is_uwsgi_master
+from ferry_queue.process import PerProcess, is_uwsgi_master
 from ferry_queue.transport.attempt import (
     CONCLUSIVE,
     RESPONSE_DELAY,
@@ -30,8 +32,10 @@ from ferry_queue.transport.attempt import (
 )
 from ferry_queue.transport.credentials import ApiKey, Authority
 from ferry_queue.transport.http import Endpoint, Response
+from ferry_queue.transport.lookout import PATIENCE, Lookout
 from ferry_queue.transport.servers import Servers
 from ferry_queue.transport.sockets import Sockets
+from ferry_queue.transport.watch import LOST, Watch
 
 T = TypeVar("T")
 
@@ -74,7 +78,10 @@ class Cluster:
         self.api_key = ApiKey(api_key)
         self.authority = Authority(authority)
         self.endpoints = {url: Endpoint(url) for url in self.servers.urls}
-        self._sockets = {url: Sockets(at, self.authority) for url, at in self.endpoints.items()}
+        self._lookout = PerProcess(partial(Lookout, self.endpoints, self.authority, self.api_key))
+        self._sockets = {
+            url: Sockets(at, self.authority, self.watch(url)) for url, at in self.endpoints.items()
+        }
         # The id of the node that processed the last write.
         self._leader: bytes | None = None
 
@@ -106,6 +113,26 @@ class Cluster:
             headers["content-type"] = "application/json"
         return self.endpoints[url].message(request.method, request.path, headers, request.content)
 
+    def watch(self, url: str, linger: float = 0.0) -> Watch:
+        """Returns the observer that ends the waits for a node when it is lost."""
+        if len(self.endpoints) == 1:
+            return Watch()
+        lookout = self._lookout.get
+        return Watch(
+            lambda it: lookout().begin(url, it), lambda it: lookout().end(url, it, linger), PATIENCE
+        )
+
+    def check_node(self, url: str) -> None:
+        """Fails an attempt at a lost node before it begins."""
+        if self._lookout.get().is_lost(url):
+            raise AttemptFailed(LOST, maybe_written=False)
+
+    def failure_at(self, url: str, error: OSError) -> AttemptFailed:
+        """Returns the exception for a failed connection. After a timeout, no request waits there."""
+        if isinstance(error, TimeoutError):
+            self._lookout.get().give_up(url)
+        return failure_from(error)
+
     def has_new_key(self, response: Response, sent: str) -> bool:
         """Returns True if a node has rejected the API key `sent`, and there is a new one."""
         return response.status in (401, 403) and self.api_key.was_replaced(sent)
@@ -134,6 +161,7 @@ class Cluster:
 
     def close(self) -> None:
         """Closes the idle connections of blocking calls."""
+        self._lookout.get().close()
         for sockets in self._sockets.values():
             sockets.close()
 
@@ -146,17 +174,19 @@ class Cluster:
                 sockets = Sockets(self.endpoints[url], self.authority)
                 response = sockets.exchange(probe, PROBE_TIMEOUT, PROBE_TIMEOUT)
                 if response.headers.get(b"ferry-node") == leader == self._leader:
+                    self._lookout.get().nodes[url].id = leader
                     self.servers.prefer(index)
                     return
 
     def _attempt(self, url: str, request: Request, limit: float) -> Answer:
+        self.check_node(url)
         while True:
             sent, message = self.api_key.secret, self.message(url, request, limit)
             time_max = limit + self.response_delay
             try:
                 response = self._sockets[url].exchange(message, time_max, time_max + request.wait)
             except OSError as error:
-                raise failure_from(error) from error
+                raise self.failure_at(url, error) from error
             if not self.has_new_key(response, sent):
                 return answer_from(response, request)
 

@@ -7,6 +7,7 @@ import contextlib
 import socket
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
+from functools import partial
 from typing import Any
 
 from ferry_queue.process import Identity, identity
@@ -18,12 +19,14 @@ from ferry_queue.transport.http import (
     NotConnected,
     Response,
 )
+from ferry_queue.transport.watch import Alarm, Watch
 
 
 class Connection(asyncio.Protocol):
     """A connection that sends one request at a time."""
 
-    def __init__(self) -> None:
+    def __init__(self, watch: Watch | None = None) -> None:
+        self._watch = watch or Watch()
         self.response = Response()
         self.used_at = 0.0
         # Set once the connection is unusable.
@@ -41,7 +44,7 @@ class Connection(asyncio.Protocol):
         if self.error is not None:
             raise self.error
         self._changed.clear()
-        timer = asyncio.get_running_loop().call_later(limit, self.close, TimeoutError("timed out"))
+        timer = Alarm(self._watch, limit, self.close)
         try:
             await self._changed.wait()
         finally:
@@ -93,7 +96,10 @@ class Connection(asyncio.Protocol):
 class Connections:
     """A pool of connections. They are closed with their event loop, so another can follow it."""
 
-    def __init__(self, endpoint: Endpoint, authority: Authority) -> None:
+    def __init__(
+        self, endpoint: Endpoint, authority: Authority, watch: Watch | None = None
+    ) -> None:
+        self._watch = watch or Watch()
         self._endpoint = endpoint
         self._authority = authority
         self._idle: list[Connection] = []
@@ -150,16 +156,22 @@ class Connections:
         tls: dict[str, Any] = {}
         if endpoint.is_tls:
             tls = {"ssl": self._authority.context(), "server_hostname": endpoint.host}
-        opening = loop.create_task(loop.create_connection(Connection, host, endpoint.port, **tls))
+        create = partial(Connection, self._watch)
+        opening = loop.create_task(loop.create_connection(create, host, endpoint.port, **tls))
+        failure: asyncio.Future[Any] = loop.create_future()
+        timer = Alarm(self._watch, limit, failure.set_result)
         try:
             # Before Python 3.12, `wait_for` can lose a cancellation.
-            if not (await asyncio.wait([opening], timeout=limit))[0]:
-                raise TimeoutError("timed out")
+            await asyncio.wait([opening, failure], return_when=asyncio.FIRST_COMPLETED)
+            if not opening.done():
+                raise failure.result()
             return opening.result()[1]
         except BaseException:
             if not (opening.cancel() or opening.cancelled() or opening.exception()):
                 opening.result()[1].close()
             raise
+        finally:
+            timer.cancel()
 
     async def aclose(self) -> None:
         """Closes the idle connections."""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import selectors
 import socket
 import ssl
 import time
@@ -18,6 +20,7 @@ from ferry_queue.transport.http import (
     NotConnected,
     Response,
 )
+from ferry_queue.transport.watch import Watch
 
 # A connection that was used less than this many seconds ago is assumed to be open.
 RECENT = 0.05
@@ -26,7 +29,10 @@ RECENT = 0.05
 class Sockets:
     """A pool of connections. A forked child opens its own."""
 
-    def __init__(self, endpoint: Endpoint, authority: Authority) -> None:
+    def __init__(
+        self, endpoint: Endpoint, authority: Authority, watch: Watch | None = None
+    ) -> None:
+        self._watch = watch or Watch()
         self._endpoint = endpoint
         self._authority = authority
         # Connections with the time of their last use, and the process that opened them.
@@ -38,15 +44,13 @@ class Sockets:
         connection = self._take_idle() or self._connect(connect_limit)
         response = Response()
         try:
-            deadline = time.monotonic() + limit
-            connection.settimeout(limit)
+            deadline, rest = time.monotonic() + limit, memoryview(message)
             # A node that rejects a large request answers before it has received all of it.
             with contextlib.suppress(ConnectionError):
-                connection.sendall(message)
-            response.feed(connection.recv(1 << 16))
+                while rest:
+                    rest = rest[self._watch.block(connection, deadline, connection.send, rest) :]
             while not response.is_complete:
-                connection.settimeout(max(deadline - time.monotonic(), 1e-6))
-                response.feed(connection.recv(1 << 16))
+                response.feed(self._watch.block(connection, deadline, connection.recv, 1 << 16))
         finally:
             if response.keeps_alive and len(self._idle) < IDLE_CONNECTIONS_MAX:
                 self._idle.append((connection, time.monotonic(), identity()))
@@ -71,13 +75,19 @@ class Sockets:
             connection.close()
 
     def _connect(self, limit: float) -> socket.socket:
-        host = self._endpoint.host
         try:
-            connection = self._open(limit)
-            connection.settimeout(limit)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if self._endpoint.is_tls:
-                return self._authority.context().wrap_socket(connection, server_hostname=host)
+            with contextlib.ExitStack() as on_error:
+                connection = on_error.enter_context(self._open(limit))
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if self._endpoint.is_tls:
+                    secure = self._authority.context().wrap_socket(
+                        connection,
+                        server_hostname=self._endpoint.host,
+                        do_handshake_on_connect=False,
+                    )
+                    connection = on_error.enter_context(secure)
+                    self._watch.block(secure, time.monotonic() + limit, secure.do_handshake)
+                on_error.pop_all()
         except OSError as error:
             raise NotConnected(str(error)) from error
         return connection
@@ -87,11 +97,33 @@ class Sockets:
         found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
         addresses = Addresses(endpoint, found, limit)
         while True:
-            host, seconds = addresses.next()
             try:
-                return socket.create_connection((host, endpoint.port), seconds)
+                return self._open_at(*addresses.next())
             except OSError as error:
                 addresses.failed(error)
+
+    def _open_at(self, host: str, limit: float) -> socket.socket:
+        family, *_, address = socket.getaddrinfo(
+            host, self._endpoint.port, type=socket.SOCK_STREAM
+        )[0]
+        with contextlib.ExitStack() as on_error:
+            connection = on_error.enter_context(socket.socket(family))
+            connection.setblocking(False)
+            with contextlib.suppress(BlockingIOError):
+                connection.connect(address)
+            self._watch.block(connection, time.monotonic() + limit, until_connected, connection)
+            on_error.pop_all()
+        return connection
+
+
+def until_connected(connection: socket.socket) -> None:
+    """Waits for at most the timeout of the connection; raises OSError."""
+    with selectors.DefaultSelector() as selector:
+        selector.register(connection, selectors.EVENT_WRITE)
+        if not selector.select(connection.gettimeout()):
+            raise TimeoutError("timed out")
+    if code := connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+        raise ConnectionError(code, os.strerror(code))
 
 
 def is_open(connection: socket.socket) -> bool:

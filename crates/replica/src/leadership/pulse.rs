@@ -1,0 +1,162 @@
+//! The leader shows the voters that its process runs, and tells them which of them do not answer.
+//!
+//! Unlike heartbeats, pulses have a thread of their own, so no request and no entry delays them.
+//! They do not feed Raft's timers, which still replace a leader whose other threads hang.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+use ferry_types::NodeId;
+use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::leader_watch::LeaderWatch;
+use super::rhythm::Rhythm;
+use super::silence::Silence;
+use crate::Replica;
+use crate::peer::{Connection, PeerClient};
+use crate::raft::Raft;
+use crate::replica::Inner;
+use crate::wire::{Body, Pulse, Purpose, StatusRequest};
+
+/// Number of pulses in the shortest silence after which a node is lost.
+const PULSES: u32 = 5;
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+
+impl Replica {
+    /// Returns a receiver for the voters that do not answer the leader. It contains none while this
+    /// node does not hear a leader with a majority.
+    pub fn lost_voters(&self) -> watch::Receiver<BTreeSet<NodeId>> {
+        self.inner.silence.lost.subscribe()
+    }
+
+    pub fn voters(&self) -> BTreeSet<NodeId> {
+        let metrics = self.inner.raft.server_metrics();
+        metrics.borrow_watched().membership_config.voter_ids().map(NodeId::new).collect()
+    }
+
+    /// Returns how often a leader was replaced for its silence, and answered a moment later.
+    pub fn needless_elections(&self) -> u64 {
+        self.inner.silence.needless_elections()
+    }
+}
+
+pub(crate) fn start(inner: &Inner) -> io::Result<JoinHandle<()>> {
+    let sender = Sender { peers: inner.reads.peers.clone(), silence: inner.silence.clone() };
+    let (raft, leader, stop) = (inner.raft.clone(), inner.reads.leader.clone(), inner.stop.clone());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let run = move || _ = runtime.block_on(stop.run_until_cancelled(sender.run(raft, leader)));
+    Builder::new().name("pulse".into()).spawn(run)
+}
+
+struct Sender {
+    peers: Arc<PeerClient>,
+    silence: Arc<Silence>,
+}
+
+struct Voter {
+    id: NodeId,
+    address: String,
+    /// The time from which its first answer is missed.
+    expected: Instant,
+    answers: Cell<Option<Rhythm>>,
+}
+
+impl Sender {
+    async fn run(self, raft: Raft, mut leader: LeaderWatch) -> Option<()> {
+        let mut metrics = raft.server_metrics();
+        // The pulse of a former leader counts only for the first round after it.
+        let mut counted = None;
+        loop {
+            let server = metrics.borrow_and_update().clone();
+            let leads = leader.current().is_some_and(|(id, _)| id.get() == server.id);
+            let former = self.silence.last_pulse();
+            let former =
+                former.filter(|_| leads && std::mem::replace(&mut counted, former) != former);
+            let members = &server.membership_config;
+            let voter = |id| {
+                let (address, id) = (members.get_node(&id)?.address.peer.clone(), NodeId::new(id));
+                let expected = match former {
+                    Some((former, heard)) if former == id => heard,
+                    _ => Instant::now() + self.peers.travel_time(id),
+                };
+                Some(Voter { id, address, expected, answers: Cell::default() })
+            };
+            let others = members.voter_ids().filter(|id| leads && *id != server.id);
+            let voters: Vec<_> = others.filter_map(voter).collect();
+            tokio::select! {
+                changed = metrics.changed() => changed.ok()?,
+                changed = leader.changed() => changed.ok()?,
+                () = self.lead(&voters), if !voters.is_empty() => {}
+                () = self.forget_old_news(), if voters.is_empty() => {}
+            }
+        }
+    }
+
+    async fn forget_old_news(&self) {
+        loop {
+            sleep(self.silence.most).await;
+            if self.silence.last_pulse().is_none_or(|(_, at)| at.elapsed() > self.silence.most) {
+                self.silence.publish(BTreeSet::new());
+            }
+        }
+    }
+
+    async fn lead(&self, voters: &[Voter]) {
+        let (beats, interval) =
+            (watch::Sender::new(()), INTERVAL_MIN.max(self.silence.least / PULSES));
+        let judge = async {
+            let mut due = Instant::now();
+            loop {
+                let lost: BTreeSet<_> =
+                    voters.iter().filter(|it| self.is_lost(it)).map(|it| it.id).collect();
+                // Otherwise this node may be the one that has stood still, or is cut off.
+                if due.elapsed() < interval {
+                    self.silence.publish(if 2 * lost.len() <= voters.len() {
+                        lost
+                    } else {
+                        BTreeSet::new()
+                    });
+                }
+                beats.send_replace(());
+                due = Instant::now() + interval;
+                sleep(interval).await;
+            }
+        };
+        let reconnect = async |voter| loop {
+            let Err(error) = self.send(voter, beats.subscribe()).await;
+            tracing::debug!(%error, "a voter gets no pulse");
+            sleep(RECONNECT_PAUSE).await;
+        };
+        tokio::join!(judge, join_all(voters.iter().map(&reconnect)));
+    }
+
+    fn is_lost(&self, voter: &Voter) -> bool {
+        let answers = voter.answers.get();
+        let patience = answers.and_then(|it| it.patience()).unwrap_or(self.silence.least);
+        answers.map_or(voter.expected, |it| it.last).elapsed() > patience
+    }
+
+    async fn send(&self, voter: &Voter, mut beats: watch::Receiver<()>) -> io::Result<Infallible> {
+        let mut connection =
+            Connection::open(&self.peers.handshake, voter.id, &voter.address, Purpose::Calls)
+                .await?;
+        let mut answers = Rhythm::new(Instant::now(), self.silence.least);
+        loop {
+            let lost = self.silence.lost.borrow().iter().map(|id| id.get()).collect();
+            let pulse = Body::Status(StatusRequest { pulse: Some(Pulse { lost }) });
+            connection.call(pulse, self.silence.most).await?;
+            answers.beat(Instant::now());
+            voter.answers.set(Some(answers));
+            beats.changed().await.map_err(io::Error::other)?;
+        }
+    }
+}

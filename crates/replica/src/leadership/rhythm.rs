@@ -1,0 +1,74 @@
+//! Learns how long a node that is alive can be silent.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A node is lost after this many times its longest recent gap.
+const GAPS: u32 = 3;
+const GAP_HALF_LIFE: Duration = Duration::from_secs(30);
+
+/// The largest of some durations, each of which fades.
+#[derive(Clone, Copy)]
+pub(super) struct Peak {
+    half_life: Duration,
+    value: Duration,
+    at: Instant,
+}
+
+impl Peak {
+    pub(super) fn new(half_life: Duration) -> Self {
+        Self { half_life, value: Duration::ZERO, at: Instant::now() }
+    }
+
+    pub(super) fn at(&self, now: Instant) -> Duration {
+        self.value.mul_f64((-(now - self.at).div_duration_f64(self.half_life)).exp2())
+    }
+
+    pub(super) fn raise(&mut self, value: Duration, now: Instant) {
+        (self.value, self.at) = (self.at(now).max(value), now);
+    }
+}
+
+/// The pulses or answers of one node. Their gaps include the round trip and the load of both nodes.
+#[derive(Clone, Copy)]
+pub(super) struct Rhythm {
+    pub(super) last: Instant,
+    least: Duration,
+    gap: Option<Peak>,
+}
+
+impl Rhythm {
+    pub(super) const fn new(last: Instant, least: Duration) -> Self {
+        Self { last, least, gap: None }
+    }
+
+    pub(super) fn beat(&mut self, now: Instant) {
+        // An outage says little about the next gap, so it only doubles the patience.
+        let max = self.patience().map_or(Duration::MAX, |it| 2 * it / GAPS);
+        self.gap.get_or_insert(Peak::new(GAP_HALF_LIFE)).raise((now - self.last).min(max), now);
+        self.last = now;
+    }
+
+    /// Returns the silence after which the node is lost, once a gap has been measured.
+    pub(super) fn patience(&self) -> Option<Duration> {
+        Some(self.least.max(GAPS * self.gap?.at(self.last)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patience_follows_the_gaps_and_fades() {
+        let mut rhythm = Rhythm::new(Instant::now(), Duration::from_millis(300));
+        assert_eq!(rhythm.patience(), None);
+        let mut after = |(count, gap_ms)| {
+            (0..count).for_each(|_| rhythm.beat(rhythm.last + Duration::from_millis(gap_ms)));
+            rhythm.patience().expect("a gap is known").as_millis()
+        };
+        let gaps = [(1, 400), (2_000, 50), (1, 60_000), (1, 250), (1_000, 50)];
+        assert_eq!(gaps.map(&mut after), [1_200, 300, 600, 750, 300]);
+    }
+}

@@ -1,0 +1,173 @@
+"""The benchmarks of `scripts/bench failover`."""
+
+import asyncio
+import json
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections import defaultdict
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+from http.client import HTTPConnection, HTTPException
+from itertools import pairwise
+from pathlib import Path
+from statistics import median
+
+import httpx
+
+from applications import KINDS, Application, lose_leader
+from machines import Machines
+from nodes import Nodes, slow_disks
+from overload import Load
+
+
+def pauses(fault, failures=20):
+    with Machines() as machines:
+        applications = [Application(machines, *it) for it in KINDS]
+        rounds = [lose_leader(machines, applications, fault) for _ in range(failures)]
+    for name in rounds[0]:
+        times = [it[name] for it in rounds]
+        print(f"{name[0]:24} {name[1]:8} median {median(times):.2f} s, worst {max(times):.2f} s")
+
+
+@contextmanager
+def counting_elections(nodes):
+    """Yields the leader."""
+    before = nodes.must(1, "GET", "cluster")
+    yield before["leader"]
+    print("elections:", nodes.must(1, "GET", "cluster")["term"] - before["term"])
+
+
+def write_and_read(nodes, leader, seconds):
+    times, end = defaultdict(list), time.monotonic() + seconds
+    while time.monotonic() < end:
+        for role, node in [("leader", leader), ("follower", leader % 3 + 1)]:
+            for request in [("POST", "queues/q/tasks", {"payload": 1}), ("GET", "queues/q")]:
+                start = time.monotonic()
+                nodes.must(node, *request)
+                times[f"{request[0]} at the {role}"].append(time.monotonic() - start)
+    for name, it in times.items():
+        print(f"{name}: median {median(it):.3f} s, worst {max(it):.3f} s")
+
+
+def distance(round_trip, seconds=600):
+    with Machines(round_trip=round_trip) as nodes:
+        with counting_elections(nodes) as leader:
+            time.sleep(seconds / 2)
+            write_and_read(nodes, leader, seconds / 2)
+        with nodes.dropped(leader):
+            start = time.monotonic()
+            nodes.must(leader % 3 + 1, "POST", "queues/q/tasks", {"payload": 1})
+            print(f"lost leader: {time.monotonic() - start:.2f} s")
+
+
+def disks(seconds=600):
+    with tempfile.TemporaryDirectory() as folder, Nodes(3, slow_disks(Path(folder))) as nodes:
+        with counting_elections(nodes) as leader:
+            Path(folder, "delay").write_text("600")
+            write_and_read(nodes, leader, seconds)
+        Path(folder, "delay").unlink()
+
+
+def busy(seconds=600):
+    with Nodes() as nodes, counting_elections(nodes) as leader, ExitStack() as loops:
+        for _ in range(40):
+            loop = subprocess.Popen(
+                ["timeout", str(seconds + 60), "sh", "-c", "while :; do :; done"]
+            )
+            loops.callback(loops.enter_context(loop).terminate)
+        write_and_read(nodes, leader, seconds)
+
+
+def overload(seconds=600):
+    """The tasks expire, so that the memory does not end the overload."""
+    with Nodes() as nodes, counting_elections(nodes) as leader:
+        load = Load(
+            nodes.url(leader), json.dumps({"tasks": [{"payload": 1, "ttl_ms": 1000}] * 1000})
+        )
+        load.end = time.monotonic() + seconds
+        asyncio.run(load.at_rate(1000))
+        print(dict(load.statuses))
+
+
+def idle(seconds=30):
+    def usage(pid):
+        threads = Path(f"/proc/{pid}/task").glob("*/schedstat")
+        io = dict(it.split() for it in Path(f"/proc/{pid}/io").read_text().splitlines())
+        return sum(int(it.read_text().split()[0]) for it in threads), int(io["write_bytes:"])
+
+    with Nodes() as nodes:
+        pids = [nodes.pid(it) for it in nodes.roles()]
+        # `ferry dev` would keep asking the nodes for their status.
+        nodes.process.send_signal(signal.SIGSTOP)
+        time.sleep(15)
+        before = [usage(it) for it in pids]
+        time.sleep(seconds)
+        for old, new in zip(before, map(usage, pids), strict=True):
+            print(
+                f"{(new[0] - old[0]) / seconds / 1e7:.2f} % of a core, {new[1] - old[1]} bytes written"
+            )
+        nodes.process.send_signal(signal.SIGCONT)
+
+
+def returns(rounds=10):
+    """Kills and starts the leader under 16 producers and 16 workers."""
+
+    def repeat(step):
+        node = 0
+        while not is_over.is_set():
+            node = node % 3 + 1
+            with (
+                suppress(OSError, HTTPException),
+                closing(HTTPConnection("127.0.0.1", httpx.URL(nodes.url(node)).port)) as connection,
+            ):
+                while not is_over.is_set():
+                    step(connection)
+
+    def post(connection, path, body):
+        connection.request(
+            "POST", f"/v1/{path}", json.dumps(body), {"content-type": "application/json"}
+        )
+        return json.load(connection.getresponse())
+
+    def produce(connection):
+        if "id" in post(connection, "queues/q/tasks", {"payload": "x" * 256}):
+            times.append(time.monotonic())
+
+    def work(connection):
+        for task in post(connection, "queues/q/dequeue", {"wait_ms": 200}).get("tasks", []):
+            post(connection, f"leases/{task['lease']['id']}/ack", {})
+
+    def pause(action):
+        first = len(times) - 1
+        action()
+        time.sleep(2)
+        return f"{max(b - a for a, b in pairwise(times[first:])) * 1000:3.0f} ms"
+
+    times, is_over = [time.monotonic()], threading.Event()
+    with Nodes() as nodes:
+        for step in [produce, work] * 16:
+            threading.Thread(target=repeat, args=[step], daemon=True).start()
+        for _ in range(rounds):
+            calm, leader = pause(list), nodes.roles()[0]
+            kill, start = (pause(partial(it, leader)) for it in (nodes.kill, nodes.start))
+            print(f"no fault {calm}, kill {kill}, return {start}; {len(times)} tasks")
+        is_over.set()
+
+
+BENCHMARKS = {
+    **{it: partial(pauses, it) for it in ("frozen", "dropped")},
+    **{f"{it}ms": partial(distance, it / 1000) for it in (40, 150)},
+    **{it.__name__: it for it in (overload, busy, disks, idle)},
+    "return": returns,
+}
+
+if __name__ == "__main__":
+    match sys.argv[1:]:
+        case [name, *size] if name in BENCHMARKS:
+            BENCHMARKS[name](*map(int, size))
+        case _:
+            sys.exit(f"usage: scripts/bench failover {'|'.join(BENCHMARKS)} [NUMBER]")

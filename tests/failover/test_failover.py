@@ -1,0 +1,89 @@
+"""A lost node is left by everybody, and one that is only far away or paused is not."""
+
+import re
+import subprocess
+import time
+
+import pytest
+
+from applications import KINDS, LEASE, Application, lose_leader
+from cluster import Cluster, binary, wait_until
+from machines import Machines
+
+# With these timers, Raft itself starts no election during a test.
+NEVER = {"election_min_ms": 40_000, "election_max_ms": 50_000}
+
+
+def roles(machines):
+    leader = machines.status()["leader"]
+    return [leader, *(it for it in machines.nodes if it != leader)]
+
+
+def enqueue(machines, node):
+    return machines.must(node, "POST", "queues/q/tasks", {"payload": 1})
+
+
+def test_applications_go_on_before_any_timeout_of_theirs():
+    with Machines() as machines:
+        applications = [Application(machines, *it) for it in KINDS]
+        for fault in ["frozen", "dropped", "cut_off"]:
+            pauses = lose_leader(machines, applications, fault)
+            assert max(pauses.values()) < LEASE, (fault, pauses)
+
+
+def test_silence_replaces_two_of_five_nodes_and_their_early_return_is_counted():
+    with Machines(5, **NEVER, leader_silence_ms=300) as machines:
+        leader, follower, witness, *_ = roles(machines)
+        with machines.frozen(follower):
+            assert machines.must(witness, "GET", "cluster/liveness?lost=none")["lost"]
+            wait_until(lambda: machines.lost(witness) == [follower], "the follower is lost")
+            with machines.frozen(leader):
+                wait_until(lambda: leader in machines.lost(witness), "the leader is replaced")
+                enqueue(machines, witness)
+
+        def is_counted():
+            metrics = machines.http.get(f"{machines.url(witness)}/metrics").text
+            return re.search(r"needless_elections_total{.*} [1-9]", metrics)
+
+        wait_until(is_counted, "the election was needless")
+
+
+@pytest.mark.parametrize("settings", [NEVER, NEVER | {"leader_silence_ms": 0}], ids=len)
+def test_timers_that_are_set_keep_their_meaning(settings):
+    with Machines(**settings) as machines:
+        before = machines.status()
+        with machines.frozen(before["leader"]):
+            time.sleep(1.5)
+        assert machines.status()["term"] == before["term"]
+
+
+def test_one_broken_link_deposes_no_leader():
+    with Machines() as machines:
+        (leader, follower, witness), term = roles(machines), machines.status()["term"]
+        with machines.dropped(leader, [follower]):
+            wait_until(lambda: machines.lost(witness) == [follower], "the follower is lost")
+            time.sleep(2)
+            enqueue(machines, witness)
+        wait_until(machines.is_whole, "the follower is back")
+        assert machines.status()["term"] == term
+
+
+def test_three_regions_keep_their_leader_and_elect_another():
+    with Machines(round_trip=0.15) as machines:
+        term = machines.status()["term"]
+        for node in [*machines.nodes] * 2:
+            machines.must(node, "GET", f"tasks/{enqueue(machines, node)['id']}")
+            assert all(it["reachable"] for it in machines.must(node, "GET", "cluster")["nodes"])
+        assert machines.status()["term"] == term
+        leader, follower, _ = roles(machines)
+        with machines.dropped(leader):
+            wait_until(lambda: machines.lost(follower) == [leader], "the leader is replaced")
+            enqueue(machines, follower)
+
+
+def test_ferry_dev_freezes_and_resumes_a_node():
+    with Cluster() as cluster:
+        for action, says, lost in [("freeze", "froze", [3]), ("resume", "resumed", [])]:
+            command = [binary(), "dev", action, "3", f"--data-dir={cluster.data}"]
+            assert subprocess.check_output(command, text=True).startswith(f"{says} node 3")
+            wait_until(lambda it=lost: cluster.get("/v1/cluster/liveness")["lost"] == it, says)
