@@ -148,3 +148,30 @@ def test_parents_that_wait_for_room_outlast_a_restart_and_wake_when_it_returns()
         nodes.start(1)
         nodes.must(1, "DELETE", "queues/parts?force=true")
         wait_until(lambda: nodes.get("/v1/queues/q")["counts"]["ready"] == refused, "all wake")
+
+
+@pytest.mark.parametrize("other", ["setting", "successors"])
+def test_no_other_work_takes_the_room_of_children(other):
+    def succeeds(path, body):
+        return nodes.send(1, "POST", f"/v1/{path}", body).is_success
+
+    def is_full():
+        successors = [{"enqueue": {"queue": "next", "payload": 1}}] * 99
+        queue = "next" if nodes.send(1, "GET", "/v1/queues/next").is_success else "q"
+        task = nodes.must(1, "POST", f"queues/{queue}/dequeue", {})["tasks"][0]
+        succeeds(
+            "transactions", {"operations": [{"ack": {"lease": task["lease"]["id"]}}, *successors]}
+        )
+        return queue == "next" and nodes.get("/v1/queues/next")["counts"]["ready"] > 1000
+
+    with all_reserved() as nodes:
+        if other == "setting":
+            nodes.must(1, "PATCH", "queues/later", {"dead_letter_queue": "q"})
+        else:
+            wait_until(is_full, "the successors have borrowed")
+        lease = nodes.must(1, "POST", "queues/q/dequeue", {})["tasks"][0]["lease"]["id"]
+        children = {"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 400}
+        # The first ones may start before the leader has measured again.
+        for _ in range(3):
+            wait_until(lambda: succeeds(f"leases/{lease}/children", children), "children start")
+            nodes.must(1, "POST", "tasks/change", {"action": "cancel", "filter": {"queue": "parts"}})

@@ -60,7 +60,11 @@ class Application:
         settings = {"assign": policy, "lease_ms": LEASE * 1000}
         machines.must(1, "PUT", f"queues/{self.queue}", settings)
         names = {"QUEUE": self.queue, "NAME": self.queue}
-        options = {"cwd": HERE, "stderr": subprocess.DEVNULL, "env": os.environ | machines.environment | variables | names}
+        options = {
+            "cwd": HERE,
+            "stderr": subprocess.DEVNULL,
+            "env": os.environ | machines.environment | variables | names,
+        }
         self.worker = Program(machines.spawn([*PROGRAMS[library], "work", "8"], **options))
         self.producer = Program(
             machines.spawn([*PROGRAMS[library], "listen"], **options), "enqueue"

@@ -108,7 +108,7 @@ def idle(seconds=30):
         time.sleep(seconds)
         for old, new in zip(before, map(usage, pids), strict=True):
             print(
-                f"{(new[0] - old[0]) / seconds / 1e7:.2f} % of a core, {new[1] - old[1]} bytes written"
+                f"{(new[0] - old[0]) / seconds / 1e7:.2f} % of a core, {new[1] - old[1]} B written"
             )
         nodes.process.send_signal(signal.SIGCONT)
 

@@ -1,4 +1,4 @@
-"""Nodes with TLS, each in its own network namespace, behind a router that delays and drops packets."""
+"""TLS nodes in their own network namespaces, behind a router that delays and drops packets."""
 
 import fcntl
 import heapq

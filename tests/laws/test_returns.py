@@ -47,7 +47,8 @@ def test_the_steps_of_a_dead_letter_count_everywhere_but_in_forbidden_origins(
     assert names(queue) == [name, "ok", "parts"]
     ferry.run("import", ferry.export_and_purge(queue))
     ferry.must("POST", f"queues/{queue}/move", {"to": "other"})
-    assert names("other") == [name, "ok", "parts"]
+    assert names("other") == ([] if tenants else [name, "ok", "parts"])
+    ferry.must("PATCH", "queues/sms", {"dead_letter_queue": "last"})
     ferry.must("POST", "queues/other/move", {"to": "sms"})
     assert names("sms") == []
 

@@ -14,9 +14,7 @@ use ferry_types::NodeId;
 /// A written byte is in the log, in a table, and for a while in the output of a compaction.
 const COPIES: u64 = 3;
 
-/// Memory that a new task counts with until the next measurement.
-const TASK_MEMORY_BYTES: u64 = 1 << 10;
-/// Borrowed memory counts this many times as much meanwhile, so that it never exceeds its share.
+/// Borrowed memory counts this many times until it is measured, so that it never exceeds its share.
 const BORROWED_FACTOR: u64 = 4;
 /// A shortage of memory evicts this many rows of a table at a time, and leaves those of `TABLES_MIN`.
 const EVICTED_ROWS: u64 = 2_500;
@@ -48,6 +46,7 @@ pub(crate) enum Demand {
 pub(crate) struct Cost {
     pub(crate) bytes: u64,
     pub(crate) tasks: u64,
+    pub(crate) are_children: bool,
     /// For children, the ancestors of their parent.
     pub(crate) ancestors: u32,
 }
@@ -104,6 +103,8 @@ impl Budget {
         self.borrowed = Load {
             tasks: load.tasks.saturating_sub(before.tasks),
             growth_bytes: load.growth_bytes.saturating_sub(before.growth_bytes),
+            dead: load.dead.saturating_sub(before.dead),
+            children_bytes: load.children_bytes.saturating_sub(before.children_bytes),
         };
         self.load_before_borrowing
     }
@@ -145,7 +146,8 @@ impl Budget {
 
     /// Returns true if refused children fit with a margin, so that their parents do not try in vain.
     pub(crate) fn has_room_again(&self, ancestors: u32) -> bool {
-        let cost = Cost { bytes: 1 << 20, tasks: 250 >> ancestors.min(7), ancestors };
+        let cost =
+            Cost { bytes: 1 << 20, tasks: 250 >> ancestors.min(7), are_children: true, ancestors };
         self.refusal_of_follow_up(cost).is_none()
     }
 
@@ -191,8 +193,13 @@ impl Budget {
     fn may_borrow(&self, cost: Cost) -> bool {
         let [ancestors, last] = [cost.ancestors, RoomWait::ANCESTORS_MAX].map(u64::from);
         // A retry adds no task, and is how dead children give their memory back.
-        let by_count = self.borrowed.tasks * TASK_MEMORY_BYTES * cost.tasks.min(1);
-        let borrowed = by_count.max(self.borrowed.growth_bytes);
+        let by_count = self.borrowed.tasks * Load::TASK_BYTES * cost.tasks.min(1);
+        let mut borrowed = by_count.max(self.borrowed.growth_bytes);
+        if cost.are_children {
+            // What other work has added may return only after children have run.
+            borrowed =
+                borrowed.min(self.borrowed.children_bytes + self.borrowed.dead * Load::TASK_BYTES);
+        }
         self.nodes.iter().all(|(_, space)| {
             space.memory.is_none_or(|memory| {
                 let quarter = memory.reserve_bytes() / 4;
@@ -244,7 +251,7 @@ impl Budget {
         let Self { earlier, recent, .. } = self;
         match level.resource() {
             Resource::Disk => COPIES * (earlier.bytes + recent.bytes + cost.bytes),
-            Resource::Memory => TASK_MEMORY_BYTES * (earlier.tasks + recent.tasks + cost.tasks),
+            Resource::Memory => Load::TASK_BYTES * (earlier.tasks + recent.tasks + cost.tasks),
         }
     }
 }

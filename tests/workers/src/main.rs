@@ -10,9 +10,9 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
-use ferry_client::Client;
 use ferry_client::api::{AckRequest, NackRequest, NewTask, WorkerSettings, raw_json};
 use ferry_client::worker::{Outcome, RunningTask, Worker};
+use ferry_client::{Client, ClientBuilder};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
@@ -24,8 +24,7 @@ fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
 #[tokio::main(flavor = "current_thread")]
 async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let timeout = std::env::var("TIMEOUT").map_or(Ok(30.0), |seconds| seconds.parse())?;
-    let builder = Client::builder().timeout(Duration::from_secs_f64(timeout));
-    let client = builder.servers(std::env::var("FERRY_SERVER")?.split(',')).build()?;
+    let client = ClientBuilder::from_env()?.timeout(Duration::from_secs_f64(timeout)).build()?;
     let queue = std::env::var("QUEUE")?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {

@@ -17,4 +17,15 @@ pub struct Load {
     /// Memory that they may still take.
     #[prost(uint64, tag = "2")]
     pub growth_bytes: u64,
+    /// Number of dead tasks.
+    #[prost(uint64, tag = "3")]
+    pub dead: u64,
+    /// Memory with which the unfinished children count.
+    #[prost(uint64, tag = "4")]
+    pub children_bytes: u64,
+}
+
+impl Load {
+    /// Memory with which a task counts if it is not measured.
+    pub const TASK_BYTES: u64 = 1 << 10;
 }

@@ -36,10 +36,12 @@ impl Machine {
     }
 
     pub fn load(&self) -> Load {
-        let counts = self.queues.active().map(|(_, queue)| queue.counts());
+        let counts = || self.queues.active().map(|(_, queue)| queue.counts());
         Load {
-            tasks: counts.map(|it| it.unfinished() + it.dead).sum(),
+            tasks: counts().map(|it| it.unfinished() + it.dead).sum(),
             growth_bytes: self.growth_bytes(),
+            dead: counts().map(|it| it.dead).sum(),
+            children_bytes: self.tasks.loans(),
         }
     }
 

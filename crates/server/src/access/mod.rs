@@ -27,7 +27,7 @@ pub(crate) use admit::{admit, admit_signer};
 pub(crate) use audit::audit;
 pub(crate) use command::{authorize, authorize_dequeue};
 pub(crate) use grants::Grants;
-pub(crate) use record_scope::RecordScope;
+pub(crate) use record_scope::filter_records;
 pub(crate) use revocation::{is_revoked, signed_by, until_denied, until_revoked};
 pub(crate) use session::{SESSION_TIME, new_session, secret_of_session};
 

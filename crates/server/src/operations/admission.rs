@@ -58,8 +58,12 @@ pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Resul
 
 fn admit(services: &Services, command: &Command) -> Result<(), Refusal> {
     let (bytes, tasks) = (command.encoded_len() as u64, new_tasks(command) as u64);
+    let are_children = matches!(command, Command::StartChildren(_));
     let admit = |ancestors| {
-        services.resources.budget().admit(demand(command), Cost { bytes, tasks, ancestors })
+        services
+            .resources
+            .budget()
+            .admit(demand(command), Cost { bytes, tasks, are_children, ancestors })
     };
     let Command::StartChildren(start) = command else {
         // Successors that only replace their tasks can take the last room.

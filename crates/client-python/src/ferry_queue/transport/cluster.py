@@ -128,7 +128,7 @@ class Cluster:
             raise AttemptFailed(LOST, maybe_written=False)
 
     def failure_at(self, url: str, error: OSError) -> AttemptFailed:
-        """Returns the exception for a failed connection. After a timeout, no request waits there."""
+        """Returns the exception for a failed connection. A timeout ends all waits at its node."""
         if isinstance(error, TimeoutError):
             self._lookout.get().give_up(url)
         return failure_from(error)

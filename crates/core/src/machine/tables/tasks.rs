@@ -45,6 +45,8 @@ struct TaskIndexes {
     kept_for_workflows: BTreeSet<TaskId>,
     /// Sum of [`Task::growth`].
     growth: u64,
+    /// Sum of [`Task::loan`].
+    loans: u64,
     room: RoomIndex,
 }
 
@@ -82,6 +84,10 @@ impl Tasks {
 
     pub(crate) fn shares_error(&self, key: ErrorKey) -> bool {
         self.shared_errors.range((key, TaskId::new(0))..).next().is_some_and(|pair| pair.0 == key)
+    }
+
+    pub(crate) const fn loans(&self) -> u64 {
+        self.indexes.loans
     }
 
     pub(crate) const fn growth(&self) -> u64 {
@@ -248,6 +254,7 @@ impl Tasks {
     /// Records that a child, which may have been removed, owes no outcome any more.
     pub(crate) fn unlink(&mut self, parent: TaskId, id: TaskId) {
         if let Some(mut task) = self.table.get_mut(id) {
+            self.indexes.loans -= task.loan();
             task.durable_mut().owes_outcome = false;
         }
         self.children.remove(&(parent, id));
@@ -305,6 +312,7 @@ impl TaskIndexes {
         self.growth += task.growth();
         if let Some(durable) = task.durable() {
             self.room.update(id, task, durable, true);
+            self.loans += task.loan();
         }
         if let Some(deadline) = task.deadline() {
             self.deadlines.insert((deadline, id));
@@ -321,6 +329,7 @@ impl TaskIndexes {
         self.growth -= task.growth();
         if let Some(durable) = task.durable() {
             self.room.update(id, task, durable, false);
+            self.loans -= task.loan();
         }
         if let Some(deadline) = task.deadline() {
             self.deadlines.remove(&(deadline, id));

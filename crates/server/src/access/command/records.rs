@@ -25,7 +25,8 @@ impl CommandCheck<'_> {
         if origins.is_empty() {
             return 0;
         }
-        record_scope::exclude(records, origins, last);
+        let current = self.machine.queue_of_task(TaskId::new(task)).map_or("", |it| it.as_str());
+        record_scope::exclude(records, origins, current);
         records.len()
     }
 

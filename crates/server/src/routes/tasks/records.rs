@@ -67,8 +67,7 @@ async fn list(
             let count =
                 is_visible(index, machine, grants)?.then(|| machine.records_of_task(id)).flatten();
             let count = count.ok_or_else(|| ApiError::rejected(&missing, index))?;
-            let scope = machine.queue_of_task(id).filter(|_| is_for_worker);
-            let scope = scope.map(|queue| access::RecordScope::of(machine, queue.as_str()));
+            let scope = machine.queue_of_task(id).filter(|_| is_for_worker).cloned();
             Ok((index, count, scope, machine.now(), machine.time_offset()))
         })?;
     let reader = services.replica.clone();
@@ -79,7 +78,7 @@ async fn list(
         let records = reader.records(id, count).map_err(|_| ApiError::shutting_down())?;
         let mut records = records.ok_or_else(|| ApiError::rejected(&missing, index))?;
         if let Some(scope) = &scope {
-            scope.filter(&mut records);
+            access::filter_records(&mut records, scope.as_str());
         }
         let mut list = RecordList::default();
         list.records =
