@@ -174,4 +174,6 @@ def test_no_other_work_takes_the_room_of_children(other):
         # The first ones may start before the leader has measured again.
         for _ in range(3):
             wait_until(lambda: succeeds(f"leases/{lease}/children", children), "children start")
-            nodes.must(1, "POST", "tasks/change", {"action": "cancel", "filter": {"queue": "parts"}})
+            nodes.must(
+                1, "POST", "tasks/change", {"action": "cancel", "filter": {"queue": "parts"}}
+            )

@@ -12,7 +12,7 @@ from cluster import wait_until
 from conftest import HERE, PROGRAMS
 
 LEASE = 5
-INTERVAL = 0.05
+INTERVAL = 0.02
 # The library, the policy of its queue, and the variables of its programs.
 KINDS = [(library, policy, {}) for library in PROGRAMS for policy in ("pull", "least_loaded")]
 KINDS.append(("python", "pull", {"ASYNC": "1"}))
@@ -94,8 +94,8 @@ class Application:
         assert max(Counter(it for _, it in self.worker.lines).values()) == 1, self.queue
 
 
-def lose_leader(machines, applications, fault):
-    """Loses the leader for longer than a lease. Returns the pauses by queue and kind."""
+def lose_leader(machines, applications, fault, seconds=LEASE + 0.5):
+    """Loses the leader, by default for longer than a lease. Returns the pauses."""
     early, late = (machines.folder / f"{it}-{time.monotonic()}" for it in ("early", "late"))
     for it in applications:
         it.follow_leader()
@@ -107,7 +107,7 @@ def lose_leader(machines, applications, fault):
     with getattr(machines, fault)(machines.status()["leader"]):
         start = time.monotonic()
         early.touch()
-        time.sleep(LEASE + 0.5)
+        time.sleep(seconds)
     wait_until(machines.is_whole, "the node is back")
     late.touch()
     end, pauses = time.monotonic(), {}

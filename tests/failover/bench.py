@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -12,25 +13,29 @@ from collections import defaultdict
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from http.client import HTTPConnection, HTTPException
-from itertools import pairwise
+from itertools import groupby, pairwise
 from pathlib import Path
 from statistics import median
 
 import httpx
 
-from applications import KINDS, Application, lose_leader
+from applications import KINDS, LEASE, Application, lose_leader
 from machines import Machines
-from nodes import Nodes, slow_disks
+from nodes import Nodes, noise, slow_disks
 from overload import Load
 
 
 def pauses(fault, failures=20):
-    with Machines() as machines:
-        applications = [Application(machines, *it) for it in KINDS]
-        rounds = [lose_leader(machines, applications, fault) for _ in range(failures)]
-    for name in rounds[0]:
-        times = [it[name] for it in rounds]
-        print(f"{name[0]:24} {name[1]:8} median {median(times):.2f} s, worst {max(times):.2f} s")
+    """One library at a time, because the programs share the cores with the nodes."""
+    for _, kinds in groupby(KINDS, lambda it: (it[0], it[2])):
+        with Machines() as machines:
+            applications = [Application(machines, *it) for it in kinds]
+            # A leader that returns sooner makes the cluster more patient.
+            outages = [LEASE + 0.5] + [2] * (failures - 1)
+            rounds = [lose_leader(machines, applications, fault, it) for it in outages]
+        for queue, kind in rounds[0]:
+            times = [it[queue, kind] for it in rounds]
+            print(f"{queue:24} {kind:8} median {median(times):.2f} s, worst {max(times):.2f} s")
 
 
 @contextmanager
@@ -134,27 +139,39 @@ def returns(rounds=10):
         return json.load(connection.getresponse())
 
     def produce(connection):
-        if "id" in post(connection, "queues/q/tasks", {"payload": "x" * 256}):
+        if "tasks" in post(connection, "queues/q/tasks", batch):
             times.append(time.monotonic())
 
     def work(connection):
-        for task in post(connection, "queues/q/dequeue", {"wait_ms": 200}).get("tasks", []):
-            post(connection, f"leases/{task['lease']['id']}/ack", {})
+        tasks = post(connection, "queues/q/dequeue", {"max": 10, "wait_ms": 200}).get("tasks", [])
+        acks = [{"lease": it["lease"]["id"], "action": "ack"} for it in tasks]
+        post(connection, "leases/settle", {"settle": acks})
+
+    def sync():
+        """Shows the pauses of the disk that the nodes share."""
+        with tempfile.TemporaryFile() as file:
+            while not is_over.wait(0.005):
+                os.pwrite(file.fileno(), b"x", 0)
+                os.fdatasync(file.fileno())
+                syncs.append(time.monotonic())
 
     def pause(action):
-        first = len(times) - 1
+        starts = [(it, len(it) - 1) for it in (times, syncs)]
         action()
         time.sleep(2)
-        return f"{max(b - a for a, b in pairwise(times[first:])) * 1000:3.0f} ms"
+        gaps = (max(b - a for a, b in pairwise(it[first:])) * 1000 for it, first in starts)
+        return "{:3.0f} ms (disk {:3.0f})".format(*gaps)
 
-    times, is_over = [time.monotonic()], threading.Event()
+    times, syncs, is_over = [time.monotonic()], [time.monotonic()], threading.Event()
+    batch = {"tasks": [{"payload": noise(1000)} for _ in range(10)]}
+    threading.Thread(target=sync, daemon=True).start()
     with Nodes() as nodes:
         for step in [produce, work] * 16:
             threading.Thread(target=repeat, args=[step], daemon=True).start()
         for _ in range(rounds):
             calm, leader = pause(list), nodes.roles()[0]
             kill, start = (pause(partial(it, leader)) for it in (nodes.kill, nodes.start))
-            print(f"no fault {calm}, kill {kill}, return {start}; {len(times)} tasks")
+            print(f"no fault {calm}, kill {kill}, return {start}; {10 * len(times)} tasks")
         is_over.set()
 
 

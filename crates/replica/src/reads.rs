@@ -2,14 +2,11 @@
 //! node asks the leader for the commit index, the leader confirms its role with a majority, and the
 //! node waits until it has applied that index.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferry_store::Member;
-use ferry_types::{LogIndex, NodeId};
-use openraft::async_runtime::WatchReceiver;
-use openraft::{Membership, ReadPolicy};
+use ferry_types::LogIndex;
+use openraft::ReadPolicy;
 use tokio::sync::watch;
 use tokio::time::{self, Instant};
 
@@ -23,9 +20,6 @@ use crate::wire::{Body, Empty};
 /// Pause before the next attempt if no leader has confirmed its role.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Time limit for a majority to confirm the leader. Each read sends a heartbeat for this purpose.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(200);
-
 /// Time limit for the leader's answer to another node.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -33,71 +27,14 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct LeaderReads {
     pub(crate) raft: Raft,
-    pub(crate) acks: FollowerAcks,
 }
 
 impl LeaderReads {
     /// Returns an index that covers all writes acknowledged before the call. `None` if this node
     /// cannot confirm that it is the leader.
     pub(crate) async fn index(&self) -> Option<u64> {
-        let start = std::time::Instant::now();
         let (read, _) = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.ok()?;
-        let server = self.raft.server_metrics().borrow_watched().clone();
-        let membership = server.membership_config.membership();
-        let confirmed = self.acks.majority_since(start, NodeId::new(server.id), membership);
-        time::timeout(CONFIRMATION_TIMEOUT, confirmed).await.ok()?;
         Some(read.index())
-    }
-}
-
-/// Time at which the latest confirmed request to each node was sent. A node confirms a request if
-/// it accepts the sender as the leader, even if their logs differ.
-///
-/// openraft records such times as well, but it applies a reply to all later requests that end at
-/// the same log entry. A delayed reply to an old request could then confirm a newer read.
-#[derive(Clone)]
-pub(crate) struct FollowerAcks(Arc<watch::Sender<BTreeMap<NodeId, std::time::Instant>>>);
-
-impl FollowerAcks {
-    pub(crate) fn new() -> Self {
-        Self(Arc::new(watch::Sender::default()))
-    }
-
-    /// Records that `node` has confirmed a request that was sent at `sent`.
-    pub(crate) fn record(&self, node: NodeId, sent: std::time::Instant) {
-        self.0.send_modify(|latest| {
-            let latest = latest.entry(node).or_insert(sent);
-            *latest = sent.max(*latest);
-        });
-    }
-
-    /// Returns true if `node` has confirmed a request that was sent within this time.
-    pub(crate) fn is_recent(&self, node: NodeId, time: Duration) -> bool {
-        self.0.borrow().get(&node).is_some_and(|sent| sent.elapsed() < time)
-    }
-
-    /// Waits until a majority has confirmed requests that were sent after `start`. This node counts
-    /// as confirmed.
-    async fn majority_since(
-        &self,
-        start: std::time::Instant,
-        own_id: NodeId,
-        membership: &Membership<u64, Member>,
-    ) {
-        let is_majority = |latest: &BTreeMap<NodeId, std::time::Instant>,
-                           voters: &BTreeSet<u64>| {
-            let has_accepted = |id: &&u64| {
-                let id = NodeId::new(**id);
-                id == own_id || latest.get(&id).is_some_and(|sent| *sent > start)
-            };
-            voters.iter().filter(has_accepted).count() * 2 > voters.len()
-        };
-        let configs = membership.get_joint_config();
-        let is_confirmed = |latest: &BTreeMap<NodeId, std::time::Instant>| {
-            configs.iter().all(|voters| is_majority(latest, voters))
-        };
-        // Cannot fail, because `self` owns the sender.
-        let _ = self.0.subscribe().wait_for(is_confirmed).await;
     }
 }
 

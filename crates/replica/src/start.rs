@@ -38,7 +38,7 @@ use crate::propose::deadline_timer;
 use crate::propose::proposer::{EntryLevel, Proposer};
 use crate::propose::survey::{ClockSurvey, Surveys};
 use crate::raft::{LogStorage, NetworkFactory, Raft, StateMachine};
-use crate::reads::{FollowerAcks, LeaderReads, Reads};
+use crate::reads::{LeaderReads, Reads};
 use crate::replica::Inner;
 use crate::snapshotter::{SnapshotReceivers, Snapshotter};
 use crate::{ReplicaOptions, StartError, slowness, space};
@@ -95,7 +95,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let (applier, apply_thread) =
         Applier::start(opened, clock.clone(), effects, fail_stop.clone(), checks, recovery)
             .map_err(StartError::Thread)?;
-    let (receivers, acks) = (SnapshotReceivers::default(), FollowerAcks::new());
+    let receivers = SnapshotReceivers::default();
     let elections = Arc::new(SlowElections::new(peers.clone(), options.election.0));
     let network = NetworkFactory {
         peers: peers.clone(),
@@ -103,7 +103,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         clock: clock.clone(),
         surveys: surveys.clone(),
         receivers: receivers.clone(),
-        acks: acks.clone(),
+        acks: Default::default(),
         elections: elections.clone(),
     };
     let raft = Raft::new(
@@ -154,7 +154,7 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         surveys,
         election_timeout: options.election.1,
     };
-    let at_leader = LeaderReads { raft: raft.clone(), acks };
+    let at_leader = LeaderReads { raft: raft.clone() };
     let reads = Reads { at_leader, peers, leader, progress };
     let level =
         ClusterLevel { raft: raft.clone(), reads: reads.clone(), proposer: proposer.clone() };

@@ -4,8 +4,6 @@
 //! none of it. Work that ends a shortage gets a part, and the rest remains for deletions and for the
 //! node itself. Memory that accepted tasks may still take never counts as free.
 
-pub(crate) mod keeper;
-
 use ferry_core::TableRows;
 use ferry_core::command::{Load, RoomWait, TableLimits};
 use ferry_replica::{Resource, Shortage, Space};

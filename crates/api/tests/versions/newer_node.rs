@@ -23,6 +23,7 @@ macro_rules! reader {
 
 fn response_reader(name: &str) -> Reader {
     reader! { as_client, name;
+        Liveness
         ActivityList ApiKeyDocument ApiKeyList AuditList ChangedTasks ClusterStatus DequeueResponse
         Digest EnqueuedTasks EventDocument Extended FailureList ForecastDocument Heartbeat
         HistoryDocument LimitDocument LimitList Problem Purged QueueDocument QueueList Redriven

@@ -10,7 +10,6 @@ use ferry_store::{Identity, LogEntry};
 use ferry_types::NodeId;
 use futures::stream::SplitSink;
 use futures::{SinkExt, StreamExt, poll};
-use openraft::ReadPolicy;
 use prost::Message as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, mpsc};
@@ -55,7 +54,7 @@ impl Received {
 async fn follow(handshake: Handshake, stream: TcpStream, appends: mpsc::UnboundedSender<Received>) {
     let mut connection =
         Connection { frames: Framed::new(Either::Left(stream), FrameCodec::default()) };
-    let request = connection.receive_bytes().await.expect("a handshake");
+    let Ok(request) = connection.receive_bytes().await else { return };
     let request = HandshakeRequest::decode(request).expect("a handshake");
     let reply = handshake.reply(&request, RejectReason::None).await.expect("an identity");
     connection.send_bytes(reply.encode_to_vec().into()).await.expect("a connection");
@@ -97,17 +96,6 @@ async fn write(leader: &Replica, appends: &mut mpsc::UnboundedReceiver<Received>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_reply_does_not_confirm_a_read() {
-    // On a busy machine, openraft may give up the read before the reply arrives.
-    for _ in 0..10 {
-        if reply_late().await {
-            return;
-        }
-    }
-    panic!("openraft accepts no late reply; if it has fixed that, `FollowerAcks` can be removed");
-}
-
-/// Checks that a late reply does not confirm a read. Returns true if openraft has accepted it.
-async fn reply_late() -> bool {
     let (id, follower) = (NodeId::new(1), NodeId::new(2));
     let members = BTreeMap::from([(id, free_address()), (follower, free_address())]);
     let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -152,10 +140,9 @@ async fn reply_late() -> bool {
     let first = write(&leader, &mut appends).await;
     let second = write(&leader, &mut appends).await;
     let raft = &leader.inner.raft;
-    let mut unchecked = std::pin::pin!(raft.get_read_log_id(ReadPolicy::ReadIndex));
     let mut read = std::pin::pin!(leader.inner.reads.at_leader.index());
-    assert!(poll!(unchecked.as_mut()).is_pending() && poll!(read.as_mut()).is_pending());
-    raft.is_initialized().await.expect("consensus has received the reads");
+    assert!(poll!(read.as_mut()).is_pending());
+    raft.is_initialized().await.expect("consensus has received the read");
 
     // The first reply commits an entry, which the leader reports to the follower. That message gets
     // no reply.
@@ -169,11 +156,9 @@ async fn reply_late() -> bool {
         }
     };
     // The leader closes a connection whose replies are too late.
-    let is_reported = tokio::time::timeout(TIMEOUT, reported).await.is_ok();
+    let _ = tokio::time::timeout(TIMEOUT, reported).await;
     second.accept().await;
-    let is_accepted = unchecked.await.is_ok();
     assert_eq!(read.await, None, "the reply to an earlier append confirmed the read");
     leader.shutdown().await;
     listening.abort();
-    is_reported && is_accepted
 }

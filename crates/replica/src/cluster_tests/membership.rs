@@ -47,12 +47,16 @@ async fn the_leader_completes_a_change_whose_request_has_ended() {
     raft.wait(Some(TIMEOUT)).metrics(has_disks, "the disks").await.expect("they are recorded");
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     let is_joint = |it: &Metrics| it.membership_config.membership().get_joint_config().len() > 1;
+    let mut requests = Vec::new();
     // One poll proposes the first step. That fails until the previous change is committed.
     while raft.wait(Some(TIMEOUT / 100)).metrics(is_joint, "the first step").await.is_err() {
         assert!(tokio::time::Instant::now() < deadline);
         let change = openraft::ChangeMembers::RemoveVoters([removed].into());
-        futures::FutureExt::now_or_never(raft.change_membership(change, false));
+        let mut request = Box::pin(raft.change_membership(change, false));
+        assert!(futures::poll!(&mut request).is_pending());
+        requests.push(request);
     }
+    drop(requests);
     let completed = raft.wait(Some(TIMEOUT)).metrics(|it| !is_joint(it), "the second step").await;
     assert_eq!(completed.expect("the leader makes it").membership_config.nodes().count(), 2);
     cluster.stop().await;

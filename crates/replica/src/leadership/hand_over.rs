@@ -56,6 +56,7 @@ impl Replica {
     }
 
     async fn transfer_now(&self, to: NodeId, timeout: Duration) -> Result<(), AdminError> {
+        self.inner.elections.expect_transfer(self.inner.log.last_fsync());
         self.inner
             .raft
             .trigger()

@@ -65,10 +65,20 @@ async fn run(
     stop: CancellationToken,
 ) {
     let (mut metrics, mut data) = (raft.server_metrics(), raft.data_metrics());
+    let mut vote = metrics.borrow_watched().vote;
     loop {
         let server = metrics.borrow_watched().clone();
         let is_this_node = server.current_leader == Some(server.id);
         let now = std::time::Instant::now();
+        // Except at the start, only an append names a new leader. Its reply may wait for the disk.
+        let earlier = std::mem::replace(&mut vote, server.vote);
+        if earlier != vote
+            && earlier.leader_id.term > 0
+            && server.current_leader.is_some()
+            && !is_this_node
+        {
+            contact.record_append(now, None, 0);
+        }
         let acked = data.borrow_watched().last_quorum_acked;
         let silence = acked.map(|acked| acked.elapsed());
         let confirmed_for = confirmed_for(&server, silence, quorum_timeout);

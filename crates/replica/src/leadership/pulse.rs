@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::leader_watch::LeaderWatch;
-use super::rhythm::Rhythm;
+use super::rhythm::{PULSES, Rhythm};
 use super::silence::Silence;
 use crate::Replica;
 use crate::peer::{Connection, PeerClient};
@@ -26,8 +26,6 @@ use crate::raft::Raft;
 use crate::replica::Inner;
 use crate::wire::{Body, Pulse, Purpose, StatusRequest};
 
-/// Number of pulses in the shortest silence after which a node is lost.
-const PULSES: u32 = 5;
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 

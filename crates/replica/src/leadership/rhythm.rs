@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A node is lost after this many times its longest recent gap.
-const GAPS: u32 = 3;
+/// Number of pulses in the shortest silence after which a node is lost.
+pub(super) const PULSES: u32 = 3;
+/// That silence grows by this many times the longest recent delay of a pulse.
+const DELAYS: u32 = 2;
 const GAP_HALF_LIFE: Duration = Duration::from_secs(30);
 
 /// The largest of some durations, each of which fades.
@@ -44,15 +46,15 @@ impl Rhythm {
     }
 
     pub(super) fn beat(&mut self, now: Instant) {
-        // An outage says little about the next gap, so it only doubles the patience.
-        let max = self.patience().map_or(Duration::MAX, |it| 2 * it / GAPS);
+        // An outage says little about the next gap, so it counts only up to the patience.
+        let max = self.patience().unwrap_or(Duration::MAX);
         self.gap.get_or_insert(Peak::new(GAP_HALF_LIFE)).raise((now - self.last).min(max), now);
         self.last = now;
     }
 
     /// Returns the silence after which the node is lost, once a gap has been measured.
     pub(super) fn patience(&self) -> Option<Duration> {
-        Some(self.least.max(GAPS * self.gap?.at(self.last)))
+        Some(self.least + DELAYS * self.gap?.at(self.last).saturating_sub(self.least / PULSES))
     }
 }
 
@@ -68,7 +70,7 @@ mod tests {
             (0..count).for_each(|_| rhythm.beat(rhythm.last + Duration::from_millis(gap_ms)));
             rhythm.patience().expect("a gap is known").as_millis()
         };
-        let gaps = [(1, 400), (2_000, 50), (1, 60_000), (1, 250), (1_000, 50)];
-        assert_eq!(gaps.map(&mut after), [1_200, 300, 600, 750, 300]);
+        let gaps = [(1, 400), (1_000, 100), (1, 60_000), (1, 350), (1_000, 100)];
+        assert_eq!(gaps.map(&mut after), [900, 300, 700, 800, 300]);
     }
 }

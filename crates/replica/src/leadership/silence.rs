@@ -7,8 +7,8 @@ use std::time::Duration;
 use ferry_store::Log;
 use ferry_types::NodeId;
 use openraft::async_runtime::WatchReceiver;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
 
 use super::leader_contact::LeaderContact;
 use super::rhythm::{Peak, Rhythm};
@@ -33,6 +33,7 @@ pub(crate) struct Silence {
     pub(super) most: Duration,
     /// The voters that the leader has lost.
     pub(crate) lost: watch::Sender<BTreeSet<NodeId>>,
+    pulsed: Notify,
     state: Mutex<State>,
 }
 
@@ -61,6 +62,7 @@ impl Silence {
             least: options.leader_silence.unwrap_or(options.election.1),
             most: 2 * options.election.1,
             lost: watch::Sender::default(),
+            pulsed: Notify::new(),
             state: Mutex::new(state),
         }
     }
@@ -72,6 +74,7 @@ impl Silence {
             other => *other = Some((leader, Rhythm::new(Instant::now(), self.least))),
         }
         self.contact.record_pulse();
+        self.pulsed.notify_one();
         let others = pulse.lost.into_iter().filter(|id| id != self.raft.node_id());
         self.publish(others.map(NodeId::new).collect());
     }
@@ -89,13 +92,13 @@ impl Silence {
     pub(super) async fn wait(&self) -> (NodeId, Duration) {
         loop {
             let Some((leader, heard, patience)) = self.expectation() else {
-                sleep(self.least / 2).await;
+                self.pulsed.notified().await;
                 continue;
             };
             let is_silent = || self.expectation().is_some_and(|it| (it.0, it.1) == (leader, heard));
-            sleep_until(heard + patience / 2).await;
+            sleep_until(heard + patience * 3 / 4).await;
             if is_silent() {
-                let due = Instant::now() + patience / 2;
+                let due = Instant::now() + patience / 4;
                 sleep_until(due).await;
                 if is_silent() && due.elapsed() < LATENESS_MAX {
                     self.contact.record_disconnect();

@@ -1,7 +1,7 @@
 //! Pipelined appends to one follower. Requests are sent without waiting for earlier replies. The
 //! connection is reused when all requests are answered.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -23,7 +23,6 @@ use super::types::Config;
 use crate::leadership::disk_watch::STOP_AFTER;
 use crate::peer::{Connection, PeerStream, decode_frame, encode_frame};
 use crate::propose::clock::SharedClock;
-use crate::reads::FollowerAcks;
 use crate::wire::{AppendReply, AppendRequest, Body, Frame, FrameCodec};
 
 /// Time for which a message that only reports a commit waits for the next append. The delay is
@@ -44,6 +43,24 @@ struct SentTimes(Arc<Mutex<VecDeque<Instant>>>);
 
 impl SentTimes {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Instant>> {
+        self.0.lock().expect("nothing panics while holding the lock")
+    }
+}
+
+/// Time at which the latest confirmed request to each node was sent, on any connection.
+#[derive(Clone, Default)]
+pub(crate) struct FollowerAcks(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
+
+impl FollowerAcks {
+    fn record(&self, node: NodeId, sent: Instant) {
+        self.lock().entry(node).and_modify(|it| *it = sent.max(*it)).or_insert(sent);
+    }
+
+    fn is_recent(&self, node: NodeId, time: Duration) -> bool {
+        self.lock().get(&node).is_some_and(|sent| sent.elapsed() < time)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
         self.0.lock().expect("nothing panics while holding the lock")
     }
 }

@@ -20,6 +20,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
+use super::append_stream::FollowerAcks;
 use super::types::Config;
 use super::{append_stream, convert};
 use crate::background::run_blocking;
@@ -27,7 +28,6 @@ use crate::leadership::slow_election::SlowElections;
 use crate::peer::{Connection, PeerClient};
 use crate::propose::clock::SharedClock;
 use crate::propose::survey::Surveys;
-use crate::reads::FollowerAcks;
 use crate::snapshotter::SnapshotReceivers;
 use crate::wire::{self, Body, Purpose, SnapshotBegin, SnapshotChunk, SnapshotEnd};
 

@@ -1,5 +1,6 @@
 mod leases;
 mod records;
+mod schedules;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use ferry_core::command::{
     ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, Step, TaskAction,
 };
 use ferry_core::rejection::{
-    OperationRefused, ScheduleNotFound, TaskNotFound, WorkerNotFound, WorkerTaken, WorkflowNotFound,
+    OperationRefused, TaskNotFound, WorkerNotFound, WorkerTaken, WorkflowNotFound,
 };
 use ferry_core::reply::Refused;
 use ferry_core::{Feature, Machine, Rejection};
@@ -341,27 +342,6 @@ impl CommandCheck<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Rejects a new schedule with the name of one that the caller may not change.
-    fn replaced_schedule(&self, schedule: &str) -> Result<(), Denied> {
-        let queue = self.machine.queue_of_schedule(schedule);
-        if queue.is_none_or(|queue| self.grants.allows(Permission::Manage, queue)) {
-            return Ok(());
-        }
-        let detail = "the schedule exists and belongs to another queue; use another name";
-        Err(Denied::Forbidden(ApiError::new(Code::Forbidden, detail)))
-    }
-
-    fn schedule(&self, schedule: &str) -> Result<(), Denied> {
-        let Some(queue) = self.machine.queue_of_schedule(schedule) else { return Ok(()) };
-        match self.grants.sees(Permission::Manage, queue)? {
-            true => Ok(()),
-            false => {
-                let missing = ScheduleNotFound { schedule: schedule.into() };
-                Err(Denied::Missing(Rejection::ScheduleNotFound(missing)))
-            }
-        }
     }
 
     /// Below format level 2, rejects a dequeue in the name of a worker that another API key has

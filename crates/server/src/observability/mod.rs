@@ -1,6 +1,7 @@
 //! Logs, metrics, time series, and the monitoring of disk space and memory.
 
 pub(crate) mod ballast;
+mod budget_keeper;
 mod exposition;
 mod histogram;
 pub(crate) mod history;

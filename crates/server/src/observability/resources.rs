@@ -14,13 +14,13 @@ use std::time::Duration;
 use ferry_core::TableRows;
 use ferry_replica::{Replica, Resource, Shortage, Space};
 use ferry_system::files::measure_disk;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::ballast::Ballast;
 use super::memory;
-use crate::budget::{Budget, keeper};
+use crate::budget::Budget;
 use crate::config::Config;
 use crate::parents::RefusedParents;
 
@@ -49,6 +49,8 @@ pub(crate) struct ResourceMonitor {
     pub(crate) state_bytes: AtomicU64,
     pub(crate) table_rows: watch::Sender<TableRows>,
     budget: Mutex<Budget>,
+    /// Notified when a request has taken space, or a shortage has begun or ended.
+    pub(crate) changed: Notify,
     pub(crate) refused_parents: RefusedParents,
 }
 
@@ -92,6 +94,7 @@ impl ResourceMonitor {
             state_bytes: AtomicU64::default(),
             table_rows: watch::Sender::default(),
             budget: Mutex::default(),
+            changed: Notify::new(),
             refused_parents: RefusedParents::default(),
         });
         monitor.measure(replica.clone()).await;
@@ -125,7 +128,7 @@ impl ResourceMonitor {
         tokio::select! {
                 biased;
                 () = self.keep_measuring(&replica) => {}
-                () = keeper::run(&self, &replica) => {}
+                () = super::budget_keeper::run(&self, &replica) => {}
         }
     }
 
@@ -148,7 +151,11 @@ impl ResourceMonitor {
                 }
                 checked_at = Instant::now();
             }
+            let was_short = self.own_space().shortage.is_some();
             self.measure(replica.clone()).await;
+            if self.own_space().shortage.is_some() != was_short {
+                self.changed.notify_one();
+            }
         }
     }
 

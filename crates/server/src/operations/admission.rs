@@ -58,6 +58,7 @@ pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Resul
 
 fn admit(services: &Services, command: &Command) -> Result<(), Refusal> {
     let (bytes, tasks) = (command.encoded_len() as u64, new_tasks(command) as u64);
+    services.resources.changed.notify_one();
     let are_children = matches!(command, Command::StartChildren(_));
     let admit = |ancestors| {
         services

@@ -3,9 +3,9 @@
 use ferry_core::command::RecordBorrowing;
 use ferry_core::{Command, Feature, Proposal};
 use ferry_replica::Replica;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::observability::resources::{INTERVAL, INTERVAL_SHORT, ResourceMonitor};
+use super::resources::{INTERVAL, INTERVAL_SHORT, ResourceMonitor};
 use crate::parents;
 
 pub(crate) async fn run(monitor: &ResourceMonitor, replica: &Replica) {
@@ -42,7 +42,9 @@ pub(crate) async fn run(monitor: &ResourceMonitor, replica: &Replica) {
                 && !monitor.budget().is_outdated()
                 && own.shortage.is_some() == monitor.own_space().shortage.is_some()
             {
-                sleep(INTERVAL_SHORT).await;
+                if timeout_at(start + INTERVAL, monitor.changed.notified()).await.is_ok() {
+                    sleep(INTERVAL_SHORT).await;
+                }
             }
         };
         tokio::select! {
