@@ -97,7 +97,7 @@ def test_dead_children_that_have_taken_all_room_can_be_redriven():
         )
 
 
-@pytest.mark.parametrize("fate", ["wait", "retry", "die"])
+@pytest.mark.parametrize("fate", ["wait", "retry", "die", "letter"])
 def test_children_borrow_a_bounded_amount_whatever_becomes_of_them(fate):
     def start(lease):
         for _ in range(20):
@@ -111,10 +111,17 @@ def test_children_borrow_a_bounded_amount_whatever_becomes_of_them(fate):
         nodes.start(1)
         return start(lease)
 
-    child = {"payload": 1, "type": "t", "on_failure": True, "delay_ms": DAY_MS * (fate == "wait")}
+    child = {
+        "payload": 1,
+        "type": "t",
+        "on_failure": fate != "letter",
+        "delay_ms": DAY_MS * (fate == "wait"),
+    }
     children = {"name": "c", "queue": "parts", "tasks": [child] * 400}
-    nack = {"dead": True} if fate == "die" else {"delay_ms": DAY_MS}
+    nack = {"dead": True} if fate in ("die", "letter") else {"delay_ms": DAY_MS}
     with all_reserved() as nodes:
+        if fate == "letter":
+            nodes.must(1, "PUT", "queues/parts", {"dead_letter_queue": "later"})
         for started, task in enumerate(
             nodes.must(1, "POST", "queues/q/dequeue", {"max": 12, "lease_ms": 600_000})["tasks"]
         ):
@@ -162,18 +169,25 @@ def test_no_other_work_takes_the_room_of_children(other):
         succeeds(
             "transactions", {"operations": [{"ack": {"lease": task["lease"]["id"]}}, *successors]}
         )
-        return queue == "next" and nodes.get("/v1/queues/next")["counts"]["ready"] > 1000
+        return queue == "next" and nodes.get("/v1/queues/next")["counts"]["ready"] > 600
 
     with all_reserved() as nodes:
         if other == "setting":
-            nodes.must(1, "PATCH", "queues/later", {"dead_letter_queue": "q"})
+            nodes.must(
+                1,
+                "PATCH",
+                "queues/later",
+                {"dead_letter_queue": "q", "key_rate": {"count": 1, "per_ms": 1}},
+            )
         else:
             wait_until(is_full, "the successors have borrowed")
         lease = nodes.must(1, "POST", "queues/q/dequeue", {})["tasks"][0]["lease"]["id"]
-        children = {"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 400}
+        children = {"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 300}
         # The first ones may start before the leader has measured again.
         for _ in range(3):
             wait_until(lambda: succeeds(f"leases/{lease}/children", children), "children start")
             nodes.must(
                 1, "POST", "tasks/change", {"action": "cancel", "filter": {"queue": "parts"}}
             )
+
+        hand_over(nodes, lease)

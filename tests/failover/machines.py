@@ -156,3 +156,6 @@ class Machines(ExitStack):
 
     def cut_off(self, node):
         return self.dropped(node, self.nodes)
+
+    def hidden_from_clients(self, node):
+        return self.dropped(node, [CLIENTS])

@@ -31,6 +31,27 @@ def test_applications_go_on_before_any_timeout_of_theirs():
             assert max(pauses.values()) < LEASE, (fault, pauses)
 
 
+def test_no_job_runs_twice_if_only_the_clients_lose_the_leader():
+    with Machines() as machines:
+        applications = [Application(machines, *it) for it in KINDS if it[1] == "pull"]
+        pauses = lose_leader(machines, applications, "hidden_from_clients")
+        assert all(it < LEASE for (_, kind), it in pauses.items() if kind != "result"), pauses
+
+
+def test_a_dequeue_that_arrives_after_its_repetition_leases_nothing():
+    def dequeue(**headers):
+        url = f"{machines.url(follower)}/v1/queues/q/dequeue"
+        return machines.http.post(url, json={}, headers={"idempotency-key": "k", **headers})
+
+    with Machines() as machines:
+        follower = roles(machines)[1]
+        machines.must(follower, "PUT", "queues/q", {})
+        assert dequeue(**{"ferry-retries": "1"}).json()["tasks"] == []
+        enqueue(machines, follower)
+        assert dequeue().status_code == 408
+        assert len(dequeue(**{"ferry-retries": "2"}).json()["tasks"]) == 1
+
+
 def test_silence_replaces_two_of_five_nodes_and_their_early_return_is_counted():
     with Machines(5, **NEVER, leader_silence_ms=300) as machines:
         leader, follower, witness, *_ = roles(machines)

@@ -65,7 +65,7 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def do_GET(self):
-        if not self.path.startswith("/v1/cluster/liveness"):
+        if not self.path.startswith(("/v1/cluster/liveness", "/livez")):
             return self.do_POST()
         node = self.server
         if node.is_frozen or ("?" in self.path and not self.path.endswith("=none")):

@@ -8,6 +8,8 @@ pub const FERRY_INDEX: &str = "ferry-index";
 pub const FERRY_NODE: &str = "ferry-node";
 /// The time limit of a request, in milliseconds.
 pub const FERRY_TIMEOUT_MS: &str = "ferry-timeout-ms";
+/// The number of earlier attempts of a dequeue, which then lease no more tasks.
+pub const FERRY_RETRIES: &str = "ferry-retries";
 /// `true` if the response repeats the response to an earlier request with the same idempotency key.
 pub const FERRY_REPLAYED: &str = "ferry-replayed";
 /// The maximum age of the state that a stale read returns, in milliseconds.

@@ -31,6 +31,8 @@ pub(crate) struct Call {
     /// True if the response may lack the payload of a new task.
     pub(crate) is_minimal: bool,
     pub(crate) retry: Retry,
+    /// The number of earlier attempts, for a dequeue.
+    pub(crate) retries: usize,
     pub(crate) traceparent: Option<String>,
     /// Time that the node may wait for a task before it responds. Zero except for dequeues.
     pub(crate) wait: Duration,
@@ -80,6 +82,11 @@ impl Call {
                     continue;
                 }
                 attempt
+            } else if server != first && self.path.ends_with("/dequeue") {
+                // The copy must have the same key.
+                self.key(shared);
+                let call = Self { retries: server - first, ..Self::clone(self) };
+                Box::pin(call.attempt(shared, &node, deadline)).await
             } else {
                 Box::pin(self.attempt(shared, &node, deadline)).await
             };
@@ -212,6 +219,9 @@ impl Call {
         if let Some(key) = self.key(shared) {
             request = request.header(headers::IDEMPOTENCY_KEY, key.as_str());
         }
+        if self.retries > 0 {
+            request = request.header(headers::FERRY_RETRIES, self.retries);
+        }
         if self.is_minimal {
             request = request.header(headers::PREFER, headers::RETURN_MINIMAL);
         }
@@ -249,6 +259,7 @@ impl Call {
                 }
                 attempt
             }
+            never = lookout::probe(shared, server.index), if self.wait.is_zero() => match never {},
             () = lookout::until_lost(shared, server.index), if may_move => Attempt::Unknown(server.lost()),
         }
     }

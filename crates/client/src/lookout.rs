@@ -1,9 +1,11 @@
 //! Keeps one verdict on each node for all requests.
 //!
 //! While a request waits for a node, the other nodes are asked which nodes the cluster has lost. All
-//! requests then leave those. A node that is only slow keeps its requests.
+//! requests then leave those. A node that is only slow keeps its requests. A node that only
+//! this client has lost is found by a probe, when a request that should be quick waits for it.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +23,8 @@ use crate::process::Process;
 const PATIENCE: Duration = Duration::from_millis(200);
 /// The questions end when no attempt has waited for this time.
 const LINGER: Duration = Duration::from_secs(2);
+/// A node that answers no probe for this time, while another one answers, is avoided for as long.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Least time between two questions that bring no news, and after one that a node has refused.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -44,6 +48,8 @@ struct Node {
     waited_at: Option<Instant>,
     timeouts: u64,
     is_asked: bool,
+    probed_at: Option<Instant>,
+    silent_at: Option<Instant>,
     /// Its last answer, for as long as it would report a change.
     report: Option<(Instant, Liveness)>,
 }
@@ -58,7 +64,11 @@ impl State {
         let Some((_, Liveness { live, lost, .. })) = reports.max_by_key(|it| it.0) else {
             return false;
         };
-        match self.nodes.get(&index).and_then(|it| it.id) {
+        let node = self.nodes.get(&index);
+        if node.and_then(|it| it.silent_at).is_some_and(|at| at.elapsed() < PROBE_TIMEOUT) {
+            return true;
+        }
+        match node.and_then(|it| it.id) {
             Some(id) => lost.contains(&id),
             // It has never answered, and all live nodes have other URLs.
             None => {
@@ -145,6 +155,23 @@ pub(crate) async fn until_lost(shared: &Arc<Shared>, index: usize) {
         let _ = news.wait_for(|it| it.is_lost(index) || has_timed_out(it)).await;
     }
     shared.servers.skip(index);
+}
+
+/// Checks that a node still answers this client, once an attempt waits for it.
+pub(crate) async fn probe(shared: &Shared, index: usize) -> Infallible {
+    sleep(PATIENCE).await;
+    let is_due = |it: &mut State| {
+        let node = it.node(index);
+        node.probed_at.take_if(|at| at.elapsed() > PAUSE);
+        node.probed_at.is_none() && node.probed_at.replace(Instant::now()).is_none()
+    };
+    if shared.servers.count() > 1 && shared.lookout.with(is_due) {
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, ask(shared, index, None)).await;
+        if answer.map_or(true, |it| it.is_err_and(|error| error.is_timeout())) {
+            shared.lookout.0.send_modify(|it| it.node(index).silent_at = Some(Instant::now()));
+        }
+    }
+    std::future::pending().await
 }
 
 async fn ask_while_needed(asked: Undo) {

@@ -354,7 +354,7 @@ fn check_bounds(golden: &mut Golden) {
     golden.check(("row-counters-bounds", counters));
     golden
         .check(("row-counters-upgraded", CountersRow { predates_reservations: true, ..counters }));
-    let load_before_borrowing = Some(Load { tasks: 917, growth_bytes: 918, ..Load::default() });
+    let load_before_borrowing = Some(Load { tasks: 917, growth_bytes: 918 });
     golden.check(("row-counters-borrowing", CountersRow { load_before_borrowing, ..counters }));
     let old = OldKeyRules { updated: Some("k".into()), fair: true, key_concurrency: Some(506) };
     let queue = QueueRow { old_key_rules: Some(Box::new(old)), ..rows().queue };

@@ -14,6 +14,8 @@ const COPIES: u64 = 3;
 
 /// Borrowed memory counts this many times until it is measured, so that it never exceeds its share.
 const BORROWED_FACTOR: u64 = 4;
+/// One step of a bulk retry reserves as much memory as this many new tasks.
+const RETRY_STEP_TASKS: u64 = 250;
 /// A shortage of memory evicts this many rows of a table at a time, and leaves those of `TABLES_MIN`.
 const EVICTED_ROWS: u64 = 2_500;
 const TABLES_MIN: TableLimits = TableLimits {
@@ -45,7 +47,7 @@ pub(crate) struct Cost {
     pub(crate) bytes: u64,
     pub(crate) tasks: u64,
     pub(crate) are_children: bool,
-    /// For children, the ancestors of their parent.
+    /// The ancestors of the task that adds them.
     pub(crate) ancestors: u32,
 }
 
@@ -101,8 +103,6 @@ impl Budget {
         self.borrowed = Load {
             tasks: load.tasks.saturating_sub(before.tasks),
             growth_bytes: load.growth_bytes.saturating_sub(before.growth_bytes),
-            dead: load.dead.saturating_sub(before.dead),
-            children_bytes: load.children_bytes.saturating_sub(before.children_bytes),
         };
         self.load_before_borrowing
     }
@@ -138,7 +138,8 @@ impl Budget {
         };
         refusal.map_or(Ok(()), Err)?;
         self.recent.bytes += cost.bytes;
-        self.recent.tasks += cost.tasks;
+        let is_retry = demand == Demand::FollowUp && cost.tasks == 0;
+        self.recent.tasks += if is_retry { RETRY_STEP_TASKS } else { cost.tasks };
         Ok(())
     }
 
@@ -190,20 +191,20 @@ impl Budget {
     /// the reserve. Each generation leaves a part of that to the next, whose end frees memory.
     fn may_borrow(&self, cost: Cost) -> bool {
         let [ancestors, last] = [cost.ancestors, RoomWait::ANCESTORS_MAX].map(u64::from);
+        // New tasks depend only on the count, which no retry, death, move or setting raises much.
         // A retry adds no task, and is how dead children give their memory back.
-        let by_count = self.borrowed.tasks * Load::TASK_BYTES * cost.tasks.min(1);
-        let mut borrowed = by_count.max(self.borrowed.growth_bytes);
-        if cost.are_children {
-            // What other work has added may return only after children have run.
-            borrowed =
-                borrowed.min(self.borrowed.children_bytes + self.borrowed.dead * Load::TASK_BYTES);
-        }
+        let borrowed = match cost.tasks {
+            0 => self.borrowed.growth_bytes,
+            _ => self.borrowed.tasks * Load::TASK_BYTES,
+        };
         self.nodes.iter().all(|(_, space)| {
             space.memory.is_none_or(|memory| {
                 let quarter = memory.reserve_bytes() / 4;
                 // The first generations get the most, and the last ones still room for a task.
                 let left =
                     quarter * 7 / 8 / (2 + ancestors) + quarter / 16 * (last - ancestors) / last;
+                // Other work outside of families leaves room for the children that it may need.
+                let left = if cost.are_children || ancestors > 0 { left } else { quarter * 3 / 4 };
                 let taken = BORROWED_FACTOR * self.taken(memory, cost) + left;
                 borrowed + taken <= quarter && space.unused_memory_bytes >= quarter / 2 + taken
             })

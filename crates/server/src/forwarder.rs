@@ -34,12 +34,13 @@ use crate::request::ApiRequest;
 use crate::response;
 
 /// Request headers that the leader needs.
-const REQUEST_HEADERS: [HeaderName; 7] = [
+const REQUEST_HEADERS: [HeaderName; 8] = [
     ACCEPT,
     AUTHORIZATION,
     CONTENT_TYPE,
     CONTENT_ENCODING,
     HeaderName::from_static(names::IDEMPOTENCY_KEY),
+    HeaderName::from_static(names::FERRY_RETRIES),
     HeaderName::from_static(names::PREFER),
     HeaderName::from_static(names::TRACEPARENT),
 ];

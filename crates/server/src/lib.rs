@@ -28,6 +28,7 @@ mod operations;
 mod parents;
 mod request;
 mod response;
+mod retried;
 mod routes;
 mod run;
 mod schedules;

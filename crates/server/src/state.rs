@@ -25,6 +25,7 @@ use crate::observability::metrics::HttpMetrics;
 use crate::observability::resources::ResourceMonitor;
 use crate::request::{ApiRequest, BodyMemory};
 use crate::response::ApiError;
+use crate::retried::RetriedDequeues;
 use crate::schedules::FiringMetrics;
 use crate::shares::{Share, Shares};
 use crate::waiters::Waiters;
@@ -103,6 +104,7 @@ pub(crate) struct NodeServices {
     pub(crate) waiters: Arc<Waiters>,
     /// Shares of assignment streams and of requests that wait for results.
     pub(crate) long_requests: Arc<Shares>,
+    pub(crate) retried_dequeues: RetriedDequeues,
     pub(crate) event_streams: Arc<Shares>,
     /// Shares of the reads of event streams.
     pub(crate) event_reads: Arc<Shares>,

@@ -130,6 +130,7 @@ export class Cluster implements Sender {
         waitMs -= waitedMs;
         // A write cannot change, because it has a key.
         if (request.method === "GET" && request.waitMs) Object.assign(request, { waitMs: 0, prefer: undefined });
+        if (request.path.endsWith("/dequeue")) request.retries = (request.retries ?? 0) + 1;
         reasons = { ...reasons, [connection.url]: `${connection.url}: ${error.message}` };
         const endsRound = (tried + 1) % this.#nodes.length === 0;
         const pauseMs = Math.max(error.retryAfterMs, endsRound ? delayMs : 0);
@@ -186,6 +187,7 @@ export class Cluster implements Sender {
       request.key ??= newKey();
       headers["idempotency-key"] = request.key;
     }
+    if (request.retries) headers["ferry-retries"] = String(request.retries);
     if (request.prefer) headers.prefer = request.prefer;
     if (request.traceparent) headers.traceparent = request.traceparent;
     if (body !== undefined) {

@@ -2,7 +2,8 @@
  * Keeps one verdict on each node for all requests.
  *
  * While a request waits for a node, the other nodes are asked which nodes the cluster has lost. All requests then leave
- * those. A node that is only slow keeps its requests.
+ * those. A node that is only slow keeps its requests. A node that only this client has lost is found by a probe, when a
+ * request that should be quick waits for it.
  */
 
 import { performance } from "node:perf_hooks";
@@ -18,6 +19,8 @@ const PATIENCE_MS = 200;
 // The questions end when no attempt has waited for this time.
 const LINGER_MS = 2_000;
 const CONNECT_TIMEOUT_MS = 2_000;
+// A node that answers no probe for this time, while another one answers, is avoided for as long.
+const PROBE_TIMEOUT_MS = 2_000;
 const QUESTION_TIMEOUT_MS = 30_000;
 // Least time between two questions that bring no news, and after one that a node has refused.
 const PAUSE_MS = 1_000;
@@ -32,6 +35,8 @@ interface Node {
   waiting: number;
   waitedAt: number;
   isAsked: boolean;
+  probedAt: number;
+  silentAt: number;
 }
 
 interface Report {
@@ -46,7 +51,7 @@ export class Lookout {
   readonly #reports = new Map<Node, Report>();
 
   constructor(connections: Connection[], apiKey: ApiKey) {
-    const idle = { waiting: 0, waitedAt: -Infinity, isAsked: false };
+    const idle = { waiting: 0, waitedAt: -Infinity, isAsked: false, probedAt: -Infinity, silentAt: -Infinity };
     this.#nodes = connections.map((connection) => ({ connection, attempts: new Set(), ...idle }));
     this.#apiKey = apiKey;
   }
@@ -66,6 +71,7 @@ export class Lookout {
       isWaiting = true;
       node.waiting += 1;
       for (const other of this.#nodes) if (!other.isAsked && this.#needs(other)) void this.#keepAsking(other);
+      if (!message.waitMs && !message.onLine) this.#probe(node);
     }, PATIENCE_MS);
     try {
       return await connection.exchange(message, (given) => {
@@ -88,6 +94,7 @@ export class Lookout {
 
   #isLost(node: Node): boolean {
     const report = [...this.#reports.values()].at(-1);
+    if (report && performance.now() - node.silentAt < PROBE_TIMEOUT_MS) return true;
     if (!report?.lost.length) return false;
     if (node.id !== undefined) return report.lost.includes(node.id);
     // It has never answered, and all live nodes have other URLs.
@@ -98,6 +105,16 @@ export class Lookout {
   #needs(asked: Node): boolean {
     const awaited = this.#nodes.filter((node) => node.waiting > 0 || performance.now() - node.waitedAt < LINGER_MS);
     return awaited.some((node) => node !== asked || node.id === undefined || this.#isLost(node));
+  }
+
+  #probe(node: Node): void {
+    if (performance.now() - node.probedAt < PAUSE_MS) return;
+    node.probedAt = performance.now();
+    const probe = { method: "GET", path: "/livez", headers: {}, silenceMs: PROBE_TIMEOUT_MS, isInBackground: true };
+    untraced(() => node.connection.exchange(probe)).catch((error) => {
+      if (error instanceof TimedOut) node.silentAt = performance.now();
+      if (this.#isLost(node)) giveUp(node);
+    });
   }
 
   async #keepAsking(node: Node): Promise<void> {

@@ -22,6 +22,8 @@ export interface Request {
   timeoutMs?: number;
   /** A field without which a successful response cannot come from a node. */
   expects?: string;
+  /** The number of earlier attempts, for a dequeue. */
+  retries?: number;
   prefer?: string;
   traceparent?: string;
   /** Ends the wait for the response. The request may still take effect. */

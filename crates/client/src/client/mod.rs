@@ -277,6 +277,7 @@ impl Client {
             path: route.path_with(parameter.unwrap_or_default()),
             is_combinable: routes::COMBINABLE.contains(&route),
             is_minimal: false,
+            retries: 0,
             query: Vec::new(),
             body: None,
             retry: Retry::IfNotApplied,

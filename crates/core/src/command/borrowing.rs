@@ -11,18 +11,12 @@ pub struct RecordBorrowing {
 /// The tasks that no shortage evicts.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Load {
-    /// Number of unfinished and dead tasks.
+    /// Number of unfinished and dead tasks, with the failure tasks that they may add. Three locks count as a task.
     #[prost(uint64, tag = "1")]
     pub tasks: u64,
     /// Memory that they may still take.
     #[prost(uint64, tag = "2")]
     pub growth_bytes: u64,
-    /// Number of dead tasks.
-    #[prost(uint64, tag = "3")]
-    pub dead: u64,
-    /// Memory with which the unfinished children count.
-    #[prost(uint64, tag = "4")]
-    pub children_bytes: u64,
 }
 
 impl Load {

@@ -36,13 +36,9 @@ impl Machine {
     }
 
     pub fn load(&self) -> Load {
-        let counts = || self.queues.active().map(|(_, queue)| queue.counts());
-        Load {
-            tasks: counts().map(|it| it.unfinished() + it.dead).sum(),
-            growth_bytes: self.growth_bytes(),
-            dead: counts().map(|it| it.dead).sum(),
-            children_bytes: self.tasks.loans(),
-        }
+        let counts = self.queues.active().map(|(_, queue)| queue.counts());
+        let tasks = counts.map(|it| it.unfinished() + it.dead).sum::<u64>();
+        Load { tasks: tasks + self.tasks.extra_weight(), growth_bytes: self.growth_bytes() }
     }
 
     pub const fn load_before_borrowing(&self) -> Option<Load> {

@@ -79,7 +79,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
         (
             "command-record-borrowing",
             Command::RecordBorrowing(RecordBorrowing {
-                since: Some(Load { tasks: 915, growth_bytes: 916, dead: 919, children_bytes: 920 }),
+                since: Some(Load { tasks: 915, growth_bytes: 916 }),
             }),
         ),
     ];

@@ -30,7 +30,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         40 => children(),
         2 => Just(RandomCommand::Plain(backup)),
         2 => option::of(0..3_u64).prop_map(|tasks| {
-            let since = tasks.map(|tasks| Load { tasks, ..Load::default() });
+            let since = tasks.map(|tasks| Load { tasks, growth_bytes: 1 });
             RandomCommand::Plain(Command::RecordBorrowing(RecordBorrowing { since }))
         }),
     ];

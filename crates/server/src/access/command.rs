@@ -6,8 +6,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ferry_api::CheckedDequeue;
 use ferry_api::routes::Access;
-use ferry_api::{CheckedDequeue, Code};
 use ferry_core::command::{
     ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, Step, TaskAction,
 };

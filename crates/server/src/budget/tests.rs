@@ -1,6 +1,6 @@
 use super::*;
 
-const SMALL: Cost = Cost { bytes: 10, tasks: 1, are_children: false, ancestors: 0 };
+const SMALL: Cost = Cost { bytes: 10, tasks: 1, are_children: true, ancestors: 0 };
 
 /// Three voters with a minimum of 800 bytes.
 fn budget(free: &[u64]) -> Budget {
@@ -62,10 +62,10 @@ fn each_generation_of_children_leaves_memory_to_the_next() {
 fn borrowed_memory_counts_until_its_tasks_have_finished() {
     let mut budget = memory(0, 900_000);
     let admitted = [(500, 0), (600, 0), (500, 100 << 10), (500, 0)].map(|(tasks, growth_bytes)| {
-        budget.update_load(Load { tasks, growth_bytes, ..Load::default() }, None, true);
+        budget.update_load(Load { tasks, growth_bytes }, None, true);
         budget.admit(Demand::FollowUp, SMALL).is_ok()
     });
-    assert_eq!(admitted, [true, false, false, true]);
+    assert_eq!(admitted, [true, false, true, true]);
 }
 
 #[test]

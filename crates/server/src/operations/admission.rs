@@ -66,16 +66,15 @@ fn admit(services: &Services, command: &Command) -> Result<(), Refusal> {
             .budget()
             .admit(demand(command), Cost { bytes, tasks, are_children, ancestors })
     };
+    let ancestors = |task| services.replica.view(|_, it| it.room_wait(TaskId::new(task)).ancestors);
     let Command::StartChildren(start) = command else {
         // Successors that only replace their tasks can take the last room.
-        return admit(if (1..=acks(command)).contains(&tasks) {
-            RoomWait::ANCESTORS_MAX
-        } else {
-            0
+        return admit(match acks(command).next() {
+            Some(_) if tasks <= acks(command).count() as u64 => RoomWait::ANCESTORS_MAX,
+            first => first.map_or(0, ancestors),
         });
     };
-    let room = services.replica.view(|_, machine| machine.room_wait(TaskId::new(start.task)));
-    let admitted = admit(room.ancestors);
+    let admitted = admit(ancestors(start.task));
     services.resources.refused_parents.note(start.token, admitted.is_err());
     admitted
 }
@@ -167,9 +166,12 @@ fn new_tasks(command: &Command) -> usize {
 }
 
 /// Returns the number of tasks that a transaction completes.
-fn acks(command: &Command) -> u64 {
-    let Command::Transact(transact) = command else { return 0 };
-    transact.operations.iter().filter(|it| matches!(it.step, Some(Step::Ack(_)))).count() as u64
+/// Returns the tasks that a transaction acks.
+fn acks(command: &Command) -> impl Iterator<Item = u64> {
+    let operations = if let Command::Transact(all) = command { &all.operations[..] } else { &[] };
+    operations
+        .iter()
+        .filter_map(|it| if let Some(Step::Ack(ack)) = &it.step { Some(ack.task) } else { None })
 }
 
 /// Firings also add tasks, but `schedules` proposes none during a shortage.
@@ -192,7 +194,7 @@ pub(super) fn demand(command: &Command) -> Demand {
             Demand::Results
         }
         Command::Transact(transact) if transact.operations.iter().any(adds) => {
-            if acks(command) > 0 { Demand::FollowUp } else { Demand::Tasks }
+            if acks(command).next().is_some() { Demand::FollowUp } else { Demand::Tasks }
         }
         Command::ChangeTask(change) if change.payload.is_some() => Demand::Tasks,
         // Ordinary workers are needed to end a shortage.

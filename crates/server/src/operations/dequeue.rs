@@ -177,6 +177,11 @@ impl<'a> DequeueOperation<'a> {
                 wake_next_waiters(&self.services.replica, &self.dequeue.queues, &waiter);
                 return Ok(Respond(self.empty_response(index)));
             }
+            if !self.services.retried_dequeues.is_latest(self.request) {
+                wake_next_waiters(&self.services.replica, &self.dequeue.queues, &waiter);
+                let detail = "a later attempt with this idempotency key has arrived; use a new key";
+                return Err(ApiError::new(Code::RequestTimeout, detail));
+            }
             match self.advance(phase, &waiter).await? {
                 Continue(next) => phase = next,
                 Break(outcome) => return Ok(outcome),

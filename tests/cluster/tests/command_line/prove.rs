@@ -34,8 +34,8 @@ async fn a_local_cluster_survives_kills_freezes_and_partitions() {
     for (fault, kind) in [(1, "frozen"), (2, "cut_off")] {
         let fault = &verdict["faults"][fault];
         assert_eq!(fault["kind"], kind);
-        // These faults are only noticed after an election timeout.
-        assert!(fault["max_ms"].as_u64() >= Some(400), "the fault had no effect: {fault}");
+        // These faults are only noticed after a silence of the leader.
+        assert!(fault["max_ms"].as_u64() >= Some(150), "the fault had no effect: {fault}");
     }
     assert!(report.contains("Passed") && report.contains(": cut off</title>"));
 }

@@ -119,7 +119,11 @@ class Cluster:
             return Watch()
         lookout = self._lookout.get
         return Watch(
-            lambda it: lookout().begin(url, it), lambda it: lookout().end(url, it, linger), PATIENCE
+            lambda it, limit: lookout().begin(
+                url, it, is_poll=limit > NODE_TIMEOUT + RESPONSE_DELAY
+            ),
+            lambda it: lookout().end(url, it, linger),
+            PATIENCE,
         )
 
     def check_node(self, url: str) -> None:
@@ -265,6 +269,8 @@ class Retries:
         self._deadline, self._wait = self._deadline + waited, self._wait - waited
         self._request.stop_waiting()
         self._index += 1
+        if self._request.path.endswith("/dequeue"):
+            self._request.headers["ferry-retries"] = str(self._index - self._first)
         pause = error.retry_after
         if (self._index - self._first) % len(servers.urls) == 0:
             pause, self._delay = max(pause, self._delay), min(self._delay * 2, DELAY_MAX)

@@ -1,7 +1,8 @@
 """Keeps one verdict on each node for all requests.
 
 While a request waits for a node, threads ask the other nodes which nodes the cluster has lost. All
-requests then leave those. A node that is only slow keeps its requests.
+requests then leave those. A node that is only slow keeps its requests. A node that only this
+client has lost is found by a probe, when a request that should be quick waits for it.
 """
 
 from __future__ import annotations
@@ -11,9 +12,10 @@ import json
 import math
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ferry_queue.process import identity, is_uwsgi_master
 from ferry_queue.transport.credentials import ApiKey, Authority
@@ -26,6 +28,8 @@ PATIENCE = 0.2
 # With asyncio, the questions end when no attempt has waited for this time.
 LINGER = 2.0
 CONNECT_TIMEOUT = 2.0
+# A node that answers no probe for this time, while another one answers, is avoided for as long.
+PROBE_TIMEOUT = 2.0
 QUESTION_TIMEOUT = 30.0
 # Least time between two questions that bring no news, and after one that a node has refused.
 PAUSE = 1.0
@@ -52,9 +56,23 @@ class Node:
     waits: set[Interrupt] = field(default_factory=set)
     awaited_until: float = -math.inf
     refuses_until: float = -math.inf
+    probe: threading.Thread | None = None
+    probed_at: float = -math.inf
+    silent_at: float = -math.inf
     # The thread that asks it, and what ends the waits of that.
     thread: threading.Thread | None = None
     questions: set[Interrupt] = field(default_factory=set)
+
+
+def start_thread(run: Callable[[Any], None], argument: object) -> threading.Thread | None:
+    """Returns None in a process that must not start threads, or that exits."""
+    if is_uwsgi_master():
+        return None
+    thread = threading.Thread(target=run, args=[argument], name="ferry-lookout", daemon=True)
+    with contextlib.suppress(RuntimeError):
+        thread.start()
+        return thread
+    return None
 
 
 class Lookout:
@@ -72,22 +90,18 @@ class Lookout:
         """Returns True if no attempt should be made at this node."""
         return bool(self._reports) and self._is_lost(self.nodes[url])
 
-    def begin(self, url: str, interrupt: Interrupt) -> None:
+    def begin(self, url: str, interrupt: Interrupt, *, is_poll: bool) -> None:
         """Calls `interrupt` if the node is lost before `end`."""
         with self._lock:
             self.nodes[url].waits.add(interrupt)
             if self.is_lost(url):
                 interrupt()
             for node in self.nodes.values():
-                if node.thread is None and self._needs(node) and not is_uwsgi_master():
-                    node.thread = threading.Thread(
-                        target=self._keep_asking, args=[node], name="ferry-lookout", daemon=True
-                    )
-                    try:
-                        node.thread.start()
-                    except RuntimeError:
-                        # Python starts no threads while it exits.
-                        node.thread = None
+                if node.thread is None and self._needs(node):
+                    node.thread = start_thread(self._keep_asking, node)
+            node = self.nodes[url]
+            if not is_poll and node.probe is None and time.monotonic() > node.probed_at + PAUSE:
+                node.probed_at, node.probe = time.monotonic(), start_thread(self._probe, url)
 
     def end(self, url: str, interrupt: Interrupt, linger: float) -> None:
         """Ends a wait. The questions go on for `linger` seconds."""
@@ -112,6 +126,8 @@ class Lookout:
 
     def _is_lost(self, node: Node) -> bool:
         report = max(self._reports.copy().values(), default=None)
+        if report and time.monotonic() < node.silent_at + PROBE_TIMEOUT:
+            return True
         if report is None or not report.lost:
             return False
         if node.id is None:
@@ -136,9 +152,23 @@ class Lookout:
             for node in ending:
                 for interrupt in list(node.questions):
                     interrupt()
-        for thread in ending.values():
+            probes = [it.probe for it in self.nodes.values() if it.probe and not self._is_lost(it)]
+        for thread in [*ending.values(), *probes] if ending else []:
             if thread is not threading.current_thread():
                 thread.join(END_WAIT)
+
+    def _probe(self, url: str) -> None:
+        node = self.nodes[url]
+        message = node.endpoint.message("GET", "/livez", {"connection": "close"}, b"")
+        try:
+            Sockets(node.endpoint, self._authority).exchange(message, PROBE_TIMEOUT, PROBE_TIMEOUT)
+        except OSError as error:
+            if isinstance(error.__cause__ or error, TimeoutError):
+                node.silent_at = time.monotonic()
+        with self._lock:
+            node.probe = None
+            if self.is_lost(url):
+                self.give_up(url)
 
     def _keep_asking(self, node: Node) -> None:
         watch = Watch(partial(self._may_wait, node), partial(self._has_waited, node), 0, PAUSE)
@@ -161,7 +191,7 @@ class Lookout:
                 self._reports.pop(node, None)
             return node.thread is not None
 
-    def _may_wait(self, node: Node, interrupt: Interrupt) -> None:
+    def _may_wait(self, node: Node, interrupt: Interrupt, _limit: float) -> None:
         with self._lock:
             if not self._needs(node):
                 raise ConnectionError("no attempt waits")

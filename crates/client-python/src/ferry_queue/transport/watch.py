@@ -21,8 +21,8 @@ LOST = "the node is lost"
 class Watch:
     """The observer of the waits for one node. By default, there is none."""
 
-    # The observer may interrupt a wait between these two calls.
-    begin: Callable[[Interrupt], None] = lambda _: None
+    # The observer may interrupt a wait between these two calls. The first gets its time limit.
+    begin: Callable[[Interrupt, float], None] = lambda *_: None
     end: Callable[[Interrupt], None] = lambda _: None
     # Seconds after which an operation counts as waiting, and after which a wait begins again.
     patience: float = math.inf
@@ -57,7 +57,7 @@ class Watch:
                 plain.shutdown(connection, socket.SHUT_RDWR)  # type: ignore[union-attr]
 
         try:
-            self.begin(interrupt)
+            self.begin(interrupt, connection.gettimeout() or 0)
             try:
                 result = operation(*given)
             except OSError:
@@ -93,7 +93,7 @@ class Alarm:
             self._fail(TimeoutError("timed out"))
             return
         self._is_waiting, self._timer = True, self._loop.call_later(rest, self._wait, 0)
-        self._watch.begin(self._interrupt)
+        self._watch.begin(self._interrupt, rest)
 
     def _interrupt(self) -> None:
         # The loop may be closed.

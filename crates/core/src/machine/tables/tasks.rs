@@ -45,8 +45,8 @@ struct TaskIndexes {
     kept_for_workflows: BTreeSet<TaskId>,
     /// Sum of [`Task::growth`].
     growth: u64,
-    /// Sum of [`Task::loan`].
-    loans: u64,
+    /// Sum of [`Task::extra_weight`].
+    extra_weight: u64,
     room: RoomIndex,
 }
 
@@ -86,8 +86,8 @@ impl Tasks {
         self.shared_errors.range((key, TaskId::new(0))..).next().is_some_and(|pair| pair.0 == key)
     }
 
-    pub(crate) const fn loans(&self) -> u64 {
-        self.indexes.loans
+    pub(crate) const fn extra_weight(&self) -> u64 {
+        self.indexes.extra_weight
     }
 
     pub(crate) const fn growth(&self) -> u64 {
@@ -254,7 +254,6 @@ impl Tasks {
     /// Records that a child, which may have been removed, owes no outcome any more.
     pub(crate) fn unlink(&mut self, parent: TaskId, id: TaskId) {
         if let Some(mut task) = self.table.get_mut(id) {
-            self.indexes.loans -= task.loan();
             task.durable_mut().owes_outcome = false;
         }
         self.children.remove(&(parent, id));
@@ -310,9 +309,9 @@ impl Tasks {
 impl TaskIndexes {
     fn insert(&mut self, id: TaskId, task: &Task) {
         self.growth += task.growth();
+        self.extra_weight += task.extra_weight();
         if let Some(durable) = task.durable() {
             self.room.update(id, task, durable, true);
-            self.loans += task.loan();
         }
         if let Some(deadline) = task.deadline() {
             self.deadlines.insert((deadline, id));
@@ -327,9 +326,9 @@ impl TaskIndexes {
 
     fn remove(&mut self, id: TaskId, task: &Task) {
         self.growth -= task.growth();
+        self.extra_weight -= task.extra_weight();
         if let Some(durable) = task.durable() {
             self.room.update(id, task, durable, false);
-            self.loans -= task.loan();
         }
         if let Some(deadline) = task.deadline() {
             self.deadlines.remove(&(deadline, id));

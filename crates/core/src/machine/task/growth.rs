@@ -2,7 +2,6 @@
 //! part of the format. A law in `tests/expensive` compares them with real allocations.
 
 use super::{Task, TaskState};
-use crate::command::Load;
 
 /// The details, with an entry in the index of deadlines.
 const DETAILS: u64 = 112;
@@ -18,10 +17,10 @@ pub(crate) const DEATH_BYTES: u64 = 160;
 pub(crate) const KEY_BYTES: u64 = 300;
 
 impl Task {
-    /// Returns the bytes with which an unfinished child counts in a shortage, or else 0.
-    pub(crate) fn loan(&self) -> u64 {
-        let is_child = self.is_unfinished() && self.owed_parent().is_some();
-        if is_child { self.growth().max(Load::TASK_BYTES) } else { 0 }
+    /// Returns the further tasks that this one counts as in a shortage: its failure task, and its locks.
+    pub(crate) fn extra_weight(&self) -> u64 {
+        let options = self.options.as_ref().filter(|_| self.is_unfinished());
+        options.map_or(0, |it| u64::from(it.rules.on_failure) + self.locks().len() as u64 / 3)
     }
 
     /// Returns the bytes that the rest of its life can add, without those that depend on its queue.
