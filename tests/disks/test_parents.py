@@ -177,7 +177,7 @@ def test_no_other_work_takes_the_room_of_children(other):
                 1,
                 "PATCH",
                 "queues/later",
-                {"dead_letter_queue": "q", "key_rate": {"count": 1, "per_ms": 1}},
+                {"dead_letter_queue": "q", "key_rate": {"per_second": 1}},
             )
         else:
             wait_until(is_full, "the successors have borrowed")

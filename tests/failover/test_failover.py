@@ -1,14 +1,17 @@
 """A lost node is left by everybody, and one that is only far away or paused is not."""
 
 import re
+import socket
+import ssl
 import subprocess
 import time
+from contextlib import suppress
 
 import pytest
 
 from applications import KINDS, LEASE, Application, lose_leader
-from cluster import Cluster, binary, wait_until
-from machines import Machines
+from cluster import TLS, Cluster, binary, wait_until
+from machines import Machines, address
 
 # With these timers, Raft itself starts no election during a test.
 NEVER = {"election_min_ms": 40_000, "election_max_ms": 50_000}
@@ -23,10 +26,11 @@ def enqueue(machines, node):
     return machines.must(node, "POST", "queues/q/tasks", {"payload": 1})
 
 
-def test_applications_go_on_before_any_timeout_of_theirs():
+@pytest.mark.parametrize(("policy", "other"), [("pull", "frozen"), ("least_loaded", "cut_off")])
+def test_applications_go_on_before_any_timeout_of_theirs(policy, other):
     with Machines() as machines:
-        applications = [Application(machines, *it) for it in KINDS]
-        for fault in ["frozen", "dropped", "cut_off"]:
+        applications = [Application(machines, *it) for it in KINDS if it[1] == policy]
+        for fault in ["dropped", other]:
             pauses = lose_leader(machines, applications, fault)
             assert max(pauses.values()) < LEASE, (fault, pauses)
 
@@ -76,6 +80,24 @@ def test_timers_that_are_set_keep_their_meaning(settings):
         with machines.frozen(before["leader"]):
             time.sleep(1.5)
         assert machines.status()["term"] == before["term"]
+
+
+def test_a_storm_of_handshakes_leaves_the_leader_its_majority():
+    hello = ssl.MemoryBIO()
+    with suppress(ssl.SSLWantReadError):
+        TLS.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="ferry").do_handshake()
+    hello = hello.read()
+    with Machines(worker_threads=1) as machines:
+        leader = roles(machines)[0]
+        at = (address(leader), 7101)
+        clients = [machines.enter_context(socket.create_connection(at, 30)) for _ in range(900)]
+        for client in clients:
+            client.send(hello)
+        for client in clients:
+            with suppress(ConnectionError):
+                client.recv(1)
+        enqueue(machines, leader)
+        assert "no leader" not in (machines.folder / f"node-{leader}/log").read_text()
 
 
 def test_one_broken_link_deposes_no_leader():

@@ -41,23 +41,20 @@ async fn the_leader_completes_a_change_whose_request_has_ended() {
     type Metrics = openraft::RaftMetrics<crate::raft::Config>;
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let (raft, removed) = (&leader.inner.raft, cluster.other_than(leader).node().get());
+    let (raft, removed) = (&leader.inner.raft, (1..=3).filter(|id| *id != leader.node().get()));
     let has_disks =
         |it: &Metrics| it.membership_config.nodes().all(|(_, node)| node.disk.is_some());
     raft.wait(Some(TIMEOUT)).metrics(has_disks, "the disks").await.expect("they are recorded");
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     let is_joint = |it: &Metrics| it.membership_config.membership().get_joint_config().len() > 1;
-    let mut requests = Vec::new();
+    // A change of two voters has two steps.
     // One poll proposes the first step. That fails until the previous change is committed.
     while raft.wait(Some(TIMEOUT / 100)).metrics(is_joint, "the first step").await.is_err() {
         assert!(tokio::time::Instant::now() < deadline);
-        let change = openraft::ChangeMembers::RemoveVoters([removed].into());
-        let mut request = Box::pin(raft.change_membership(change, false));
-        assert!(futures::poll!(&mut request).is_pending());
-        requests.push(request);
+        let change = openraft::ChangeMembers::RemoveVoters(removed.clone().collect());
+        futures::FutureExt::now_or_never(raft.change_membership(change, false));
     }
-    drop(requests);
     let completed = raft.wait(Some(TIMEOUT)).metrics(|it| !is_joint(it), "the second step").await;
-    assert_eq!(completed.expect("the leader makes it").membership_config.nodes().count(), 2);
+    assert_eq!(completed.expect("the leader makes it").membership_config.nodes().count(), 1);
     cluster.stop().await;
 }

@@ -54,6 +54,11 @@ impl Default for Offload {
 }
 
 impl Offload {
+    /// Gives one client as many turns as the runtime has threads.
+    pub(super) fn for_all_threads() -> Self {
+        Self(Turns::new(2 * Handle::current().metrics().num_workers()))
+    }
+
     pub(super) fn applies_to<B>(request: &Request<B>) -> bool {
         let matches = |route: &Route| {
             request.method() == route.method.as_str()

@@ -1,7 +1,7 @@
 //! Connections with TLS. The client selects HTTP/1.1 or HTTP/2 during the handshake (ALPN).
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use ferry_api::Code;
 use ferry_tls::Certificates;
@@ -12,12 +12,16 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use super::connection::{HEAD_TIMEOUT, IDLE_TIMEOUT};
-use super::service::HttpService;
+use super::offload::Offload;
+use super::service::{HttpService, Sender};
 use super::{reject, serve_http1, serve_http2};
 use crate::response::ApiError;
 
 /// The first byte of every TLS connection, the type of handshake messages.
 const HANDSHAKE: u8 = 22;
+
+/// All clients connect to a new leader at once, which must not delay its heartbeats.
+static HANDSHAKES: LazyLock<Offload> = LazyLock::new(Offload::for_all_threads);
 
 pub(super) async fn serve(
     stream: TcpStream,
@@ -56,5 +60,10 @@ async fn accept(
     if service.reserved().is_some() {
         Arc::make_mut(&mut config).alpn_protocols = vec![b"http/1.1".into()];
     }
-    timeout(HEAD_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await?.map(Some)
+    let client = match &service.sender {
+        Sender::Client { client, .. } => Some(client),
+        Sender::Node => None,
+    };
+    let handshake = HANDSHAKES.run(client, TlsAcceptor::from(config).accept(stream));
+    timeout(HEAD_TIMEOUT, handshake).await?.map(Some)
 }
