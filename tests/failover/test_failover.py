@@ -1,6 +1,8 @@
 """A lost node is left by everybody, and one that is only far away or paused is not."""
 
+import os
 import re
+import resource
 import socket
 import ssl
 import subprocess
@@ -40,6 +42,20 @@ def test_no_job_runs_twice_if_only_the_clients_lose_the_leader():
         applications = [Application(machines, *it) for it in KINDS if it[1] == "pull"]
         pauses = lose_leader(machines, applications, "hidden_from_clients")
         assert all(it < LEASE for (_, kind), it in pauses.items() if kind != "result"), pauses
+
+
+def test_an_ack_inside_a_long_poll_leaves_a_leader_that_only_its_worker_has_lost():
+    with Machines() as machines:
+        (leader, follower, _), gate = roles(machines), machines.folder / "gate"
+        machines.must(leader, "PUT", "queues/q", {"lease_ms": LEASE * 1000})
+        path = f"tasks/{enqueue(machines, leader)['id']}"
+        job = f"touch {gate}; while [ -e {gate} ]; do sleep 0.01; done"
+        machines.spawn([binary(), "work", "q", "--", "sh", "-c", job], env=os.environ | machines.environment)
+        wait_until(gate.exists, "the job starts")
+        with machines.hidden_from_clients(leader):
+            gate.unlink()
+            wait_until(lambda: machines.must(follower, "GET", path)["state"] != "leased", "its end")
+            assert machines.must(follower, "GET", path)["state"] == "succeeded"
 
 
 def test_a_dequeue_that_arrives_after_its_repetition_leases_nothing():
@@ -83,6 +99,7 @@ def test_timers_that_are_set_keep_their_meaning(settings):
 
 
 def test_a_storm_of_handshakes_leaves_the_leader_its_majority():
+    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
     hello = ssl.MemoryBIO()
     with suppress(ssl.SSLWantReadError):
         TLS.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="ferry").do_handshake()
@@ -90,7 +107,7 @@ def test_a_storm_of_handshakes_leaves_the_leader_its_majority():
     with Machines(worker_threads=1) as machines:
         leader = roles(machines)[0]
         at = (address(leader), 7101)
-        clients = [machines.enter_context(socket.create_connection(at, 30)) for _ in range(900)]
+        clients = [machines.enter_context(socket.create_connection(at, 30)) for _ in range(3000)]
         for client in clients:
             client.send(hello)
         for client in clients:

@@ -30,6 +30,8 @@ pub(crate) struct Call {
     pub(crate) is_combinable: bool,
     /// True if the response may lack the payload of a new task.
     pub(crate) is_minimal: bool,
+    /// True for a dequeue that also settles leases.
+    pub(crate) settles: bool,
     pub(crate) retry: Retry,
     /// The number of earlier attempts, for a dequeue.
     pub(crate) retries: usize,
@@ -259,7 +261,7 @@ impl Call {
                 }
                 attempt
             }
-            never = lookout::probe(shared, server.index), if self.wait.is_zero() => match never {},
+            never = lookout::probe(shared, server.index), if self.wait.is_zero() || self.settles => match never {},
             () = lookout::until_lost(shared, server.index), if may_move => Attempt::Unknown(server.lost()),
         }
     }

@@ -59,6 +59,11 @@ impl<T: Response> Request<T> {
         self
     }
 
+    pub(crate) fn settling(mut self, settles: bool) -> Self {
+        self.call.settles = settles;
+        self
+    }
+
     /// Prevents the write from sharing a request with others.
     pub fn alone(mut self) -> Self {
         self.call.is_combinable = false;

@@ -278,6 +278,7 @@ impl Client {
             is_combinable: routes::COMBINABLE.contains(&route),
             is_minimal: false,
             retries: 0,
+            settles: false,
             query: Vec::new(),
             body: None,
             retry: Retry::IfNotApplied,

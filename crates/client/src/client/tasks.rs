@@ -100,7 +100,7 @@ impl Client {
     /// Settles the leases in `request.settle`, then leases ready tasks of `request.queues`.
     pub fn dequeue(&self, request: &DequeueRequest) -> Request<DequeueResponse> {
         let dequeue = self.write(routes::DEQUEUE, None, request);
-        dequeue.waiting(Duration::from_millis(request.wait_ms))
+        dequeue.waiting(Duration::from_millis(request.wait_ms)).settling(!request.settle.is_empty())
     }
 
     /// Completes a task and stores its result.
