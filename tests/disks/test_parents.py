@@ -191,3 +191,25 @@ def test_no_other_work_takes_the_room_of_children(other):
             )
 
         hand_over(nodes, lease)
+
+
+def test_each_stage_of_transactions_leaves_room_to_the_next():
+    """Each stage runs until it is refused, and the next one must then still be accepted."""
+
+    def fan_out(stage):
+        [task] = nodes.must(1, "POST", f"queues/{stage}/dequeue", {})["tasks"]
+        successors = [{"enqueue": {"queue": f"{stage}q", "payload": 1}}] * 60
+        body = {"operations": [{"ack": {"lease": task["lease"]["id"]}}, *successors]}
+        for _ in range(30):
+            if nodes.send(1, "POST", "/v1/transactions", body).is_success:
+                return True
+            time.sleep(0.05)
+        return False
+
+    with all_reserved() as nodes:
+        assert fan_out("q")
+        while fan_out("qq"):
+            pass
+        nodes.kill(1)
+        nodes.start(1)
+        assert fan_out("qqq") and fan_out("qqq")

@@ -50,7 +50,9 @@ def test_an_ack_inside_a_long_poll_leaves_a_leader_that_only_its_worker_has_lost
         machines.must(leader, "PUT", "queues/q", {"lease_ms": LEASE * 1000})
         path = f"tasks/{enqueue(machines, leader)['id']}"
         job = f"touch {gate}; while [ -e {gate} ]; do sleep 0.01; done"
-        machines.spawn([binary(), "work", "q", "--", "sh", "-c", job], env=os.environ | machines.environment)
+        machines.spawn(
+            [binary(), "work", "q", "--", "sh", "-c", job], env=os.environ | machines.environment
+        )
         wait_until(gate.exists, "the job starts")
         with machines.hidden_from_clients(leader):
             gate.unlink()

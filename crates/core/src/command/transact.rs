@@ -74,3 +74,12 @@ pub struct Require {
     #[prost(enumeration = "crate::state::StateName", tag = "2")]
     pub state: i32,
 }
+
+impl Transact {
+    /// Returns the tasks that it acks.
+    pub fn acked(&self) -> impl Iterator<Item = u64> {
+        self.operations.iter().filter_map(|it| {
+            if let Some(Step::Ack(ack)) = &it.step { Some(ack.task) } else { None }
+        })
+    }
+}

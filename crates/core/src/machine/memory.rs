@@ -47,13 +47,12 @@ impl Machine {
 
     /// Returns how a task would wait if its children were refused.
     pub fn room_wait(&self, parent: TaskId) -> RoomWait {
-        let family = std::iter::successors(Some(parent), |id| self.tasks.get(*id)?.owed_parent());
-        RoomWait {
-            ancestors: (0..=RoomWait::ANCESTORS_MAX)
-                .zip(family)
-                .last()
-                .map_or(0, |(count, _)| count),
-        }
+        let family =
+            std::iter::successors(self.tasks.get(parent), |it| self.tasks.get(it.owed_parent()?));
+        let oldest = (0..=RoomWait::ANCESTORS_MAX).zip(family).last();
+        let ancestors =
+            oldest.map_or(0, |(count, task)| count + task.durable().map_or(0, |it| it.generation));
+        RoomWait { ancestors: ancestors.min(RoomWait::ANCESTORS_MAX) }
     }
 
     /// Returns the parents that wait for room, latest generation first.

@@ -57,6 +57,9 @@ pub struct Durable {
     /// Set if its last wait was for room.
     #[prost(message, optional, tag = "12")]
     pub room: Option<RoomWait>,
+    /// Set if a transaction has added it while memory was borrowed. It counts as that many ancestors.
+    #[prost(uint32, tag = "13")]
+    pub generation: u32,
 }
 
 impl Durable {

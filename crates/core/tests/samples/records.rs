@@ -14,6 +14,7 @@ const WAKE: Wake = Wake { signals: 11, outcomes: 12 };
 pub(crate) fn check(golden: &mut crate::Golden) {
     check_commands(golden);
     let durable = Durable {
+        generation: 0,
         records: 1,
         bytes: 2,
         signals: 3,
@@ -29,6 +30,7 @@ pub(crate) fn check(golden: &mut crate::Golden) {
     };
     golden
         .check(("row-durable-room", Durable { room: Some(RoomWait { ancestors: 9 }), ..durable }));
+    golden.check(("row-durable-generation", Durable { generation: 8, ..durable }));
     golden.check((
         "row-task-durable",
         TaskRow { durable: Some(Box::new(durable)), ..TaskRow::default() },

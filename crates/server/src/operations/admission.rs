@@ -168,10 +168,8 @@ fn new_tasks(command: &Command) -> usize {
 /// Returns the number of tasks that a transaction completes.
 /// Returns the tasks that a transaction acks.
 fn acks(command: &Command) -> impl Iterator<Item = u64> {
-    let operations = if let Command::Transact(all) = command { &all.operations[..] } else { &[] };
-    operations
-        .iter()
-        .filter_map(|it| if let Some(Step::Ack(ack)) = &it.step { Some(ack.task) } else { None })
+    let transact = if let Command::Transact(it) = command { Some(it) } else { None };
+    transact.into_iter().flat_map(|it| it.acked())
 }
 
 /// Firings also add tasks, but `schedules` proposes none during a shortage.

@@ -251,6 +251,15 @@ impl Tasks {
         self.children.insert((parent, id));
     }
 
+    /// Sets the generation of a new task, unless it has ended already.
+    pub(crate) fn set_generation(&mut self, id: TaskId, generation: u32) {
+        if let Some(mut task) = self.table.get_mut(id).filter(|it| it.is_unfinished()) {
+            self.indexes.remove(id, &task);
+            task.durable_mut().generation = generation;
+            self.indexes.insert(id, &task);
+        }
+    }
+
     /// Records that a child, which may have been removed, owes no outcome any more.
     pub(crate) fn unlink(&mut self, parent: TaskId, id: TaskId) {
         if let Some(mut task) = self.table.get_mut(id) {

@@ -19,8 +19,10 @@ pub(crate) const KEY_BYTES: u64 = 300;
 impl Task {
     /// Returns the further tasks that this one counts as in a shortage: its failure task, and its locks.
     pub(crate) fn extra_weight(&self) -> u64 {
-        let options = self.options.as_ref().filter(|_| self.is_unfinished());
-        options.map_or(0, |it| u64::from(it.rules.on_failure) + self.locks().len() as u64 / 3)
+        let options = self.options.as_ref().filter(|_| self.is_unfinished() || self.is_dead());
+        options.map_or(0, |it| {
+            u64::from(it.rules.on_failure && !self.is_dead()) + self.locks().len() as u64 / 3
+        })
     }
 
     /// Returns the bytes that the rest of its life can add, without those that depend on its queue.
