@@ -108,7 +108,8 @@ impl Failover {
     async fn replace(&self, lost: NodeId, mut leader: LeaderWatch) -> bool {
         let own_id = self.peers.handshake.node;
         let candidacy = candidacy(&self.raft, &self.peers, own_id, lost).await;
-        if candidacy == Candidacy::Forbidden {
+        // An overloaded leader closes connections and answers late, but its pulse goes on.
+        if candidacy == Candidacy::Forbidden || !self.silence.contact.has_lost_leader() {
             return false;
         }
         tracing::info!(leader = %lost, "the leader is not reachable from a majority");

@@ -25,7 +25,7 @@ const CAUTION_HALF_LIFE: Duration = Duration::from_secs(20 * 60);
 pub(crate) struct Silence {
     raft: Raft,
     log: Log,
-    contact: LeaderContact,
+    pub(super) contact: LeaderContact,
     starts_elections: bool,
     /// The shortest silence after which a node is lost.
     pub(super) least: Duration,
