@@ -83,6 +83,11 @@ impl Client {
 }
 
 impl Assignments {
+    /// Returns the leader that sends the stream.
+    pub(crate) fn leader(&self) -> Option<u64> {
+        crate::leader::node(&self.lines.response)
+    }
+
     /// Returns the next task with its lease, or `None` at the end of the stream. Skips other kinds
     /// of items, which newer nodes may send. Cancel-safe.
     ///

@@ -69,10 +69,10 @@ impl AssignmentStream {
 
     async fn stay_connected(&self, arrived: &Notify) -> Error {
         let pause_max = PAUSE_MAX.min(self.registration.heartbeat_interval());
-        let mut backoff = Backoff { short_connections: 0, pause_max };
+        let mut backoff = Backoff { short_connections: 0, leader: None, pause_max };
         loop {
             let started = Instant::now();
-            let ended = self.receive(arrived).await;
+            let ended = self.receive(arrived, &mut backoff).await;
             let pause = match &ended {
                 // No other worker has ended this stream, and the next node may have tasks.
                 Err(Error::Unanswered { .. }) if started.elapsed() > 2 * PAUSE_MIN => {
@@ -97,7 +97,7 @@ impl AssignmentStream {
 
     /// Receives assignments until the stream ends. Registers the worker again if its session has
     /// expired.
-    async fn receive(&self, arrived: &Notify) -> Result<(), Error> {
+    async fn receive(&self, arrived: &Notify, backoff: &mut Backoff) -> Result<(), Error> {
         let (client, name) = (&self.worker.client, &self.registration.name);
         let opened = match client.assignments(name).await {
             Err(Error::Refused(problem)) if problem.code == Code::WorkerNotFound => {
@@ -107,6 +107,7 @@ impl AssignmentStream {
             other => other,
         };
         let mut stream = opened?;
+        backoff.opened_at(stream.leader());
         while let Some(task) = stream.next().await? {
             arrived.notify_one();
             if self.assigned.send(task).await.is_err() {
@@ -122,10 +123,18 @@ impl AssignmentStream {
 struct Backoff {
     /// Number of consecutive short connections.
     short_connections: u32,
+    leader: Option<u64>,
     pause_max: Duration,
 }
 
 impl Backoff {
+    /// Streams that have ended with their leader say nothing about the name of this worker.
+    fn opened_at(&mut self, leader: Option<u64>) {
+        if std::mem::replace(&mut self.leader, leader) != leader {
+            self.short_connections = 0;
+        }
+    }
+
     /// Returns the pause after a connection of this duration.
     fn next_pause(&mut self, duration: Duration) -> Duration {
         let is_short = duration < LONG_CONNECTION;
@@ -146,7 +155,8 @@ mod tests {
 
     #[test]
     fn short_connections_increase_the_pause_and_suggest_a_name_conflict() {
-        let mut backoff = Backoff { short_connections: 0, pause_max: Duration::from_secs(3) };
+        let mut backoff =
+            Backoff { short_connections: 0, leader: None, pause_max: Duration::from_secs(3) };
         let mut conflicts = 0;
         let pauses = [(); 10].map(|()| {
             let pause = backoff.next_pause(Duration::from_secs(6));
@@ -157,5 +167,9 @@ mod tests {
         assert_eq!(conflicts, 2, "one for every five short connections");
         assert_eq!(backoff.next_pause(LONG_CONNECTION), PAUSE_MIN, "a long connection resets it");
         assert!(!backoff.suggests_name_conflict());
+        for leader in 1..=3 {
+            backoff.opened_at(Some(leader));
+            assert_eq!(backoff.next_pause(PAUSE_MIN), PAUSE_MIN, "so does a new leader");
+        }
     }
 }

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import logging
 import math
 import time
@@ -134,17 +133,20 @@ class Client:
         `read` opens a stream and returns when it ends. Streams that end early are followed by
         growing delays.
         """
-        delay = DELAY_FIRST
-        for index in itertools.count(self.servers.preferred):
-            started = time.monotonic()
+        delay, index = DELAY_FIRST, self.servers.preferred
+        while True:
+            started, has_failed = time.monotonic(), False
             try:
                 await read(self.servers.url(index))
             except (OSError, AttemptFailed, FerryError) as error:
                 log.debug("stream ended: %s", error)
+                has_failed = True
             if time.monotonic() - started > DELAY_MAX:
-                delay = DELAY_FIRST
+                # A node that has ended the stream is alive, and the next may be the lost leader.
+                delay, index = DELAY_FIRST, index + has_failed
+                continue
             await asyncio.sleep(delay)
-            delay = min(delay * 2, DELAY_MAX)
+            delay, index = min(delay * 2, DELAY_MAX), index + 1
 
     async def aclose(self) -> None:
         """Closes all connections."""

@@ -86,6 +86,7 @@ class CompletionFeed:
         except AttemptFailed:
             if not self._fetches:
                 self._check_some()
+            raise
 
     def _process(self, event: Event) -> None:
         if event.index is not None:
