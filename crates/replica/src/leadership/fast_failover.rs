@@ -184,7 +184,7 @@ pub(crate) async fn candidacy(
     }
 }
 
-/// What another voter says about the leader.
+/// Another voter's view of the leader.
 enum Opinion {
     Lost { last: Option<LogId> },
     Heard,

@@ -1,4 +1,4 @@
-//! Tells clients which nodes they need not wait for.
+//! Reports the live and the lost voters to clients.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

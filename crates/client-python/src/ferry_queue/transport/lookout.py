@@ -48,7 +48,7 @@ class Report(NamedTuple):
 
 @dataclass(eq=False)
 class Node:
-    """What is known about one URL."""
+    """The state of the node at one URL."""
 
     endpoint: Endpoint
     id: bytes | None = None
