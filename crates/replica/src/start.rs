@@ -1,6 +1,8 @@
 //! Starts a replica: opens the data directory, listens for other nodes, and then starts consensus
 //! and the loops.
 
+mod loops;
+
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,17 +10,15 @@ use std::time::Duration;
 use ferry_core::Effect;
 use ferry_store::{Identity, Log, LogId, OpenedState, State, StateOptions};
 use ferry_types::LogIndex;
-use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::apply::applier::{Applier, Recovery};
-use crate::apply::divergence::{CheckedDigests, DivergenceMonitor, StateChecks};
+use crate::apply::divergence::StateChecks;
 use crate::apply::marker::Marker;
 use crate::apply::rejection::Rejection;
 use crate::background::{FailStop, Loops};
-use crate::leadership::fast_failover::Failover;
 use crate::leadership::known_commit::KnownCommit;
 use crate::leadership::leader_contact::LeaderContact;
 use crate::leadership::leader_watch::LeaderWatch;
@@ -27,24 +27,17 @@ use crate::leadership::silence::Silence;
 use crate::leadership::slow_election::SlowElections;
 use crate::membership::bootstrap;
 use crate::membership::format_level::{ClusterLevel, FormatLevels};
-use crate::options::Bootstrap;
-use crate::peer::{
-    Admissions, Handshake, Listener, NewMembers, PeerClient, PeerService, RequestConnection,
-    SnapshotRoom,
-};
+use crate::peer::{Handshake, Listener, PeerClient, RequestConnection, SnapshotRoom};
 use crate::propose::brake::Brake;
 use crate::propose::clock::SharedClock;
-use crate::propose::deadline_timer;
 use crate::propose::proposer::{EntryLevel, Proposer};
 use crate::propose::survey::{ClockSurvey, Surveys};
 use crate::raft::{LogStorage, NetworkFactory, Raft, StateMachine};
 use crate::reads::{LeaderReads, Reads};
 use crate::replica::Inner;
-use crate::snapshotter::{SnapshotReceivers, Snapshotter};
-use crate::{ReplicaOptions, StartError, slowness, space};
-
-/// Maximum number of queued reports of closed connections. Further reports are dropped.
-const DISCONNECTS_MAX: usize = 64;
+use crate::snapshotter::SnapshotReceivers;
+use crate::{ReplicaOptions, StartError, slowness};
+use loops::{spawn_leadership_loops, spawn_maintenance_loops};
 
 /// Maximum number of queued connections for requests. Further callers wait.
 const REQUEST_CONNECTIONS_QUEUED_MAX: usize = 64;
@@ -169,7 +162,6 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
         survey,
         elections,
         log,
-
         state,
         fail_stop,
         loops,
@@ -195,129 +187,6 @@ fn offered_levels(options: &ReplicaOptions) -> FormatLevels {
         tracing::warn!(level, "format_level_max keeps the format level from rising");
     }
     FormatLevels::new(lowest..=level)
-}
-
-/// Starts the loops that serve other nodes, replace a dead leader, move replicated time forward and
-/// detect a failure of openraft.
-fn spawn_leadership_loops(
-    inner: &Inner,
-    listener: Listener,
-    requests: mpsc::Sender<RequestConnection>,
-    digest: watch::Receiver<Option<ferry_core::command::DigestAt>>,
-) {
-    let Inner { raft, reads, loops, stop, .. } = inner;
-    let (disconnects, disconnects_receiver) = mpsc::channel(DISCONNECTS_MAX);
-    let service = PeerService {
-        handshake: reads.peers.handshake.clone(),
-        admissions: Arc::new(Admissions::new(inner.options.request_connections_max)),
-        new_members: Arc::new(NewMembers::new(reads.peers.clone())),
-        requests,
-        raft: raft.clone(),
-        reads: reads.at_leader.clone(),
-        state: inner.state.clone(),
-        contact: inner.contact.clone(),
-        clock: inner.clock.clone(),
-        surveys: inner.survey.surveys.clone(),
-        progress: reads.progress.clone(),
-        digest,
-        disconnects,
-        space: inner.space.subscribe(),
-        log: inner.log.clone(),
-        elections: inner.elections.clone(),
-        silence: inner.silence.clone(),
-        snapshot_room: inner.snapshot_room.clone(),
-        leader: reads.leader.clone(),
-        election_timeout: inner.options.election.1,
-        stop: stop.clone(),
-    };
-    loops.spawn("listener", listener.run(service));
-    let failover = Failover {
-        raft: raft.clone(),
-        log: inner.log.clone(),
-        peers: reads.peers.clone(),
-        leader: reads.leader.clone(),
-        silence: inner.silence.clone(),
-    };
-    loops.spawn(
-        "failover",
-        stop.clone().run_until_cancelled_owned(failover.run(disconnects_receiver)),
-    );
-    let pauses = inner.contact.clone().watch_pauses(inner.options.election.1);
-    loops.spawn("pause watch", stop.clone().run_until_cancelled_owned(pauses));
-    let (data_dir, commit) = (inner.options.data_dir.clone(), reads.peers.handshake.commit.clone());
-    let store_commit = commit.store(inner.log.clone(), data_dir, inner.fail_stop.clone());
-    loops.spawn("known commit", stop.clone().run_until_cancelled_owned(store_commit));
-    loops.spawn("clock survey", stop.clone().run_until_cancelled_owned(inner.survey.clone().run()));
-    let deadline_timer = deadline_timer::run(
-        inner.applier.clone(),
-        inner.clock.clone(),
-        inner.proposer.clone(),
-        reads.leader.clone(),
-        stop.clone(),
-    );
-    loops.spawn("deadline timer", deadline_timer);
-    loops.spawn(
-        "consensus watch",
-        watch_consensus(raft.clone(), inner.fail_stop.clone(), stop.clone()),
-    );
-}
-
-/// Starts the loops that create the cluster, record the disks of its members, raise its format
-/// level, take snapshots and compare the states of the nodes.
-fn spawn_maintenance_loops(inner: &Inner, digests: CheckedDigests, receivers: SnapshotReceivers) {
-    let Inner { options, raft, reads, loops, stop, .. } = inner;
-    if let Bootstrap::Members(members) = options.bootstrap.clone() {
-        let (raft, peers, node) = (raft.clone(), reads.peers.clone(), options.node);
-        let found = async move { bootstrap::run(raft, node, &peers, members).await };
-        loops.spawn("bootstrap", stop.clone().run_until_cancelled_owned(found));
-    }
-    let record_disks = bootstrap::record_disks(raft.clone(), reads.peers.clone());
-    loops.spawn("disk record", stop.clone().run_until_cancelled_owned(record_disks));
-    let complete = crate::membership::changes::complete_interrupted(raft.clone());
-    loops.spawn("member change", stop.clone().run_until_cancelled_owned(complete));
-    loops.spawn("format level", stop.clone().run_until_cancelled_owned(inner.level.clone().run()));
-    let snapshotter = Snapshotter {
-        raft: raft.clone(),
-        applier: inner.applier.clone(),
-        state: inner.state.clone(),
-        receivers,
-        entries: options.snapshot_entries,
-        bytes: options.snapshot_bytes,
-        entries_kept: options.log_entries_kept,
-    };
-    let reclaim = space::reclaim(
-        inner.state.clone(),
-        inner.space.subscribe(),
-        inner.fail_stop.clone(),
-        stop.clone(),
-    );
-    loops.spawn("reclaim", reclaim);
-    let free_space = snapshotter.clone().shorten_log(inner.log.clone(), inner.space.subscribe());
-    loops.spawn("free space", stop.clone().run_until_cancelled_owned(free_space));
-    loops.spawn("snapshot", snapshotter.run(stop.clone()));
-    let divergence = DivergenceMonitor {
-        raft: raft.clone(),
-        peers: reads.peers.clone(),
-        leader: reads.leader.clone(),
-        proposer: inner.proposer.clone(),
-        state: inner.state.clone(),
-        digests,
-        fail_stop: inner.fail_stop.clone(),
-    };
-    loops.spawn("divergence", divergence.run(stop.clone()));
-}
-
-/// Stops the node if openraft fails.
-async fn watch_consensus(raft: Raft, fail_stop: FailStop, stop: CancellationToken) {
-    // This channel closes when openraft ends. Unlike `metrics`, it does not change with each entry.
-    let mut server = raft.server_metrics();
-    let ended = async { while server.changed().await.is_ok() {} };
-    if stop.run_until_cancelled(ended).await.is_some()
-        && let Err(error) = raft.metrics().borrow_watched().running_state.clone()
-        && !matches!(error, openraft::errors::Fatal::Stopped)
-    {
-        fail_stop.stop(error);
-    }
 }
 
 /// Opens the identity, the log and the state, and checks that they fit together.
