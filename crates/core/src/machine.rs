@@ -1,7 +1,7 @@
 //! State of all queues and tasks, and the code that changes it.
 //!
 //! The modules build on each other in this order: `task`, `collections`, `workers`, `queue`,
-//! `stats`, `tables`, this file, `dead_letter`, `select`, `search`, `apply`, `commands`, and last
+//! `stats`, `tables`, this file, `dead_letter`, `stages`, `select`, `search`, `apply`, `commands`, and last
 //! `invariants`, `queues_of`, `explain`, `memory`, `query` and `restore`. Each may use only the ones before
 //! it. [`Machine::apply`] is in `commands`.
 
@@ -18,6 +18,7 @@ mod queues_of;
 pub(crate) mod restore;
 mod search;
 mod select;
+pub(crate) mod stages;
 mod stats;
 mod tables;
 mod task;

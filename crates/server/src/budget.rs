@@ -4,16 +4,23 @@
 //! none of it. Work that ends a shortage gets a part, and the rest remains for deletions and for the
 //! node itself. Memory that accepted tasks may still take never counts as free.
 
-use ferry_core::TableRows;
 use ferry_core::command::{Load, RoomWait, TableLimits};
+use ferry_core::{Machine, TableRows};
 use ferry_replica::{Resource, Shortage, Space};
 use ferry_types::NodeId;
+
+mod cost;
+
+use cost::Borrower;
+pub(crate) use cost::Cost;
 
 /// A written byte is in the log, in a table, and for a while in the output of a compaction.
 const COPIES: u64 = 3;
 
 /// Borrowed memory counts this many times until it is measured, so that it never exceeds its share.
 const BORROWED_FACTOR: u64 = 4;
+/// A stage borrows while it leaves this many times its debt to the other stages.
+const DEBT_FACTOR: u64 = 8;
 /// One step of a bulk retry reserves as much memory as this many new tasks.
 const RETRY_STEP_TASKS: u64 = 250;
 /// A shortage of memory evicts this many rows of a table at a time, and leaves those of `TABLES_MIN`.
@@ -39,16 +46,6 @@ pub(crate) enum Demand {
     Change,
     /// Only its log entry and a small row.
     Nothing,
-}
-
-/// The size of commands, and the number of their new tasks.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Cost {
-    pub(crate) bytes: u64,
-    pub(crate) tasks: u64,
-    pub(crate) are_children: bool,
-    /// The ancestors of the task that adds them.
-    pub(crate) ancestors: u32,
 }
 
 /// The node that lacks the space for a request.
@@ -143,11 +140,14 @@ impl Budget {
         Ok(())
     }
 
-    /// Returns true if refused children fit with a margin, so that their parents do not try in vain.
-    pub(crate) fn has_room_again(&self, ancestors: u32) -> bool {
-        let cost =
-            Cost { bytes: 1 << 20, tasks: 250 >> ancestors.min(7), are_children: true, ancestors };
-        self.refusal_of_follow_up(cost).is_none()
+    /// Returns true if refused tasks fit with a margin, so that their parents do not try in vain.
+    pub(crate) fn has_room_again(&self, machine: &Machine, room: RoomWait) -> bool {
+        let mut borrower = Borrower::new(machine, room);
+        let mut tasks = 250 >> room.ancestors.min(7);
+        if let Borrower::Stage { debt, .. } = &mut borrower {
+            (tasks, *debt) = (1, *debt + *debt / 4);
+        }
+        self.refusal_of_follow_up(Cost { bytes: 1 << 20, tasks, borrower }).is_none()
     }
 
     /// They stop before leases do, so that the accepted children can run.
@@ -187,26 +187,34 @@ impl Budget {
     }
 
     /// Returns true if work may take memory that is reserved for other tasks. These may be its parents,
-    /// or due in a month, so waiting for them could take forever. The load can grow by a quarter of
-    /// the reserve. Each generation leaves a part of that to the next, whose end frees memory.
+    /// or due in a month, so waiting for them could take forever. Children can borrow a quarter of
+    /// the reserve, and stages an eighth. Each leaves a part to the next, whose end frees memory.
     fn may_borrow(&self, cost: Cost) -> bool {
-        let [ancestors, last] = [cost.ancestors, RoomWait::ANCESTORS_MAX].map(u64::from);
         // New tasks depend only on the count, which no retry, death, move or setting raises much.
-        // A retry adds no task, and is how dead children give their memory back.
-        let borrowed = match cost.tasks {
-            0 => self.borrowed.growth_bytes,
-            _ => self.borrowed.tasks * Load::TASK_BYTES,
-        };
+        let counted = self.borrowed.tasks * Load::TASK_BYTES;
         self.nodes.iter().all(|(_, space)| {
             space.memory.is_none_or(|memory| {
                 let quarter = memory.reserve_bytes() / 4;
-                // The first generations get the most, and the last ones still room for a task.
-                let left =
-                    quarter * 7 / 8 / (2 + ancestors) + quarter / 16 * (last - ancestors) / last;
-                // Other work outside of families leaves room for the children that it may need.
-                let left = if cost.are_children || ancestors > 0 { left } else { quarter * 3 / 4 };
-                let taken = BORROWED_FACTOR * self.taken(memory, cost) + left;
-                borrowed + taken <= quarter && space.unused_memory_bytes >= quarter / 2 + taken
+                let mut taken = BORROWED_FACTOR * self.taken(memory, cost);
+                let (share, borrowed, left) = match cost.borrower {
+                    Borrower::Retry => (quarter, self.borrowed.growth_bytes, quarter * 3 / 4),
+                    Borrower::Parent { ancestors } => {
+                        let [ancestors, last] = [ancestors, RoomWait::ANCESTORS_MAX].map(u64::from);
+                        // The first generations get the most, and the last ones still room for a task.
+                        let left = quarter * 7 / 8 / (2 + ancestors);
+                        (quarter, counted, left + quarter / 16 * (last - ancestors) / last)
+                    }
+                    Borrower::Stage { depth, debt, all_debts } => {
+                        // Debts are never out of date, so the tasks of this command count once.
+                        taken -= (BORROWED_FACTOR - 1) * cost.tasks * Load::TASK_BYTES;
+                        // Failure tasks, and successors below format level 4, are nobody's debt.
+                        let owed = all_debts * Load::TASK_BYTES + counted.saturating_sub(quarter);
+                        let left = quarter / 2 / (2 + u64::from(depth));
+                        (quarter / 2, owed, left + DEBT_FACTOR * debt * Load::TASK_BYTES)
+                    }
+                };
+                borrowed + taken + left <= share
+                    && space.unused_memory_bytes >= quarter / 2 + taken + left
             })
         })
     }

@@ -12,6 +12,7 @@ pub struct RecordBorrowing {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Load {
     /// Number of unfinished and dead tasks, with the failure tasks that they may add. Three locks count as a task.
+    /// Tasks that a stage owes are left out.
     #[prost(uint64, tag = "1")]
     pub tasks: u64,
     /// Memory that they may still take.
@@ -22,4 +23,15 @@ pub struct Load {
 impl Load {
     /// Memory with which a task counts if it is not measured.
     pub const TASK_BYTES: u64 = 1 << 10;
+}
+
+/// A stage of a pipeline, whose transactions add more tasks than they ack.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Stage {
+    /// Number of stages that have borrowed on the way to the acked task.
+    #[prost(uint32, tag = "1")]
+    pub depth: u32,
+    /// Hash of the queue and the type of that task.
+    #[prost(fixed32, tag = "2")]
+    pub id: u32,
 }

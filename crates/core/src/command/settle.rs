@@ -130,7 +130,7 @@ pub struct Release {
     /// Set if the task waits in a durable step. Never set together with `lost` or `late`.
     #[prost(message, optional, tag = "4")]
     pub wake: Option<Wake>,
-    /// With `wake`, set by the leader if it has refused the children of this lease.
+    /// With `wake`, set by the leader if it has refused the children or successors of this lease.
     #[prost(message, optional, tag = "5")]
     pub room: Option<RoomWait>,
 }
@@ -141,6 +141,9 @@ pub struct RoomWait {
     /// Number of the parent's own ancestors.
     #[prost(uint32, tag = "1")]
     pub ancestors: u32,
+    /// Set if it waits for room for the successors of a transaction.
+    #[prost(message, optional, tag = "2")]
+    pub stage: Option<super::Stage>,
 }
 
 impl RoomWait {

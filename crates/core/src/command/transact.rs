@@ -82,4 +82,10 @@ impl Transact {
             if let Some(Step::Ack(ack)) = &it.step { Some(ack.task) } else { None }
         })
     }
+
+    pub fn enqueues(&self) -> impl Iterator<Item = &Enqueue> {
+        self.operations.iter().filter_map(|it| {
+            if let Some(Step::Enqueue(enqueue)) = &it.step { Some(enqueue) } else { None }
+        })
+    }
 }

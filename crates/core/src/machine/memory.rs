@@ -38,7 +38,9 @@ impl Machine {
     pub fn load(&self) -> Load {
         let counts = self.queues.active().map(|(_, queue)| queue.counts());
         let tasks = counts.map(|it| it.unfinished() + it.dead).sum::<u64>();
-        Load { tasks: tasks + self.tasks.extra_weight(), growth_bytes: self.growth_bytes() }
+        // The tasks of a deleted queue are owed until they are removed.
+        let tasks = (tasks + self.tasks.extra_weight()).saturating_sub(self.tasks.room().debt);
+        Load { tasks, growth_bytes: self.growth_bytes() }
     }
 
     pub const fn load_before_borrowing(&self) -> Option<Load> {
@@ -52,7 +54,7 @@ impl Machine {
         let oldest = (0..=RoomWait::ANCESTORS_MAX).zip(family).last();
         let ancestors =
             oldest.map_or(0, |(count, task)| count + task.durable().map_or(0, |it| it.generation));
-        RoomWait { ancestors: ancestors.min(RoomWait::ANCESTORS_MAX) }
+        RoomWait { ancestors: ancestors.min(RoomWait::ANCESTORS_MAX), stage: None }
     }
 
     /// Returns the parents that wait for room, latest generation first.

@@ -2,7 +2,7 @@
 
 use ferry_types::limits::{RECORD_BASE_BYTES, RECORDS_BYTES_MAX, RECORDS_MAX, SIGNALS_PART};
 
-use crate::command::{Record, RecordKind, RoomWait, Wake};
+use crate::command::{Record, RecordKind, RoomWait, Stage, Wake};
 
 /// A record of a task. Only on disk.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -60,6 +60,9 @@ pub struct Durable {
     /// Set if a transaction has added it while memory was borrowed. It counts as that many ancestors.
     #[prost(uint32, tag = "13")]
     pub generation: u32,
+    /// The stage that has borrowed its memory.
+    #[prost(message, optional, tag = "14")]
+    pub debtor: Option<Stage>,
 }
 
 impl Durable {

@@ -2,7 +2,7 @@
 
 use ferry_core::command::{
     Action, Enqueue, Extend, Import, ImportedTask, Record, Release, RoomWait, Settle, Settlement,
-    Signal, StartChildren, Wake,
+    Signal, Stage, StartChildren, Wake,
 };
 use ferry_core::rejection::{KeyNotOwned, RecordsFull};
 use ferry_core::reply::{Accepted, Refused};
@@ -15,6 +15,7 @@ pub(crate) fn check(golden: &mut crate::Golden) {
     check_commands(golden);
     let durable = Durable {
         generation: 0,
+        debtor: None,
         records: 1,
         bytes: 2,
         signals: 3,
@@ -28,8 +29,13 @@ pub(crate) fn check(golden: &mut crate::Golden) {
         owes_outcome: true,
         room: None,
     };
-    golden
-        .check(("row-durable-room", Durable { room: Some(RoomWait { ancestors: 9 }), ..durable }));
+    golden.check((
+        "row-durable-room",
+        Durable { room: Some(RoomWait { ancestors: 9, stage: None }), ..durable },
+    ));
+    let stage = Some(Stage { depth: 9, id: 10 });
+    let room = Some(RoomWait { ancestors: 0, stage });
+    golden.check(("row-durable-stage", Durable { debtor: stage, room, ..durable }));
     golden.check(("row-durable-generation", Durable { generation: 8, ..durable }));
     golden.check((
         "row-task-durable",

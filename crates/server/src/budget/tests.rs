@@ -1,6 +1,6 @@
 use super::*;
 
-const SMALL: Cost = Cost { bytes: 10, tasks: 1, are_children: true, ancestors: 0 };
+const SMALL: Cost = Cost { bytes: 10, tasks: 1, borrower: Borrower::Parent { ancestors: 0 } };
 
 /// Three voters with a minimum of 800 bytes.
 fn budget(free: &[u64]) -> Budget {
@@ -49,7 +49,7 @@ fn each_generation_of_children_leaves_memory_to_the_next() {
     budget.update_load(load, None, true);
     for ancestors in 0..=RoomWait::ANCESTORS_MAX {
         let before = load.tasks;
-        while budget.may_borrow(Cost { ancestors, ..SMALL }) {
+        while budget.may_borrow(Cost { borrower: Borrower::Parent { ancestors }, ..SMALL }) {
             load.tasks += 1;
             budget.update_load(load, None, true);
         }

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ferry_core::command::{
-    Action, Dequeue, Extend, Operation, RoomWait, Settle, Settlement, Step, TaskAction, TaskFilter,
-};
+use ferry_core::command::{Action, Dequeue, Extend, Settle, Settlement, TaskAction, TaskFilter};
 use ferry_core::{Command, Direction, Machine, Proposal, StateName};
 use ferry_types::TaskId;
 use ferry_types::limits::{LARGE_ROW_BYTES, REQUEST_TIMEOUT, TASKS_PER_REQUEST_MAX};
@@ -42,8 +40,10 @@ pub(super) fn is_enqueue(request: &ApiRequest) -> bool {
 /// they cost no lease.
 pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Result<(), ApiError> {
     check_brake(services, command)?;
-    for settlement in settlements(command) {
-        services.resources.refused_parents.hold_back(&services.replica, settlement);
+    let is_release = |it: &&mut Settlement| matches!(it.action, Some(Action::Release(_)));
+    for release in settlements(command).iter_mut().filter(is_release) {
+        let (parents, now) = (&services.resources.refused_parents, services.replica.now());
+        services.replica.view(|_, machine| parents.hold_back(machine, now, release));
     }
     let Err((node, shortage)) = admit(services, command) else { return Ok(()) };
     if demand(command) != Demand::Results {
@@ -57,26 +57,15 @@ pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Resul
 }
 
 fn admit(services: &Services, command: &Command) -> Result<(), Refusal> {
-    let (bytes, tasks) = (command.encoded_len() as u64, new_tasks(command) as u64);
-    services.resources.changed.notify_one();
-    let are_children = matches!(command, Command::StartChildren(_));
-    let admit = |ancestors| {
-        services
-            .resources
-            .budget()
-            .admit(demand(command), Cost { bytes, tasks, are_children, ancestors })
-    };
-    let ancestors = |task| services.replica.view(|_, it| it.room_wait(TaskId::new(task)).ancestors);
-    let Command::StartChildren(start) = command else {
-        // Successors that only replace their tasks can take the last room.
-        return admit(match acks(command).next() {
-            Some(_) if tasks <= acks(command).count() as u64 => RoomWait::ANCESTORS_MAX,
-            first => first.map_or(0, ancestors),
-        });
-    };
-    let admitted = admit(ancestors(start.task));
-    services.resources.refused_parents.note(start.token, admitted.is_err());
-    admitted
+    let (resources, demand) = (&services.resources, demand(command));
+    resources.changed.notify_one();
+    if demand != Demand::FollowUp {
+        let cost = Cost::of(command);
+        return resources.budget().admit(demand, cost);
+    }
+    services
+        .replica
+        .view(|_, it| resources.refused_parents.admit(it, &mut resources.budget(), command))
 }
 
 /// Refuses to end tasks while a disk cannot take the changes to those that depend on them.
@@ -149,36 +138,12 @@ fn leases_beside(machine: &Machine, settlement: &Settlement) -> Option<Vec<(u64,
     Some(leases.map(|it| (it.id.task.get(), it.id.token.get())).collect())
 }
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "few commands add tasks")]
-fn new_tasks(command: &Command) -> usize {
-    let of_operation = |operation: &Operation| match &operation.step {
-        Some(Step::Enqueue(enqueue)) => enqueue.tasks.len(),
-        _ => 0,
-    };
-    match command {
-        Command::Enqueue(enqueue) => enqueue.tasks.len(),
-        Command::StartChildren(start) => start.enqueue.tasks.len(),
-        Command::SubmitWorkflow(submit) => submit.tasks.len(),
-        Command::Import(import) => import.tasks.len(),
-        Command::Transact(transact) => transact.operations.iter().map(of_operation).sum(),
-        _ => 0,
-    }
-}
-
-/// Returns the number of tasks that a transaction completes.
-/// Returns the tasks that a transaction acks.
-fn acks(command: &Command) -> impl Iterator<Item = u64> {
-    let transact = if let Command::Transact(it) = command { Some(it) } else { None };
-    transact.into_iter().flat_map(|it| it.acked())
-}
-
 /// Firings also add tasks, but `schedules` proposes none during a shortage.
 pub(super) fn demand(command: &Command) -> Demand {
     let settlements = |count: usize| match command.encoded_len() > count * SMALL_SETTLEMENT_BYTES {
         true => Demand::Results,
         false => Demand::Nothing,
     };
-    let adds = |operation: &Operation| matches!(operation.step, Some(Step::Enqueue(_)));
     match command {
         Command::Enqueue(_) | Command::SubmitWorkflow(_) | Command::Import(_) => Demand::Tasks,
         Command::StartChildren(_) => Demand::FollowUp,
@@ -191,8 +156,8 @@ pub(super) fn demand(command: &Command) -> Demand {
         {
             Demand::Results
         }
-        Command::Transact(transact) if transact.operations.iter().any(adds) => {
-            if acks(command).next().is_some() { Demand::FollowUp } else { Demand::Tasks }
+        Command::Transact(transact) if transact.enqueues().next().is_some() => {
+            if transact.acked().next().is_some() { Demand::FollowUp } else { Demand::Tasks }
         }
         Command::ChangeTask(change) if change.payload.is_some() => Demand::Tasks,
         // Ordinary workers are needed to end a shortage.

@@ -32,7 +32,7 @@ const MACHINE: Layers = Layers {
         &["stats"],
         &["tables"],
         &["machine"],
-        &["dead_letter"],
+        &["dead_letter", "stages"],
         &["select"],
         &["search"],
         &["apply"],

@@ -13,11 +13,12 @@ impl ApplyContext<'_> {
     /// Executes operations in order. Each operation sees the changes of earlier operations. If one
     /// is rejected, all changes are undone.
     pub(crate) fn transact(&mut self, command: Transact) -> Result<Transacted, Rejection> {
-        let (first, acks) = (self.machine.next_task().get(), command.acked().count() as u64);
+        let first = self.machine.next_task();
         let acked =
             command.acked().next().filter(|_| self.machine.load_before_borrowing().is_some());
         let ancestors = acked.map(|id| self.machine.room_wait(TaskId::new(id)).ancestors);
         self.work.add(ancestors.map_or(0, u64::from));
+        let succession = ancestors.map(|it| self.machine.succession(&command, it));
         self.begin();
         let mut results = Vec::with_capacity(command.operations.len());
         for (position, operation) in (0..).zip(command.operations) {
@@ -38,11 +39,8 @@ impl ApplyContext<'_> {
             }
         }
         self.commit();
-        // Like children, successors that outnumber their predecessors may borrow more than those.
-        let end = self.machine.next_task().get();
-        if let Some(generation @ 1..) = ancestors.map(|it| it + u32::from(end - first > acks)) {
-            (first..end)
-                .for_each(|id| self.machine.tasks.set_generation(TaskId::new(id), generation));
+        if let Some(succession) = succession {
+            self.machine.mark_successors(first, &succession);
         }
         Ok(Transacted { results })
     }

@@ -1,4 +1,4 @@
-//! The parents that wait for room. Only the leader reads this.
+//! The parents that wait for room, and the debts of stages. Only the leader reads this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,9 @@ use crate::row::Durable;
 pub(crate) struct RoomIndex {
     /// By generation and queue of the parents. No line is empty.
     pub(crate) lines: BTreeMap<(RoomWait, u32), RoomLine>,
+    /// The weight that each stage owes, unless it is 0, and the sum.
+    pub(crate) debts: BTreeMap<u32, u64>,
+    pub(crate) debt: u64,
 }
 
 /// The parents of one generation and queue that wait for room.
@@ -26,6 +29,15 @@ pub struct RoomLine {
 impl RoomIndex {
     /// Adds or removes a task.
     pub(super) fn update(&mut self, id: TaskId, task: &Task, durable: &Durable, adds: bool) {
+        if let (Some(stage), weight @ 1..) = (durable.debtor, task.weight()) {
+            let debt = self.debts.entry(stage.id).or_default();
+            for sum in [&mut *debt, &mut self.debt] {
+                *sum = if adds { *sum + weight } else { *sum - weight };
+            }
+            if *debt == 0 {
+                self.debts.remove(&stage.id);
+            }
+        }
         let is_ready = *task.state() == TaskState::Ready;
         if let Some(room) = durable.room.filter(|_| is_ready || task.durable_wait().is_some()) {
             let line = self.lines.entry((room, task.queue)).or_default();

@@ -11,6 +11,7 @@ use super::room::RoomIndex;
 use super::shares::Shares;
 use super::waits::Waits;
 use super::workflows::Workflows;
+use crate::command::Stage;
 use crate::machine::collections::{PackedSet, TaskPages};
 use crate::machine::queue::{DispatchTransition, GroupUpdate, Queues};
 use crate::machine::task::{DispatchState, OptionsPool, RequirementsPool, Task};
@@ -251,11 +252,12 @@ impl Tasks {
         self.children.insert((parent, id));
     }
 
-    /// Sets the generation of a new task, unless it has ended already.
-    pub(crate) fn set_generation(&mut self, id: TaskId, generation: u32) {
+    /// Marks the successor of a transaction, unless it has ended already.
+    pub(crate) fn set_origin(&mut self, id: TaskId, generation: u32, debtor: Option<Stage>) {
         if let Some(mut task) = self.table.get_mut(id).filter(|it| it.is_unfinished()) {
             self.indexes.remove(id, &task);
-            task.durable_mut().generation = generation;
+            let durable = task.durable_mut();
+            (durable.generation, durable.debtor) = (generation, debtor);
             self.indexes.insert(id, &task);
         }
     }

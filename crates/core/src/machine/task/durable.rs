@@ -3,7 +3,7 @@
 use ferry_types::TaskId;
 
 use super::{Task, TaskState};
-use crate::command::Wake;
+use crate::command::{Stage, Wake};
 use crate::row::Durable;
 
 impl Task {
@@ -28,6 +28,10 @@ impl Task {
     /// Returns the parent, unless that has got the outcome.
     pub(crate) fn owed_parent(&self) -> Option<TaskId> {
         self.durable().filter(|it| it.owes_outcome).map(|it| TaskId::new(it.parent))
+    }
+
+    pub(crate) fn debtor(&self) -> Option<Stage> {
+        self.durable()?.debtor
     }
 
     /// Returns `None` unless the task waits in a durable step.

@@ -16,13 +16,22 @@ pub(crate) const DEATH_BYTES: u64 = 160;
 /// The group of a key, or its bucket.
 pub(crate) const KEY_BYTES: u64 = 300;
 
+/// Returns the tasks that one counts as in a shortage, with its failure task and its locks.
+pub(crate) fn weight(on_failure: bool, locks: usize) -> u64 {
+    1 + u64::from(on_failure) + locks as u64 / 3
+}
+
 impl Task {
-    /// Returns the further tasks that this one counts as in a shortage: its failure task, and its locks.
+    /// Returns the [`weight`], or 0 if the task can be evicted.
+    pub(crate) fn weight(&self) -> u64 {
+        u64::from(self.takes_records()) + self.extra_weight()
+    }
+
+    /// Returns the part of the weight that the counts of its queue lack.
     pub(crate) fn extra_weight(&self) -> u64 {
-        let options = self.options.as_ref().filter(|_| self.is_unfinished() || self.is_dead());
-        options.map_or(0, |it| {
-            u64::from(it.rules.on_failure && !self.is_dead()) + self.locks().len() as u64 / 3
-        })
+        let options = self.options.as_ref().filter(|_| self.takes_records());
+        options
+            .map_or(0, |it| weight(it.rules.on_failure && !self.is_dead(), self.locks().len()) - 1)
     }
 
     /// Returns the bytes that the rest of its life can add, without those that depend on its queue.

@@ -35,7 +35,7 @@ use spill::Spilled;
 
 pub(crate) use attempts::{LastLease, PastAttempts};
 pub(crate) use backoff::backoff_ms;
-pub(crate) use growth::{DEATH_BYTES, KEY_BYTES};
+pub(crate) use growth::{DEATH_BYTES, KEY_BYTES, weight};
 pub(crate) use history::{error_line, truncated};
 pub(crate) use pool::OptionsPool;
 pub(crate) use relations::{Retention, WorkflowMembership};
