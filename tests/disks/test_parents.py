@@ -166,10 +166,8 @@ def test_no_other_work_takes_the_room_of_children(other):
         successors = [{"enqueue": {"queue": "next", "payload": 1}}] * 99
         queue = "next" if nodes.send(1, "GET", "/v1/queues/next").is_success else "q"
         task = nodes.must(1, "POST", f"queues/{queue}/dequeue", {})["tasks"][0]
-        succeeds(
-            "transactions", {"operations": [{"ack": {"lease": task["lease"]["id"]}}, *successors]}
-        )
-        return queue == "next" and nodes.get("/v1/queues/next")["counts"]["ready"] > 600
+        body = {"operations": [{"ack": {"lease": task["lease"]["id"]}}, *successors]}
+        return not succeeds("transactions", body) and queue == "next"
 
     with all_reserved() as nodes:
         if other == "setting":
@@ -213,3 +211,23 @@ def test_each_stage_of_transactions_leaves_room_to_the_next():
         nodes.kill(1)
         nodes.start(1)
         assert fan_out("qqq") and fan_out("qqq")
+
+
+def test_a_refused_task_waits_for_room_unless_that_would_change_the_order_of_its_key():
+    def refuse_and_release():
+        [task] = nodes.must(1, "POST", "queues/next/dequeue", {})["tasks"]
+        assert transact(task, [heavy] * 99) == 507
+        return nodes.must(1, "POST", f"leases/{task['lease']['id']}/release", {})["state"]
+
+    def transact(task, successors):
+        operations = [{"ack": {"lease": task["lease"]["id"]}}]
+        operations += [{"enqueue": it} for it in successors]
+        return nodes.send(1, "POST", "/v1/transactions", {"operations": operations}).status_code
+
+    with all_reserved() as nodes:
+        plain = {"queue": "next", "payload": 1}
+        heavy = {"queue": "last", "payload": 1, "on_failure": True}
+        for queue, new in [("q", [plain, plain, plain | {"key": "k"}]), ("next", [heavy] * 99)]:
+            [task] = nodes.must(1, "POST", f"queues/{queue}/dequeue", {})["tasks"]
+            wait_until(lambda task=task, new=new: transact(task, new) == 200, "it borrows")
+        assert [refuse_and_release(), refuse_and_release()] == ["scheduled", "ready"]

@@ -2,11 +2,13 @@
 
 import contextlib
 
+import httpx
 import pytest
 import tomllib
 
+from cluster import TLS, wait_until
 from conftest import HERE, PROGRAMS, only_pull
-from fake_nodes import Node
+from fake_nodes import Handler, Node
 
 CASES = tomllib.loads((HERE / "requests.toml").read_text())
 CLIENTS = [pytest.param(name, {}, id=name) for name in PROGRAMS]
@@ -63,6 +65,29 @@ def test_case(queue, variables, name):
 def test_one_node_can_have_the_whole_timeout(queue, variables):
     case = {"nodes": [["ok after 2.7"]], "timeout": 5, "outcomes": ["done"], "requests": [1]}
     run(queue, {**variables, "FERRY_WHOLE_TIMEOUT": 1}, case)
+
+
+def test_a_dequeue_counts_its_retries(queue, variables):
+    class Proxy(Handler):
+        do_PUT = do_PATCH = Handler.do_POST
+
+        def response(self, answer, body):
+            if self.path.endswith("/dequeue"):
+                attempts.append((self.headers["idempotency-key"], self.headers["ferry-retries"]))
+                return super().response(answer, body)
+            url, headers = queue.cluster.url(1) + self.path, {"content-type": "application/json"}
+            response = httpx.request(self.command, url, content=body, headers=headers, verify=TLS)
+            return response.status_code, response.text
+
+    def of_first():
+        return [retries for key, retries in attempts if key == attempts[0][0]]
+
+    attempts = []
+    with Node(("127.0.0.1", 0), ["503"], {}) as node:
+        node.RequestHandlerClass = Proxy
+        queue.start_worker(1, **variables, FERRY_SERVER=f"http://127.0.0.1:{node.port}")
+        wait_until(lambda: len(of_first()) >= 3, "the dequeue is repeated")
+    assert of_first()[:3] == [None, "1", "2"]
 
 
 def test_each_code_is_handled_as_its_published_class_says(queue, variables):

@@ -49,6 +49,14 @@ struct SharedHeaders {
     key: Option<String>,
 }
 
+#[derive(JsonSchema)]
+pub(super) struct DequeueHeaders {
+    /// The number of earlier attempts with this idempotency key. If one of them arrives after this
+    /// one, it leases nothing.
+    #[schemars(rename = "Ferry-Retries")]
+    retries: Option<u32>,
+}
+
 /// Returns the descriptions of the shared parameters by name.
 pub(super) fn shared(schemas: &mut Schemas) -> Map<String, Value> {
     let query = schemas.parameters::<SharedQuery>("query");

@@ -11,6 +11,8 @@ use crate::connection::messages_in_flight_max;
 /// Time limit for a confirm. It is long, because if the leader fails, only the next leader confirms
 /// the message.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which a message with an id is sent again, so that no gap is the wait of a producer.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// Maximum number of unconfirmed messages.
 const UNCONFIRMED_MAX: usize = 1_000;
 /// Number of messages that are sent at once.
@@ -71,7 +73,8 @@ impl Producer for RabbitProducer {
     }
 
     async fn enqueue_with_key(&mut self, key: &str, payload: &Bytes) -> Result<(), RequestError> {
-        self.publish(Some(key), payload).await
+        let published = tokio::time::timeout(REPEAT_AFTER, self.publish(Some(key), payload)).await;
+        published.map_err(|_| RequestError::new("a message was not confirmed"))?
     }
 
     async fn enqueue_all(&mut self, source: &TaskSource) -> Result<(), RequestError> {

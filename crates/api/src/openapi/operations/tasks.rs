@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 
 use super::{Kind, Operation, local, read, write};
 use crate::openapi::parameters::{
-    EnqueueHeaders, EnqueueQuery, EventsHeaders, EventsQuery, MinimalHeaders, ResultHeaders,
-    WorkflowFilter,
+    DequeueHeaders, EnqueueHeaders, EnqueueQuery, EventsHeaders, EventsQuery, MinimalHeaders,
+    ResultHeaders, WorkflowFilter,
 };
 use crate::routes::*;
 use crate::*;
@@ -168,10 +168,12 @@ pub(super) fn leases() -> Vec<Operation> {
             .optional_body::<DequeueFromOneQueue, DequeueRequest>(
                 r#"{"max": 10, "wait_ms": 20000, "worker": "worker-1"}"#,
             )
+            .headers::<DequeueHeaders>()
             .returns::<DequeueResponse>(200)
             .fails(&dequeue),
         write(DEQUEUE, "dequeue", "Lease ready tasks of several queues, or wait for one.")
             .body::<DequeueRequest, DequeueRequest>(r#"{"queues": ["urgent", "mail"], "max": 10}"#)
+            .headers::<DequeueHeaders>()
             .returns::<DequeueResponse>(200)
             .fails(&dequeue),
         write(ACK, "ack", "Complete a task. Repeating the ack returns the same response.")
