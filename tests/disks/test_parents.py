@@ -213,11 +213,16 @@ def test_each_stage_of_transactions_leaves_room_to_the_next():
         assert fan_out("qqq") and fan_out("qqq")
 
 
-def test_a_refused_task_waits_for_room_unless_that_would_change_the_order_of_its_key():
-    def refuse_and_release():
+def test_a_refused_task_waits_for_room_and_without_a_delay_keeps_its_place():
+    def refuse_and_release(delay_ms):
         [task] = nodes.must(1, "POST", "queues/next/dequeue", {})["tasks"]
         assert transact(task, [heavy] * 99) == 507
-        return nodes.must(1, "POST", f"leases/{task['lease']['id']}/release", {})["state"]
+        nodes.must(1, "POST", f"leases/{task['lease']['id']}/release", {"delay_ms": delay_ms})
+        task = nodes.get(f"/v1/tasks/{task['id']}")
+        assert "successors wait" in task["waits_for"]["message"]
+        nodes.must(1, "PATCH", f"tasks/{task['id']}", {"delay_ms": DAY_MS})
+        assert "successors" not in nodes.get(f"/v1/tasks/{task['id']}")["waits_for"]["message"]
+        return task["state"]
 
     def transact(task, successors):
         operations = [{"ack": {"lease": task["lease"]["id"]}}]
@@ -230,4 +235,4 @@ def test_a_refused_task_waits_for_room_unless_that_would_change_the_order_of_its
         for queue, new in [("q", [plain, plain, plain | {"key": "k"}]), ("next", [heavy] * 99)]:
             [task] = nodes.must(1, "POST", f"queues/{queue}/dequeue", {})["tasks"]
             wait_until(lambda task=task, new=new: transact(task, new) == 200, "it borrows")
-        assert [refuse_and_release(), refuse_and_release()] == ["scheduled", "ready"]
+        assert [refuse_and_release(it) for it in (1, 0)] == ["scheduled", "retrying"]

@@ -65,7 +65,7 @@ pub use format_level::{FORMAT_LEVELS, UnreadableEntry};
 pub use machine::dead_letter::Death;
 pub use machine::memory::{RoomLine, TableRows};
 pub use machine::restore::RestoreBuilder;
-pub use machine::stages::Loan;
+pub use machine::stages::{Debts, Loan};
 pub use machine::{Applied, Machine, Outcome};
 pub use rejection::Rejection;
 pub use reply::Reply;

@@ -19,8 +19,6 @@ const COPIES: u64 = 3;
 
 /// Borrowed memory counts this many times until it is measured, so that it never exceeds its share.
 const BORROWED_FACTOR: u64 = 4;
-/// A stage borrows while it leaves this many times its debt to the other stages.
-const DEBT_FACTOR: u64 = 8;
 /// One step of a bulk retry reserves as much memory as this many new tasks.
 const RETRY_STEP_TASKS: u64 = 250;
 /// A shortage of memory evicts this many rows of a table at a time, and leaves those of `TABLES_MIN`.
@@ -144,8 +142,8 @@ impl Budget {
     pub(crate) fn has_room_again(&self, machine: &Machine, room: RoomWait) -> bool {
         let mut borrower = Borrower::new(machine, room);
         let mut tasks = 250 >> room.ancestors.min(7);
-        if let Borrower::Stage { debt, .. } = &mut borrower {
-            (tasks, *debt) = (1, *debt + *debt / 4);
+        if let Borrower::Stage { spared, .. } = &mut borrower {
+            (tasks, *spared) = (1, *spared + *spared / 4);
         }
         self.refusal_of_follow_up(Cost { bytes: 1 << 20, tasks, borrower }).is_none()
     }
@@ -204,13 +202,13 @@ impl Budget {
                         let left = quarter * 7 / 8 / (2 + ancestors);
                         (quarter, counted, left + quarter / 16 * (last - ancestors) / last)
                     }
-                    Borrower::Stage { depth, debt, all_debts } => {
+                    Borrower::Stage { depth, spared, all_debts } => {
                         // Debts are never out of date, so the tasks of this command count once.
                         taken -= (BORROWED_FACTOR - 1) * cost.tasks * Load::TASK_BYTES;
                         // Failure tasks, and successors below format level 4, are nobody's debt.
                         let owed = all_debts * Load::TASK_BYTES + counted.saturating_sub(quarter);
                         let left = quarter / 2 / (2 + u64::from(depth));
-                        (quarter / 2, owed, left + DEBT_FACTOR * debt * Load::TASK_BYTES)
+                        (quarter / 2, owed, left + spared * Load::TASK_BYTES)
                     }
                 };
                 borrowed + taken + left <= share

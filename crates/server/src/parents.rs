@@ -61,20 +61,16 @@ impl RefusedParents {
         let Some(start) = task.started_at.filter(|_| machine.has(Feature::RoomWaits)) else {
             return;
         };
-        let is_retry = match room.stage {
-            None => release.wake.is_some(),
-            // A release without a delay keeps the order of a key, and a wait would not.
-            Some(_) => {
-                !release.lost
-                    && !release.late
-                    && (task.options.key.is_none() || release.delay_ms > 0)
-            }
-        };
+        let is_retry =
+            release.wake.is_some() || room.stage.is_some() && !release.lost && !release.late;
         if is_retry && release.delay_ms <= RETRY_MS {
             let try_ms = now.as_millis().saturating_sub(start.as_millis()).max(TRY_MS_MIN);
             let others: usize = machine.room_lines().map(|(_, line)| line.waiting.len()).sum();
             release.room = Some(room);
-            release.wake.get_or_insert_default();
+            // Only a release with a delay lets the next task of its key run.
+            if release.delay_ms > 0 {
+                release.wake.get_or_insert_default();
+            }
             release.delay_ms =
                 try_ms.saturating_mul(2 * others as u64).clamp(RETRY_MS, DELAY_MS_MAX);
         }

@@ -130,7 +130,8 @@ pub struct Release {
     /// Set if the task waits in a durable step. Never set together with `lost` or `late`.
     #[prost(message, optional, tag = "4")]
     pub wake: Option<Wake>,
-    /// With `wake`, set by the leader if it has refused the children or successors of this lease.
+    /// Set by the leader if it has refused the children or successors of this lease. Without `wake`,
+    /// the task then backs off like a failed one.
     #[prost(message, optional, tag = "5")]
     pub room: Option<RoomWait>,
 }

@@ -26,7 +26,9 @@ impl Machine {
     /// if it does not wait.
     pub fn hold_of_task(&self, id: TaskId) -> Option<Hold> {
         let task = self.known_task(id)?;
-        if let Some(durable) = task.durable_wait() {
+        if let Some(durable) =
+            task.durable().filter(|_| task.waits_for_room()).or(task.durable_wait())
+        {
             return Some(Hold::Step(task.due(), *durable));
         }
         match task.state() {

@@ -63,7 +63,7 @@ impl TaskView {
         let state = row.state();
         let priority = u8::try_from(row.priority).ok().and_then(Priority::new);
         // Its time is only a last resort, which an export must not take to another cluster.
-        let waits_for_room = state == StateName::Scheduled
+        let waits_for_room = matches!(state, StateName::Scheduled | StateName::Retrying)
             && row.durable.as_ref().is_some_and(|it| it.room.is_some());
         let has_lease = state == StateName::Leased || row.held;
         let lease = row.token.zip(row.expires_at_ms).filter(|_| has_lease);

@@ -104,7 +104,7 @@ impl History {
                     .collect(),
             ),
             9 => {
-                let (wake, room) = (Some(Wake::default()), Some(RoomWait::default()));
+                let (wake, room) = (random.bool().then(Wake::default), Some(RoomWait::default()));
                 let release = Release { delay_ms: 1_000, wake, room, ..Release::default() };
                 ("lack room", vec![settle(&held, &Action::Release(release))])
             }

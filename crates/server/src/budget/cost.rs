@@ -4,6 +4,10 @@ use ferry_core::command::RoomWait;
 use ferry_core::{Command, Machine};
 use ferry_types::TaskId;
 
+/// A stage borrows while it leaves these multiples of its debts.
+const LEVEL_FACTOR: u64 = 8;
+const STAGE_FACTOR: u64 = 2;
+
 /// The size of commands, and the number of their new tasks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cost {
@@ -23,7 +27,8 @@ pub(super) enum Borrower {
     },
     Stage {
         depth: u32,
-        debt: u64,
+        /// The weight that it has to leave to other stages.
+        spared: u64,
         all_debts: u64,
     },
 }
@@ -31,8 +36,9 @@ pub(super) enum Borrower {
 impl Borrower {
     pub(super) fn new(machine: &Machine, room: RoomWait) -> Self {
         room.stage.map_or(Self::Parent { ancestors: room.ancestors }, |stage| {
-            let (debt, all_debts) = machine.debts(stage);
-            Self::Stage { depth: stage.depth, debt, all_debts }
+            let debts = machine.debts(stage);
+            let spared = LEVEL_FACTOR * debts.of_level + STAGE_FACTOR * debts.of_stage;
+            Self::Stage { depth: stage.depth, spared, all_debts: debts.of_all }
         })
     }
 }

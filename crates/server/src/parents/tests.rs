@@ -21,6 +21,9 @@ struct Job {
     task_type: Option<String>,
     priority: u32,
     on_failure: bool,
+    has_keys: bool,
+    /// It also enqueues a task that outlasts the shortage.
+    reminds: bool,
     /// The number of its tasks from before the shortage.
     backlog: usize,
     /// Each of those enqueues itself again this many times.
@@ -39,6 +42,7 @@ struct Pipeline {
     keeps_leases: bool,
     /// The job of each unfinished task, and its further pages.
     tasks: BTreeMap<u64, (usize, u32)>,
+    last_of_keys: BTreeMap<String, u64>,
     machine: Machine,
     budget: Budget,
     parents: RefusedParents,
@@ -50,25 +54,30 @@ struct Pipeline {
 impl Pipeline {
     fn new(random: &mut Rng) -> Self {
         let (count, keeps_leases) = (random.usize(2..=4), random.bool());
-        // Without types, the jobs of one queue look like a recursion.
-        let has_types = keeps_leases || random.u8(..4) > 0;
+        // With fewer stages than jobs, the pipeline is a recursion.
+        let stages = if keeps_leases || random.bool() { count } else { random.usize(1..=2) };
+        let queues = if keeps_leases { count } else { random.usize(1..=2) };
+        let is_wide = !keeps_leases && random.u8(..3) == 0;
         let job = |at: usize| {
             let fan = if at + 1 < count { [1, 2, 6][random.usize(..3)] } else { 0 };
-            let pages =
-                if has_types && random.u8(..3) == 0 { [2, 40][random.usize(..2)] } else { 0 };
-            let queue = if keeps_leases { at } else { random.usize(..=usize::from(has_types)) };
+            let pages = if stages == count && !is_wide && random.u8(..3) == 0 {
+                [2, 40][random.usize(..2)]
+            } else {
+                0
+            };
+            let fan = if is_wide { fan.min(1) * [25, 1, 2, 0][at] } else { fan };
             Job {
-                queue: format!("q{queue}"),
-                task_type: has_types.then(|| format!("job{at}")),
+                queue: format!("q{}", at % stages % queues),
+                task_type: Some(format!("job{}", at % stages)),
                 priority: random.u32(4..=5),
-                on_failure: random.bool(),
-                backlog: if at == 0 || has_types && random.bool() {
-                    150 / (1 + pages as usize)
-                } else {
-                    0
-                },
+                on_failure: !is_wide && random.bool(),
+                has_keys: random.bool(),
+                reminds: at == 0 && pages == 0 && stages > 1 && random.bool(),
+                backlog: if at == 0 || random.bool() { 150 / (1 + pages as usize) } else { 0 },
                 pages,
-                successors: (0..fan).map(|_| random.usize(at + 1..count)).collect(),
+                successors: (0..fan)
+                    .map(|_| if is_wide { at + 1 } else { random.usize(at + 1..count) })
+                    .collect(),
                 outage: random.u64(..2) * 300,
                 slots: [1, 4, 16][random.usize(..3)],
             }
@@ -84,10 +93,13 @@ impl Pipeline {
         self.machine.apply(LogIndex::new(self.index), entry).outcomes.pop()?.result.ok()
     }
 
-    fn enqueue(&self, job: usize) -> Enqueue {
-        let job = &self.jobs[job];
+    fn enqueue(&self, number: usize) -> Enqueue {
+        let job = &self.jobs[number];
         let mut task = NewTask { priority: job.priority, ..NewTask::default() };
         (task.options.task_type, task.options.on_failure) = (job.task_type.clone(), job.on_failure);
+        // No successor waits behind an older task of its key.
+        let group = if self.round == 0 { self.index / 3 } else { self.index };
+        task.options.key = job.has_keys.then(|| format!("{number}.{group}"));
         Enqueue {
             queue: job.queue.clone(),
             tasks: vec![task],
@@ -126,6 +138,9 @@ impl Pipeline {
     fn run(&mut self, lease: Lease) -> bool {
         let Lease { task, token, .. } = lease;
         let (job, pages) = self.tasks[&task];
+        if let Some(key) = self.machine.task(TaskId::new(task)).and_then(|it| it.options.key) {
+            assert!(self.last_of_keys.insert(key, task) <= Some(task), "a key is out of order");
+        }
         if let rounds @ 1.. = self.jobs[job].outage.saturating_sub(self.round) {
             self.settle(
                 lease,
@@ -136,6 +151,9 @@ impl Pipeline {
         let successors = self.jobs[job].successors.iter().map(|it| (*it, 0));
         let new: Vec<_> = successors.chain(pages.checked_sub(1).map(|it| (job, it))).collect();
         let steps = new.iter().map(|(job, _)| Step::Enqueue(self.enqueue(*job)));
+        let tasks = vec![NewTask { delay_ms: DELAY_MS_MAX, ..NewTask::default() }];
+        let reminder = Enqueue { queue: "later".into(), tasks, ..self.enqueue(job) };
+        let steps = steps.chain(self.jobs[job].reminds.then_some(Step::Enqueue(reminder)));
         let steps = steps.chain([Step::Ack(LeaseAck { task, token, ack: Ack::default() })]);
         let operations = steps.map(|it| Operation { step: Some(it) }).collect();
         let command = Command::Transact(Transact { operations });
@@ -193,7 +211,7 @@ fn drain(seed: u64) -> u64 {
         assert!(weights.sum::<u64>() <= before + SHARE, "seed {seed} borrows too much");
         assert!(it.machine.load().tasks <= before, "seed {seed} takes the room of children");
     }
-    assert_eq!(it.machine.debts(ferry_core::command::Stage::default()), (0, 0), "seed {seed}");
+    assert_eq!(it.machine.debts(ferry_core::command::Stage::default()).of_all, 0, "seed {seed}");
     it.refusals
 }
 

@@ -240,6 +240,9 @@ impl ApplyContext<'_> {
         if let Some(wake) = release.wake {
             return Ok(self.begin_wait(lease.task, release, wake));
         }
+        if release.room.is_some() {
+            return Ok(self.back_off_for_room(lease.task, release));
+        }
         let attempt = attempt.saturating_sub(1);
         let now = self.machine.now();
         let delay = Duration::from_millis(release.delay_ms);

@@ -12,8 +12,8 @@ use crate::row::Durable;
 pub(crate) struct RoomIndex {
     /// By generation and queue of the parents. No line is empty.
     pub(crate) lines: BTreeMap<(RoomWait, u32), RoomLine>,
-    /// The weight that each stage owes, unless it is 0, and the sum.
-    pub(crate) debts: BTreeMap<u32, u64>,
+    /// The weight that each stage owes at each depth and at all, unless it is 0, and the sum.
+    pub(crate) debts: BTreeMap<(u32, Option<u32>), u64>,
     pub(crate) debt: u64,
 }
 
@@ -30,16 +30,16 @@ impl RoomIndex {
     /// Adds or removes a task.
     pub(super) fn update(&mut self, id: TaskId, task: &Task, durable: &Durable, adds: bool) {
         if let (Some(stage), weight @ 1..) = (durable.debtor, task.weight()) {
-            let debt = self.debts.entry(stage.id).or_default();
-            for sum in [&mut *debt, &mut self.debt] {
-                *sum = if adds { *sum + weight } else { *sum - weight };
-            }
-            if *debt == 0 {
-                self.debts.remove(&stage.id);
+            let changed = |sum| if adds { sum + weight } else { sum - weight };
+            self.debt = changed(self.debt);
+            for key in [(stage.id, None), (stage.id, Some(stage.depth))] {
+                if let debt @ 1.. = changed(self.debts.remove(&key).unwrap_or_default()) {
+                    self.debts.insert(key, debt);
+                }
             }
         }
         let is_ready = *task.state() == TaskState::Ready;
-        if let Some(room) = durable.room.filter(|_| is_ready || task.durable_wait().is_some()) {
+        if let Some(room) = durable.room.filter(|_| is_ready || task.waits_for_room()) {
             let line = self.lines.entry((room, task.queue)).or_default();
             let ids = if is_ready { &mut line.woken } else { &mut line.waiting };
             _ = if adds { ids.insert(id) } else { ids.remove(&id) };

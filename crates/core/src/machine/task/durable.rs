@@ -39,6 +39,17 @@ impl Task {
         self.durable().filter(|it| it.waits && matches!(self.state(), TaskState::Scheduled))
     }
 
+    pub(crate) fn waits_for_room(&self) -> bool {
+        self.durable().is_some_and(|it| it.room.is_some())
+            && matches!(self.state(), TaskState::Scheduled | TaskState::Retrying)
+    }
+
+    pub(super) fn leave_line(&mut self) {
+        if self.durable().is_some() {
+            self.durable_mut().room = None;
+        }
+    }
+
     /// Returns true if the task waits for a total that it has reached.
     pub(crate) fn is_woken(&self) -> bool {
         self.durable_wait().is_some_and(|durable| durable.has_reached(durable.wake))

@@ -183,14 +183,19 @@ impl Task {
     }
 
     pub(crate) fn set_due(&mut self, due: Timestamp) {
+        self.leave_line();
         self.details_mut().due = ShortTime::new(due);
     }
 
     /// Changes the earliest start, and the state accordingly. The time to live starts again at
     /// `due`.
     pub(crate) fn reschedule(&mut self, state: TaskState, due: Timestamp) {
-        if !matches!(self.state(), TaskState::Scheduled) {
+        if !matches!(self.state(), TaskState::Scheduled) && !self.waits_for_room() {
             self.set_wake(None);
+        }
+        // A woken task stays in its line, and one that is postponed leaves it.
+        if state != TaskState::Ready {
+            self.leave_line();
         }
         let details = self.details_mut();
         (details.state, details.due) = (state, ShortTime::new(due));

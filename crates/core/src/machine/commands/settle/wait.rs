@@ -1,4 +1,4 @@
-//! A task waits in a durable step.
+//! A task waits in a durable step, or for room.
 
 use std::time::Duration;
 
@@ -31,6 +31,20 @@ impl ApplyContext<'_> {
             if delay_ms == 0 || task.is_woken() {
                 task.reschedule(TaskState::Ready, now);
             }
+            reply = accepted(id, task.state().name(), task.attempt);
+        });
+        reply
+    }
+
+    /// Ends the lease of a task without counting it. The task keeps its position and its key.
+    pub(super) fn back_off_for_room(&mut self, id: TaskId, release: Release) -> Accepted {
+        let (now, mut reply) = (self.machine.now(), Accepted::default());
+        self.change_task(id, EventName::Released, |task| {
+            task.keep_token();
+            task.attempt -= 1;
+            task.set_due(now + Duration::from_millis(release.delay_ms));
+            task.set_state(TaskState::Retrying);
+            task.durable_mut().room = release.room;
             reply = accepted(id, task.state().name(), task.attempt);
         });
         reply
