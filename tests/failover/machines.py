@@ -48,9 +48,9 @@ class Router(threading.Thread):
         packets, last, jitter, order = [], {}, random.Random(1), itertools.count()
         while not self.is_closed:
             wait = max(packets[0][0] - time.monotonic(), 0) if packets else 0.1
-            # A device fails before its node starts, and after it ends.
-            with suppress(OSError):
-                for device in select.select(self.devices.values(), [], [], wait)[0]:
+            for device in select.select(self.devices.values(), [], [], wait)[0]:
+                # A device fails before its node starts, and after it ends.
+                with suppress(OSError):
                     packet = os.read(device, 1 << 16)
                     link = packet[15], packet[19]
                     if packet[0] >> 4 == 4 and link[1] in self.devices and link not in self.dropped:
@@ -59,8 +59,9 @@ class Router(threading.Thread):
                         )
                         last[link] = max(last.get(link, 0), time.monotonic() + delay)
                         heapq.heappush(packets, (last[link], next(order), packet))
-                while packets and packets[0][0] <= time.monotonic():
-                    *_, packet = heapq.heappop(packets)
+            while packets and packets[0][0] <= time.monotonic():
+                *_, packet = heapq.heappop(packets)
+                with suppress(OSError):
                     os.write(self.devices[packet[19]], packet)
 
     def close(self):

@@ -9,6 +9,7 @@ import subprocess
 import time
 from contextlib import suppress
 
+import httpx
 import pytest
 
 from applications import KINDS, LEASE, Application, lose_leader
@@ -48,12 +49,17 @@ def test_an_ack_inside_a_long_poll_leaves_a_leader_that_only_its_worker_has_lost
     with Machines() as machines:
         (leader, follower, _), gate = roles(machines), machines.folder / "gate"
         machines.must(leader, "PUT", "queues/q", {"lease_ms": LEASE * 1000})
-        path = f"tasks/{enqueue(machines, leader)['id']}"
+        enqueue(machines, leader)
         job = f"touch {gate}; while [ -e {gate} ]; do sleep 0.01; done"
         machines.spawn(
             [binary(), "work", "q", "--", "sh", "-c", job], env=os.environ | machines.environment
         )
-        wait_until(gate.exists, "the job starts")
+        wait_until(gate.exists, "the first job starts")
+        gate.unlink()
+        # Its poll waits long enough for a probe, which succeeds.
+        later = machines.must(leader, "POST", "queues/q/tasks", {"payload": 1, "delay_ms": 400})
+        path = f"tasks/{later['id']}"
+        wait_until(gate.exists, "the second job starts")
         with machines.hidden_from_clients(leader):
             gate.unlink()
             wait_until(lambda: machines.must(follower, "GET", path)["state"] != "leased", "its end")
@@ -72,6 +78,21 @@ def test_a_dequeue_that_arrives_after_its_repetition_leases_nothing():
         enqueue(machines, follower)
         assert dequeue().status_code == 408
         assert len(dequeue(**{"ferry-retries": "2"}).json()["tasks"]) == 1
+
+
+def test_a_repeated_dequeue_renews_its_leases_and_leaves_out_those_that_have_ended():
+    def dequeue(**headers):
+        url, headers = f"{cluster.url(1)}/v1/queues/q/dequeue", {"idempotency-key": "k", **headers}
+        return http.post(url, json={"max": 2}, headers=headers).json()["tasks"]
+
+    with Cluster() as cluster, httpx.Client(base_url=cluster.url(1), verify=TLS) as http:
+        http.post("/v1/queues/q/tasks", json={"tasks": [{"payload": 1}] * 2})
+        ended, kept = dequeue()
+        http.post(f"/v1/leases/{ended['lease']['id']}/release", json={})
+        assert [it["lease"] for it in dequeue()] == [ended["lease"], kept["lease"]]
+        assert [it["lease"] for it in dequeue(**{"ferry-retries": "1"})] == [kept["lease"]]
+        lease = cluster.get(f"/v1/tasks/{kept['id']}")["lease"]
+        assert lease["expires_at"] > kept["lease"]["expires_at"]
 
 
 def test_silence_replaces_two_of_five_nodes_and_their_early_return_is_counted():

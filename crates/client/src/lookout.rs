@@ -159,10 +159,15 @@ pub(crate) async fn until_lost(shared: &Arc<Shared>, index: usize) {
 
 /// Checks that a node still answers this client, once an attempt waits for it.
 pub(crate) async fn probe(shared: &Shared, index: usize) -> Infallible {
+    let start = Instant::now();
     sleep(PATIENCE).await;
+    // A probe from before this attempt says nothing about it.
+    if let Some(last) = shared.lookout.with(|it| it.node(index).probed_at) {
+        sleep_until(last + PAUSE).await;
+    }
     let is_due = |it: &mut State| {
         let node = it.node(index);
-        node.probed_at.take_if(|at| at.elapsed() > PAUSE);
+        node.probed_at.take_if(|at| *at < start);
         node.probed_at.is_none() && node.probed_at.replace(Instant::now()).is_none()
     };
     if shared.servers.count() > 1 && shared.lookout.with(is_due) {

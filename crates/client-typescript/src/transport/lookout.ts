@@ -67,11 +67,15 @@ export class Lookout {
     if (this.#isLost(node)) throw new AttemptFailed(LOST, false);
     let fail = (_: Error): void => {};
     let isWaiting = false;
-    const timer = setTimeout(() => {
+    let timer = setTimeout(() => {
       isWaiting = true;
       node.waiting += 1;
       for (const other of this.#nodes) if (!other.isAsked && this.#needs(other)) void this.#keepAsking(other);
-      if (!message.waitMs && !message.onLine) this.#probe(node);
+      if (message.waitMs || message.onLine) return;
+      // A probe from before this attempt says nothing about it.
+      const last = node.probedAt;
+      const pauseMs = Math.max(last + PAUSE_MS - performance.now(), 0);
+      timer = setTimeout(() => node.probedAt === last && this.#probe(node), pauseMs);
     }, PATIENCE_MS);
     try {
       return await connection.exchange(message, (given) => {
@@ -108,7 +112,6 @@ export class Lookout {
   }
 
   #probe(node: Node): void {
-    if (performance.now() - node.probedAt < PAUSE_MS) return;
     node.probedAt = performance.now();
     const probe = { method: "GET", path: "/livez", headers: {}, silenceMs: PROBE_TIMEOUT_MS, isInBackground: true };
     untraced(() => node.connection.exchange(probe)).catch((error) => {

@@ -104,20 +104,21 @@ fn keep_leases(services: &Services, refused: &[Settlement]) {
     leases.extend(
         services.replica.view(|_, machine| leases_beside(machine, first)).unwrap_or_default(),
     );
+    let proposal = extension(leases.into_iter());
+    let replica = services.replica.clone();
+    tokio::spawn(async move { replica.propose(proposal, REQUEST_TIMEOUT).await });
+}
+
+/// Returns the proposal that extends leases, given as tasks and tokens.
+pub(super) fn extension(leases: impl Iterator<Item = (u64, u64)>) -> Proposal {
     let extend = |(task, token)| Settlement {
         task,
         token,
         action: Some(Action::Extend(Extend::default())),
         report: None,
     };
-    let items = leases.into_iter().map(extend).take(TASKS_PER_REQUEST_MAX).collect();
-    let proposal = Proposal {
-        command: Some(Command::Settle(Settle { items })),
-        idempotency: None,
-        audit: None,
-    };
-    let replica = services.replica.clone();
-    tokio::spawn(async move { replica.propose(proposal, REQUEST_TIMEOUT).await });
+    let items = leases.map(extend).take(TASKS_PER_REQUEST_MAX).collect();
+    Proposal { command: Some(Command::Settle(Settle { items })), idempotency: None, audit: None }
 }
 
 /// Returns the tasks and tokens of the leases that have the same worker and queue as a settlement.

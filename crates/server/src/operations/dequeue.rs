@@ -159,7 +159,7 @@ impl<'a> DequeueOperation<'a> {
         if self.settled.is_none() && !self.dequeue.settle.is_empty() {
             let Some(answer) = self.propose().await? else { return Ok(FindLeader) };
             let index = answer.index;
-            if let Some(response) = self.response_with_tasks(answer)? {
+            if let Some(response) = self.response_with_tasks(answer).await? {
                 return Ok(Respond(response));
             }
             if self.is_wait_over() && !self.has_stored_reply() {
@@ -240,7 +240,7 @@ impl<'a> DequeueOperation<'a> {
             Phase::Lease => {
                 waiter.unpark();
                 let Some(answer) = self.propose().await? else { return Ok(Break(FindLeader)) };
-                match self.response_with_tasks(answer)? {
+                match self.response_with_tasks(answer).await? {
                     Some(response) => Break(Respond(response)),
                     // Another dequeue was faster.
                     None => Continue(Phase::Check { was_woken: false }),
@@ -257,7 +257,7 @@ impl<'a> DequeueOperation<'a> {
         }
         if self.has_stored_reply() {
             let Some(answer) = self.propose().await? else { return Ok(FindLeader) };
-            if let Some(response) = self.response_with_tasks(answer)? {
+            if let Some(response) = self.response_with_tasks(answer).await? {
                 return Ok(Respond(response));
             }
         }

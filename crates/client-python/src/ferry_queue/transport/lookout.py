@@ -100,8 +100,8 @@ class Lookout:
                 if node.thread is None and self._needs(node):
                     node.thread = start_thread(self._keep_asking, node)
             node = self.nodes[url]
-            if not is_poll and node.probe is None and time.monotonic() > node.probed_at + PAUSE:
-                node.probed_at, node.probe = time.monotonic(), start_thread(self._probe, url)
+            if not is_poll and node.probe is None:
+                node.probe = start_thread(self._probe, url)
 
     def end(self, url: str, interrupt: Interrupt, linger: float) -> None:
         """Ends a wait. The questions go on for `linger` seconds."""
@@ -159,6 +159,13 @@ class Lookout:
 
     def _probe(self, url: str) -> None:
         node = self.nodes[url]
+        while time.monotonic() < node.probed_at + PAUSE:
+            with self._lock:
+                if not node.waits:
+                    node.probe = None
+                    return
+            time.sleep(END_WAIT / 5)
+        node.probed_at = time.monotonic()
         message = node.endpoint.message("GET", "/livez", {"connection": "close"}, b"")
         try:
             Sockets(node.endpoint, self._authority).exchange(message, PROBE_TIMEOUT, PROBE_TIMEOUT)

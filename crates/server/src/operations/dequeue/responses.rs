@@ -1,6 +1,7 @@
 //! The responses to a dequeue.
 
 use axum::response::{IntoResponse, Response};
+use ferry_api::headers::FERRY_RETRIES;
 use ferry_api::{DequeueResponse, TaskDocument};
 use ferry_core::command::Dequeue;
 use ferry_core::rejection::{QueueNotFound, Rejection};
@@ -9,6 +10,7 @@ use ferry_types::{LeaseId, LogIndex};
 use hyper::StatusCode;
 
 use super::DequeueOperation;
+use crate::operations::admission;
 use crate::operations::typed_command::TypedCommand;
 use crate::response::{self, ApiError};
 use crate::translate;
@@ -16,7 +18,7 @@ use crate::translate;
 impl DequeueOperation<'_> {
     /// Records the outcomes of the settlements. Returns the response if the proposal has leased
     /// tasks or was rejected.
-    pub(super) fn response_with_tasks(
+    pub(super) async fn response_with_tasks(
         &mut self,
         answer: Answer,
     ) -> Result<Option<Response>, ApiError> {
@@ -49,8 +51,25 @@ impl DequeueOperation<'_> {
             translate::undo_changes_since(&mut task, lease, &self.dequeue.queues, queue)?;
             Some(translate::leased_task_document(task, payload, lease, worker, offset))
         };
-        let tasks = leased.into_iter().filter_map(document).collect();
+        let mut tasks = leased.into_iter().filter_map(document).collect();
+        if outcome.replayed && self.request.headers.contains_key(FERRY_RETRIES) {
+            Box::pin(self.renew(&mut tasks)).await;
+        }
         Ok(Some(self.response(index, tasks)))
+    }
+
+    /// Extends the leases of a lost response, and leaves out those that have ended. Their worker
+    /// cannot know how old they are.
+    async fn renew(&self, tasks: &mut Vec<TaskDocument>) {
+        let (replica, lease) =
+            (&self.services.replica, |it: &TaskDocument| Some(it.lease.as_ref()?.id));
+        let leases = tasks.iter().filter_map(lease).map(|it| (it.task.get(), it.token.get()));
+        let extension = admission::extension(leases);
+        // After a failure, the worker still has the rest of each lease.
+        let _ = replica.propose(extension, self.router.remaining()).await;
+        replica.view(|_, machine| {
+            tasks.retain(|it| lease(it).is_some_and(|it| machine.check_lease(it).is_ok()));
+        });
     }
 
     pub(super) fn unknown_queue_response(&mut self, index: LogIndex, queue: String) -> Response {
