@@ -219,7 +219,7 @@ def test_a_refused_task_waits_for_room_and_without_a_delay_keeps_its_place():
         assert transact(task, [heavy] * 99) == 507
         nodes.must(1, "POST", f"leases/{task['lease']['id']}/release", {"delay_ms": delay_ms})
         task = nodes.get(f"/v1/tasks/{task['id']}")
-        assert "successors wait" in task["waits_for"]["message"]
+        assert "successors wait" in task["waits_for"]["message"] and "failure" not in task
         nodes.must(1, "PATCH", f"tasks/{task['id']}", {"delay_ms": DAY_MS})
         assert "successors" not in nodes.get(f"/v1/tasks/{task['id']}")["waits_for"]["message"]
         return task["state"]

@@ -52,7 +52,8 @@ struct SharedHeaders {
 #[derive(JsonSchema)]
 pub(super) struct DequeueHeaders {
     /// The number of earlier attempts with this idempotency key. If one of them arrives after this
-    /// one, it leases nothing. The leases of a stored response are extended, or left out if they have ended.
+    /// one, it leases nothing. The leases of a stored response are extended beyond their `expires_at`,
+    /// or left out if they have ended.
     #[schemars(rename = "Ferry-Retries")]
     retries: Option<u32>,
 }

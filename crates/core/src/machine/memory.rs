@@ -36,11 +36,7 @@ impl Machine {
     }
 
     pub fn load(&self) -> Load {
-        let counts = self.queues.active().map(|(_, queue)| queue.counts());
-        let tasks = counts.map(|it| it.unfinished() + it.dead).sum::<u64>();
-        // The tasks of a deleted queue are owed until they are removed.
-        let tasks = (tasks + self.tasks.extra_weight()).saturating_sub(self.tasks.room().debt);
-        Load { tasks, growth_bytes: self.growth_bytes() }
+        Load { tasks: self.weight_without_debts(), growth_bytes: self.growth_bytes() }
     }
 
     pub const fn load_before_borrowing(&self) -> Option<Load> {

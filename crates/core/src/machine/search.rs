@@ -147,7 +147,8 @@ impl Machine {
     /// in either of its queues.
     pub(super) fn failures_of<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = FailureId> {
         // A worker can fail an attempt without reporting an error.
-        let has_failed = matches!(self.outcome(task), StateName::Retrying | StateName::Dead);
+        let has_failed = matches!(self.outcome(task), StateName::Retrying | StateName::Dead)
+            && !task.waits_for_room();
         let has_details = self.has(Feature::FailureDetails);
         let spilled = task.spilled_error();
         let error = task.last_error().or((has_failed && spilled.is_none()).then_some(""));

@@ -80,8 +80,8 @@ impl Machine {
     }
 
     /// Marks the tasks from `first` on. One that would not repay a debt soon, like the next page of
-    /// a list or a reminder, takes the place of an acked task if it fits.
-    pub(super) fn mark_successors(&mut self, first: TaskId, succession: &Succession) {
+    /// a list or a reminder, takes the place of an acked task if it fits. Returns the work.
+    pub(super) fn mark_successors(&mut self, first: TaskId, succession: &Succession) -> u64 {
         let (mut acked, mut freed) = (succession.acked.iter().cycle(), succession.acked_weight);
         let ids = (first.get()..self.next_task().get()).map(TaskId::new);
         let borrower = succession.loan.map(|it| it.stage.id);
@@ -93,7 +93,7 @@ impl Machine {
         // More tasks of its own stage are the next level of a recursion.
         let pages = if own.len() <= succession.acked.len() { own.len() } else { 0 };
         let lasting = delayed.len() + pages;
-        for (position, id) in delayed.into_iter().chain(own).chain(others).enumerate() {
+        for (position, id) in delayed.iter().copied().chain(own).chain(others).enumerate() {
             let weight = self.tasks.get(id).map_or(0, Task::weight);
             let debtor = match succession.loan.filter(|_| position >= lasting || weight > freed) {
                 Some(loan) => Some(loan.stage),
@@ -106,5 +106,32 @@ impl Machine {
                 self.tasks.set_origin(id, succession.generation, debtor);
             }
         }
+        self.forgive(&delayed, succession.generation)
+    }
+
+    /// Lets tasks take the places that earlier acks have freed. Returns the work.
+    fn forgive(&mut self, ids: &[TaskId], generation: u32) -> u64 {
+        let owed = |id: &TaskId| {
+            Some((*id, self.tasks.get(*id).filter(|it| it.debtor().is_some())?.weight()))
+        };
+        let owed: Vec<_> = ids.iter().filter_map(owed).collect();
+        let Some(before) = self.counters.load_before_borrowing.filter(|_| !owed.is_empty()) else {
+            return 0;
+        };
+        let mut total = self.weight_without_debts();
+        for (id, weight) in owed {
+            total += weight;
+            if total <= before.tasks {
+                self.tasks.set_origin(id, generation, None);
+            }
+        }
+        self.queues.active().count() as u64
+    }
+
+    pub(super) fn weight_without_debts(&self) -> u64 {
+        let counts = self.queues.active().map(|(_, queue)| queue.counts());
+        let tasks = counts.map(|it| it.unfinished() + it.dead).sum::<u64>();
+        // The tasks of a deleted queue are owed until they are removed.
+        (tasks + self.tasks.extra_weight()).saturating_sub(self.tasks.room().debt)
     }
 }

@@ -22,8 +22,8 @@ struct Job {
     priority: u32,
     on_failure: bool,
     has_keys: bool,
-    /// It also enqueues a task that outlasts the shortage.
-    reminds: bool,
+    /// Each task leads to one that outlasts the shortage, through this many first successors.
+    reminds: Option<usize>,
     /// The number of its tasks from before the shortage.
     backlog: usize,
     /// Each of those enqueues itself again this many times.
@@ -42,6 +42,7 @@ struct Pipeline {
     keeps_leases: bool,
     /// The job of each unfinished task, and its further pages.
     tasks: BTreeMap<u64, (usize, u32)>,
+    reminders: BTreeMap<u64, usize>,
     last_of_keys: BTreeMap<String, u64>,
     machine: Machine,
     budget: Budget,
@@ -72,7 +73,8 @@ impl Pipeline {
                 priority: random.u32(4..=5),
                 on_failure: !is_wide && random.bool(),
                 has_keys: random.bool(),
-                reminds: at == 0 && pages == 0 && stages > 1 && random.bool(),
+                reminds: (at == 0 && pages == 0 && stages > 1 && random.bool())
+                    .then(|| usize::from(stages == count && random.bool())),
                 backlog: if at == 0 || random.bool() { 150 / (1 + pages as usize) } else { 0 },
                 pages,
                 successors: (0..fan)
@@ -97,6 +99,7 @@ impl Pipeline {
         let job = &self.jobs[number];
         let mut task = NewTask { priority: job.priority, ..NewTask::default() };
         (task.options.task_type, task.options.on_failure) = (job.task_type.clone(), job.on_failure);
+        task.options.ttl_ms = Some(DELAY_MS_MAX);
         // No successor waits behind an older task of its key.
         let group = if self.round == 0 { self.index / 3 } else { self.index };
         task.options.key = job.has_keys.then(|| format!("{number}.{group}"));
@@ -124,7 +127,12 @@ impl Pipeline {
         let since = self.budget.update_load(load, stored, true);
         self.apply(Command::RecordBorrowing(RecordBorrowing { since }));
         for wake in wakes(&self.machine, &self.budget) {
+            let Command::RunNow(RunNow { task }) = wake else { continue };
+            let ttl_end =
+                |it: &Machine| it.task_row(TaskId::new(task)).and_then(|it| it.ttl_ends_at_ms);
+            let before = ttl_end(&self.machine).expect("it has a TTL");
             self.apply(wake);
+            assert_eq!(ttl_end(&self.machine), Some(before), "a wait changes the TTL");
         }
     }
 
@@ -153,12 +161,17 @@ impl Pipeline {
         let steps = new.iter().map(|(job, _)| Step::Enqueue(self.enqueue(*job)));
         let tasks = vec![NewTask { delay_ms: DELAY_MS_MAX, ..NewTask::default() }];
         let reminder = Enqueue { queue: "later".into(), tasks, ..self.enqueue(job) };
-        let steps = steps.chain(self.jobs[job].reminds.then_some(Step::Enqueue(reminder)));
+        let reminds = self.reminders.get(&task).copied().or(self.jobs[job].reminds);
+        let steps = steps.chain((reminds == Some(0)).then_some(Step::Enqueue(reminder)));
         let steps = steps.chain([Step::Ack(LeaseAck { task, token, ack: Ack::default() })]);
         let operations = steps.map(|it| Operation { step: Some(it) }).collect();
         let command = Command::Transact(Transact { operations });
-        if new.is_empty() || self.parents.admit(&self.machine, &mut self.budget, &command).is_ok() {
+        let adds = !new.is_empty() || reminds.is_some();
+        if !adds || self.parents.admit(&self.machine, &mut self.budget, &command).is_ok() {
             self.tasks.remove(&task);
+            if let Some(later @ 1..) = reminds {
+                self.reminders.insert(self.machine.next_task().get(), later - 1);
+            }
             self.add(command, new);
             return false;
         }

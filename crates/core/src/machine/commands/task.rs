@@ -94,6 +94,9 @@ impl ApplyContext<'_> {
         let task = self.find_task(id)?;
         let (queue, state, now) = (task.queue, task.state().name(), self.machine.now());
         match state {
+            StateName::Retrying if task.waits_for_room() => {
+                self.change_task(id, EventName::RunNow, |task| task.end_backoff_for_room(now));
+            }
             StateName::Scheduled | StateName::Retrying => {
                 self.change_task(id, EventName::RunNow, |task| {
                     task.reschedule(TaskState::Ready, now)

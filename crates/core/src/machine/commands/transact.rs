@@ -40,7 +40,7 @@ impl ApplyContext<'_> {
         }
         self.commit();
         if let Some(succession) = succession {
-            self.machine.mark_successors(first, &succession);
+            self.work.add(self.machine.mark_successors(first, &succession));
         }
         Ok(Transacted { results })
     }

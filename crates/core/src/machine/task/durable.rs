@@ -1,8 +1,8 @@
 //! The part of a task that durable steps need.
 
-use ferry_types::TaskId;
+use ferry_types::{TaskId, Timestamp};
 
-use super::{Task, TaskState};
+use super::{ShortTime, Task, TaskState};
 use crate::command::{Stage, Wake};
 use crate::row::Durable;
 
@@ -42,6 +42,12 @@ impl Task {
     pub(crate) fn waits_for_room(&self) -> bool {
         self.durable().is_some_and(|it| it.room.is_some())
             && matches!(self.state(), TaskState::Scheduled | TaskState::Retrying)
+    }
+
+    /// The task stays in its line, and its time to live goes on.
+    pub(crate) fn end_backoff_for_room(&mut self, now: Timestamp) {
+        let details = self.details_mut();
+        (details.state, details.due) = (TaskState::Ready, ShortTime::new(now));
     }
 
     pub(super) fn leave_line(&mut self) {

@@ -190,7 +190,7 @@ impl Task {
     /// Changes the earliest start, and the state accordingly. The time to live starts again at
     /// `due`.
     pub(crate) fn reschedule(&mut self, state: TaskState, due: Timestamp) {
-        if !matches!(self.state(), TaskState::Scheduled) && !self.waits_for_room() {
+        if !matches!(self.state(), TaskState::Scheduled) {
             self.set_wake(None);
         }
         // A woken task stays in its line, and one that is postponed leaves it.
