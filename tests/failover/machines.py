@@ -42,6 +42,8 @@ class Router(threading.Thread):
             fcntl.ioctl(
                 device, TUNSETIFF, struct.pack("16sH22x", b"tun%d" % host, TUN_WITHOUT_HEADERS)
             )
+        # The largest packet that a node can send.
+        self.bytes_max = {}
         self.start()
 
     def run(self):
@@ -53,6 +55,8 @@ class Router(threading.Thread):
                 with suppress(OSError):
                     packet = os.read(device, 1 << 16)
                     link = packet[15], packet[19]
+                    if len(packet) > self.bytes_max.get(link[0], len(packet)):
+                        continue
                     if packet[0] >> 4 == 4 and link[1] in self.devices and link not in self.dropped:
                         delay = (
                             (CLIENTS not in link) * self.round_trip / 2 * jitter.uniform(0.8, 1.2)

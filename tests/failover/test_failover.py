@@ -140,6 +140,20 @@ def test_a_storm_of_handshakes_leaves_the_leader_its_majority():
         assert "no leader" not in (machines.folder / f"node-{leader}/log").read_text()
 
 
+def test_a_leader_whose_heartbeats_are_late_keeps_its_pulse():
+    def logs():
+        return "".join(it.read_text() for it in machines.folder.glob("node-*/log"))
+
+    with Machines(election_min_ms=2000, election_max_ms=2100, leader_silence_ms=600) as machines:
+        leader = roles(machines)[0]
+        # The followers learn the rhythm of the pulse.
+        time.sleep(1)
+        # Only pulses are this small.
+        machines.router.bytes_max[leader] = 100
+        wait_until(lambda: "term=2" in logs(), "Raft's timers replace the leader")
+        assert "starting an election" not in logs()
+
+
 def test_one_broken_link_deposes_no_leader():
     with Machines() as machines:
         (leader, follower, witness), term = roles(machines), machines.status()["term"]

@@ -17,7 +17,6 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::leader_watch::LeaderWatch;
 use super::rhythm::{PULSES, Rhythm};
 use super::silence::Silence;
 use crate::Replica;
@@ -49,9 +48,9 @@ impl Replica {
 
 pub(crate) fn start(inner: &Inner) -> io::Result<JoinHandle<()>> {
     let sender = Sender { peers: inner.reads.peers.clone(), silence: inner.silence.clone() };
-    let (raft, leader, stop) = (inner.raft.clone(), inner.reads.leader.clone(), inner.stop.clone());
+    let (raft, stop) = (inner.raft.clone(), inner.stop.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let run = move || _ = runtime.block_on(stop.run_until_cancelled(sender.run(raft, leader)));
+    let run = move || _ = runtime.block_on(stop.run_until_cancelled(sender.run(raft)));
     Builder::new().name("pulse".into()).spawn(run)
 }
 
@@ -69,13 +68,14 @@ struct Voter {
 }
 
 impl Sender {
-    async fn run(self, raft: Raft, mut leader: LeaderWatch) -> Option<()> {
+    async fn run(self, raft: Raft) -> Option<()> {
         let mut metrics = raft.server_metrics();
         // The pulse of a former leader counts only for the first round after it.
         let mut counted = None;
         loop {
             let server = metrics.borrow_and_update().clone();
-            let leads = leader.current().is_some_and(|(id, _)| id.get() == server.id);
+            // Also without a confirmation by a majority, which an overloaded leader gets late.
+            let leads = server.state.is_leader();
             let former = self.silence.last_pulse();
             let former =
                 former.filter(|_| leads && std::mem::replace(&mut counted, former) != former);
@@ -92,7 +92,6 @@ impl Sender {
             let voters: Vec<_> = others.filter_map(voter).collect();
             tokio::select! {
                 changed = metrics.changed() => changed.ok()?,
-                changed = leader.changed() => changed.ok()?,
                 () = self.lead(&voters), if !voters.is_empty() => {}
                 () = self.forget_old_news(), if voters.is_empty() => {}
             }
