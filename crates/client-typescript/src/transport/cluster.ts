@@ -170,6 +170,8 @@ export class Cluster implements Sender {
         if (!(error instanceof AttemptFailed)) throw error;
         failures = performance.now() - startedAt > DELAY_MAX_MS ? 0 : failures + 1;
         index += 1;
+        // The stream had worked, and the next node may have tasks.
+        if (failures === 0) continue;
       }
       await sleep(Math.min(DELAY_FIRST_MS * (1 + failures), DELAY_MAX_MS), signal);
     }
