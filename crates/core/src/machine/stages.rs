@@ -19,7 +19,7 @@ pub struct Loan {
     pub tasks: u64,
 }
 
-/// What the successors of a transaction take over from the tasks that it acks.
+/// The state that successors inherit from the acked tasks of their transaction.
 pub(super) struct Succession {
     loan: Option<Loan>,
     generation: u32,

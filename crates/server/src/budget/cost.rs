@@ -1,4 +1,4 @@
-//! What a command takes from the budget.
+//! Calculates the cost of a command.
 
 use ferry_core::command::RoomWait;
 use ferry_core::{Command, Machine};
@@ -16,7 +16,7 @@ pub(crate) struct Cost {
     pub(super) borrower: Borrower,
 }
 
-/// Who borrows the memory, if a shortage allows the command at all.
+/// The kind of work that borrows memory in a shortage.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum Borrower {
     /// It adds no task, and is how dead children give their memory back.
