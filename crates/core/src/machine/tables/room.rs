@@ -1,4 +1,4 @@
-//! The parents that wait for room, and the debts of stages. Only the leader reads this.
+//! The parents that wait for room, and the debts of stages.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Predicts the memory that a task may still take. Only admission uses the numbers, so they are no
+//! Predicts the memory that a task may still take. Only admission uses the bytes, so they are no
 //! part of the format. A law in `tests/expensive` compares them with real allocations.
 
 use super::{Task, TaskState};
@@ -17,6 +17,7 @@ pub(crate) const DEATH_BYTES: u64 = 160;
 pub(crate) const KEY_BYTES: u64 = 300;
 
 /// Returns the tasks that one counts as in a shortage, with its failure task and its locks.
+/// Part of the format, because it decides which tasks a stage owes.
 pub(crate) fn weight(on_failure: bool, locks: usize) -> u64 {
     1 + u64::from(on_failure) + locks as u64 / 3
 }
