@@ -140,17 +140,18 @@ def test_a_storm_of_handshakes_leaves_the_leader_its_majority():
         assert "no leader" not in (machines.folder / f"node-{leader}/log").read_text()
 
 
-def test_a_leader_whose_heartbeats_are_late_keeps_its_pulse():
+def test_a_pulse_makes_up_for_late_heartbeats_but_not_forever():
     def logs():
         return "".join(it.read_text() for it in machines.folder.glob("node-*/log"))
 
-    with Machines(election_min_ms=2000, election_max_ms=2100, leader_silence_ms=600) as machines:
-        leader = roles(machines)[0]
+    with Machines(leader_silence_ms=600) as machines:
+        leader, term = roles(machines)[0], machines.status()["term"]
         # The followers learn the rhythm of the pulse.
         time.sleep(1)
         # Only pulses are this small.
-        machines.router.bytes_max[leader] = 100
-        wait_until(lambda: "term=2" in logs(), "Raft's timers replace the leader")
+        machines.router.bytes_max[leader], start = 100, time.monotonic()
+        wait_until(lambda: f"term={term + 1}" in logs(), "Raft's timers replace the leader")
+        assert time.monotonic() - start > 5
         assert "starting an election" not in logs()
 
 

@@ -116,7 +116,11 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let silence = Arc::new(Silence::new(raft.clone(), log.clone(), contact.clone(), &options));
     loops.spawn(
         "slow elections",
-        stop.clone().run_until_cancelled_owned(elections.clone().run(raft.clone(), is_voting)),
+        stop.clone().run_until_cancelled_owned(elections.clone().run(
+            raft.clone(),
+            silence.clone(),
+            is_voting,
+        )),
     );
     let progress = applier.progress();
     if let Some(entry) = options.rejected_entry {

@@ -1,7 +1,7 @@
 //! The leader shows the voters that its process runs, and tells them which of them do not answer.
 //!
 //! Unlike heartbeats, pulses have a thread of their own, so no request and no entry delays them.
-//! They do not feed Raft's timers, which still replace a leader whose other threads hang.
+//! They hold Raft's timers only for a while, so these still replace a leader whose other threads hang.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

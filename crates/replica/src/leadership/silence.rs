@@ -18,6 +18,9 @@ use crate::wire::Pulse;
 
 /// An election costs this many fsyncs, so a shorter silence is not worth one.
 const ELECTION_FSYNCS: u32 = 4;
+/// A leader with a pulse may send no heartbeat for this many times as long as one without. That
+/// covers the pause that openraft makes after a late confirmation.
+const STALL_FACTOR: u32 = 3;
 /// If a timer is later, this node may have stood still itself.
 const LATENESS_MAX: Duration = Duration::from_millis(25);
 const CAUTION_HALF_LIFE: Duration = Duration::from_secs(20 * 60);
@@ -86,6 +89,14 @@ impl Silence {
     /// Returns the sender and the time of the last pulse.
     pub(super) fn last_pulse(&self) -> Option<(NodeId, Instant)> {
         self.state().pulses.map(|((id, _), rhythm)| (id, rhythm.last))
+    }
+
+    /// Returns true if the leader's pulse makes up for late heartbeats.
+    pub(super) fn vouches_for_leader(&self) -> bool {
+        let leader = self.leader().filter(|_| self.starts_elections);
+        let pulses = self.state().pulses.filter(|(known, _)| Some(*known) == leader);
+        pulses.is_some_and(|(_, rhythm)| rhythm.last.elapsed() < self.most / 2)
+            && self.contact.silence().is_some_and(|it| it < STALL_FACTOR * self.most)
     }
 
     /// Waits until the leader has been silent for too long. Returns it, and that silence.

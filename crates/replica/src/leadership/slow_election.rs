@@ -1,7 +1,7 @@
-//! Lets elections succeed although a vote takes longer than the election timeout to reach the disk.
+//! Holds openraft's election timer while another election would only do harm.
 //!
-//! openraft would begin the next election first, so its timer is held while a disk is awaited.
-//! Nothing here affects safety.
+//! A vote can take longer than the election timeout to reach the disk, and so can a heartbeat of an
+//! overloaded leader. Nothing here affects safety.
 
 use std::io;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::disk_watch::STOP_AFTER;
+use super::silence::Silence;
 use crate::peer::PeerClient;
 use crate::raft::{Raft, convert};
 use crate::wire::Body;
@@ -32,6 +33,7 @@ pub(crate) struct SlowElections {
 enum Reason {
     OwnVote,
     OtherCandidate,
+    LiveLeader,
 }
 
 /// Keeps the election timeout from starting another election.
@@ -97,7 +99,12 @@ impl SlowElections {
         }
     }
 
-    pub(crate) async fn run(self: Arc<Self>, raft: Raft, is_voting: watch::Receiver<bool>) {
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        raft: Raft,
+        silence: Arc<Silence>,
+        is_voting: watch::Receiver<bool>,
+    ) {
         let mut holds = self.holds.subscribe();
         holds.mark_changed();
         let apply = async {
@@ -105,7 +112,22 @@ impl SlowElections {
                 raft.runtime_config().elect(holds.borrow().is_empty());
             }
         };
-        tokio::join!(self.wait_after_slow_votes(is_voting), self.watch_candidacies(&raft), apply);
+        tokio::join!(
+            self.wait_after_slow_votes(is_voting),
+            self.watch_candidacies(&raft),
+            self.wait_for_live_leaders(&silence),
+            apply
+        );
+    }
+
+    async fn wait_for_live_leaders(&self, silence: &Silence) {
+        let mut hold = None;
+        loop {
+            hold = silence
+                .vouches_for_leader()
+                .then(|| hold.unwrap_or_else(|| self.hold(Reason::LiveLeader)));
+            sleep(self.vote_timeout / 2).await;
+        }
     }
 
     async fn wait_after_slow_votes(&self, mut is_voting: watch::Receiver<bool>) -> Option<()> {
