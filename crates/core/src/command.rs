@@ -27,7 +27,7 @@ use ferry_types::limits::TABLE_BYTES_MAX;
 pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey, SigningKey};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
 pub use audit::{Audit, RecordBackup, RecordChange};
-pub use borrowing::{Load, RecordBorrowing, Stage};
+pub use borrowing::{Load, Pipeline, RecordBorrowing, Stage};
 pub use dequeue::{Dequeue, OnLoss};
 pub use enqueue::{
     AttemptLimits, Enqueue, NewTask, OnConflict, Requirements, TaskOptions, Unique, UniqueEnd,

@@ -143,7 +143,7 @@ impl Budget {
         let mut borrower = Borrower::new(machine, room);
         let mut tasks = 250 >> room.ancestors.min(7);
         if let Borrower::Stage { spared, .. } = &mut borrower {
-            (tasks, *spared) = (1, *spared + *spared / 4);
+            (tasks, *spared) = (room.tasks, *spared + *spared / 4);
         }
         self.refusal_of_follow_up(Cost { bytes: 1 << 20, tasks, borrower }).is_none()
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ferry_core::command::{Action, RoomWait, RunNow, Settlement, Step};
+use ferry_core::command::{Action, RoomWait, RunNow, Settlement, Stage, Step};
 use ferry_core::{Command, Feature, Machine};
 use ferry_types::{TaskId, Timestamp};
 
@@ -40,7 +40,7 @@ impl RefusedParents {
         let (cost, room) = Cost::of_follow_up(command, machine);
         let admitted = budget.admit(Demand::FollowUp, cost);
         let mut tokens = self.tokens();
-        for token in leases(machine, command) {
+        for token in leases(machine, command, room.and_then(|it| it.stage)) {
             match room.filter(|_| admitted.is_err()) {
                 Some(room) => tokens.insert(token, room),
                 None => tokens.remove(&token),
@@ -82,16 +82,15 @@ impl RefusedParents {
 }
 
 /// Returns the tokens of the leases that wait for the tasks of a command. In a transaction, these are
-/// the ones at the stage of its first ack.
-fn leases(machine: &Machine, command: &Command) -> Vec<u64> {
+/// the ones at the stage that borrows.
+fn leases(machine: &Machine, command: &Command, borrower: Option<Stage>) -> Vec<u64> {
     if let Command::StartChildren(start) = command {
         return vec![start.token];
     }
     let Command::Transact(transact) = command else { return Vec::new() };
-    let stage = |task| machine.stage(TaskId::new(task));
-    let first = transact.acked().next().and_then(stage);
+    let waits = |task| borrower.is_none() || machine.stage(TaskId::new(task)) == borrower;
     let tokens = transact.operations.iter().filter_map(|it| match &it.step {
-        Some(Step::Ack(ack)) if stage(ack.task) == first => Some(ack.token),
+        Some(Step::Ack(ack)) if waits(ack.task) => Some(ack.token),
         _ => None,
     });
     tokens.collect()

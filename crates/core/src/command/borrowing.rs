@@ -1,6 +1,6 @@
 //! The start and the end of a time in which children borrow reserved memory.
 
-/// Only leaders read what this stores, so that each goes on from the loans of the last.
+/// Starts, continues or ends the borrowing. Delayed tasks that are owed take the places that are free.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct RecordBorrowing {
     /// The load at the start, which is ignored if one is stored. Absent at the end.
@@ -27,6 +27,7 @@ impl Load {
 
 /// A stage of a pipeline, whose transactions add more tasks than they ack.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+#[non_exhaustive]
 pub struct Stage {
     /// Number of stages that have borrowed on the way to the acked task.
     #[prost(uint32, tag = "1")]
@@ -34,4 +35,16 @@ pub struct Stage {
     /// Hash of the queue and the type of that task.
     #[prost(fixed32, tag = "2")]
     pub id: u32,
+}
+
+/// The successors, at any depth, of the tasks of one stage that nobody owes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+#[non_exhaustive]
+pub struct Pipeline {
+    /// Number of the queue of these tasks.
+    #[prost(uint32, tag = "1")]
+    pub queue: u32,
+    /// Id of their stage.
+    #[prost(fixed32, tag = "2")]
+    pub stage: u32,
 }

@@ -50,7 +50,7 @@ impl Machine {
         let oldest = (0..=RoomWait::ANCESTORS_MAX).zip(family).last();
         let ancestors =
             oldest.map_or(0, |(count, task)| count + task.durable().map_or(0, |it| it.generation));
-        RoomWait { ancestors: ancestors.min(RoomWait::ANCESTORS_MAX), stage: None }
+        RoomWait { ancestors: ancestors.min(RoomWait::ANCESTORS_MAX), stage: None, tasks: 0 }
     }
 
     /// Returns the parents that wait for room, latest generation first.

@@ -226,7 +226,7 @@ impl Machine {
             return Err(format!("queue {id} is newer than the counters"));
         }
         let mut queue = Queue::new(name, settings);
-        queue.paused = paused;
+        (queue.paused, queue.places) = (paused, row.places);
         queue.bucket = TokenBucket::from_row(full_at_ns);
         (queue.keyless_turn, queue.old_key_rules) = (keyless_turn, row.old_key_rules);
         self.queues.old_key_rates.extend(row.old_key_rates_from.map(|key| (id, key)));

@@ -3,12 +3,14 @@
 //! A stage is a queue and a task type. It owes its successors until they have ended. The last stage
 //! that has tasks owes nothing, so it gets room first, and its acks repay the stages before it.
 
+use std::collections::BTreeMap;
+
 use ferry_types::TaskId;
 
 use super::Machine;
 use super::collections::FixedHash;
 use super::task::{Task, TaskState, weight};
-use crate::command::{NewTask, Stage, Transact};
+use crate::command::{NewTask, Pipeline, Stage, Transact};
 
 /// The room that a transaction needs.
 #[derive(Clone, Copy, Debug)]
@@ -24,8 +26,14 @@ pub(super) struct Succession {
     loan: Option<Loan>,
     generation: u32,
     acked_weight: u64,
-    /// The stage that owes each acked task.
-    acked: Vec<Option<Stage>>,
+    /// The debt of each acked task.
+    acked: Vec<Option<(Stage, Pipeline)>>,
+    /// The pipeline that begins with the acked tasks that nobody owes.
+    pub(super) pipeline: Pipeline,
+    /// The weight of those tasks.
+    roots: u64,
+    /// The places that it held before.
+    places: u64,
 }
 
 /// The weight of the tasks that are owed.
@@ -52,7 +60,9 @@ impl Machine {
 
     /// Returns `None` if the new tasks weigh no more than the acked ones.
     pub fn loan(&self, transact: &Transact) -> Option<Loan> {
-        let stage = self.stage(TaskId::new(transact.acked().next()?))?;
+        // No task borrows at the depth of another in its batch, which would use up the room of that depth.
+        let stages = transact.acked().filter_map(|id| self.stage(TaskId::new(id)));
+        let stage = stages.min_by_key(|it| it.depth)?;
         let weight = |it: &NewTask| weight(it.options.on_failure, it.options.locks.len());
         let tasks = transact.enqueues().flat_map(|it| &it.tasks).map(weight).sum();
         (tasks > self.acked_weight(transact)).then_some(Loan { stage, tasks })
@@ -69,18 +79,27 @@ impl Machine {
     }
 
     pub(super) fn succession(&self, transact: &Transact, generation: u32) -> Succession {
-        let debtor = |id| self.tasks.get(TaskId::new(id)).and_then(Task::debtor);
-        let acked = transact.acked().map(debtor).collect();
+        let ids = transact.acked().map(TaskId::new);
+        let tasks: Vec<_> = ids.filter_map(|id| Some((id, self.tasks.get(id)?))).collect();
+        let debt = |task: &Task| task.debtor().zip(task.durable()?.pipeline);
+        let roots = || tasks.iter().filter(|(_, task)| debt(task).is_none());
+        let pipeline = roots()
+            .find_map(|(id, task)| Some(Pipeline { queue: task.queue, stage: self.stage(*id)?.id }))
+            .unwrap_or_default();
         Succession {
             loan: self.loan(transact),
             generation,
             acked_weight: self.acked_weight(transact),
-            acked,
+            acked: tasks.iter().map(|(_, task)| debt(task)).collect(),
+            pipeline,
+            places: self.places(pipeline),
+            roots: roots().map(|(_, task)| task.weight()).sum(),
         }
     }
 
     /// Marks the tasks from `first` on. One that would not repay a debt soon, like the next page of
-    /// a list or a reminder, takes the place of an acked task if it fits. Returns the work.
+    /// a list or a reminder, takes the place of an acked task if it fits. Returns the places that
+    /// remain to the pipeline.
     pub(super) fn mark_successors(&mut self, first: TaskId, succession: &Succession) -> u64 {
         let (mut acked, mut freed) = (succession.acked.iter().cycle(), succession.acked_weight);
         let ids = (first.get()..self.next_task().get()).map(TaskId::new);
@@ -93,39 +112,28 @@ impl Machine {
         // More tasks of its own stage are the next level of a recursion.
         let pages = if own.len() <= succession.acked.len() { own.len() } else { 0 };
         let lasting = delayed.len() + pages;
-        for (position, id) in delayed.iter().copied().chain(own).chain(others).enumerate() {
+        let (mut roots, mut sources) = (succession.roots, BTreeMap::new());
+        let any_debt = succession.acked.iter().find_map(|it| *it);
+        for (position, id) in delayed.into_iter().chain(own).chain(others).enumerate() {
             let weight = self.tasks.get(id).map_or(0, Task::weight);
-            let debtor = match succession.loan.filter(|_| position >= lasting || weight > freed) {
-                Some(loan) => Some(loan.stage),
+            let debt = match succession.loan.filter(|_| position >= lasting || weight > freed) {
+                Some(loan) => {
+                    // Each kind of successor is spread over the pipelines of the acked tasks.
+                    let source = sources.entry(self.stage(id)).or_insert_with(|| acked.clone());
+                    let source = source.next().copied().flatten();
+                    Some((loan.stage, source.map_or(succession.pipeline, |it| it.1)))
+                }
                 None => {
                     freed = freed.saturating_sub(weight);
-                    acked.next().copied().flatten()
+                    acked.next().copied().flatten().or(any_debt.filter(|_| weight > roots))
                 }
             };
-            if debtor.is_some() || succession.generation > 0 {
-                self.tasks.set_origin(id, succession.generation, debtor);
+            roots = roots.saturating_sub(debt.map_or(weight, |_| 0));
+            if debt.is_some() || succession.generation > 0 {
+                self.tasks.set_origin(id, succession.generation, debt);
             }
         }
-        self.forgive(&delayed, succession.generation)
-    }
-
-    /// Lets tasks take the places that earlier acks have freed. Returns the work.
-    fn forgive(&mut self, ids: &[TaskId], generation: u32) -> u64 {
-        let owed = |id: &TaskId| {
-            Some((*id, self.tasks.get(*id).filter(|it| it.debtor().is_some())?.weight()))
-        };
-        let owed: Vec<_> = ids.iter().filter_map(owed).collect();
-        let Some(before) = self.counters.load_before_borrowing.filter(|_| !owed.is_empty()) else {
-            return 0;
-        };
-        let mut total = self.weight_without_debts();
-        for (id, weight) in owed {
-            total += weight;
-            if total <= before.tasks {
-                self.tasks.set_origin(id, generation, None);
-            }
-        }
-        self.queues.active().count() as u64
+        succession.places + roots
     }
 
     pub(super) fn weight_without_debts(&self) -> u64 {

@@ -1,5 +1,7 @@
 //! Rows of queues, and of the rules that order their tasks.
 
+use std::collections::BTreeMap;
+
 use crate::command::{ChangeTasks, DelayChange, LimitSettings, QueueSettings, Rate};
 use crate::rejection::StateCounts;
 
@@ -40,6 +42,9 @@ pub struct QueueRow {
     /// The latest moves with a rate out of this queue, newest first. Only the first one can be running.
     #[prost(message, repeated, tag = "11")]
     pub paced_moves: Vec<PacedMove>,
+    /// The weight that pipelines from this queue have freed in a shortage, by their first stage.
+    #[prost(btree_map = "uint32, uint64", tag = "12")]
+    pub places: BTreeMap<u32, u64>,
 }
 
 /// A move with a rate. Tasks stay in their queue until their turn.

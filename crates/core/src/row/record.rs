@@ -2,7 +2,7 @@
 
 use ferry_types::limits::{RECORD_BASE_BYTES, RECORDS_BYTES_MAX, RECORDS_MAX, SIGNALS_PART};
 
-use crate::command::{Record, RecordKind, RoomWait, Stage, Wake};
+use crate::command::{Pipeline, Record, RecordKind, RoomWait, Stage, Wake};
 
 /// A record of a task. Only on disk.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -63,6 +63,9 @@ pub struct Durable {
     /// The stage that has borrowed its memory.
     #[prost(message, optional, tag = "14")]
     pub debtor: Option<Stage>,
+    /// The pipeline of that loan.
+    #[prost(message, optional, tag = "15")]
+    pub pipeline: Option<Pipeline>,
 }
 
 impl Durable {

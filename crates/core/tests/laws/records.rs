@@ -46,7 +46,8 @@ pub(super) fn add_to(entry: &mut Entry, machine: &Machine, random: &mut fastrand
                             it.records = vec![record.clone(); random.usize(0..3)]
                         }
                         Action::Release(it) if !it.late && !it.lost => {
-                            let room = RoomWait { ancestors: random.u32(..2), stage: None };
+                            let room =
+                                RoomWait { ancestors: random.u32(..2), stage: None, tasks: 0 };
                             (it.wake, it.room) = (wake, random.bool().then_some(room));
                         }
                         _ => {}

@@ -70,7 +70,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Entry)> {
         (
             "command-settle-room",
             settle(Action::Release(Release {
-                room: Some(RoomWait { ancestors: 914, stage: None }),
+                room: Some(RoomWait { ancestors: 914, stage: None, tasks: 0 }),
                 ..Release::default()
             })),
         ),

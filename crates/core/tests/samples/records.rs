@@ -1,12 +1,12 @@
 //! Records, signals and children.
 
 use ferry_core::command::{
-    Action, Enqueue, Extend, Import, ImportedTask, Record, Release, RoomWait, Settle, Settlement,
-    Signal, Stage, StartChildren, Wake,
+    Action, Enqueue, Extend, Import, ImportedTask, Pipeline, Record, Release, RoomWait, Settle,
+    Settlement, Signal, Stage, StartChildren, Wake,
 };
 use ferry_core::rejection::{KeyNotOwned, RecordsFull};
 use ferry_core::reply::{Accepted, Refused};
-use ferry_core::row::{Durable, LeftoverRow, RecordRow, StoredReply, TaskRow};
+use ferry_core::row::{Durable, LeftoverRow, QueueRow, RecordRow, StoredReply, TaskRow};
 use ferry_core::{Command, Rejection, Reply};
 
 const WAKE: Wake = Wake { signals: 11, outcomes: 12 };
@@ -16,6 +16,7 @@ pub(crate) fn check(golden: &mut crate::Golden) {
     let durable = Durable {
         generation: 0,
         debtor: None,
+        pipeline: None,
         records: 1,
         bytes: 2,
         signals: 3,
@@ -31,10 +32,15 @@ pub(crate) fn check(golden: &mut crate::Golden) {
     };
     golden.check((
         "row-durable-room",
-        Durable { room: Some(RoomWait { ancestors: 9, stage: None }), ..durable },
+        Durable { room: Some(RoomWait { ancestors: 9, stage: None, tasks: 0 }), ..durable },
     ));
-    let stage = Some(Stage { depth: 9, id: 10 });
-    let room = Some(RoomWait { ancestors: 0, stage });
+    let (mut stage, mut pipeline) = (Stage::default(), Pipeline::default());
+    (stage.depth, stage.id, pipeline.queue, pipeline.stage) = (9, 10, 11, 12);
+    golden.check(("row-durable-pipeline", Durable { pipeline: Some(pipeline), ..durable }));
+    golden
+        .check(("row-queue-places", QueueRow { places: [(12, 13)].into(), ..QueueRow::default() }));
+    let stage = Some(stage);
+    let room = Some(RoomWait { ancestors: 0, stage, tasks: 16 });
     golden.check(("row-durable-stage", Durable { debtor: stage, room, ..durable }));
     golden.check(("row-durable-generation", Durable { generation: 8, ..durable }));
     golden.check((

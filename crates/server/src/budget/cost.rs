@@ -66,7 +66,11 @@ impl Cost {
             let loan = machine.loan(transact);
             cost.tasks = loan.map_or(cost.tasks, |it| it.tasks);
             // Successors that only replace their tasks can take the last room.
-            RoomWait { ancestors: RoomWait::ANCESTORS_MAX, stage: loan.map(|it| it.stage) }
+            RoomWait {
+                ancestors: RoomWait::ANCESTORS_MAX,
+                stage: loan.map(|it| it.stage),
+                tasks: loan.map_or(0, |it| it.tasks.next_power_of_two()),
+            }
         } else {
             return (cost, None);
         };

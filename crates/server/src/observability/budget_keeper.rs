@@ -1,6 +1,5 @@
 //! Gives the budget new measurements, and on the leader proposes what follows from them.
 
-use ferry_core::command::RecordBorrowing;
 use ferry_core::{Command, Feature, Proposal};
 use ferry_replica::Replica;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -18,7 +17,7 @@ pub(crate) async fn run(monitor: &ResourceMonitor, replica: &Replica) {
         let (own, start) = (monitor.own_space(), Instant::now());
         nodes.insert(0, (replica.node(), own));
         let waiting_bytes = replica.backlog().bytes();
-        let (commands, has_parents) = replica.view(|_, machine| {
+        let (commands, is_awaited) = replica.view(|_, machine| {
             let (load, stored) = (machine.load(), machine.load_before_borrowing());
             let mut budget = monitor.budget();
             budget.update(nodes, voters, waiting_bytes);
@@ -27,10 +26,9 @@ pub(crate) async fn run(monitor: &ResourceMonitor, replica: &Replica) {
                 return (Vec::new(), false);
             }
             let mut commands = parents::wakes(machine, &budget);
-            if since != stored {
-                commands.push(Command::RecordBorrowing(RecordBorrowing { since }));
-            }
-            (commands, machine.room_lines().next().is_some())
+            let step = machine.borrowing_step(since);
+            commands.extend(step.map(Command::RecordBorrowing));
+            (commands, step.is_some() || machine.room_lines().next().is_some())
         });
         let evicts = limit_tables(monitor, replica, leads).await;
         propose(replica, commands).await;
@@ -38,7 +36,7 @@ pub(crate) async fn run(monitor: &ResourceMonitor, replica: &Replica) {
             sleep(INTERVAL_SHORT).await;
             while start.elapsed() < INTERVAL
                 && !evicts
-                && !has_parents
+                && !is_awaited
                 && !monitor.budget().is_outdated()
                 && own.shortage.is_some() == monitor.own_space().shortage.is_some()
             {

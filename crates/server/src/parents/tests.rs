@@ -2,8 +2,7 @@
 
 use fastrand::Rng;
 use ferry_core::command::{
-    Ack, Dequeue, Enqueue, LeaseAck, Nack, NewTask, Operation, RecordBorrowing, Release, Settle,
-    Transact,
+    Ack, Dequeue, Enqueue, LeaseAck, Nack, NewTask, Operation, Release, Settle, Transact,
 };
 use ferry_core::reply::Lease;
 use ferry_core::{Entry, FORMAT_LEVELS, Proposal, Reply};
@@ -35,14 +34,23 @@ struct Job {
     slots: usize,
 }
 
+#[derive(Clone, Copy)]
+struct Unfinished {
+    job: usize,
+    pages: u32,
+    reminds: Option<usize>,
+}
+
 #[derive(Default)]
 struct Pipeline {
     jobs: Vec<Job>,
     /// True if each job has its own queue and workers, which keep a refused lease and try again.
     keeps_leases: bool,
-    /// The job of each unfinished task, and its further pages.
-    tasks: BTreeMap<u64, (usize, u32)>,
-    reminders: BTreeMap<u64, usize>,
+    /// The most acks in a transaction.
+    batch: usize,
+    tasks: BTreeMap<u64, Unfinished>,
+    /// The tasks of another queue, each of which adds two that outlast the shortage.
+    rivals: Vec<Lease>,
     last_of_keys: BTreeMap<String, u64>,
     machine: Machine,
     budget: Budget,
@@ -84,7 +92,14 @@ impl Pipeline {
                 slots: [1, 4, 16][random.usize(..3)],
             }
         };
-        Self { jobs: (0..count).map(job).collect(), keeps_leases, ..Self::default() }
+        let mut jobs: Vec<_> = (0..count).map(job).collect();
+        if stages == count && random.u8(..3) == 0 {
+            // The reminders need every place that the pipeline frees.
+            jobs.iter_mut().for_each(|it| (it.backlog, it.pages) = (0, 0));
+            (jobs[0].backlog, jobs[0].on_failure, jobs[0].reminds) = (150, false, Some(1));
+        }
+        let batch = if is_wide || random.bool() { 1 } else { 3 };
+        Self { jobs, batch, keeps_leases, ..Self::default() }
     }
 
     fn apply(&mut self, command: Command) -> Option<Reply> {
@@ -111,13 +126,14 @@ impl Pipeline {
         }
     }
 
-    fn add(&mut self, command: Command, tasks: Vec<(usize, u32)>) {
+    fn add(&mut self, command: Command, tasks: Vec<Unfinished>) {
         self.tasks.extend((self.machine.next_task().get()..).zip(tasks));
         self.apply(command).expect("the command is valid");
     }
 
     /// Does the work of the leader, whose memory stays reserved.
     fn measure(&mut self) {
+        self.round += 1;
         let (resource, free_min_bytes) = (Resource::Memory.into(), (8 * SHARE) << 10);
         let memory = Some(Shortage { resource, free_bytes: 0, free_min_bytes });
         let space =
@@ -125,7 +141,9 @@ impl Pipeline {
         self.budget.update(vec![(NodeId::new(1), space)], 1, 0);
         let (load, stored) = (self.machine.load(), self.machine.load_before_borrowing());
         let since = self.budget.update_load(load, stored, true);
-        self.apply(Command::RecordBorrowing(RecordBorrowing { since }));
+        if let Some(step) = self.machine.borrowing_step(since) {
+            self.apply(Command::RecordBorrowing(step));
+        }
         for wake in wakes(&self.machine, &self.budget) {
             let Command::RunNow(RunNow { task }) = wake else { continue };
             let ttl_end =
@@ -142,58 +160,85 @@ impl Pipeline {
         self.apply(Command::Settle(Settle { items: vec![item] }));
     }
 
-    /// Returns true if the worker keeps the lease.
-    fn run(&mut self, lease: Lease) -> bool {
-        let Lease { task, token, .. } = lease;
-        let (job, pages) = self.tasks[&task];
+    /// Returns false if the attempt fails.
+    fn start(&mut self, lease: Lease) -> bool {
+        let task = lease.task;
         if let Some(key) = self.machine.task(TaskId::new(task)).and_then(|it| it.options.key) {
             assert!(self.last_of_keys.insert(key, task) <= Some(task), "a key is out of order");
         }
-        if let rounds @ 1.. = self.jobs[job].outage.saturating_sub(self.round) {
-            self.settle(
-                lease,
-                Action::Nack(Nack { delay_ms: Some(10 * rounds), ..Nack::default() }),
-            );
-            return false;
+        let rounds = self.jobs[self.tasks[&task].job].outage.saturating_sub(self.round);
+        if rounds > 0 {
+            let nack = Nack { delay_ms: Some(10 * rounds), ..Nack::default() };
+            self.settle(lease, Action::Nack(nack));
         }
-        let successors = self.jobs[job].successors.iter().map(|it| (*it, 0));
-        let new: Vec<_> = successors.chain(pages.checked_sub(1).map(|it| (job, it))).collect();
-        let steps = new.iter().map(|(job, _)| Step::Enqueue(self.enqueue(*job)));
-        let tasks = vec![NewTask { delay_ms: DELAY_MS_MAX, ..NewTask::default() }];
-        let reminder = Enqueue { queue: "later".into(), tasks, ..self.enqueue(job) };
-        let reminds = self.reminders.get(&task).copied().or(self.jobs[job].reminds);
-        let steps = steps.chain((reminds == Some(0)).then_some(Step::Enqueue(reminder)));
-        let steps = steps.chain([Step::Ack(LeaseAck { task, token, ack: Ack::default() })]);
-        let operations = steps.map(|it| Operation { step: Some(it) }).collect();
-        let command = Command::Transact(Transact { operations });
-        let adds = !new.is_empty() || reminds.is_some();
+        rounds == 0
+    }
+
+    /// Returns true if the worker keeps the leases.
+    fn finish(&mut self, leases: &[Lease]) -> bool {
+        let (mut new, mut reminders) = (Vec::new(), Vec::new());
+        for task in leases.iter().map(|it| self.tasks[&it.task]) {
+            let mut later = task.reminds.and_then(|it| it.checked_sub(1));
+            let successor = |job: &usize| Unfinished { job: *job, pages: 0, reminds: later.take() };
+            new.extend(self.jobs[task.job].successors.iter().map(successor));
+            new.extend(task.pages.checked_sub(1).map(|pages| Unfinished { pages, ..task }));
+            reminders.extend((task.reminds == Some(0)).then(|| plain("later", 1, DELAY_MS_MAX)));
+        }
+        let adds = new.len() + reminders.len() > 0;
+        let command =
+            transaction(leases, new.iter().map(|it| self.enqueue(it.job)).chain(reminders));
         if !adds || self.parents.admit(&self.machine, &mut self.budget, &command).is_ok() {
-            self.tasks.remove(&task);
-            if let Some(later @ 1..) = reminds {
-                self.reminders.insert(self.machine.next_task().get(), later - 1);
-            }
+            leases.iter().for_each(|it| _ = self.tasks.remove(&it.task));
             self.add(command, new);
             return false;
         }
         self.refusals += 1;
         if !self.keeps_leases {
-            self.settle(lease, Action::Release(Release::default()));
+            leases.iter().for_each(|it| self.settle(*it, Action::Release(Release::default())));
         }
         self.keeps_leases
     }
 
-    fn work(&mut self, job: usize, held: &mut Vec<Lease>) {
-        let Job { queue, slots, .. } = &self.jobs[job];
-        let max = u32::try_from(slots - held.len()).expect("slots are few");
-        let (queues, lease_ms) = (vec![queue.clone()], Some(DELAY_MS_MAX));
-        let dequeue = Command::Dequeue(Dequeue { queues, max, lease_ms, ..Dequeue::default() });
-        if max > 0
-            && let Some(Reply::Dequeued(dequeued)) = self.apply(dequeue)
-        {
-            held.extend(dequeued.leases);
+    fn dequeue(&mut self, queue: String, max: usize) -> Vec<Lease> {
+        let (queues, max) = (vec![queue], u32::try_from(max).expect("slots are few"));
+        let dequeue = Dequeue { queues, max, lease_ms: Some(DELAY_MS_MAX), ..Dequeue::default() };
+        match (max > 0).then(|| self.apply(Command::Dequeue(dequeue))) {
+            Some(Some(Reply::Dequeued(dequeued))) => dequeued.leases,
+            _ => Vec::new(),
         }
-        held.retain(|lease| self.run(*lease));
     }
+
+    fn work(&mut self, job: usize, held: &mut Vec<Lease>) {
+        held.extend(self.dequeue(self.jobs[job].queue.clone(), self.jobs[job].slots - held.len()));
+        held.retain(|lease| self.start(*lease));
+        *held = held.chunks(self.batch).filter(|it| self.finish(it)).flatten().copied().collect();
+    }
+
+    fn compete(&mut self, pace: usize) {
+        for _ in 0..pace {
+            let Some(lease) = self.rivals.last() else { return };
+            let command = transaction(&[*lease], [plain("later", 2, DELAY_MS_MAX)]);
+            if self.parents.admit(&self.machine, &mut self.budget, &command).is_err() {
+                return;
+            }
+            self.add(command, Vec::new());
+            self.rivals.pop();
+        }
+    }
+}
+
+fn plain(queue: &str, count: usize, delay_ms: u64) -> Enqueue {
+    let tasks = vec![NewTask { delay_ms, ..NewTask::default() }; count];
+    Enqueue { queue: queue.into(), tasks, create_queue: true, ..Enqueue::default() }
+}
+
+fn transaction(leases: &[Lease], enqueues: impl IntoIterator<Item = Enqueue>) -> Command {
+    let ack =
+        |it: &Lease| Step::Ack(LeaseAck { task: it.task, token: it.token, ack: Ack::default() });
+    let steps = enqueues.into_iter().map(Step::Enqueue).chain(leases.iter().map(ack));
+    Command::Transact(Transact {
+        operations: steps.map(|it| Operation { step: Some(it) }).collect(),
+    })
 }
 
 /// Returns the number of refusals.
@@ -202,35 +247,47 @@ fn drain(seed: u64) -> u64 {
     let mut it = Pipeline::new(&mut random);
     for job in 0..it.jobs.len() {
         for _ in 0..it.jobs[job].backlog {
-            it.add(Command::Enqueue(it.enqueue(job)), vec![(job, it.jobs[job].pages)]);
+            let Job { pages, reminds, .. } = it.jobs[job];
+            it.add(Command::Enqueue(it.enqueue(job)), vec![Unfinished { job, pages, reminds }]);
         }
     }
+    if random.bool() {
+        it.apply(Command::Enqueue(plain("rival", 400, 0)));
+        it.rivals = it.dequeue("rival".into(), 400);
+    }
     let (before, mut held) = (it.machine.load().tasks, vec![Vec::new(); it.jobs.len()]);
+    let pace = [(3, 1), (1, 1), (1, 400)][random.usize(..3)];
     let mut progress = (0, None);
     while !it.tasks.is_empty() {
         if random.u8(..) == 0 {
             // Another node leads.
             (it.budget, it.parents) = Default::default();
         }
-        it.round += 1;
         it.measure();
+        it.compete(usize::from(it.round.is_multiple_of(pace.0)) * pace.1);
         held.iter_mut().enumerate().for_each(|(job, held)| it.work(job, held));
-        let state = Some((it.tasks.len(), it.machine.next_task()));
+        let state = Some((it.tasks.len(), it.tasks.keys().last().copied()));
         if state != progress.1 {
             progress = (it.round, state);
         }
         assert!(it.round < progress.0 + 1_000, "seed {seed} stalls: {:#?}", it.jobs);
-        let weights = it.tasks.values().map(|(job, _)| 1 + u64::from(it.jobs[*job].on_failure));
+        let weights = it.tasks.values().map(|task| 1 + u64::from(it.jobs[task.job].on_failure));
         assert!(weights.sum::<u64>() <= before + SHARE, "seed {seed} borrows too much");
         assert!(it.machine.load().tasks <= before, "seed {seed} takes the room of children");
     }
-    assert_eq!(it.machine.debts(ferry_core::command::Stage::default()).of_all, 0, "seed {seed}");
+    for _ in 0..100 {
+        it.measure();
+        it.compete(400);
+    }
+    let debts = it.machine.debts(ferry_core::command::Stage::default()).of_all;
+    let is_full = it.machine.load().tasks >= before;
+    assert!(is_full || debts == 0 && it.rivals.is_empty(), "seed {seed} leaves places unused");
     it.refusals
 }
 
 #[test]
 fn any_pipeline_drains_in_a_shortage() {
-    let seeds = std::env::var("FERRY_SEEDS").unwrap_or_else(|_| "0..30".into());
+    let seeds = std::env::var("FERRY_SEEDS").unwrap_or_else(|_| "0..60".into());
     let seeds = seeds.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
     let refusals: u64 = seeds.expect("FERRY_SEEDS has the form 100..200").map(drain).sum();
     assert!(refusals > 0, "the shortage refuses nothing");

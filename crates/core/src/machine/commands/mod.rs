@@ -4,6 +4,7 @@
 
 mod api_key;
 mod assign;
+mod borrowing;
 mod change_tasks;
 mod dequeue;
 mod enqueue;
@@ -164,9 +165,7 @@ impl ApplyContext<'_> {
             Command::Import(import) => self.import(import).map(Reply::Enqueued),
             Command::RecordBackup(backup) => Ok(Reply::ChangeRecorded(self.record_backup(backup))),
             Command::RecordBorrowing(record) => {
-                let stored = &mut self.machine.counters.load_before_borrowing;
-                *stored = record.since.map(|load| stored.unwrap_or(load));
-                Ok(Reply::ChangeRecorded(ChangeRecorded {}))
+                Ok(Reply::ChangeRecorded(self.record_borrowing(record)))
             }
         }
     }

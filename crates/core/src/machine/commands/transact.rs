@@ -40,7 +40,8 @@ impl ApplyContext<'_> {
         }
         self.commit();
         if let Some(succession) = succession {
-            self.work.add(self.machine.mark_successors(first, &succession));
+            let places = self.machine.mark_successors(first, &succession);
+            self.hold_places(succession.pipeline, places);
         }
         Ok(Transacted { results })
     }

@@ -29,7 +29,7 @@ mod reindex;
 mod retimings;
 mod token_bucket;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::{Priority, QueueName, TaskId};
 
@@ -69,6 +69,8 @@ pub(crate) struct Queue {
     pub(crate) old_key_rules: Option<Box<OldKeyRules>>,
     /// True while some tasks have an old delay. The queue leases none then, so none overtakes them.
     pub(crate) changes_delays: bool,
+    /// The weight that its pipelines have freed, by their first stage.
+    pub(crate) places: BTreeMap<u32, u64>,
     /// Ready tasks that are not plain.
     pub(crate) ready_index: ReadyIndex,
     /// Plain ready tasks by priority.
@@ -93,6 +95,7 @@ impl Queue {
             keyless_turn: None,
             old_key_rules: None,
             changes_delays: false,
+            places: BTreeMap::new(),
             ready_index: ReadyIndex::default(),
             ready: Default::default(),
             unique: BTreeSet::new(),
@@ -105,6 +108,7 @@ impl Queue {
         let mut copy = Self::new(self.name.clone(), self.settings.clone());
         (copy.paused, copy.bucket) = (self.paused, self.bucket);
         (copy.keyless_turn, copy.changes_delays) = (self.keyless_turn, self.changes_delays);
+        copy.places.clone_from(&self.places);
         copy.old_key_rules.clone_from(&self.old_key_rules);
         for (key, group) in &self.ready_index.key_groups {
             copy.ready_index.change_group(key, |new| new.turn = group.turn);

@@ -206,6 +206,7 @@ impl Queues {
             paused: queue.paused,
             full_at_ns: queue.bucket.to_row(),
             keyless_turn: queue.keyless_turn,
+            places: queue.places.clone(),
             old_key_rules: queue.old_key_rules.clone(),
             old_key_rates_from: self.old_key_rates.get(&number).cloned(),
             retimings: self.retimings_of(number).collect(),

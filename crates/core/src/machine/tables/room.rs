@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::TaskId;
 
-use crate::command::RoomWait;
+use crate::command::{Pipeline, RoomWait};
 use crate::machine::task::{Task, TaskState};
 use crate::row::Durable;
 
@@ -15,6 +15,15 @@ pub(crate) struct RoomIndex {
     /// The weight that each stage owes at each depth and at all, unless it is 0, and the sum.
     pub(crate) debts: BTreeMap<(u32, Option<u32>), u64>,
     pub(crate) debt: u64,
+    /// Only those that owe something.
+    pub(crate) pipelines: BTreeMap<Pipeline, PipelineDebt>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct PipelineDebt {
+    pub(crate) weight: u64,
+    /// The tasks that may not end before the shortage.
+    pub(crate) delayed: BTreeSet<TaskId>,
 }
 
 /// The parents of one generation and queue that wait for room.
@@ -36,6 +45,15 @@ impl RoomIndex {
                 if let debt @ 1.. = changed(self.debts.remove(&key).unwrap_or_default()) {
                     self.debts.insert(key, debt);
                 }
+            }
+            let pipeline = durable.pipeline.unwrap_or_default();
+            let debt = self.pipelines.entry(pipeline).or_default();
+            debt.weight = changed(debt.weight);
+            if *task.state() == TaskState::Scheduled && !task.waits_for_room() {
+                _ = if adds { debt.delayed.insert(id) } else { debt.delayed.remove(&id) };
+            }
+            if debt.weight == 0 {
+                self.pipelines.remove(&pipeline);
             }
         }
         let is_ready = *task.state() == TaskState::Ready;

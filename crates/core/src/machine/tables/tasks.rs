@@ -11,7 +11,7 @@ use super::room::RoomIndex;
 use super::shares::Shares;
 use super::waits::Waits;
 use super::workflows::Workflows;
-use crate::command::Stage;
+use crate::command::{Pipeline, Stage};
 use crate::machine::collections::{PackedSet, TaskPages};
 use crate::machine::queue::{DispatchTransition, GroupUpdate, Queues};
 use crate::machine::task::{DispatchState, OptionsPool, RequirementsPool, Task};
@@ -253,11 +253,16 @@ impl Tasks {
     }
 
     /// Marks the successor of a transaction, unless it has ended already.
-    pub(crate) fn set_origin(&mut self, id: TaskId, generation: u32, debtor: Option<Stage>) {
+    pub(crate) fn set_origin(
+        &mut self,
+        id: TaskId,
+        generation: u32,
+        debt: Option<(Stage, Pipeline)>,
+    ) {
         if let Some(mut task) = self.table.get_mut(id).filter(|it| it.is_unfinished()) {
             self.indexes.remove(id, &task);
             let durable = task.durable_mut();
-            (durable.generation, durable.debtor) = (generation, debtor);
+            (durable.generation, (durable.debtor, durable.pipeline)) = (generation, debt.unzip());
             self.indexes.insert(id, &task);
         }
     }

@@ -1,0 +1,94 @@
+//! Gives delayed successors the places of acked tasks, since they may not repay a debt for days.
+//!
+//! A pipeline holds the places that it has freed while it has debts. So one that does not grow in
+//! the end can drain, however much others want to grow.
+
+use ferry_types::TaskId;
+
+use crate::command::{Load, Pipeline, RecordBorrowing};
+use crate::machine::Machine;
+use crate::machine::apply::{ApplyContext, ITEM_STEPS, TASK_STEPS};
+use crate::machine::task::Task;
+use crate::reply::ChangeRecorded;
+
+/// A pipeline holds at most this multiple of its debts.
+const PLACES_FACTOR: u64 = 4;
+/// Further pipelines of a queue hold no places.
+const PIPELINES_MAX: usize = 256;
+const PLACED_TASKS_MAX: usize = 500;
+
+impl Machine {
+    /// Returns the command that the leader proposes for this load before borrowing, if any.
+    pub fn borrowing_step(&self, since: Option<Load>) -> Option<RecordBorrowing> {
+        (since != self.load_before_borrowing() || !self.placeable().is_empty())
+            .then_some(RecordBorrowing { since })
+    }
+
+    pub(crate) fn places(&self, pipeline: Pipeline) -> u64 {
+        let debt = self.tasks.room().pipelines.get(&pipeline).map_or(0, |it| it.weight);
+        let freed = self.queues.get(pipeline.queue).and_then(|it| it.places.get(&pipeline.stage));
+        freed.map_or(0, |it| (PLACES_FACTOR * debt).min(*it))
+    }
+
+    /// Returns delayed tasks that find a place, and the places that their pipeline has afterwards.
+    fn placeable(&self) -> Vec<(TaskId, Pipeline, u64)> {
+        let mut pipelines: Vec<_> = self.tasks.room().pipelines.iter().collect();
+        let held: u64 = pipelines.iter().map(|(it, _)| self.places(**it)).sum();
+        let mut free = self.load_before_borrowing().map_or(u64::MAX, |before| {
+            before.tasks.saturating_sub(self.weight_without_debts() + held)
+        });
+        // A pipeline that keeps growing comes last.
+        pipelines.sort_by_key(|(_, debt)| debt.delayed.len());
+        let mut found = Vec::new();
+        for (pipeline, debt) in pipelines {
+            let mut own = self.places(*pipeline);
+            for id in debt.delayed.iter().take(PLACED_TASKS_MAX - found.len()) {
+                let weight = self.tasks.get(*id).map_or(0, Task::weight);
+                let Some(rest) = free.checked_sub(weight.saturating_sub(own)) else { break };
+                (free, own) = (rest, own.saturating_sub(weight));
+                found.push((*id, *pipeline, own));
+            }
+        }
+        found
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn record_borrowing(&mut self, record: RecordBorrowing) -> ChangeRecorded {
+        let stored = &mut self.machine.counters.load_before_borrowing;
+        *stored = record.since.map(|load| stored.unwrap_or(load));
+        let read = self.machine.queues.active().count() + self.machine.tasks.room().pipelines.len();
+        self.work.add(ITEM_STEPS * read as u64);
+        for (id, pipeline, places) in self.machine.placeable() {
+            let Some(task) = self.machine.tasks.get(id) else { continue };
+            self.work.add(TASK_STEPS);
+            self.work.add_bytes(task.footprint());
+            self.machine.tasks.set_origin(id, task.durable().map_or(0, |it| it.generation), None);
+            self.changes.tasks.push(id);
+            self.hold_places(pipeline, places);
+            if !self.has_steps_left() {
+                break;
+            }
+        }
+        ChangeRecorded {}
+    }
+
+    pub(super) fn hold_places(&mut self, Pipeline { queue, stage }: Pipeline, places: u64) {
+        let debts = &self.machine.tasks.room().pipelines;
+        let owes = |stage| debts.contains_key(&Pipeline { queue, stage });
+        let places = Some(places).filter(|it| *it > 0 && owes(stage));
+        if self.machine.queues.get(queue).is_none_or(|it| it.places.get(&stage) == places.as_ref())
+        {
+            return;
+        }
+        let row = self.machine.queues.any_mut(queue);
+        if self.changes.queues.insert(queue) {
+            self.work.add_bytes(row.settings.footprint());
+        }
+        self.work.add(row.places.len() as u64);
+        row.places.retain(|other, _| *other != stage && owes(*other));
+        if let Some(places) = places.filter(|_| row.places.len() < PIPELINES_MAX) {
+            row.places.insert(stage, places);
+        }
+    }
+}
