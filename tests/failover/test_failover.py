@@ -155,6 +155,31 @@ def test_a_pulse_makes_up_for_late_heartbeats_but_not_forever():
         assert "starting an election" not in logs()
 
 
+def can_write(machines, node, payload=1):
+    with suppress(httpx.TimeoutException):
+        url = f"{machines.url(node)}/v1/queues/q/tasks"
+        return machines.http.post(url, json={"payload": payload}, timeout=1).is_success
+
+
+@pytest.mark.parametrize("count", [4, 5])
+def test_a_connected_majority_replaces_a_leader_that_reaches_a_minority(count):
+    with Machines(count) as machines:
+        leader, _, *others = roles(machines)
+        links = [(leader, it) for it in others]
+        links += [(away, it) for away in others[2:] for it in machines.nodes]
+        machines.router.dropped = {it for link in links for it in (link, link[::-1])}
+        # Only the follower that gets this entry can win.
+        assert not can_write(machines, leader)
+        wait_until(lambda: can_write(machines, others[0]), "the majority writes")
+
+
+def test_a_leader_whose_large_packets_are_lost_gives_way():
+    with Machines() as machines:
+        leader, follower, _ = roles(machines)
+        machines.router.bytes_max[leader] = 1400
+        wait_until(lambda: can_write(machines, follower, os.urandom(3000).hex()), "writes go on")
+
+
 def test_one_broken_link_deposes_no_leader():
     with Machines() as machines:
         (leader, follower, witness), term = roles(machines), machines.status()["term"]

@@ -13,12 +13,14 @@ use std::time::Duration;
 
 use ferry_types::NodeId;
 use futures::future::join_all;
-use openraft::async_runtime::WatchReceiver;
+use openraft::async_runtime::{Instant as _, WatchReceiver};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::disk_watch::STOP_AFTER;
 use super::rhythm::{PULSES, Rhythm};
 use super::silence::Silence;
+use super::slow_election::SlowElections;
 use crate::Replica;
 use crate::peer::{Connection, PeerClient};
 use crate::raft::Raft;
@@ -27,6 +29,11 @@ use crate::wire::{Body, Pulse, Purpose, StatusRequest};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+/// A leader with a pulse may send no heartbeat for this many times as long as one without. That
+/// covers the pause that openraft makes after a late confirmation.
+const STALL_FACTOR: u32 = 3;
+/// No disk delays a commit for this long, because its node would have stopped.
+const COMMIT_TIME_MAX: Duration = STOP_AFTER.saturating_add(Duration::from_secs(5));
 
 impl Replica {
     /// Returns a receiver for the voters that do not answer the leader. It contains none while this
@@ -47,7 +54,11 @@ impl Replica {
 }
 
 pub(crate) fn start(inner: &Inner) -> io::Result<JoinHandle<()>> {
-    let sender = Sender { peers: inner.reads.peers.clone(), silence: inner.silence.clone() };
+    let sender = Sender {
+        peers: inner.reads.peers.clone(),
+        silence: inner.silence.clone(),
+        elections: inner.elections.clone(),
+    };
     let (raft, stop) = (inner.raft.clone(), inner.stop.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let run = move || _ = runtime.block_on(stop.run_until_cancelled(sender.run(raft)));
@@ -57,6 +68,7 @@ pub(crate) fn start(inner: &Inner) -> io::Result<JoinHandle<()>> {
 struct Sender {
     peers: Arc<PeerClient>,
     silence: Arc<Silence>,
+    elections: Arc<SlowElections>,
 }
 
 struct Voter {
@@ -92,7 +104,7 @@ impl Sender {
             let voters: Vec<_> = others.filter_map(voter).collect();
             tokio::select! {
                 changed = metrics.changed() => changed.ok()?,
-                () = self.lead(&voters), if !voters.is_empty() => {}
+                () = self.lead(&raft, &voters), if !voters.is_empty() => {}
                 () = self.forget_old_news(), if voters.is_empty() => {}
             }
         }
@@ -107,23 +119,38 @@ impl Sender {
         }
     }
 
-    async fn lead(&self, voters: &[Voter]) {
+    async fn lead(&self, raft: &Raft, voters: &[Voter]) {
         let (beats, interval) =
-            (watch::Sender::new(()), INTERVAL_MIN.max(self.silence.least / PULSES));
+            (watch::Sender::new(false), INTERVAL_MIN.max(self.silence.least / PULSES));
         let judge = async {
-            let mut due = Instant::now();
+            let (mut due, mut stuck) = (Instant::now(), (None, Duration::ZERO));
             loop {
                 let lost: BTreeSet<_> =
                     voters.iter().filter(|it| self.is_lost(it)).map(|it| it.id).collect();
+                let has_majority = 2 * lost.len() <= voters.len();
+                let is_replaceable = 2 * lost.len() + 1 < voters.len();
                 // Otherwise this node may be the one that has stood still, or is cut off.
                 if due.elapsed() < interval {
-                    self.silence.publish(if 2 * lost.len() <= voters.len() {
-                        lost
-                    } else {
-                        BTreeSet::new()
-                    });
+                    self.silence.publish(if has_majority { lost } else { BTreeSet::new() });
                 }
-                beats.send_replace(());
+                let data = raft.data_metrics().borrow_watched().clone();
+                let patience = STALL_FACTOR * self.silence.most;
+                let waits =
+                    is_replaceable && data.local_committed == stuck.0 && stuck.0 < data.last_log;
+                stuck =
+                    (data.local_committed, if waits { stuck.1 + interval } else { Duration::ZERO });
+                if stuck.1 > COMMIT_TIME_MAX.max(2 * patience) {
+                    tracing::warn!(
+                        "the voters answer, but store no entries; giving way to another leader"
+                    );
+                    self.elections.give_way(patience);
+                    stuck.1 = Duration::ZERO;
+                }
+                if !self.elections.gives_way() {
+                    let is_confirmed =
+                        data.last_quorum_acked.is_some_and(|it| it.elapsed() < patience);
+                    beats.send_replace(has_majority && is_confirmed);
+                }
                 due = Instant::now() + interval;
                 sleep(interval).await;
             }
@@ -142,14 +169,20 @@ impl Sender {
         answers.map_or(voter.expected, |it| it.last).elapsed() > patience
     }
 
-    async fn send(&self, voter: &Voter, mut beats: watch::Receiver<()>) -> io::Result<Infallible> {
+    async fn send(
+        &self,
+        voter: &Voter,
+        mut beats: watch::Receiver<bool>,
+    ) -> io::Result<Infallible> {
         let mut connection =
             Connection::open(&self.peers.handshake, voter.id, &voter.address, Purpose::Calls)
                 .await?;
         let mut answers = Rhythm::new(Instant::now(), self.silence.least);
         loop {
             let lost = self.silence.lost.borrow().iter().map(|id| id.get()).collect();
-            let pulse = Body::Status(StatusRequest { pulse: Some(Pulse { lost }) });
+            let pulse = Body::Status(StatusRequest {
+                pulse: Some(Pulse { lost, holds_elections: *beats.borrow() }),
+            });
             connection.call(pulse, self.silence.most).await?;
             answers.beat(Instant::now());
             voter.answers.set(Some(answers));

@@ -18,9 +18,6 @@ use crate::wire::Pulse;
 
 /// An election costs this many fsyncs, so a shorter silence is not worth one.
 const ELECTION_FSYNCS: u32 = 4;
-/// A leader with a pulse may send no heartbeat for this many times as long as one without. That
-/// covers the pause that openraft makes after a late confirmation.
-const STALL_FACTOR: u32 = 3;
 /// If a timer is later, this node may have stood still itself.
 const LATENESS_MAX: Duration = Duration::from_millis(25);
 const CAUTION_HALF_LIFE: Duration = Duration::from_secs(20 * 60);
@@ -43,6 +40,7 @@ pub(crate) struct Silence {
 struct State {
     /// The last leader with a pulse, and its term.
     pulses: Option<((NodeId, u64), Rhythm)>,
+    holds_elections: bool,
     /// The patience that needless elections have taught.
     caution: Peak,
     needless_elections: u64,
@@ -55,8 +53,12 @@ impl Silence {
         contact: LeaderContact,
         options: &ReplicaOptions,
     ) -> Self {
-        let state =
-            State { pulses: None, caution: Peak::new(CAUTION_HALF_LIFE), needless_elections: 0 };
+        let state = State {
+            pulses: None,
+            holds_elections: false,
+            caution: Peak::new(CAUTION_HALF_LIFE),
+            needless_elections: 0,
+        };
         Self {
             raft,
             log,
@@ -76,6 +78,7 @@ impl Silence {
             Some((known, rhythm)) if *known == leader => rhythm.beat(Instant::now()),
             other => *other = Some((leader, Rhythm::new(Instant::now(), self.least))),
         }
+        self.state().holds_elections = pulse.holds_elections;
         self.contact.record_pulse();
         self.pulsed.notify_one();
         let others = pulse.lost.into_iter().filter(|id| id != self.raft.node_id());
@@ -94,9 +97,9 @@ impl Silence {
     /// Returns true if the leader's pulse makes up for late heartbeats.
     pub(super) fn vouches_for_leader(&self) -> bool {
         let leader = self.leader().filter(|_| self.starts_elections);
-        let pulses = self.state().pulses.filter(|(known, _)| Some(*known) == leader);
-        pulses.is_some_and(|(_, rhythm)| rhythm.last.elapsed() < self.most / 2)
-            && self.contact.silence().is_some_and(|it| it < STALL_FACTOR * self.most)
+        let state = self.state();
+        let pulses = state.pulses.filter(|(known, _)| Some(*known) == leader);
+        state.holds_elections && pulses.is_some_and(|(_, it)| it.last.elapsed() < self.most / 2)
     }
 
     /// Waits until the leader has been silent for too long. Returns it, and that silence.

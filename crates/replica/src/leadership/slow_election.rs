@@ -27,6 +27,7 @@ pub(crate) struct SlowElections {
     /// The shortest time until openraft begins another election.
     vote_timeout: Duration,
     holds: watch::Sender<Vec<Reason>>,
+    silent_until: watch::Sender<Option<Instant>>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -51,7 +52,21 @@ impl Drop for Hold<'_> {
 
 impl SlowElections {
     pub(crate) fn new(peers: Arc<PeerClient>, vote_timeout: Duration) -> Self {
-        Self { peers, vote_timeout, holds: watch::Sender::default() }
+        Self {
+            peers,
+            vote_timeout,
+            holds: watch::Sender::default(),
+            silent_until: watch::Sender::default(),
+        }
+    }
+
+    /// Makes this leader fall silent, so that the others elect one of them.
+    pub(super) fn give_way(&self, time: Duration) {
+        self.silent_until.send_replace(Some(Instant::now() + time));
+    }
+
+    pub(crate) fn gives_way(&self) -> bool {
+        self.silent_until.borrow().is_some_and(|it| Instant::now() < it)
     }
 
     pub(crate) fn is_campaigning(&self) -> bool {

@@ -254,6 +254,9 @@ impl RaftNetworkV2<Config> for Network {
             if Pin::new(&mut requests).peek().await.is_none() {
                 return Ok(futures::stream::empty().boxed());
             }
+            if self.elections.gives_way() {
+                return Err(unreachable(io::Error::other("this leader gives way to another")));
+            }
             let connection = match self.connection.take() {
                 Some(connection) => connection,
                 None => self.connect(Purpose::Appends).await.map_err(unreachable)?,

@@ -219,6 +219,9 @@ pub(crate) struct Pulse {
     /// The voters that do not answer it.
     #[prost(uint64, repeated, tag = "1")]
     pub(crate) lost: Vec<u64>,
+    /// True if the voters should wait for late heartbeats.
+    #[prost(bool, tag = "2")]
+    pub(crate) holds_elections: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
