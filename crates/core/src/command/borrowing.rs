@@ -1,6 +1,6 @@
 //! The start and the end of a time in which children borrow reserved memory.
 
-/// Starts, continues or ends the borrowing. Delayed tasks that are owed take the places that are free.
+/// Starts, continues or ends the borrowing. Tasks that are owed take the places that are free.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct RecordBorrowing {
     /// The load at the start, which is ignored if one is stored. Absent at the end.

@@ -145,7 +145,7 @@ pub struct RoomWait {
     /// Set if it waits for room for the successors of a transaction.
     #[prost(message, optional, tag = "2")]
     pub stage: Option<super::Stage>,
-    /// The weight that the stage has asked for, rounded up to a power of two.
+    /// The weight that the stage has asked for, rounded up so that there are few lines.
     #[prost(uint64, tag = "3")]
     pub tasks: u64,
 }

@@ -9,7 +9,8 @@ use ferry_types::TaskId;
 
 use super::Machine;
 use super::collections::FixedHash;
-use super::task::{Task, TaskState, weight};
+use super::tables::Origin;
+use super::task::{Task, weight};
 use crate::command::{NewTask, Pipeline, Stage, Transact};
 
 /// The room that a transaction needs.
@@ -25,15 +26,13 @@ pub struct Loan {
 pub(super) struct Succession {
     loan: Option<Loan>,
     generation: u32,
-    acked_weight: u64,
-    /// The debt of each acked task.
-    acked: Vec<Option<(Stage, Pipeline)>>,
-    /// The pipeline that begins with the acked tasks that nobody owes.
-    pub(super) pipeline: Pipeline,
-    /// The weight of those tasks.
-    roots: u64,
-    /// The places that it held before.
-    places: u64,
+    acked: Vec<Origin>,
+    /// The weight of the acked tasks that nobody owes.
+    unowed: u64,
+    /// The pipeline that begins with the acked tasks that belong to none.
+    first: Pipeline,
+    /// The free places of their pipelines after the acks.
+    places: BTreeMap<Pipeline, u64>,
 }
 
 /// The weight of the tasks that are owed.
@@ -81,59 +80,50 @@ impl Machine {
     pub(super) fn succession(&self, transact: &Transact, generation: u32) -> Succession {
         let ids = transact.acked().map(TaskId::new);
         let tasks: Vec<_> = ids.filter_map(|id| Some((id, self.tasks.get(id)?))).collect();
-        let debt = |task: &Task| task.debtor().zip(task.durable()?.pipeline);
-        let roots = || tasks.iter().filter(|(_, task)| debt(task).is_none());
-        let pipeline = roots()
-            .find_map(|(id, task)| Some(Pipeline { queue: task.queue, stage: self.stage(*id)?.id }))
+        let pipeline = |task: &Task| task.durable()?.pipeline;
+        let root = tasks.iter().find(|(_, task)| pipeline(task).is_none());
+        let first = root
+            .and_then(|(id, task)| Some(Pipeline { queue: task.queue, stage: self.stage(*id)?.id }))
             .unwrap_or_default();
-        Succession {
-            loan: self.loan(transact),
-            generation,
-            acked_weight: self.acked_weight(transact),
-            acked: tasks.iter().map(|(_, task)| debt(task)).collect(),
-            pipeline,
-            places: self.places(pipeline),
-            roots: roots().map(|(_, task)| task.weight()).sum(),
+        let (mut places, mut unowed) = (BTreeMap::new(), 0);
+        for (_, task) in tasks.iter().filter(|(_, task)| task.debtor().is_none()) {
+            let own = pipeline(task).unwrap_or(first);
+            *places.entry(own).or_insert_with(|| self.places(own)) += task.weight();
+            unowed += task.weight();
         }
+        let acked = tasks.iter().map(|(_, task)| (task.debtor(), pipeline(task))).collect();
+        Succession { loan: self.loan(transact), generation, acked, unowed, first, places }
     }
 
-    /// Marks the tasks from `first` on. One that would not repay a debt soon, like the next page of
-    /// a list or a reminder, takes the place of an acked task if it fits. Returns the places that
-    /// remain to the pipeline.
-    pub(super) fn mark_successors(&mut self, first: TaskId, succession: &Succession) -> u64 {
-        let (mut acked, mut freed) = (succession.acked.iter().cycle(), succession.acked_weight);
-        let ids = (first.get()..self.next_task().get()).map(TaskId::new);
-        let borrower = succession.loan.map(|it| it.stage.id);
-        let (delayed, due): (Vec<_>, Vec<_>) = ids.partition(|id| {
-            self.tasks.get(*id).is_some_and(|it| *it.state() == TaskState::Scheduled)
-        });
-        let (own, others): (Vec<_>, Vec<_>) =
-            due.into_iter().partition(|id| self.stage(*id).map(|it| it.id) == borrower);
-        // More tasks of its own stage are the next level of a recursion.
-        let pages = if own.len() <= succession.acked.len() { own.len() } else { 0 };
-        let lasting = delayed.len() + pages;
-        let (mut roots, mut sources) = (succession.roots, BTreeMap::new());
-        let any_debt = succession.acked.iter().find_map(|it| *it);
-        for (position, id) in delayed.into_iter().chain(own).chain(others).enumerate() {
+    /// Marks the tasks from `from` on. Without a loan, they replace the acked ones. Returns the free
+    /// places of pipelines.
+    pub(super) fn mark_successors(
+        &mut self,
+        from: TaskId,
+        succession: Succession,
+    ) -> BTreeMap<Pipeline, u64> {
+        let Succession { loan, generation, acked, mut unowed, first, mut places } = succession;
+        let (owed, mut sources) = (acked.iter().find(|it| it.0.is_some()), BTreeMap::new());
+        for id in (from.get()..self.next_task().get()).map(TaskId::new) {
             let weight = self.tasks.get(id).map_or(0, Task::weight);
-            let debt = match succession.loan.filter(|_| position >= lasting || weight > freed) {
-                Some(loan) => {
-                    // Each kind of successor is spread over the pipelines of the acked tasks.
-                    let source = sources.entry(self.stage(id)).or_insert_with(|| acked.clone());
-                    let source = source.next().copied().flatten();
-                    Some((loan.stage, source.map_or(succession.pipeline, |it| it.1)))
-                }
-                None => {
-                    freed = freed.saturating_sub(weight);
-                    acked.next().copied().flatten().or(any_debt.filter(|_| weight > roots))
-                }
-            };
-            roots = roots.saturating_sub(debt.map_or(weight, |_| 0));
-            if debt.is_some() || succession.generation > 0 {
-                self.tasks.set_origin(id, succession.generation, debt);
+            // Each kind of successor of a loan is spread over the pipelines of the acked tasks.
+            let source =
+                sources.entry(loan.and(self.stage(id))).or_insert_with(|| acked.iter().cycle());
+            let mut origin = source.next().copied().unwrap_or_default();
+            let pipeline = origin.1.unwrap_or(first);
+            if let Some(loan) = loan {
+                origin = (Some(loan.stage), Some(pipeline));
+            } else if origin.0.is_none() && weight > unowed {
+                origin = owed.copied().unwrap_or(origin);
+            } else if origin.0.is_none() {
+                unowed -= weight;
+                places.entry(pipeline).and_modify(|it| *it = it.saturating_sub(weight));
+            }
+            if origin.1.is_some() || generation > 0 {
+                self.tasks.set_origin(id, generation, origin);
             }
         }
-        succession.places + roots
+        places
     }
 
     pub(super) fn weight_without_debts(&self) -> u64 {

@@ -42,7 +42,7 @@ pub struct QueueRow {
     /// The latest moves with a rate out of this queue, newest first. Only the first one can be running.
     #[prost(message, repeated, tag = "11")]
     pub paced_moves: Vec<PacedMove>,
-    /// The weight that pipelines from this queue have freed in a shortage, by their first stage.
+    /// The free and the taken places of its pipelines that have debts, by their first stage.
     #[prost(btree_map = "uint32, uint64", tag = "12")]
     pub places: BTreeMap<u32, u64>,
 }

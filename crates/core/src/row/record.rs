@@ -63,7 +63,7 @@ pub struct Durable {
     /// The stage that has borrowed its memory.
     #[prost(message, optional, tag = "14")]
     pub debtor: Option<Stage>,
-    /// The pipeline of that loan.
+    /// The pipeline of that loan. Without a debtor, the task has one of its places.
     #[prost(message, optional, tag = "15")]
     pub pipeline: Option<Pipeline>,
 }

@@ -69,7 +69,9 @@ impl Cost {
             RoomWait {
                 ancestors: RoomWait::ANCESTORS_MAX,
                 stage: loan.map(|it| it.stage),
-                tasks: loan.map_or(0, |it| it.tasks.next_power_of_two()),
+                tasks: loan.map_or(0, |it| {
+                    it.tasks.next_multiple_of(it.tasks.next_power_of_two().div_ceil(8))
+                }),
             }
         } else {
             return (cost, None);

@@ -48,6 +48,10 @@ struct Pipeline {
     keeps_leases: bool,
     /// The most acks in a transaction.
     batch: usize,
+    /// The delay of successors.
+    delay_ms: u64,
+    /// Without one, reminders are ready in a queue that nobody serves.
+    reminder_delay_ms: u64,
     tasks: BTreeMap<u64, Unfinished>,
     /// The tasks of another queue, each of which adds two that outlast the shortage.
     rivals: Vec<Lease>,
@@ -99,7 +103,8 @@ impl Pipeline {
             (jobs[0].backlog, jobs[0].on_failure, jobs[0].reminds) = (150, false, Some(1));
         }
         let batch = if is_wide || random.bool() { 1 } else { 3 };
-        Self { jobs, batch, keeps_leases, ..Self::default() }
+        let (delay_ms, reminder_delay_ms) = (random.u64(..2) * 30, random.u64(..2) * DELAY_MS_MAX);
+        Self { jobs, batch, delay_ms, reminder_delay_ms, keeps_leases, ..Self::default() }
     }
 
     fn apply(&mut self, command: Command) -> Option<Reply> {
@@ -115,6 +120,7 @@ impl Pipeline {
         let mut task = NewTask { priority: job.priority, ..NewTask::default() };
         (task.options.task_type, task.options.on_failure) = (job.task_type.clone(), job.on_failure);
         task.options.ttl_ms = Some(DELAY_MS_MAX);
+        task.delay_ms = if self.round == 0 { 0 } else { self.delay_ms };
         // No successor waits behind an older task of its key.
         let group = if self.round == 0 { self.index / 3 } else { self.index };
         task.options.key = job.has_keys.then(|| format!("{number}.{group}"));
@@ -182,7 +188,9 @@ impl Pipeline {
             let successor = |job: &usize| Unfinished { job: *job, pages: 0, reminds: later.take() };
             new.extend(self.jobs[task.job].successors.iter().map(successor));
             new.extend(task.pages.checked_sub(1).map(|pages| Unfinished { pages, ..task }));
-            reminders.extend((task.reminds == Some(0)).then(|| plain("later", 1, DELAY_MS_MAX)));
+            reminders.extend(
+                (task.reminds == Some(0)).then(|| plain("later", 1, self.reminder_delay_ms)),
+            );
         }
         let adds = new.len() + reminders.len() > 0;
         let command =

@@ -40,8 +40,9 @@ impl ApplyContext<'_> {
         }
         self.commit();
         if let Some(succession) = succession {
-            let places = self.machine.mark_successors(first, &succession);
-            self.hold_places(succession.pipeline, places);
+            for (pipeline, places) in self.machine.mark_successors(first, succession) {
+                self.hold_places(pipeline, places);
+            }
         }
         Ok(Transacted { results })
     }

@@ -69,7 +69,7 @@ pub(crate) struct Queue {
     pub(crate) old_key_rules: Option<Box<OldKeyRules>>,
     /// True while some tasks have an old delay. The queue leases none then, so none overtakes them.
     pub(crate) changes_delays: bool,
-    /// The weight that its pipelines have freed, by their first stage.
+    /// The places of its pipelines, by their first stage.
     pub(crate) places: BTreeMap<u32, u64>,
     /// Ready tasks that are not plain.
     pub(crate) ready_index: ReadyIndex,

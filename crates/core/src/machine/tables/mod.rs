@@ -20,6 +20,7 @@ pub(crate) use audit_log::AuditLog;
 pub(crate) use failures::{Failure, Failures, failure_id, without_numbers};
 pub(crate) use idempotency::{CachedReply, IdempotencyCache, Namespace};
 pub(crate) use leaders::Leaders;
+pub(crate) use room::Origin;
 pub use room::RoomLine;
 pub(crate) use schedules::{Schedule, Schedules};
 pub(crate) use tasks::Tasks;

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::TaskId;
 
-use crate::command::{Pipeline, RoomWait};
+use crate::command::{Pipeline, RoomWait, Stage};
 use crate::machine::task::{Task, TaskState};
 use crate::row::Durable;
+
+/// The stage that owes a task, and the pipeline that it belongs to.
+pub(crate) type Origin = (Option<Stage>, Option<Pipeline>);
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct RoomIndex {
@@ -17,13 +20,14 @@ pub(crate) struct RoomIndex {
     pub(crate) debt: u64,
     /// Only those that owe something.
     pub(crate) pipelines: BTreeMap<Pipeline, PipelineDebt>,
+    /// The weight of the tasks that have a place of each pipeline, unless it is 0.
+    pub(crate) placed: BTreeMap<Pipeline, u64>,
 }
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct PipelineDebt {
     pub(crate) weight: u64,
-    /// The tasks that may not end before the shortage.
-    pub(crate) delayed: BTreeSet<TaskId>,
+    pub(crate) tasks: BTreeSet<TaskId>,
 }
 
 /// The parents of one generation and queue that wait for room.
@@ -38,8 +42,9 @@ pub struct RoomLine {
 impl RoomIndex {
     /// Adds or removes a task.
     pub(super) fn update(&mut self, id: TaskId, task: &Task, durable: &Durable, adds: bool) {
-        if let (Some(stage), weight @ 1..) = (durable.debtor, task.weight()) {
-            let changed = |sum| if adds { sum + weight } else { sum - weight };
+        let weight = task.weight();
+        let changed = |sum| if adds { sum + weight } else { sum - weight };
+        if let Some(stage) = durable.debtor.filter(|_| weight > 0) {
             self.debt = changed(self.debt);
             for key in [(stage.id, None), (stage.id, Some(stage.depth))] {
                 if let debt @ 1.. = changed(self.debts.remove(&key).unwrap_or_default()) {
@@ -49,12 +54,14 @@ impl RoomIndex {
             let pipeline = durable.pipeline.unwrap_or_default();
             let debt = self.pipelines.entry(pipeline).or_default();
             debt.weight = changed(debt.weight);
-            if *task.state() == TaskState::Scheduled && !task.waits_for_room() {
-                _ = if adds { debt.delayed.insert(id) } else { debt.delayed.remove(&id) };
-            }
+            _ = if adds { debt.tasks.insert(id) } else { debt.tasks.remove(&id) };
             if debt.weight == 0 {
                 self.pipelines.remove(&pipeline);
             }
+        } else if let Some(pipeline) = durable.pipeline
+            && let placed @ 1.. = changed(self.placed.remove(&pipeline).unwrap_or_default())
+        {
+            self.placed.insert(pipeline, placed);
         }
         let is_ready = *task.state() == TaskState::Ready;
         if let Some(room) = durable.room.filter(|_| is_ready || task.waits_for_room()) {

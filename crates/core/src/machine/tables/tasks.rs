@@ -7,11 +7,10 @@ use ferry_types::{Priority, TaskId, Timestamp};
 
 use super::attributes::AttributeIndex;
 use super::copies::Copies;
-use super::room::RoomIndex;
+use super::room::{Origin, RoomIndex};
 use super::shares::Shares;
 use super::waits::Waits;
 use super::workflows::Workflows;
-use crate::command::{Pipeline, Stage};
 use crate::machine::collections::{PackedSet, TaskPages};
 use crate::machine::queue::{DispatchTransition, GroupUpdate, Queues};
 use crate::machine::task::{DispatchState, OptionsPool, RequirementsPool, Task};
@@ -253,16 +252,11 @@ impl Tasks {
     }
 
     /// Marks the successor of a transaction, unless it has ended already.
-    pub(crate) fn set_origin(
-        &mut self,
-        id: TaskId,
-        generation: u32,
-        debt: Option<(Stage, Pipeline)>,
-    ) {
-        if let Some(mut task) = self.table.get_mut(id).filter(|it| it.is_unfinished()) {
+    pub(crate) fn set_origin(&mut self, id: TaskId, generation: u32, origin: Origin) {
+        if let Some(mut task) = self.table.get_mut(id).filter(|it| it.weight() > 0) {
             self.indexes.remove(id, &task);
             let durable = task.durable_mut();
-            (durable.generation, (durable.debtor, durable.pipeline)) = (generation, debt.unzip());
+            (durable.generation, (durable.debtor, durable.pipeline)) = (generation, origin);
             self.indexes.insert(id, &task);
         }
     }
