@@ -63,6 +63,16 @@ interface Node {
   outbox: Outbox;
 }
 
+/** Returns the URLs of the nodes, without checking them. */
+export function urlsOf(options: ConnectionOptions): string[] {
+  const urls = [serversOf(options) || SERVERS_DEFAULT].flat().flatMap((list) => list.split(","));
+  return urls.map((url) => url.trim()).filter(Boolean);
+}
+
+function serversOf(options: ConnectionOptions): ConnectionOptions["servers"] {
+  return options.servers || process.env.FERRY_SERVER;
+}
+
 export class Cluster implements Sender {
   readonly urls: readonly string[];
   readonly #nodes: Node[];
@@ -77,10 +87,8 @@ export class Cluster implements Sender {
   #leader: string | undefined;
 
   constructor(options: ConnectionOptions) {
-    const servers = options.servers || process.env.FERRY_SERVER;
-    const urls = [servers || SERVERS_DEFAULT].flat().flatMap((list) => list.split(","));
     const authority = new Authority(options.authority);
-    this.urls = urls.map((url) => url.trim()).filter(Boolean);
+    this.urls = urlsOf(options);
     if (this.urls.length === 0) throw new TypeError("servers must contain at least one URL");
     this.#nodes = this.urls.map((url) => {
       const connection = new Connection(url, authority);
@@ -90,7 +98,7 @@ export class Cluster implements Sender {
     const connections = this.#nodes.map(({ connection }) => connection);
     this.#lookout = new Lookout(connections, this.#apiKey);
     this.#timeoutMs = milliseconds(options.timeout ?? "30s", "timeout");
-    this.#hint = servers ? "" : "; start a cluster with `ferry dev`, or set FERRY_SERVER";
+    this.#hint = serversOf(options) ? "" : "; start a cluster with `ferry dev`, or set FERRY_SERVER";
   }
 
   async send<T>(request: Request): Promise<T> {

@@ -1,12 +1,11 @@
 /** The HTTP connections to one node. Idle ones do not keep the process alive. */
 
-import dns from "node:dns";
 import http from "node:http";
 import https from "node:https";
-import type { LookupFunction } from "node:net";
 import type { Duplex } from "node:stream";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { urlToHttpOptions } from "node:url";
+import { lookupInTurns } from "./addresses.js";
 import type { Authority } from "./credentials.js";
 import { AttemptFailed, TimedOut } from "./request.js";
 
@@ -149,17 +148,6 @@ class TlsAgent extends https.Agent {
   ): Duplex | null | undefined {
     return super.createConnection({ ...options, ca: this.#authority.certificates() }, done);
   }
-}
-
-/** Begins each connection with the next address of a name, because a frozen node accepts connections. */
-function lookupInTurns(): LookupFunction {
-  let turn = 0;
-  return (name, options, done) =>
-    dns.lookup(name, options, (error, found, family) => {
-      if (!Array.isArray(found)) return done(error, found, family);
-      found.sort((one, other) => (one.address < other.address ? -1 : 1));
-      done(error, [...found.splice(turn++ % found.length), ...found]);
-    });
 }
 
 function describe(error: NodeJS.ErrnoException): string {

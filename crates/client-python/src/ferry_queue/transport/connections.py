@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
@@ -19,6 +18,7 @@ from ferry_queue.transport.http import (
     NotConnected,
     Response,
 )
+from ferry_queue.transport.resolver import Resolver
 from ferry_queue.transport.watch import Alarm, Watch
 
 
@@ -104,6 +104,7 @@ class Connections:
         self._authority = authority
         self._idle: list[Connection] = []
         self._owner: tuple[Identity, asyncio.AbstractEventLoop] | None = None
+        self._resolver: Resolver
         self._guard: AsyncGenerator[None, None] | None = None
 
     async def exchange(self, message: bytes, connect_limit: float, limit: float) -> Response:
@@ -127,10 +128,11 @@ class Connections:
         """Opens a connection; raises NotConnected."""
         if not self._is_owner():
             self._owner, self._idle = (identity(), asyncio.get_running_loop()), []
+            self._resolver = Resolver(self._endpoint)
             self._guard = close_with_loop(self._idle)
             await anext(self._guard)
         try:
-            addresses = Addresses(self._endpoint, await self._resolve(limit), limit)
+            addresses = Addresses(self._endpoint, await self._resolver.resolve(limit), limit)
             while True:
                 try:
                     return await self._open(*addresses.next())
@@ -138,18 +140,6 @@ class Connections:
                     addresses.failed(error)
         except OSError as error:
             raise NotConnected(str(error) or type(error).__name__) from error
-
-    async def _resolve(self, limit: float) -> Any:
-        address, kind = (self._endpoint.host, self._endpoint.port), socket.SOCK_STREAM
-        with contextlib.suppress(OSError):
-            return socket.getaddrinfo(*address, type=kind, flags=socket.AI_NUMERICHOST)
-        lookup = asyncio.ensure_future(asyncio.get_running_loop().getaddrinfo(*address, type=kind))
-        try:
-            if not (await asyncio.wait([lookup], timeout=limit))[0]:
-                raise TimeoutError("the name was not resolved in time")
-            return lookup.result()
-        finally:
-            lookup.cancel()
 
     async def _open(self, host: str, limit: float) -> Connection:
         loop, endpoint = asyncio.get_running_loop(), self._endpoint

@@ -1,5 +1,6 @@
 /** The memory and the rules that a worker shares with the thread of its watchdog. */
 
+import type { Found } from "../../transport/addresses.js";
 import type { ConnectionOptions } from "../../transport/cluster.js";
 import type { Request } from "../../transport/request.js";
 
@@ -40,6 +41,7 @@ export interface Watch {
 export type Message = { id: number } & (
   | { kind: "watch"; watch: Watch }
   | { kind: "outcome"; token: bigint; request: Request }
+  | { kind: "addresses"; found: Found }
   | { kind: "end" }
 );
 

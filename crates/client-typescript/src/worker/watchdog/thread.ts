@@ -10,11 +10,12 @@ import { writeSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import { parentPort } from "node:worker_threads";
 import { RequestRejected } from "../../errors.js";
+import { DECLINE_MS_MAX } from "../outcome.js";
 import { sleep, within } from "../../time.js";
+import { keep } from "../../transport/addresses.js";
 import { Cluster } from "../../transport/cluster.js";
 import type { Api } from "../../transport/openapi.js";
 import { pathOf, type Request } from "../../transport/request.js";
-import { DECLINE_MS_MAX } from "../outcome.js";
 import {
   ACK,
   ACK_LENGTH,
@@ -247,6 +248,7 @@ async function giveUp(reason: string): Promise<void> {
 
 parentPort?.on("message", async (message: Message) => {
   if (message.kind === "outcome") watched.get(message.id)?.outcomes.set(message.token, message.request);
+  if (message.kind === "addresses") keep(message.found);
   if (message.kind === "end") watched.delete(message.id);
   if (message.kind !== "watch") return;
   watched.set(message.id, new Watched(message.watch));

@@ -10,11 +10,13 @@ import { nextTick } from "node:process";
 import { clearInterval, setInterval } from "node:timers";
 import { Worker as Thread } from "node:worker_threads";
 import { SLOTS_MAX } from "../../tasks/checks.js";
+import { bodyOf, type Outcome } from "../outcome.js";
 import { within } from "../../time.js";
+import { keepFresh } from "../../transport/addresses.js";
+import { urlsOf } from "../../transport/cluster.js";
 import { newKey } from "../../transport/request.js";
 import type { Journal } from "../journal.js";
 import type { Lease } from "../lease.js";
-import { bodyOf, type Outcome } from "../outcome.js";
 import { requestOf } from "../settlements.js";
 import {
   ACK,
@@ -80,6 +82,7 @@ export class Watchdog {
     } catch (error) {
       warn(error);
     }
+    await keepFresh(urlsOf(watch.connection), closed, (found) => post({ id: this.#id, kind: "addresses", found }));
   }
 
   readonly setSession = (session: number): void => void Atomics.store(this.#cells, SESSION, BigInt(session));
