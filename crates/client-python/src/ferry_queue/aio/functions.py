@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from ferry_queue.introspection import signature_of
 from ferry_queue.running.attempt import Attempt, decode_payload
 from ferry_queue.running.exceptions import ERROR_BYTES_MAX, decode_error, encode_error, find
 from ferry_queue.running.outcome import Outcome
@@ -178,7 +179,7 @@ class FunctionHandler:
 def needs_argument(function: Callable[..., Any]) -> bool:
     """Returns True if a function cannot be called without arguments."""
     try:
-        inspect.signature(function).bind()
+        signature_of(function).bind()
     except TypeError:
         return True
     except ValueError:

@@ -16,7 +16,7 @@ import types
 import typing
 from typing import Any, Literal
 
-from ferry_queue.app import losses, unset
+from ferry_queue.app import aliases, losses, unset
 from ferry_queue.app.drift import TRIPS, drifts
 from ferry_queue.running.exceptions import message_of
 from ferry_queue.transport.documents import encode_strictly
@@ -98,14 +98,27 @@ class Converter:
         if type(value) is self._simple or self.annotation is Any:
             return value
         try:
-            validate, content = self._adapter("base64").validate_json, encode_strictly([value])
+            content = encode_strictly([value])
             if unset.NOTE.encode() not in content:
-                return validate(content)[0]
-            (loaded,) = validate(encode_strictly([unset.without_notes(value)]))
+                return self._validate(value, content)
+            plain = unset.without_notes(value)
+            loaded = self._validate(plain, encode_strictly([plain]))
             unset.apply_notes(loaded, value)
             return loaded
         except ValueError as error:
             raise self._mismatch(error) from None
+
+    def _validate(self, value: Any, content: bytes) -> Any:
+        validate = self._adapter("base64").validate_json
+        (loaded,) = validate(content)
+        if not self._may_have_aliases:
+            return loaded
+        return aliases.complete(loaded, value, lambda it: validate(encode_strictly([it]))[0])
+
+    @functools.cached_property
+    def _may_have_aliases(self) -> bool:
+        """Spares most types a walk through each of their values."""
+        return "_alias" in repr(self._adapter("base64").core_schema)
 
     def _load_like(self, expected: Any, dumped: Any) -> Any:
         """Returns None if a value arrives as something else, such as another member of a union."""
@@ -168,6 +181,12 @@ class Converter:
 def for_pydantic(annotation: Any, outer: tuple[Any, ...] = ()) -> Any:
     """Replaces the types that Pydantic refuses, or would turn into iterators for one pass."""
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
+    if (meant := unaliased(annotation)) is not annotation:
+        # An alias can contain itself.
+        if (origin or annotation) in outer:
+            return annotation
+        inner = for_pydantic(meant, (*outer, origin or annotation))
+        return annotation if inner is meant else inner
     if is_replaced_time(annotation):
         import pydantic
 
@@ -182,6 +201,25 @@ def for_pydantic(annotation: Any, outer: tuple[Any, ...] = ()) -> Any:
         return annotation
     generic: Any = typing.Union if origin in UNIONS else origin
     return generic[replaced if replaced[1:] else replaced[0]]
+
+
+def unaliased(annotation: Any) -> Any:
+    """Returns the type for which the name of a `type` statement stands, or any other as it is."""
+    alias = typing.get_origin(annotation) or annotation
+    # By name, because `typing_extensions` has a class of its own.
+    if type(alias).__name__ != "TypeAliasType":
+        return annotation
+    given = dict(zip(alias.__type_params__, typing.get_args(annotation), strict=False))
+    try:
+        meant = alias.__value__
+        if isinstance(meant, typing.TypeVar):
+            meant = given.get(meant, meant)
+        elif given:
+            meant = meant[tuple(given[it] for it in meant.__parameters__)]
+    except (NameError, AttributeError, KeyError, TypeError):
+        # Pydantic understands it, or reports it.
+        return annotation
+    return unaliased(meant)
 
 
 def is_replaced_time(annotation: Any) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import inspect
 import json
 import logging
 from collections import defaultdict, deque
@@ -15,6 +14,7 @@ from typing import Any
 
 from ferry_queue.app.unset import is_model
 from ferry_queue.errors import LossyConversionWarning
+from ferry_queue.introspection import signature_of
 from ferry_queue.warning import warn_caller
 
 SCALARS = (int, str, bool, float, type(None))
@@ -132,7 +132,7 @@ def in_attributes(sent: Any, arrived: Any) -> Loss | None:
         if name in passed or isinstance(getattr(kind, name, None), cached_property):
             continue
         if is_json(value) and value != getattr(arrived, name, None):
-            has_hidden_argument = bool(inspect.signature(kind).parameters.keys() - passed)
+            has_hidden_argument = bool(signature_of(kind).parameters.keys() - passed)
             return Loss(f"the attribute {name} is not sent", is_refused=has_hidden_argument)
     return None
 

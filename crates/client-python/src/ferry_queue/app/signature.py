@@ -10,8 +10,9 @@ from inspect import Parameter
 from typing import Any, NamedTuple
 
 from ferry_queue.app.context import Context
-from ferry_queue.app.conversion import Converter
+from ferry_queue.app.conversion import Converter, unaliased
 from ferry_queue.app.unset import without_notes
+from ferry_queue.introspection import annotated, signature_of
 
 LAZY = (collections.abc.Iterable, collections.abc.Iterator)
 ANY_PARAMETERS = [
@@ -38,13 +39,14 @@ class Argument:
         self, parameter: Parameter, annotation: Any, subject: str, is_legacy: bool
     ) -> None:
         self._allows_none = parameter.default is None
-        self._origin = typing.get_origin(annotation) or annotation
+        meant = unaliased(annotation)
+        self._origin = typing.get_origin(meant) or meant
         self._refusal: str | None = None
         # Converts the results of a group one by one.
         self._item: Converter | None = None
         try:
             if self._origin in LAZY:
-                (item,) = typing.get_args(annotation) or (Any,)
+                (item,) = typing.get_args(meant) or (Any,)
                 self._item, annotation = Converter(item, subject), list[item]  # type: ignore[valid-type]
             self._converter = Converter(annotation, subject, is_legacy)
         except TypeError as error:
@@ -103,8 +105,9 @@ class Signature:
         self._is_legacy = is_legacy
         self._is_decorated = hasattr(function, "__wrapped__")
         hints = hints_of(name, function) if check else {}
-        parameters = list(inspect.signature(function).parameters.values())
+        parameters = list(signature_of(function).parameters.values())
         first = hints.get(parameters[0].name, parameters[0].annotation) if parameters else None
+        first = getattr(first, "__forward_arg__", first)
         self.has_context = first in (Context, "Context", "ferry_queue.Context")
         parameters = parameters[self.has_context :] if check else ANY_PARAMETERS
         self.parameters = inspect.Signature(parameters)
@@ -171,7 +174,7 @@ class Signature:
 def hints_of(name: str, function: Callable[..., Any]) -> dict[str, Any]:
     """Returns the evaluated annotations of a function."""
     try:
-        return typing.get_type_hints(function, include_extras=True)
+        return typing.get_type_hints(annotated(function), include_extras=True)
     except NameError as error:
         advice = "import its types at the top level, and not only under TYPE_CHECKING"
         raise TypeError(f"cannot read the annotations of {name}: {error}; {advice}") from None

@@ -21,6 +21,7 @@ from ferry_queue.django.framework import (
     signals,
 )
 from ferry_queue.errors import Snooze
+from ferry_queue.introspection import signature_of
 from ferry_queue.running.attempt import declining
 
 
@@ -76,7 +77,7 @@ class Execution:
 
     def _bind(self, *, follow_wrapped: bool) -> None:
         result = self._result
-        signature = inspect.signature(result.task.func, follow_wrapped=follow_wrapped)
+        signature = signature_of(result.task.func, follow_wrapped=follow_wrapped)
         signature.bind(*[None] * result.task.takes_context, *result.args, **result.kwargs)
 
     def _is_mismatch(self, error: BaseException) -> bool:

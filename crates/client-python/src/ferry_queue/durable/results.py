@@ -10,6 +10,7 @@ import typing
 from typing import Any
 
 from ferry_queue.app.conversion import Converter
+from ferry_queue.introspection import return_annotation_of
 
 CACHED_MAX = 4_096
 AWAITABLES = (collections.abc.Awaitable, collections.abc.Coroutine)
@@ -28,7 +29,7 @@ def converter_of(function: Any) -> Converter:
         annotation: Any = function
     else:
         function = function if inspect.isroutine(function) else function.__call__
-        annotation = getattr(function, "__annotations__", {}).get("return", Any)
+        annotation = return_annotation_of(function)
     name = getattr(function, "__name__", "a function")
     key = getattr(function, "__code__", None), getattr(function, "__module__", ""), name
     cached = converters.get(key)

@@ -1,0 +1,64 @@
+"""Reads the fields that a Pydantic model writes under one key, and expects under another.
+
+The JSON keeps the written key, because programs in other languages rely on it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from ferry_queue.app.unset import models_in
+
+Path = list[str | int]
+
+
+def complete(loaded: Any, dumped: Any, validate: Callable[[Any], Any]) -> Any:
+    """Returns `loaded`, or validates its JSON again with the keys that its models expect."""
+    # The paths for the unread keys of each JSON object, by its id.
+    moves: dict[int, dict[str, Path]] = {}
+    # A field that was not read can contain further models.
+    while found := {
+        id(document): keys
+        for model, document in models_in(loaded, dumped)
+        if id(document) not in moves and (keys := dict(unread(model, document)))
+    }:
+        moves |= found
+        try:
+            loaded = validate(moved(dumped, moves))
+        except (ValueError, TypeError):
+            # The value is meant for another program. Its producer warns of the loss.
+            break
+    return loaded
+
+
+def unread(model: Any, document: dict[str, Any]) -> Iterator[tuple[str, Path]]:
+    """Yields each key that a model writes but has ignored, with the path at which it looks."""
+    fields = type(model).model_fields
+    # An extra key counts as set, even if a field has its name.
+    read = model.model_fields_set.difference(model.model_extra or ())
+    for name in fields.keys() - read:
+        key = fields[name].serialization_alias or name
+        if key not in document or fields[name].exclude:
+            continue
+        if all(path[0] != key for each in fields.items() for path in paths_of(*each)):
+            yield key, paths_of(name, fields[name])[0]
+
+
+def paths_of(name: str, field: Any) -> list[Path]:
+    """Returns the paths at which a field is expected."""
+    alias = field.validation_alias or name
+    return [getattr(choice, "path", [choice]) for choice in getattr(alias, "choices", [alias])]
+
+
+def moved(dumped: Any, moves: dict[int, dict[str, Path]]) -> Any:
+    """Returns a copy of JSON values, with the values of some keys at other paths."""
+    if not isinstance(dumped, dict):
+        return [moved(item, moves) for item in dumped] if isinstance(dumped, list) else dumped
+    document = {key: moved(item, moves) for key, item in dumped.items()}
+    for key, (*outer, last) in moves.get(id(dumped), {}).items():
+        place = document
+        for part in outer:
+            place = dict.setdefault(place, part, {})
+        place[last] = document.pop(key)
+    return document
