@@ -1,8 +1,9 @@
-"""Runs the examples of the pages on queues, executors and the scheduler."""
+"""Runs the examples of the pages on queues, executors and the scheduler, and an installation."""
 
 from __future__ import annotations
 
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -74,3 +75,19 @@ def test_commands() -> None:
     assert len(COMMANDS) == 4
     for command in COMMANDS:
         subprocess.run(f'"{binary()}" {command.removeprefix("ferry ")}', shell=True, check=True)
+
+
+def test_pip_installs_the_package_from_a_git_url(tmp_path: Path) -> None:
+    repository, target = tmp_path / "repository", tmp_path / "target"
+    shutil.copytree(
+        PACKAGE, repository / "crates/client-python", ignore=shutil.ignore_patterns("*cache*")
+    )
+    (command,) = re.findall(r'`(pip install "git.*?)`', (PACKAGE / "README.md").read_text())
+    script = f"""
+        git init --quiet && git add .
+        git -c user.name=test -c user.email=test@example.org commit --quiet --message test
+        FERRY_GIT_URL={repository.as_uri()}
+        "{sys.executable}" -m {command} --quiet --no-deps --no-compile --target "{target}"
+    """
+    subprocess.run(["sh", "-ec", script], cwd=repository, check=True, timeout=120)
+    assert (target / "ferry_queue/__init__.py").exists()

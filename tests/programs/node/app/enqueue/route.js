@@ -1,0 +1,5 @@
+// A route of Next.js.
+
+import { visit } from "../../tasks.js";
+
+export const POST = async () => new Response(await visit());

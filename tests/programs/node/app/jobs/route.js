@@ -1,0 +1,5 @@
+// A route of Next.js.
+
+import { handler } from "../../tasks.js";
+
+export const POST = handler;
