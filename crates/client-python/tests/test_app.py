@@ -29,7 +29,7 @@ from ferry_queue import (
     TaskCancelled,
     TaskOptions,
 )
-from ferry_queue.app.conversion import Converter
+from ferry_queue.values.conversion import Converter
 from workers import TESTS, all_tasks, counts, worker
 
 SOON = datetime.now(timezone(timedelta(hours=2))) + timedelta(days=1)

@@ -11,7 +11,7 @@ import pytest
 from pydantic import AfterValidator, BaseModel
 
 from ferry_queue import App, LossyConversionWarning
-from ferry_queue.app.conversion import Converter
+from ferry_queue.values.conversion import Converter
 
 
 class Payment(BaseModel):

@@ -211,6 +211,20 @@ def test_sentry_gets_first_failures_and_dead_jobs(project, mode):
 
 
 @both_modes
+def test_sentry_gets_the_exception_of_an_item_of_a_batch(project, mode):
+    recipe = (TESTS.parent / "docs" / "worker.md").read_text().split("## Sentry")[1].split("```")[1]
+    batch = "app.batch(name='both', size=2, wait=30)(lambda items: [None, KeyError('item')])"
+    project.write(SENTRY + recipe.partition("\n")[2] + batch)
+    file = project.folder / "events"
+    file.touch()
+    with project.worker("--mode", mode, "--slots=2"):
+        for item in range(2):
+            project.app.named("both").options(max_attempts=1).enqueue(item)
+        wait_until(lambda: "\n" in file.read_text(), "Sentry has an event")
+    assert json.loads(file.read_text())["exception"]["values"][0]["type"] == "KeyError"
+
+
+@both_modes
 def test_gevent_is_refused_in_one_line(project, mode):
     project.write("import gevent.monkey\ngevent.monkey.patch_all()\napp.task(name='a')(lambda: 1)")
     command = [COMMAND, "tasks", "--mode", mode]

@@ -18,6 +18,7 @@ TRACES = {
     "sync": [("send plain", [PLAIN])],
     "async": [("send coroutine", [COROUTINE])],
     "bulk": [("send plain", [PLAIN, PLAIN])],
+    "batch": [("send both", []), ("send both", [("process both", [])])],
     "workflow": [("send total", [COROUTINE, PLAIN, ("process total", [("work", [])])])],
     "failure": [("send fail", [("process fail", []), ("process fail", [])])],
     "nested": [("send parent", [("process parent", [("send coroutine", [COROUTINE])])])],
@@ -49,6 +50,12 @@ def test_each_case_is_one_trace(spans):
     roots = [span for span in spans if span["parent_id"] is None]
     assert {root["name"]: children_of(root, spans) for root in roots} == TRACES
     assert len({span["context"]["trace_id"] for span in spans}) == len(roots) == len(TRACES)
+
+
+def test_a_batch_links_to_each_enqueue(spans):
+    [links] = (span["links"] for span in spans if span["name"] == "process both")
+    sends = [span["context"]["span_id"] for span in spans if span["name"] == "send both"]
+    assert [link["context"]["span_id"] for link in links] == sends
 
 
 def test_only_failed_attempts_have_errors(spans):

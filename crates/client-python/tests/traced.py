@@ -59,6 +59,11 @@ async def async_parent() -> str:
     return (await plain.aenqueue()).id
 
 
+@app.batch(size=2, wait=30, queue=f"{app.queue}-batches")
+def both(items: list[int]) -> None:
+    pass
+
+
 async def enqueue_from_asyncio() -> None:
     with span("async"):
         await (await coroutine.aenqueue()).aresult()
@@ -70,6 +75,9 @@ if __name__ == "__main__":
     asyncio.run(enqueue_from_asyncio())
     with span("bulk"):
         for job in app.enqueue_many([plain.step(), plain.step()]):
+            job.result()
+    with span("batch"):
+        for job in [both.enqueue(1), both.enqueue(2)]:
             job.result()
     with span("workflow"):
         group(plain.step(), coroutine.step()).then(total).enqueue().result()

@@ -1,14 +1,15 @@
 /** The tasks, queues and schedules of an application. */
 
 import { inspect } from "node:util";
-import type { DurableContext } from "./durable/context.js";
 import { hasCode } from "./errors.js";
 import { type Handler, handlerOf } from "./serve/handler.js";
 import { Receiver, type ServeOptions } from "./serve/receiver.js";
 import { runAlone } from "./tasks/batch.js";
 import { checkInteger, checkValues, SLOTS_MAX, warnOfValues } from "./tasks/checks.js";
+import type { DurableContext } from "./tasks/context.js";
 import { type Declarations, listSchedules, read, Schedule } from "./tasks/declarations.js";
 import { type AnyDefinition, split } from "./tasks/definitions.js";
+import type { Hook } from "./tasks/hooks.js";
 import { Job } from "./tasks/job.js";
 import { type JobFilter, Jobs } from "./tasks/jobs.js";
 import {
@@ -29,7 +30,6 @@ import {
   type Definition,
   type DefinitionFor,
   type FailureHandler,
-  type JobContext,
   Task,
 } from "./tasks/task.js";
 import { milliseconds } from "./time.js";
@@ -67,9 +67,6 @@ type ItemOf<Outcomes> = Outcomes extends readonly (infer Item)[] ? Stored<ValueO
 type ValueOf<Item> =
   Item extends PromiseFulfilledResult<infer Value> ? Value : Exclude<Item, Error | PromiseRejectedResult>;
 type ResultOf<Each> = Each extends Step<infer Result> ? Result : never;
-
-/** Runs around each attempt. It must call `run`, and return its result. */
-export type Hook = (task: JobContext, run: () => Promise<unknown>) => unknown;
 
 /** Declares the tasks that producers enqueue and workers run. It connects at first use, and needs no closing. */
 export class Ferry {

@@ -1,6 +1,5 @@
 /** Background jobs on a Ferry cluster. `Ferry` declares tasks; a task enqueues jobs, and a worker runs them. */
 
-export type { DurableContext, Run, Signal, SignalOptions } from "./durable/context.js";
 export {
   ChildFailed,
   ClusterUnavailable,
@@ -20,9 +19,11 @@ export {
   TaskCancelled,
   TaskFailed,
 } from "./errors.js";
-export { Ferry, type FerryOptions, type Hook } from "./ferry.js";
+export { Ferry, type FerryOptions } from "./ferry.js";
 export type { Handler } from "./serve/handler.js";
 export type { ServeOptions } from "./serve/receiver.js";
+export type { DurableContext, Run, Signal, SignalOptions } from "./tasks/context.js";
+export type { Hook } from "./tasks/hooks.js";
 export type { GroupJob, Job, JobStatus } from "./tasks/job.js";
 export type { JobFilter, Jobs } from "./tasks/jobs.js";
 export type { Options, Overrides, QueueOptions, Retry, ScheduleOptions } from "./tasks/options.js";

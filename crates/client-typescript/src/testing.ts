@@ -1,18 +1,18 @@
 /** Tests of an application without a server. */
 
-import type { DurableContext } from "./durable/context.js";
 import type { TaskRecord } from "./durable/history.js";
 import { isPending, Memory } from "./durable/memory.js";
 import { RequestRejected } from "./errors.js";
 import type { Ferry } from "./ferry.js";
+import type { DurableContext } from "./tasks/context.js";
 import { failureTypeOf, withFailureHandlers } from "./tasks/definitions.js";
+import { ofResult } from "./tasks/outcome.js";
 import { callOf, inputOf } from "./tasks/payload.js";
 import type { Declaration } from "./tasks/task.js";
 import { decode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
 import type { Request } from "./transport/request.js";
 import { Attempt, type LeasedTask } from "./worker/attempt.js";
-import { ofResult } from "./worker/outcome.js";
 
 /** A job that was enqueued during a capture. */
 export interface CapturedJob {

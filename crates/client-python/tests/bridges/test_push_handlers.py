@@ -262,3 +262,9 @@ def test_declare(cluster, name):
     assert cluster.get(f"/v1/schedules/{name}.yearly")["queue"] == name
     App(name, servers=cluster.servers).declare(prune_schedules=True)
     assert name not in str(cluster.get("/v1/schedules?limit=1000"))
+
+
+def test_jobs_see_the_context_of_process_hooks(app, post):
+    app.around_process(lambda: flask.Flask("shop").app_context())
+    app.task(name="site")(lambda: flask.current_app.name)
+    assert outcome(post(document("site"))) == ("ack", {"result": "shop"})

@@ -3,15 +3,15 @@
 import { performance } from "node:perf_hooks";
 import { inspect } from "node:util";
 import { ChildFailed, RunFailed, Snooze } from "../errors.js";
+import type { Run, Signal, SignalOptions } from "../tasks/context.js";
 import { warnOfLoss } from "../tasks/losses.js";
 import { checkNames } from "../tasks/options.js";
+import { summarize } from "../tasks/outcome.js";
 import { batchesOf } from "../tasks/producer.js";
 import { Group, Step } from "../tasks/steps.js";
 import { sending } from "../tasks/tracing.js";
 import { type Duration, milliseconds } from "../time.js";
 import { decode, encode, withField } from "../transport/json.js";
-import { summarize } from "../worker/outcome.js";
-import type { Run, Signal, SignalOptions } from "./context.js";
 import { detailsOf, hasFailed, type Identity } from "./history.js";
 import { invalidName, isName, type Pass, Pause } from "./pass.js";
 import { Halt, unrecordable } from "./recorder.js";

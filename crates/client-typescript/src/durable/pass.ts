@@ -9,11 +9,10 @@ import { performance } from "node:perf_hooks";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect } from "node:util";
 import { ChildFailed, NonRetryableError, RetryAfter, RunFailed, Snooze } from "../errors.js";
+import { DECLINE_MS_MAX, type Outcome, ofError } from "../tasks/outcome.js";
 import type { Sender } from "../transport/request.js";
-import type { Attempt } from "../worker/attempt.js";
-import { DECLINE_MS_MAX, type Outcome, ofError } from "../worker/outcome.js";
 import { History, type Identity } from "./history.js";
-import { Halt, Recorder, unrecordable } from "./recorder.js";
+import { Halt, type Recorded, Recorder, unrecordable } from "./recorder.js";
 
 const NAME_BYTES_MAX = 256;
 
@@ -26,7 +25,7 @@ export class Pause {
 }
 
 export class Pass {
-  readonly attempt: Attempt;
+  readonly attempt: Recorded;
   readonly recorder: Recorder;
   /** The errors since the last step began. Each has the write for a function that goes on, or for one that ends. */
   readonly failedRuns: Map<RunFailed, () => Promise<void>> = new Map();
@@ -53,7 +52,7 @@ export class Pass {
   #onIdle: (() => void) | undefined;
 
   /** `leave` ends the wait for a function that will not return. */
-  constructor(sender: Sender, attempt: Attempt, hasRecords: boolean, leave: () => void) {
+  constructor(sender: Sender, attempt: Recorded, hasRecords: boolean, leave: () => void) {
     this.attempt = attempt;
     this.recorder = new Recorder(sender, attempt);
     this.#leave = leave;

@@ -1,12 +1,22 @@
 /** The requests of durable steps. Each is repeated with one idempotency key while the lease lasts. */
 
-import { FerryError, hasCode, NonRetryableError, RequestRejected } from "../errors.js";
+import { FerryError, hasCode, type Interrupted, NonRetryableError, RequestRejected } from "../errors.js";
 import { sleep } from "../time.js";
 import { withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Request, type Sender } from "../transport/request.js";
-import type { Attempt } from "../worker/attempt.js";
 import { History, type Identity, type TaskRecord } from "./history.js";
+
+/** The attempt whose steps are recorded. */
+export interface Recorded {
+  readonly task: Api["TaskDocument"] & { lease: Api["LeaseDocument"] };
+  readonly context: { readonly name: string };
+  readonly holder: { lose(code: Interrupted["code"], reason: string): void };
+  readonly interruption: Interrupted | undefined;
+  readonly mayHaveStopped: boolean;
+  readonly hasNews: boolean;
+  withReport(body: string): string;
+}
 
 const RETRY_DELAY_MS = 500;
 const REPORT_TIMEOUT_MS = 2_000;
@@ -18,11 +28,11 @@ export class Halt {
 
 export class Recorder {
   readonly #sender: Sender;
-  readonly #attempt: Attempt;
+  readonly #attempt: Recorded;
   /** Each ends the wait for a response. */
   readonly #inFlight = new Set<(reason: unknown) => void>();
 
-  constructor(sender: Sender, attempt: Attempt) {
+  constructor(sender: Sender, attempt: Recorded) {
     this.#sender = sender;
     this.#attempt = attempt;
   }

@@ -1,17 +1,17 @@
 /** Runs the tasks that `ferry push` sends. The pusher extends each lease, and settles it as the answer says. */
 
 import type { KeyObject } from "node:crypto";
-import type { Ferry } from "../ferry.js";
 import { areRunnable, withFailureHandlers } from "../tasks/definitions.js";
 import { checkNames } from "../tasks/options.js";
+import type { Outcome } from "../tasks/outcome.js";
 import type { AnyTask, Declaration } from "../tasks/task.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import type { LeasedTask } from "../worker/attempt.js";
+import type { Host } from "../worker/host.js";
 import { Journal } from "../worker/journal.js";
 import { Lease } from "../worker/lease.js";
 import { deployWaitOf, type WorkerOptions } from "../worker/options.js";
-import type { Outcome } from "../worker/outcome.js";
 import { requestOf } from "../worker/settlements.js";
 import { keysOf, Refusal, verified } from "./signature.js";
 
@@ -41,13 +41,13 @@ const BODY_BYTES_MAX = 4 << 20;
 
 /** @internal */
 export class Receiver {
-  readonly #ferry: Ferry;
+  readonly #ferry: Host;
   readonly #tasks: ReadonlyMap<string, Declaration>;
   readonly #keys: KeyObject[];
   readonly #deployWaitMs: number;
   readonly #journal: Journal;
 
-  constructor(ferry: Ferry, tasks: readonly AnyTask[], options: ServeOptions) {
+  constructor(ferry: Host, tasks: readonly AnyTask[], options: ServeOptions) {
     if (!areRunnable(tasks))
       throw new TypeError("serve needs an array of tasks that have run, as in ferry.serve([welcome], { secret })");
     // This comes first, because the next error would show a secret that is passed in place of the options.

@@ -3,7 +3,7 @@
 import { AsyncResource } from "node:async_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { types } from "node:util";
-import { RetryAfter, Snooze } from "../errors.js";
+import { NonRetryableError, RetryAfter, Snooze } from "../errors.js";
 import { TIMER_MAX_MS } from "../time.js";
 import type { JobContext } from "./task.js";
 
@@ -30,6 +30,8 @@ export async function runAlone(batch: Batch, input: unknown, task: JobContext): 
 
 /** The jobs of a task that wait for more of them. Each keeps its slot. */
 export class Collector {
+  /** The last call of each job. */
+  readonly calls: WeakMap<JobContext, object> = new WeakMap();
   readonly #batch: Batch;
   readonly #slots: () => number;
   readonly #onSplit: (count: number, error: unknown) => void;
@@ -67,6 +69,7 @@ export class Collector {
         members.map((it) => it.input),
         members.map((it) => it.task),
       );
+    for (const { task } of members) this.calls.set(task, call);
     try {
       const outcomes = await members[0]?.context.runInAsyncScope(call);
       for (const [position, { resolve }] of members.entries()) resolve(unwrap(outcomes?.[position]));
@@ -93,7 +96,9 @@ async function outcomesOf({ run }: Batch, inputs: unknown[], tasks: JobContext[]
   const { length } = inputs;
   const outcomes = (await run(inputs, tasks)) ?? Array.from({ length });
   if (Array.isArray(outcomes) && outcomes.length === length) return outcomes;
-  throw new TypeError("a batch function must return nothing, or a result or an Error for each input");
+  // The work is done, so it must not be repeated.
+  const rule = "a batch function must return nothing, or a result or an Error for each input";
+  return Array(length).fill(new NonRetryableError(`the result cannot be stored: ${rule}`));
 }
 
 /** Also understands promises, and the items of `Promise.allSettled`, whose rejections must not pass for results. */

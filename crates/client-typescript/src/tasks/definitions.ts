@@ -1,7 +1,7 @@
 /** Checks the definitions of tasks. */
 
 import { inspect, types } from "node:util";
-import type { DurableContext } from "../durable/context.js";
+import type { DurableContext } from "./context.js";
 import type { Options } from "./options.js";
 import type { Schema } from "./schema.js";
 import type { Declaration, DefinitionFor } from "./task.js";

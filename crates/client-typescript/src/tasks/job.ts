@@ -1,10 +1,10 @@
 /** Enqueued calls, whose results any process can fetch. */
 
 import { hasCode, JobNotFound, RequestRejected, TaskCancelled, TaskFailed } from "../errors.js";
-import type { Ferry } from "../ferry.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { type Method, pathOf } from "../transport/request.js";
+import type { Application } from "./application.js";
 import { checkNames, type Options, taskFields } from "./options.js";
 import { callOf, inputOf } from "./payload.js";
 import { deadSteps, documentOf, isFinished, resultsOf, stallingStep, Wait, type WaitOptions } from "./results.js";
@@ -39,10 +39,10 @@ export class Job<out Result = unknown> {
   readonly id: string;
   /** True if the enqueue has returned the job that already had its `unique` key. */
   readonly existed: boolean;
-  readonly #ferry: Ferry;
+  readonly #ferry: Application;
 
   /** @internal */
-  constructor(ferry: Ferry, id: string, existed = false) {
+  constructor(ferry: Application, id: string, existed = false) {
     this.id = String(id);
     this.existed = existed;
     this.#ferry = ferry;
@@ -120,10 +120,10 @@ export class GroupJob<out Results extends unknown[]> {
   readonly id: string;
   /** A job for each step of the group. */
   readonly jobs: readonly Job<Results[number]>[];
-  readonly #ferry: Ferry;
+  readonly #ferry: Application;
 
   /** @internal */
-  constructor(ferry: Ferry, id: string, tasks: readonly string[]) {
+  constructor(ferry: Application, id: string, tasks: readonly string[]) {
     this.id = id;
     this.jobs = tasks.map((task) => new Job(ferry, task));
     this.#ferry = ferry;
@@ -147,7 +147,7 @@ export class GroupJob<out Results extends unknown[]> {
 
 /** @internal */
 export async function sendSignal(
-  ferry: Ferry,
+  ferry: Application,
   path: string,
   fields: Api["SignalRequest"],
   value: unknown,

@@ -2,9 +2,9 @@
 
 import { inspect } from "node:util";
 import { hasCode } from "../errors.js";
-import type { Ferry } from "../ferry.js";
 import type { Api } from "../transport/openapi.js";
 import { type Method, pathOf } from "../transport/request.js";
+import type { Application } from "./application.js";
 import { Job, type JobStatus, statusOf } from "./job.js";
 import { checkNames } from "./options.js";
 
@@ -25,11 +25,11 @@ const PAGE_ITEMS = 1_000;
 
 /** Some jobs of a queue. Each method asks the cluster anew. */
 export class Jobs {
-  readonly #ferry: Ferry;
+  readonly #ferry: Application;
   readonly #filter: Omit<JobFilter, "name"> & { type?: string };
 
   /** @internal */
-  constructor(ferry: Ferry, filter: JobFilter) {
+  constructor(ferry: Application, filter: JobFilter) {
     // A promise, an array or a map has no fields, so it would select all jobs.
     if (Object.prototype.toString.call(filter) !== "[object Object]")
       throw new TypeError(`the filter must be a plain object, not ${inspect(filter)}; leave it out to select any`);

@@ -1,12 +1,12 @@
 /** A declared function, which producers enqueue and workers run. */
 
-import type { DurableContext } from "../durable/context.js";
-import type { Ferry } from "../ferry.js";
 import type { Duration } from "../time.js";
 import { encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf } from "../transport/request.js";
+import type { Application } from "./application.js";
 import type { Batch } from "./batch.js";
+import type { DurableContext } from "./context.js";
 import { Job, sendSignal } from "./job.js";
 import { merged, type Options, type Overrides, taskFields } from "./options.js";
 import type { Schema } from "./schema.js";
@@ -96,6 +96,10 @@ export interface Declaration {
   batch?: Batch | undefined;
 }
 
+interface Owner extends Application {
+  enqueueMany(steps: Step<unknown>[], options: Pick<Options, "idempotencyKey">): Promise<Job<unknown>[]>;
+}
+
 /** A task of any type. */
 export type AnyTask = Task<never, unknown>;
 
@@ -104,7 +108,7 @@ export class Task<in Input, out Result> {
   readonly name: string;
   readonly queue: string;
   /** @internal */
-  readonly ferry: Ferry;
+  readonly ferry: Owner;
   /** @internal */
   readonly declaration: Declaration;
   /** @internal */
@@ -113,7 +117,7 @@ export class Task<in Input, out Result> {
   readonly fields: string;
 
   /** @internal */
-  constructor(ferry: Ferry, declaration: Declaration, settings: Options) {
+  constructor(ferry: Owner, declaration: Declaration, settings: Options) {
     this.name = declaration.name;
     this.queue = settings.queue ?? ferry.queue;
     this.ferry = ferry;
@@ -139,7 +143,7 @@ export class Task<in Input, out Result> {
     return this.ferry.enqueueMany(
       Array.from(inputs, (input) => task.step(input)),
       { idempotencyKey: idempotencyKey ?? undefined },
-    );
+    ) as Promise<Job<Result>[]>;
   }
 
   /** Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule. */

@@ -1,11 +1,12 @@
 /** An attempt at a task, and the call of its function. */
 
-import type { DurableContext } from "../durable/context.js";
 import * as durable from "../durable/methods.js";
 import { Pass } from "../durable/pass.js";
 import { type Interrupted, NonRetryableError, RequestRejected } from "../errors.js";
-import type { Ferry } from "../ferry.js";
 import type { Collector } from "../tasks/batch.js";
+import type { DurableContext } from "../tasks/context.js";
+import { around } from "../tasks/hooks.js";
+import { type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "../tasks/outcome.js";
 import { type Call, callOf, copyOf, inputOf } from "../tasks/payload.js";
 import { documentOf, resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
@@ -14,8 +15,8 @@ import { processing } from "../tasks/tracing.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf } from "../transport/request.js";
+import type { Host } from "./host.js";
 import type { Lease } from "./lease.js";
-import { type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "./outcome.js";
 
 export type LeasedTask = Api["TaskDocument"] & { lease: Api["LeaseDocument"] };
 
@@ -45,7 +46,7 @@ export class Attempt {
   #progress: string | undefined;
   #log: string[] = [];
   /** Set while a function that may have durable steps runs. */
-  #ferry: Ferry | undefined;
+  #ferry: Host | undefined;
   /** Created by its first step. */
   #pass: Pass | undefined;
   #leave: ((result?: unknown) => void) | undefined;
@@ -72,6 +73,11 @@ export class Attempt {
   /** Set if a durable step has decided how the attempt ends. */
   get outcome(): Outcome | undefined {
     return this.#pass?.outcome;
+  }
+
+  /** Identifies the call of its function, which the jobs of a batch share. */
+  get call(): object {
+    return this.collector?.calls.get(this.context) ?? this;
   }
 
   /** Returns a durable step as the context offers it. */
@@ -123,7 +129,7 @@ export class Attempt {
   }
 
   /** Runs the task, and returns how its lease must be settled. Never throws. */
-  perform(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>, deployWaitMs: number): Promise<Outcome> {
+  perform(ferry: Host, tasks: ReadonlyMap<string, Declaration>, deployWaitMs: number): Promise<Outcome> {
     const { name } = this.context;
     // A function that stops because the worker does has neither failed nor succeeded.
     return this.run(ferry, tasks).then(
@@ -141,15 +147,15 @@ export class Attempt {
   }
 
   /** Calls the function of the task within the hooks of the application, and returns its result. */
-  run(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
+  run(ferry: Host, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
     const enter = async (depth: number): Promise<unknown> => {
       const hook = ferry.hooks[depth];
-      return hook ? await hook(this.context, () => enter(depth + 1)) : await this.#call(ferry, tasks);
+      return hook ? await around(hook, this.context, () => enter(depth + 1)) : await this.#call(ferry, tasks);
     };
     return processing(this.task, () => enter(0));
   }
 
-  async #call(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
+  async #call(ferry: Host, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
     let call: () => unknown;
     try {
       call = await this.#prepare(ferry, tasks);
@@ -177,13 +183,13 @@ export class Attempt {
     return result;
   }
 
-  #open(ferry: Ferry | undefined): void {
+  #open(ferry: Host | undefined): void {
     this.#ferry = ferry;
     this.#pass = undefined;
     this.#calls += 1;
   }
 
-  async #prepare(ferry: Ferry, tasks: ReadonlyMap<string, Declaration>): Promise<() => unknown> {
+  async #prepare(ferry: Host, tasks: ReadonlyMap<string, Declaration>): Promise<() => unknown> {
     const { name } = this.context;
     const { input: schema, run } = tasks.get(name) ?? {};
 
@@ -213,7 +219,7 @@ export class Attempt {
   }
 
   /** Returns the result of an earlier step, or those of a group. One that has failed is left undefined. */
-  async #earlierResults(ferry: Ferry, { input, inputs }: Call): Promise<unknown> {
+  async #earlierResults(ferry: Host, { input, inputs }: Call): Promise<unknown> {
     const positions = inputs ?? [input];
     const step = this.task.failed && (await documentOf(ferry.sender, this.task.failed.id ?? ""));
     const path = step

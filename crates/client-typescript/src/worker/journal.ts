@@ -1,11 +1,11 @@
 /** The log and the events of a worker. Each event follows the answer of the cluster, so it says what was stored. */
 
 import { performance } from "node:perf_hooks";
+import { describe, type Outcome } from "../tasks/outcome.js";
 import type { JobContext } from "../tasks/task.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import type { Lease } from "./lease.js";
-import { describe, type Outcome } from "./outcome.js";
 
 /** Receives the log of a worker. `console` and the loggers of Pino and Winston fit. */
 export interface Logger {

@@ -1,18 +1,18 @@
 /** A lane is some queues with their slots. The cluster knows each lane as a worker of its own. */
 
 import { once, setMaxListeners } from "node:events";
-import type { Ferry } from "../ferry.js";
 import { Collector } from "../tasks/batch.js";
 import { SLOTS_MAX } from "../tasks/checks.js";
+import { describe } from "../tasks/outcome.js";
 import { NAME_LENGTH_MAX } from "../tasks/producer.js";
 import type { AnyTask, Declaration } from "../tasks/task.js";
 import { within } from "../time.js";
 import { Changes } from "./changes.js";
 import { digest } from "./declare/record.js";
 import { Dequeues } from "./dequeues.js";
+import type { Host } from "./host.js";
 import type { Journal } from "./journal.js";
 import type { WorkerOptions } from "./options.js";
-import { describe } from "./outcome.js";
 import { Registration, type Settings } from "./registration.js";
 import { Settlements } from "./settlements.js";
 import { type Parts, type Setup, Slots } from "./slots.js";
@@ -23,13 +23,12 @@ const INTERRUPT_MS = 1_000;
 export const RELEASE_MS = 3_000;
 
 /** The parts of a worker that its lanes share. */
-export interface Shared {
-  ferry: Ferry;
+export interface Shared extends Pick<Setup, "hungAfterMs" | "hung" | "allSlots"> {
+  ferry: Host;
   tasks: ReadonlyMap<string, Declaration>;
   journal: Journal;
   prefetch: number;
   deployWaitMs: number;
-  hungAfterMs: number;
   stopping: AbortSignal;
   graceOver: AbortSignal;
   /** Stops the worker with an error. */

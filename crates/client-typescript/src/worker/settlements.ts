@@ -2,6 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 import { hasCode, RequestRejected } from "../errors.js";
+import { bodyOf, type Outcome, RELEASED, unstorable } from "../tasks/outcome.js";
 import { sleep } from "../time.js";
 import { withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
@@ -9,7 +10,6 @@ import { pathOf, type Request, type Sender } from "../transport/request.js";
 import type { Changes } from "./changes.js";
 import type { Journal } from "./journal.js";
 import type { Lease } from "./lease.js";
-import { bodyOf, type Outcome, RELEASED, unstorable } from "./outcome.js";
 
 /** An ack that waits for a dequeue, with its JSON. */
 export interface Ack {

@@ -8,6 +8,7 @@
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { FerryError, Interrupted } from "../errors.js";
+import { type Outcome, RELEASED, UNSTARTED } from "../tasks/outcome.js";
 import { TIMER_MAX_MS } from "../time.js";
 import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
@@ -15,7 +16,6 @@ import type { Attempt, LeasedTask } from "./attempt.js";
 import type { Changes } from "./changes.js";
 import type { Journal } from "./journal.js";
 import { Lease } from "./lease.js";
-import { type Outcome, RELEASED, UNSTARTED } from "./outcome.js";
 import { Prefetch } from "./prefetch.js";
 import type { Registration } from "./registration.js";
 import type { Settlements } from "./settlements.js";
@@ -26,6 +26,9 @@ import type { Watchdog } from "./watchdog/watchdog.js";
 export interface Setup {
   settings: { readonly slots: number };
   hungAfterMs: number;
+  /** Of all lanes: the hung calls by their leases, and the number of slots. */
+  hung: Map<object, object>;
+  allSlots: () => number;
   registration: Registration;
   watchdog: Watchdog;
   run: (attempt: Attempt) => Promise<Outcome>;
@@ -53,7 +56,7 @@ export class Slots {
   readonly prefetch: Prefetch;
   readonly #setup: Setup;
   readonly #suspects: Suspects;
-  /** The timers of interrupted functions. Those that are no longer in `running` hang. */
+  /** The timers of interrupted functions. */
   readonly #interrupted = new Map<Lease, NodeJS.Timeout>();
   readonly #parts: Parts;
   /** Leases without a slot, each with the timer that releases it. The cluster counts leases, not functions. */
@@ -189,6 +192,7 @@ export class Slots {
   #onEnded(lease: Lease, outcome: Outcome): void {
     clearTimeout(this.#interrupted.get(lease));
     this.#interrupted.delete(lease);
+    this.#setup.hung.delete(lease);
     const key = this.#setup.watchdog.end(lease, outcome);
     if (lease.isHeld) this.#parts.settlements.add(lease, outcome, key);
     if (lease.hasStarted) this.prefetch.noteEnd(lease.receivedAt);
@@ -226,8 +230,7 @@ export class Slots {
   #abandon(lease: Lease): void {
     if (this.#isClosed) return;
     const hang = `job ${lease.attempt.task.id} hangs`;
-    const hung = [...this.#interrupted.keys()].filter((each) => !this.running.has(each)).length + 1;
-    if (hung < this.#setup.settings.slots) {
+    if (new Set(this.#setup.hung.set(lease, lease.attempt.call).values()).size < this.#setup.allSlots()) {
       this.#parts.journal.write("error", `${hang}; another job takes its slot`);
       this.#free(lease);
     } else {

@@ -6,9 +6,9 @@
  */
 
 import { performance } from "node:perf_hooks";
+import { DECLINE_MS_MAX } from "../tasks/outcome.js";
 import { sleep } from "../time.js";
 import type { Lease } from "./lease.js";
-import { DECLINE_MS_MAX } from "./outcome.js";
 import type { Settlements } from "./settlements.js";
 
 // Number of lost leases that make a suspect, unless its limit is near.

@@ -9,7 +9,6 @@ import { AsyncResource } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { ClusterUnavailable, FerryError, OutcomeUnknown } from "../errors.js";
-import type { Ferry } from "../ferry.js";
 import { checkInteger, SLOTS_MAX } from "../tasks/checks.js";
 import { areRunnable, withFailureHandlers } from "../tasks/definitions.js";
 import { checkNames } from "../tasks/options.js";
@@ -21,6 +20,7 @@ import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
 import { Declaration } from "./declare/declaration.js";
 import { type Address, addressOf, serveHealth } from "./health.js";
+import type { Host } from "./host.js";
 import { EVENT_NAMES, type JobEvent, type JobEventName, Journal } from "./journal.js";
 import { Lane, laneName, planLanes, RELEASE_MS, type Shared } from "./lane.js";
 import { checkOptions, deployWaitOf, limitOf, type WorkerOptions } from "./options.js";
@@ -54,7 +54,7 @@ export class Worker {
   #ended: Promise<void> | undefined;
 
   /** @internal */
-  constructor(ferry: Ferry, tasks: readonly AnyTask[], options: WorkerOptions) {
+  constructor(ferry: Host, tasks: readonly AnyTask[], options: WorkerOptions) {
     checkOptions(options);
     const { resources, labels } = options;
     if (!areRunnable(tasks)) {
@@ -80,6 +80,8 @@ export class Worker {
       prefetch: options.prefetch ?? 0,
       deployWaitMs: deployWaitOf(options),
       hungAfterMs: limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter"),
+      hung: new Map(),
+      allSlots: () => [...this.#settings.values()].reduce((sum, lane) => sum + lane.slots, 0),
       stopping: this.#stopping.signal,
       graceOver: this.#graceOver.signal,
       fail: (error) => {

@@ -35,8 +35,8 @@ class Slots:
     def __init__(self, runner: Runner, journal: Journal, registration: Registration | None) -> None:
         # The attempts whose functions have not ended.
         self.running: dict[Lease, Attempt] = {}
-        # The leases of hung functions, which use no slot.
-        self.abandoned: set[Lease] = set()
+        # The leases of hung functions, which use no slot, with their calls.
+        self.abandoned: dict[Lease, object] = {}
         # The ids of recent leases, as an ordered set.
         self.seen: dict[str, None] = {}
         # True while the queues have more tasks than the worker has slots.
@@ -138,8 +138,8 @@ class Slots:
 
     def abandon(self, lease: Lease) -> None:
         """Frees the slot of a function that hangs."""
-        if self.running.pop(lease, None) is not None:
-            self.abandoned.add(lease)
+        if attempt := self.running.pop(lease, None):
+            self.abandoned[lease] = attempt.call
             self.fill()
 
     async def release_all(self) -> None:
@@ -201,7 +201,7 @@ class Slots:
         self, lease: Lease, attempt: Attempt, timer: asyncio.Handle | None, outcome: Outcome
     ) -> None:
         self.running.pop(lease, None)
-        self.abandoned.discard(lease)
+        self.abandoned.pop(lease, None)
         lease.on_lost = bool
         if timer is not None:
             timer.cancel()

@@ -12,10 +12,11 @@ from os import PathLike
 from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
 from ferry_queue import threads
+from ferry_queue.aio.declare import Declaration
 from ferry_queue.app.batch import BatchDecorator, batch_of, for_one_item
 from ferry_queue.app.context import Context
 from ferry_queue.app.handler import DEPLOY_WAIT
-from ferry_queue.app.hooks import EventName, Hooks, JobEvent, RunningWorker
+from ferry_queue.app.hooks import EventName, Hooks, JobEvent, RunningWorker, checked
 from ferry_queue.app.job import Job
 from ferry_queue.app.jobs import JobFilter, Jobs
 from ferry_queue.app.options import (
@@ -30,9 +31,9 @@ from ferry_queue.app.options import (
 )
 from ferry_queue.app.origin import Origin, replaced
 from ferry_queue.app.producer import Producer
+from ferry_queue.app.pushed import PushedHandler
 from ferry_queue.app.steps import Step, group, safe_name
 from ferry_queue.app.task import Decorator, RetryOn, TaskFunction, predicate_of
-from ferry_queue.command.declare import Declaration
 from ferry_queue.options import Duration
 from ferry_queue.push.asgi import AsgiHandler
 from ferry_queue.push.messages import Secrets
@@ -180,25 +181,25 @@ class App:
             secret: The secret of `ferry push`, or several. Raises ValueError if one is invalid.
             deploy_wait: Time for which a job that this code cannot run uses no attempts.
         """
-        return AsgiHandler(self, secret, deploy_wait)
+        return AsgiHandler(PushedHandler(self, deploy_wait), secret)
 
     def wsgi(self, *, secret: Secrets, deploy_wait: Duration = DEPLOY_WAIT) -> WsgiHandler:
         """Returns a WSGI application like that of `asgi`."""
-        return WsgiHandler(self, secret, deploy_wait)
+        return WsgiHandler(PushedHandler(self, deploy_wait), secret)
 
     def around(self, hook: Hook) -> Hook:
         """Runs each attempt inside the context manager that `hook` returns. Is a decorator."""
-        self._hooks.of_attempt.append(hook)
+        self._hooks.of_attempt.append(checked(hook))
         return hook
 
     def around_process(self, hook: ProcessHook) -> ProcessHook:
         """Runs each process that calls functions inside a context manager. Is a decorator."""
-        self._hooks.of_process.append(hook)
+        self._hooks.of_process.append(checked(hook))
         return hook
 
     def around_worker(self, hook: WorkerHook) -> WorkerHook:
         """Runs the main process of a worker inside a context manager. Is a decorator."""
-        self._hooks.of_worker.append(hook)
+        self._hooks.of_worker.append(checked(hook))
         return hook
 
     def on(self, *events: EventName) -> Callable[[Listener], Listener]:
@@ -313,6 +314,14 @@ class App:
         for name, origin in self._origins.items():
             if origin.hides_a_task and not self._legacy_calls:
                 raise replaced(name)
+
+    def _served_queues(self) -> list[str]:
+        """Leaves out those that are only for the tasks of others, as `default` may be."""
+        schedules = self._schedule_documents().values()
+        names = {*self._queues, *(it.queue for it in self.tasks.values())}
+        names |= {it["queue"] for it in schedules if it["task"]["type"] in self.tasks}
+        names |= {self.queue} - {"default"}
+        return [it for it in self._queue_documents() if it in names] or [self.queue]
 
     def _queue_documents(self) -> dict[str, dict[str, Any]]:
         """Returns the declared settings of all queues that tasks or schedules use."""

@@ -12,8 +12,11 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, Union, overload
 from ferry_queue.app.context import Context
 from ferry_queue.app.options import check_number
 from ferry_queue.app.signature import hints_of
+from ferry_queue.errors import NonRetryableError
+from ferry_queue.introspection import signature_of
 from ferry_queue.options import Duration, milliseconds
 from ferry_queue.running.batches import Batch
+from ferry_queue.warning import warn_caller
 
 if TYPE_CHECKING:
     from ferry_queue.app.task import TaskFunction
@@ -21,6 +24,11 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SLOTS_MAX = 1_000
+RULE = "a batch function must return None, or a result or exception for each item"
+
+
+class UnfitResult(NonRetryableError, TypeError):
+    """The work of a batch is done, so it must not be repeated."""
 
 
 class BatchDecorator(Protocol):
@@ -38,7 +46,7 @@ def batch_of(function: Callable[..., Any], size: int, wait: Duration) -> Batch:
     """Checks a declaration. The function of the result takes the contexts and the items."""
     check_number("size", size, 1, SLOTS_MAX)
     check_number("wait", seconds := (milliseconds(wait) or 0) / 1000, 0.0, math.inf)
-    count = len(inspect.signature(function).parameters)
+    count = len(signature_of(function).parameters)
     if count not in (1, 2):
         raise TypeError(
             f"{function.__name__} must take a list of items, or a list of contexts and one of items"
@@ -57,7 +65,9 @@ def for_one_item(function: Callable[..., Any], batch: Batch) -> Callable[..., An
         return then(batch.function([task], [item]), only)
 
     hints = hints_of(function.__name__, function)
-    items = hints.get(list(inspect.signature(function).parameters)[-1])
+    items = hints.get(list(signature_of(function).parameters)[-1])
+    if (typing.get_origin(hints.get("return")) or hints.get("return")) in (int, bool, str, dict):
+        warn_caller(f"the jobs of {function.__name__} would be dead: {RULE}")
     results = item_of(hints.get("return"))
     kinds = [
         it
@@ -88,7 +98,7 @@ def checked(count: int, outcomes: Any) -> Sequence[Any]:
     if outcomes is None:
         return [None] * count
     if not isinstance(outcomes, (list, tuple)) or len(outcomes) != count:
-        raise TypeError("a batch function must return None, or a result or exception for each item")
+        return [UnfitResult(f"the result cannot be stored: {RULE}")] * count
     return outcomes
 
 

@@ -104,7 +104,7 @@ class Context(DurableSteps):
 
     def progress(self, progress: Any) -> None:
         """Reports the progress: any JSON value of up to 1 KiB. `Job.status` returns it."""
-        self._attempt.report.set_progress(checked_progress(progress))
+        self._attempt.report.set_progress(checked_progress(progress), self.id)
 
 
 def parse_time(text: str) -> datetime:

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from ferry_queue.aio.functions import Arguments
-from ferry_queue.app import databases, tracing
+from ferry_queue.app import databases
 from ferry_queue.app.batch import then
 from ferry_queue.app.context import Context
 from ferry_queue.app.results import select
@@ -18,6 +18,7 @@ from ferry_queue.app.signature import MISSING
 from ferry_queue.durable.replay import Waiting
 from ferry_queue.durable.store import ClusterStore, Store
 from ferry_queue.errors import NonRetryableError, RequestRejected
+from ferry_queue.running import tracing
 from ferry_queue.running.attempt import Attempt, current, declining, decode_payload
 from ferry_queue.running.batches import MEMBERS
 from ferry_queue.running.outcome import DECLINE_MS_MAX, Outcome, unusable_result
@@ -86,9 +87,7 @@ class AppHandler:
                 (self.failed if isinstance(it, BaseException) else self.succeeded)(each, it)
                 for each, it in pairs
             ]
-            return Outcome(
-                "batch", {"parts": [(it.action, it.fields, it.result.decode()) for it in parts]}
-            )
+            return Outcome("batch", parts=parts)
         try:
             converter = self._find(task).signature().result
             return Outcome.of_result(converter.dump(result, is_result=True))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import inspect
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from typing import Any, Literal, Protocol
@@ -54,6 +55,15 @@ class Hooks:
     listeners: dict[str, list[Callable[[JobEvent], object]]] = dataclasses.field(
         default_factory=dict
     )
+
+
+def checked(hook: Callable[..., Any]) -> Callable[..., Any]:
+    """Raises TypeError for a hook that cannot return an ordinary context manager."""
+    is_async = getattr(hook, "__code__", None) is contextlib.asynccontextmanager(hook).__code__
+    tests = inspect.iscoroutinefunction, inspect.isasyncgenfunction, inspect.isgeneratorfunction
+    if is_async or any(test(hook) for test in tests):
+        raise TypeError("a hook needs `def` with @contextlib.contextmanager, also for async tasks")
+    return hook
 
 
 def entered(

@@ -14,13 +14,13 @@ from ferry_queue.aio.queue_state import is_finished
 from ferry_queue.app.context import parse_time
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.results import select
-from ferry_queue.app.unset import without_notes
 from ferry_queue.errors import TaskCancelled
 from ferry_queue.options import Duration
 from ferry_queue.running.attempt import decode_payload
 from ferry_queue.running.exceptions import decode_error
 from ferry_queue.transport.cluster import Operation
 from ferry_queue.transport.documents import result_of
+from ferry_queue.values.unset import without_notes
 
 if TYPE_CHECKING:
     from ferry_queue.app.producer import Producer

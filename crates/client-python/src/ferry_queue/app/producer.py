@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.queue_state import RESULT_WAIT_MAX, is_finished
-from ferry_queue.app import tracing
 from ferry_queue.app.results import PAGE_ITEMS, read_pages
 from ferry_queue.errors import JobNotFound, RequestRejected
 from ferry_queue.options import Duration, milliseconds
 from ferry_queue.process import Identity, identity
+from ferry_queue.running import tracing
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.batches import NewTask, enqueue_all
 from ferry_queue.transport.cluster import Cluster, Operation

@@ -10,9 +10,9 @@ from inspect import Parameter
 from typing import Any, NamedTuple
 
 from ferry_queue.app.context import Context
-from ferry_queue.app.conversion import Converter, unaliased
-from ferry_queue.app.unset import without_notes
 from ferry_queue.introspection import annotated, signature_of
+from ferry_queue.values.conversion import Converter, unaliased
+from ferry_queue.values.unset import without_notes
 
 LAZY = (collections.abc.Iterable, collections.abc.Iterator)
 ANY_PARAMETERS = [

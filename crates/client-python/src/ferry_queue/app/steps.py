@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar,
 from ferry_queue.app.context import FAILED
 from ferry_queue.app.databases import on_commit
 from ferry_queue.app.job import GroupJob, Job
+from ferry_queue.app.rows import row_of
 from ferry_queue.app.signature import INPUT
 from ferry_queue.options import given
 from ferry_queue.relay.methods import Insertable
+from ferry_queue.relay.rows import OutboxRow
 from ferry_queue.transport.cluster import Operation
 from ferry_queue.transport.documents import encode, encode_strictly
 
@@ -272,6 +274,10 @@ class Plan:
                 todo += [(earlier, False) for earlier in reversed(step.dependencies)]
         # The positions of the steps whose jobs the caller gets.
         self.last = [self._positions[id(step)] for step in last]
+
+    def row(self, is_workflow: bool) -> OutboxRow:
+        """Returns the row for the outbox table."""
+        return row_of(self, is_workflow)
 
     def encode(self, more: MoreFields = lambda _: {}) -> bytes:
         """Returns the JSON of the workflow. The `ref` of each task begins with its position."""

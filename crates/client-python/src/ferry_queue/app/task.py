@@ -10,14 +10,17 @@ from collections.abc import Callable, Collection, Coroutine
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from ferry_queue.app.context import FAILED, Context
+from ferry_queue.app.direct import DirectCall
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.job import Job
 from ferry_queue.app.options import Options, task_fields
 from ferry_queue.app.origin import replaced
 from ferry_queue.app.signature import Signature
 from ferry_queue.app.steps import Step
-from ferry_queue.durable.direct import DirectCall
+from ferry_queue.introspection import signature_of
 from ferry_queue.running.batches import Batch
+from ferry_queue.running.exceptions import members_of
+from ferry_queue.warning import warn_caller
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -123,9 +126,10 @@ class TaskFunction(Generic[P, R]):
         return handler
 
     def is_retried(self, error: BaseException) -> bool:
-        """Returns False if `retry_on` excludes an exception."""
+        """Returns False if `retry_on` excludes an exception, and all members of a group."""
+        candidates = [error, *(it for it in members_of(error) if it is not error)]
         try:
-            return self._retry_on is None or bool(self._retry_on(error))
+            return self._retry_on is None or any(map(self._retry_on, candidates))
         except BaseException:
             logging.getLogger("ferry_queue.worker").exception(
                 "retry_on of %s has raised", self.name
@@ -149,15 +153,23 @@ class TaskFunction(Generic[P, R]):
 
 def check_defaults(task: TaskFunction[Any, Any], handler: Callable[..., Any]) -> None:
     """Raises TypeError if a failure handler requires an argument that a job may lack."""
-    parameters = inspect.signature(task.function).parameters
+    parameters = signature_of(task.function).parameters
+    required = 0
     optional = {name for name, it in parameters.items() if it.default is not it.empty}
-    for name, it in inspect.signature(handler).parameters.items():
+    for name, it in signature_of(handler).parameters.items():
         is_variadic = it.kind in (it.VAR_POSITIONAL, it.VAR_KEYWORD)
         if name in optional and it.default is it.empty and not is_variadic:
             raise TypeError(
                 f"the failure handler of {task.name} needs a default for {name}, like its task: "
                 "it gets only the arguments that were enqueued"
             )
+        required += it.default is it.empty and not is_variadic
+    takes_any = any(it.kind in (it.VAR_POSITIONAL, it.VAR_KEYWORD) for it in parameters.values())
+    if required > len(parameters) + 1 and not takes_any:
+        warn_caller(
+            f"the failure handler of {task.name} can never run: it gets the arguments of the job, "
+            "and the error is in `failure` of its Context"
+        )
 
 
 def predicate_of(retry_on: Any) -> Callable[[BaseException], bool]:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.consumer import Consumer
 from ferry_queue.aio.journal import Journal
+from ferry_queue.aio.record import digest
 from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.worker import Worker
 from ferry_queue.app import App
@@ -17,7 +18,6 @@ from ferry_queue.app.batch import SLOTS_MAX
 from ferry_queue.app.context import FAILED
 from ferry_queue.app.handler import AppHandler
 from ferry_queue.app.steps import NAME_CHARACTERS_MAX
-from ferry_queue.command.record import digest
 from ferry_queue.command.settings import Settings
 from ferry_queue.running.attempt import Runner
 from ferry_queue.running.batches import BatchRunner

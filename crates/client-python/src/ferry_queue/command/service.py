@@ -13,17 +13,18 @@ import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from ferry_queue.aio import declare
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.worker import RETRY_DELAY, cancel_all
 from ferry_queue.app import App
 from ferry_queue.app.batch import SLOTS_MAX
 from ferry_queue.app.hooks import entered
+from ferry_queue.app.listeners import Listeners
 from ferry_queue.app.options import check_number
-from ferry_queue.command import declare, health, lanes
+from ferry_queue.command import health, lanes
 from ferry_queue.command.hangs import Hangs
 from ferry_queue.command.lanes import Lane
 from ferry_queue.command.leftovers import exit_now
-from ferry_queue.command.listeners import Listeners
 from ferry_queue.command.settings import Settings
 from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown
 from ferry_queue.running.threads import ThreadRunner
@@ -48,7 +49,7 @@ class Service:
     def __init__(self, app: App, settings: Settings) -> None:
         self._app = app
         self._settings = settings
-        self._queues = list(dict.fromkeys(settings.queues or app._queue_documents()))
+        self._queues = list(dict.fromkeys(settings.queues or app._served_queues()))
         self._client = Client(app._producer.cluster)
         queues = {**{name: {} for name in self._queues}, **app._queue_documents()}
         self._declaration = declare.Declaration(
@@ -157,7 +158,8 @@ class Service:
         """Runs a lane. Its failure stops the others."""
         slots, ended = lane.worker.slots, threading.Event()
         if isinstance(lane.caller, ThreadRunner):
-            watch = Hangs(slots, lane.caller, self._settings.hung_after, self._client.cluster).watch
+            every, cluster = [it.worker.slots for it in self._lanes.values()], self._client.cluster
+            watch = Hangs(slots, every, lane.caller, self._settings.hung_after, cluster).watch
             threading.Thread(None, watch, "ferry-hangs", (ended, self._fail), daemon=True).start()
         listeners = Listeners(self._app._hooks, slots.settlements)
         lane.journal.on_event = listeners.emit

@@ -11,12 +11,10 @@ import re
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar
 
-from ferry_queue.app.conversion import Converter
-from ferry_queue.app.unset import without_notes
 from ferry_queue.durable.records import Record, Records, Signal, Use, has_succeeded, unix_ms
-from ferry_queue.durable.store import Store
+from ferry_queue.durable.store import Child, Store
 from ferry_queue.errors import (
     ChildFailed,
     FerryError,
@@ -27,14 +25,13 @@ from ferry_queue.errors import (
     Snooze,
 )
 from ferry_queue.running.attempt import Attempt
-from ferry_queue.running.exceptions import message_of
+from ferry_queue.running.exceptions import members_of, message_of
 from ferry_queue.running.outcome import DECLINE_MS_MAX, RESULT_BYTES_MAX, Outcome
 from ferry_queue.transport.batches import TASKS_MAX
 from ferry_queue.transport.cluster import Operation
 from ferry_queue.transport.documents import encode_strictly
-
-if TYPE_CHECKING:
-    from ferry_queue.app.steps import Step
+from ferry_queue.values.conversion import Converter
+from ferry_queue.values.unset import without_notes
 
 T = TypeVar("T")
 
@@ -194,7 +191,7 @@ class Replay:
             return None
         return Signal(signals[number]["name"], signals[number].get("value"))
 
-    def call(self, use: Use, steps: Sequence[Step[Any]]) -> Operation[list[Any] | Wake]:
+    def call(self, use: Use, steps: Sequence[Child]) -> Operation[list[Any] | Wake]:
         """Takes a `call`."""
         children, outcomes = self.records.children[use], self.records.outcomes
         new = {at: step for at, step in enumerate(steps) if at not in children}
@@ -235,7 +232,7 @@ class Replay:
         totals = {name: total for name, total in lowest.items() if total < math.inf}
         return Waiting("release", {"delay_ms": delay, "wake": totals})
 
-    def _result(self, use: Use, position: int, step: Step[Any], outcome: Record) -> Any:
+    def _result(self, use: Use, position: int, step: Child, outcome: Record) -> Any:
         if not has_succeeded(outcome):
             child, state = outcome.get("task"), outcome.get("state", "deleted")
             text = outcome.get("error", "")
@@ -287,11 +284,8 @@ def is_name(name: object) -> bool:
 
 def failure_in(error: BaseException | None) -> Exception | None:
     """Returns the failure of a step that has ended a function, also through a TaskGroup."""
-    if isinstance(error, (RunFailed, ChildFailed)):
-        return error
-    is_group = type(error).__name__ in ("ExceptionGroup", "BaseExceptionGroup")
-    members = getattr(error, "exceptions", ()) if is_group else ()
-    return next(filter(None, map(failure_in, members)), None)
+    members = [] if error is None else members_of(error)
+    return next((it for it in members if isinstance(it, (RunFailed, ChildFailed))), None)
 
 
 def wrapped_in(error: BaseException | None) -> ChildFailed | None:

@@ -9,8 +9,8 @@ import types
 import typing
 from typing import Any
 
-from ferry_queue.app.conversion import Converter
 from ferry_queue.introspection import return_annotation_of
+from ferry_queue.values.conversion import Converter
 
 CACHED_MAX = 4_096
 AWAITABLES = (collections.abc.Awaitable, collections.abc.Coroutine)

@@ -5,28 +5,58 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Protocol, TypeVar
 
 from ferry_queue import threads
-from ferry_queue.app import tracing
+from ferry_queue.aio.client import Client
 from ferry_queue.durable.records import Record, Use, unix_ms
 from ferry_queue.errors import FerryError, LeaseLost, RequestRejected
+from ferry_queue.running import tracing
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.transport.attempt import Answer, Request
 from ferry_queue.transport.batches import NewTask, batches
-from ferry_queue.transport.cluster import Operation, drive
+from ferry_queue.transport.cluster import Cluster, Operation, drive
 from ferry_queue.transport.documents import encode
-
-if TYPE_CHECKING:
-    from ferry_queue.app.producer import Producer
-    from ferry_queue.app.steps import Step
 
 T = TypeVar("T")
 
 # Delay before a request is sent again, in seconds.
 RETRY_DELAY = 0.5
 NO_ROOM = ("queue_full", "quota_exceeded", "disk_full", "memory_full")
+
+
+class Child(Protocol):
+    """A call that a job enqueues."""
+
+    @property
+    def task(self) -> ChildTask:
+        """The function to call."""
+
+    def encode(self) -> bytes:
+        """Returns the JSON of its job."""
+
+
+class ChildTask(Protocol):
+    """A declared function."""
+
+    name: str
+    queue: str
+
+    @property
+    def signature(self) -> Callable[[], Any]:
+        """Returns its converters."""
+
+
+class Producer(Protocol):
+    """The connections of an application."""
+
+    @property
+    def cluster(self) -> Cluster:
+        """For this thread."""
+
+    def client(self) -> Client:
+        """Returns the client for the current event loop."""
 
 
 class Store(Protocol):
@@ -47,7 +77,7 @@ class Store(Protocol):
     def append(self, records: Sequence[bytes]) -> Operation[None]:
         """Stores records."""
 
-    def start(self, use: Use, steps: Mapping[int, Step[Any]]) -> Operation[bool]:
+    def start(self, use: Use, steps: Mapping[int, Child]) -> Operation[bool]:
         """Starts children for positions of a call. Returns False if there is no room for all."""
 
 
@@ -83,7 +113,7 @@ class ClusterStore:
         if (yield from self._repeat(request, NO_ROOM)).get("cancelled"):
             raise LeaseLost({"code": "lease_lost", "detail": "the task was cancelled"})
 
-    def start(self, use: Use, steps: Mapping[int, Step[Any]]) -> Operation[bool]:
+    def start(self, use: Use, steps: Mapping[int, Child]) -> Operation[bool]:
         """See `Store`."""
         for queue in dict.fromkeys(step.task.queue for step in steps.values()):
             left = [at for at, step in steps.items() if step.task.queue == queue]

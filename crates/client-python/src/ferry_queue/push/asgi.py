@@ -60,7 +60,7 @@ class AsgiHandler(Endpoint):
     async def _receiver(self) -> Receiver:
         loop = asyncio.get_running_loop()
         if loop not in self._receivers:
-            self._receivers[loop] = Receiver(self._app, self._deploy_wait, None)
+            self._receivers[loop] = Receiver(self._app, self._context, None)
             # Test clients and some adapters have a loop for each request.
             for other in list(self._receivers):
                 if other.is_closed() and (ended := self._receivers.pop(other, None)):

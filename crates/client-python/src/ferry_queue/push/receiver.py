@@ -7,23 +7,21 @@ import contextvars
 import logging
 import math
 import sys
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import Any, Protocol
 
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.journal import Journal
 from ferry_queue.aio.lease import DECLINED, Lease
 from ferry_queue.aio.slots import Slots
-from ferry_queue.app.handler import AppHandler
-from ferry_queue.command.listeners import Listeners
 from ferry_queue.durable.replay import LeaseRefused
 from ferry_queue.errors import LeaseLost
 from ferry_queue.push.messages import Refusal, Response
+from ferry_queue.running.attempt import Handler
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.threads import ThreadRunner
 from ferry_queue.threads import BackgroundLoop
-
-if TYPE_CHECKING:
-    from ferry_queue.app.app import App
 
 # `ferry push` declines the task, so that its attempt does not count.
 STOPPED = Refusal(503, "the server has stopped the request before its task ended").response
@@ -79,27 +77,32 @@ class PushedLease(Lease):
         return self._state
 
 
-class PushedHandler(AppHandler):
-    """A handler whose cluster need not be the one that has leased a task."""
+class Served(Handler, Protocol):
+    """The application whose tasks are pushed."""
 
-    def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
-        """Keeps the refusal of a lease in the outcome, so that `PushedLease` can recognize it."""
-        if isinstance(error, LeaseRefused):
-            return Outcome("release", {"delay_ms": 0}, error=error)
-        return super().failed(task, error)
+    def open(self) -> ExitStack[Any]:
+        """Imports its tasks, and enters the hooks of this process."""
+
+    def client(self) -> Client:
+        """Returns its client for the current event loop."""
+
+    def listen(self, journal: Journal, slots: Slots) -> Callable[[], None]:
+        """Calls its listeners, until the returned function is called."""
 
 
 class Receiver:
     """Runs tasks for the current event loop. `ferry push` limits their number."""
 
-    def __init__(self, app: App, deploy_wait: float, background: BackgroundLoop | None) -> None:
+    def __init__(
+        self, app: Served, context: contextvars.Context, background: BackgroundLoop | None
+    ) -> None:
         """Coroutines run on `background`, or else on the current loop."""
-        handler, journal = PushedHandler(app, deploy_wait), Journal(None, logging.INFO)
-        self._client = app._producer.client()
-        self._runner = ThreadRunner(handler, sys.maxsize, background=background)
+        journal = Journal(None, logging.INFO)
+        self._client = app.client()
+        self._runner = ThreadRunner(app, sys.maxsize, background=background)
+        self._runner.context = context
         self._slots = Slots(self._runner, journal, None)
-        self._listeners = Listeners(app._hooks, self._slots.settlements)
-        journal.on_event = self._listeners.emit
+        self._stop_listening = app.listen(journal, self._slots)
 
     def start(self, task: dict[str, Any]) -> PushedLease:
         """Starts an attempt. As in a worker, it sees no context variables of a request."""
@@ -114,5 +117,5 @@ class Receiver:
 
     async def aclose(self) -> None:
         """Ends the threads once they are idle."""
-        self._listeners.threads.shutdown()
+        self._stop_listening()
         await self._runner.aclose()

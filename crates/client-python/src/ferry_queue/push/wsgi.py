@@ -15,18 +15,14 @@ import sys
 from collections.abc import Callable, Mapping
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ferry_queue import threads
-from ferry_queue.options import Duration
 from ferry_queue.process import identity
 from ferry_queue.push.endpoint import Endpoint
 from ferry_queue.push.messages import BODY_BYTES_MAX, Refusal, Response, Secrets
-from ferry_queue.push.receiver import STOPPED, Receiver
+from ferry_queue.push.receiver import STOPPED, Receiver, Served
 from ferry_queue.threads import BackgroundLoop, LazyObject
-
-if TYPE_CHECKING:
-    from ferry_queue.app.app import App
 
 # Seconds between checks for a closed connection.
 WATCH_INTERVAL = 0.25
@@ -37,8 +33,8 @@ Environ = Mapping[str, Any]
 class WsgiHandler(Endpoint):
     """A WSGI application for any path. The coroutines of a process share an event loop."""
 
-    def __init__(self, app: App, secret: Secrets, deploy_wait: Duration) -> None:
-        super().__init__(app, secret, deploy_wait)
+    def __init__(self, app: Served, secret: Secrets) -> None:
+        super().__init__(app, secret)
         self._receiver = LazyObject(self._new_receiver)
 
     def __call__(self, environ: Environ, start_response: Callable[..., object]) -> list[bytes]:
@@ -65,7 +61,7 @@ class WsgiHandler(Endpoint):
             future.cancel()
 
     def _new_receiver(self) -> Receiver:
-        receiver = Receiver(self._app, self._deploy_wait, BackgroundLoop("ferry-coroutines"))
+        receiver = Receiver(self._app, self._context, BackgroundLoop("ferry-coroutines"))
         self._hooks[identity()].callback(lambda: threads.run(receiver.wait_for_listeners()))
         return receiver
 

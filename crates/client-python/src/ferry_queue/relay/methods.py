@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from ferry_queue.relay.drivers import ASYNC, BLOCKING, TABLE, Insert, insert_for, quoted
-from ferry_queue.relay.rows import OutboxRow, row_of
+from ferry_queue.relay.rows import OutboxRow
 
 if TYPE_CHECKING:
     from ferry_queue.app.steps import Plan, Step
@@ -45,7 +45,7 @@ class Insertable:
 
     def row(self, *, name: str | None = None, on_failure: Step[Any] | None = None) -> OutboxRow:
         """Returns the columns that `enqueue_in` would insert, each time with a new id."""
-        return row_of(self._plan(name, on_failure), self._is_workflow(name, on_failure))
+        return self._plan(name, on_failure).row(self._is_workflow(name, on_failure))
 
     def _insert(
         self,
@@ -58,7 +58,7 @@ class Insertable:
         """Returns the id of the row, and the result of the driver."""
         insert, table = insert_for(connection, drivers), quoted(table)
         plan = self._plan(name, on_failure)
-        row = row_of(plan, self._is_workflow(name, on_failure))
+        row = plan.row(self._is_workflow(name, on_failure))
         is_captured = plan.steps[plan.last[0]].task.app._producer.capture_row(plan, row)
         return row["id"], None if is_captured else insert(connection, table, row)
 

@@ -31,6 +31,8 @@ class Attempt:
         self.queued_at, self.ends_at = time.monotonic(), math.inf
         # The attempts for which this one runs a batch.
         self.members: list[Attempt] = []
+        # Identifies the call of its function, which the jobs of a batch share.
+        self.call = object()
         # Stops the function, if that is possible.
         self.on_interrupt: Callable[[], object] | None = None
 

@@ -155,10 +155,8 @@ class BatchRunner:
         for attempt in members:
             attempt.on_interrupt = None
         if outcome.action == "batch":
-            for done, (action, fields, result) in zip(
-                members.values(), outcome.fields["parts"], strict=True
-            ):
-                done(Outcome(action, fields, result.encode()))
+            for done, part in zip(members.values(), outcome.parts, strict=True):
+                done(part)
         elif len(members) == 1 or "delay_ms" in outcome.fields:
             for done in members.values():
                 done(outcome)
@@ -178,11 +176,24 @@ class BatchRunner:
         self._start_due()
 
 
+class BatchReport(Report):
+    """Passes the progress of each job on. A line of the log belongs to no single job."""
+
+    def __init__(self, members: list[Attempt]) -> None:
+        super().__init__()
+        self._reports = {it.task["id"]: it.report for it in members}
+
+    def set_progress(self, progress: Any, job: str = "") -> None:
+        """Sets the progress of a job, or else of all."""
+        for report in [self._reports[job]] if job in self._reports else self._reports.values():
+            report.set_progress(progress)
+
+
 def joined(members: list[Attempt], on_interrupted: Callable[[Attempt], None]) -> Attempt:
     """Returns the attempt of a batch. It is interrupted once all its members are."""
     first, is_alone = members[0], len(members) == 1
     task = first.task if is_alone else {**first.task, MEMBERS: [it.task for it in members]}
-    whole = Attempt(task, first.report if is_alone else Report())
+    whole = Attempt(task, first.report if is_alone else BatchReport(members))
     whole.members = members
 
     def interrupt() -> None:
@@ -191,5 +202,5 @@ def joined(members: list[Attempt], on_interrupted: Callable[[Attempt], None]) ->
             on_interrupted(whole)
 
     for member in members:
-        member.on_interrupt = interrupt
+        member.on_interrupt, member.call = interrupt, whole.call
     return whole

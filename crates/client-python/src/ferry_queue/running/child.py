@@ -16,11 +16,11 @@ from typing import Any
 from ferry_queue import system
 from ferry_queue.process import identity
 from ferry_queue.running import forks
-from ferry_queue.running.attempt import Attempt, Handler, current
+from ferry_queue.running.attempt import Attempt, Handler
+from ferry_queue.running.calls import call, complete, context_of
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.report import Report
 from ferry_queue.running.sketch import sketch_of
-from ferry_queue.running.threads import call, complete
 
 
 class Parent(Report):
@@ -41,9 +41,9 @@ class Parent(Report):
             with self._lock:
                 self._socket.sendall(json.dumps(message).encode() + b"\n")
 
-    def set_progress(self, progress: Any) -> None:
+    def set_progress(self, progress: Any, job: str = "") -> None:
         """Passes the progress on."""
-        self.send({"progress": progress})
+        self.send({"progress": progress, "job": job})
 
     def add_line(self, line: str) -> None:
         """Passes a line of the log on."""
@@ -66,17 +66,23 @@ def serve(handler: Handler, descriptor: int, *, reports_memory: bool = False) ->
     parent.send({})
     for task in parent.tasks:
         attempt = Attempt(task, parent)
-        outcome = contextvars.copy_context().run(run, handler, attempt, loop)
+        outcome = run(handler, attempt, loop)
         # The output would be lost if the next task is killed.
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(Exception):
                 stream.flush()
         if attempt.is_interrupted or identity() != process:
             os._exit(1)
-        # The frames of the exception refer to the outcome, and would keep their variables.
-        outcome.sketch, outcome.error = sketch_of(outcome.error), None
         memory = system.resident_bytes() if reports_memory else 0
-        parent.send({**vars(outcome), "result": outcome.result.decode(), "memory": memory})
+        parent.send({**message_of(outcome), "memory": memory})
+
+
+def message_of(outcome: Outcome) -> dict[str, Any]:
+    """Returns the JSON for `Outcome.of_message`."""
+    # The frames of the exception refer to the outcome, and would keep their variables.
+    outcome.sketch, outcome.error = sketch_of(outcome.error), None
+    parts = list(map(message_of, outcome.parts))
+    return {**vars(outcome), "result": outcome.result.decode(), "parts": parts}
 
 
 def run(handler: Handler, attempt: Attempt, loop: asyncio.AbstractEventLoop) -> Outcome:
@@ -87,14 +93,14 @@ def run(handler: Handler, attempt: Attempt, loop: asyncio.AbstractEventLoop) -> 
         if attempt.on_interrupt is None:
             raise KeyboardInterrupt
 
-    current.set(attempt)
+    context = context_of(attempt, contextvars.copy_context())
     signal.signal(signal.SIGINT, interrupt)
-    ended = call(handler, attempt)
+    ended = call(handler, attempt, context)
     if isinstance(ended, Outcome):
         return ended
     outcomes: list[Outcome] = []
     asyncio.set_event_loop(loop)
-    finishing = loop.create_task(complete(handler, attempt, ended, outcomes.append))
+    finishing = context.run(loop.create_task, complete(handler, attempt, ended, outcomes.append))
     while not finishing.done():
         # Tasks that the function has started pass these exceptions to the loop as well.
         with contextlib.suppress(asyncio.CancelledError, KeyboardInterrupt, SystemExit):

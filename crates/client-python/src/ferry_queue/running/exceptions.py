@@ -78,6 +78,15 @@ def frames_of(error: BaseException) -> str:
         return ""
 
 
+def members_of(error: BaseException) -> list[BaseException]:
+    """Returns the exceptions in a group, such as that of a TaskGroup, or else the exception."""
+    with contextlib.suppress(BaseException):
+        if type(error).__name__ in ("ExceptionGroup", "BaseExceptionGroup"):
+            inner = getattr(error, "exceptions", ())
+            return [member for it in inner for member in members_of(it)] or [error]
+    return [error]
+
+
 def hide_own_frames(error: BaseException) -> None:
     """Removes the frames of this package from the top of a traceback."""
     with contextlib.suppress(BaseException):

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from ferry_queue.errors import NonRetryableError, RetryAfter, Snooze
-from ferry_queue.running.exceptions import format_error, hide_own_frames, message_of
+from ferry_queue.running.exceptions import format_error, hide_own_frames, members_of, message_of
 from ferry_queue.transport.documents import encode_strictly, repair
 
 RESULT_BYTES_MAX = 1 << 20
@@ -23,7 +23,7 @@ Describe = Callable[[BaseException], str]
 class Outcome:
     """The end of an attempt, as the HTTP API expects it."""
 
-    # `ack`, `nack` or `release`; or `batch`, with an outcome for each job in the field `parts`.
+    # `ack`, `nack` or `release`; or `batch`, with an outcome for each job in `parts`.
     action: str
     fields: dict[str, Any] = field(default_factory=dict)
     # The JSON of the result, if there is one.
@@ -32,6 +32,13 @@ class Outcome:
     error: BaseException | None = None
     # The result of `sketch_of` for an exception of a child process.
     sketch: dict[str, Any] | None = None
+    parts: Sequence[Outcome] = ()
+
+    @classmethod
+    def of_message(cls, sent: dict[str, Any]) -> Outcome:
+        """Returns the outcome that a child process has sent."""
+        result, parts = sent["result"].encode(), list(map(cls.of_message, sent.get("parts", ())))
+        return cls(sent["action"], sent["fields"], result, None, sent.get("sketch"), parts)
 
     @classmethod
     def of_result(cls, result: Any, describe: Describe = format_error) -> Outcome:
@@ -50,6 +57,9 @@ class Outcome:
     ) -> Outcome:
         """Returns a nack, or a release for `Snooze`."""
         hide_own_frames(error)
+        members = members_of(error)
+        if all(issubclass(type(it), (Snooze, RetryAfter)) for it in members):
+            error = members[0]
         if issubclass(type(error), Snooze):
             try:
                 return cls.released(error.seconds)  # type: ignore[attr-defined]
@@ -64,7 +74,7 @@ class Outcome:
                     min(max(vars(error)["seconds"], 0) * 1000, DECLINE_MS_MAX)
                 )
             return cls("nack", fields, error=cause)
-        is_final = not retry or issubclass(type(error), NonRetryableError)
+        is_final = not retry or any(issubclass(type(it), NonRetryableError) for it in members)
         return cls("nack", {"error": describe(error), "dead": is_final}, error=error)
 
     @classmethod

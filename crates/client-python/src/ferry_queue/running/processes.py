@@ -116,12 +116,11 @@ class Child(asyncio.Protocol):
             # An interrupted attempt ends with its process.
             return
         elif "progress" in message:
-            self._running[0].report.set_progress(message["progress"])
+            self._running[0].report.set_progress(message["progress"], message.get("job", ""))
         elif "line" in message:
             self._running[0].report.add_line(message["line"])
         else:
-            outcome = Outcome(message["action"], message["fields"], message["result"].encode())
-            outcome.sketch = message.get("sketch")
+            outcome = Outcome.of_message(message)
             self.calls, self.memory = self.calls + 1, int(message["memory"])
             self._on_idle(self)
             self._finish(outcome)

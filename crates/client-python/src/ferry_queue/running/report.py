@@ -25,8 +25,8 @@ class Report:
         # Replaced by each new line, because another thread may read it.
         self._log: list[str] = []
 
-    def set_progress(self, progress: Any) -> None:
-        """Replaces the progress with the result of `checked_progress`."""
+    def set_progress(self, progress: Any, job: str = "") -> None:
+        """Replaces the progress with the result of `checked_progress`. A batch needs `job`."""
         self._progress = progress
         self.is_new = True
 

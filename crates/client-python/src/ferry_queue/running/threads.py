@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import inspect
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
-from ferry_queue.running.attempt import Attempt, Handler, current
+from ferry_queue.running.attempt import Attempt, Handler
+from ferry_queue.running.calls import call, complete, context_of
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.threads import BackgroundLoop, DaemonThreads
 
@@ -37,6 +37,7 @@ class ThreadRunner:
     ) -> None:
         """Coroutines that block `background` cannot keep the worker from extending leases."""
         self.slots = slots
+        self.context = contextvars.Context()
         self._handler = handler
         self._loop = asyncio.get_running_loop()
         self._background = background
@@ -48,21 +49,19 @@ class ThreadRunner:
         self._sweep: asyncio.TimerHandle | None = None
 
     async def open(self, on_more_slots: Callable[[], None]) -> None:
-        """Does nothing: threads start when they are needed."""
+        """Takes the context of all attempts. Threads start when they are needed."""
+        self.context = contextvars.copy_context()
 
     def start(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
         """Starts an attempt. Calls `done` once, on the loop, when its function has ended."""
-        context = contextvars.copy_context()
-        context.run(current.set, attempt)
+        context = context_of(attempt, self.context)
         if not self._handler.is_async(attempt.task):
-            self._threads.submit(partial(context.run, self._call, attempt, done))
+            self._threads.submit(partial(self._call, attempt, context, done))
             return
         self._unstarted[attempt] = done
         self._sweep = self._sweep or self._schedule_sweep()
-        if self._background is None:
-            context.run(self._start_coroutine, attempt, None, done)
-        else:
-            context.run(self._move_to_loop, attempt, None, done)
+        start = self._move_to_loop if self._background else self._start_coroutine
+        context.run(start, attempt, None, done)
 
     def resize(self, slots: int) -> None:
         """Changes the number of slots."""
@@ -98,12 +97,14 @@ class ThreadRunner:
         wait = min(max((attempt.ends_at - attempt.queued_at) * share, SWEEP_INTERVAL), most)
         return attempt.is_interrupted or time.monotonic() - attempt.queued_at > wait
 
-    def _call(self, attempt: Attempt, done: Callable[[Outcome], None]) -> None:
-        ended = call(self._handler, attempt)
+    def _call(
+        self, attempt: Attempt, context: contextvars.Context, done: Callable[[Outcome], None]
+    ) -> None:
+        ended = call(self._handler, attempt, context)
         if type(ended) is Outcome:
             self._deliver(done, ended)
         else:
-            self._move_to_loop(attempt, ended, done)
+            context.copy().run(self._move_to_loop, attempt, ended, done)
 
     def _deliver(self, done: Callable[[Outcome], None], outcome: Outcome) -> None:
         # The worker and its loop may have ended before the function.
@@ -122,46 +123,3 @@ class ThreadRunner:
         task = self.coroutine_loop.create_task(coroutine)
         coroutines[task] = attempt
         task.add_done_callback(coroutines.pop)
-
-
-def call(handler: Handler, attempt: Attempt) -> Outcome | Awaitable[Any]:
-    """Calls the function of an attempt. Returns its outcome, or an awaitable for `complete`."""
-    try:
-        result = handler.call(attempt)
-        if inspect.isawaitable(result):
-            return result
-    except BaseException as error:
-        return handler.failed(attempt.task, error)
-    return handler.succeeded(attempt.task, result)
-
-
-async def complete(
-    handler: Handler,
-    attempt: Attempt,
-    pending: Awaitable[Any] | None,
-    done: Callable[[Outcome], None],
-    claim: Callable[[Attempt], bool] = bool,
-) -> None:
-    """Awaits `pending`, or else calls the function if `claim` agrees, and passes on the outcome.
-
-    This must be the coroutine of an asyncio task itself. A returned value would be lost if the
-    function cancels its own task, or awaits one that raises GeneratorExit.
-    """
-    if pending is None and not claim(attempt):
-        return
-    task, loop = asyncio.current_task(), asyncio.get_running_loop()
-    assert task is not None
-    attempt.on_interrupt = partial(loop.call_soon_threadsafe, task.cancel)
-    if attempt.is_interrupted:
-        attempt.has_noticed = True
-        task.cancel()
-    try:
-        result = handler.call(attempt) if pending is None else pending
-        while inspect.isawaitable(result):
-            result = await result
-    except BaseException as error:
-        outcome = handler.failed(attempt.task, error)
-    else:
-        outcome = handler.succeeded(attempt.task, result)
-    attempt.on_interrupt = None
-    done(outcome)

@@ -10,7 +10,6 @@ import asyncio
 import concurrent.futures
 import contextlib
 import contextvars
-import inspect
 import json
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -25,7 +24,8 @@ from ferry_queue.app.steps import Plan
 from ferry_queue.errors import JobNotFound
 from ferry_queue.options import Duration
 from ferry_queue.relay.rows import OutboxRow
-from ferry_queue.running.attempt import Attempt, current
+from ferry_queue.running.attempt import Attempt
+from ferry_queue.running.calls import call, context_of
 from ferry_queue.running.exceptions import format_error
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.report import Report
@@ -38,12 +38,20 @@ from ferry_queue.transport.documents import encode_strictly
 JOBS_MAX = 100_000
 
 
+class RaisingHandler(AppHandler):
+    """Leaves exceptions to the test."""
+
+    def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
+        """Raises the exception."""
+        raise error
+
+
 class Captured(list[Step[Any]]):
     """The steps that were enqueued, in order. Each has a `task`, `args` and `kwargs`."""
 
     def __init__(self, app: App) -> None:
         self._app = app
-        self._handler = AppHandler(app)
+        self._handler = RaisingHandler(app)
         self._tasks: dict[str, dict[str, Any]] = {}
         self._waiting: deque[dict[str, Any]] = deque()
         self._workflow_handlers: dict[str, dict[str, str] | None] = {}
@@ -79,7 +87,7 @@ class Captured(list[Step[Any]]):
             if (task := self._waiting.popleft()) is caller:
                 return
             if not self._hold(task):
-                contextvars.copy_context().run(self._run, task)
+                self._run(task)
         raise RuntimeError(f"{JOBS_MAX:,} jobs have run, and they still enqueue more")
 
     def _run_until_woken(self, caller: dict[str, Any], release: Outcome) -> None:
@@ -136,13 +144,12 @@ class Captured(list[Step[Any]]):
 
     def _run(self, task: dict[str, Any]) -> None:
         attempt = Attempt(task, Report())
-        current.set(attempt)
+        context = context_of(attempt, contextvars.copy_context())
         task.update(attempt=1, last_attempt=True, state="dead")
         try:
-            result = self._handler.call(attempt)
-            if inspect.isawaitable(result):
-                result = wait_for(result)
-            outcome = self._handler.succeeded(task, result)
+            outcome = call(self._handler, attempt, context)
+            if not isinstance(outcome, Outcome):
+                outcome = context.run(self._handler.succeeded, task, wait_for(outcome))
             if outcome.error is not None:
                 raise outcome.error
         except BaseException as error:
@@ -281,4 +288,4 @@ def wait_for(awaitable: Any) -> Any:
     if asyncio._get_running_loop() is None:
         return asyncio.run(complete())
     with concurrent.futures.ThreadPoolExecutor(1) as thread:
-        return thread.submit(contextvars.copy_context().run, asyncio.run, complete()).result()
+        return thread.submit(asyncio.run, complete()).result()

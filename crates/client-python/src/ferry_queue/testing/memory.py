@@ -9,9 +9,9 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timezone
 from typing import Any, NoReturn, TypeVar
 
-from ferry_queue.app.steps import Step
 from ferry_queue.durable.records import Record, Use
 from ferry_queue.durable.replay import Wake
+from ferry_queue.durable.store import Child
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.transport.cluster import Operation, drive
@@ -49,7 +49,7 @@ class Memory:
         task["records"] = len(self.records[task["id"]])
         self._wake_if_due(task["id"])
 
-    def start(self, parent: Task, use: Use, steps: Mapping[int, Step[Any]]) -> None:
+    def start(self, parent: Task, use: Use, steps: Mapping[int, Child]) -> None:
         """Enqueues children."""
         first, value = self.counts[parent["id"], "child"], {"positions": list(steps)}
         self.counts[parent["id"], "child"] += len(steps)
@@ -133,7 +133,7 @@ class MemoryStore:
             self._memory.append(self._task, **json.loads(record))
         return done(None)
 
-    def start(self, use: Use, steps: Mapping[int, Step[Any]]) -> Operation[bool]:
+    def start(self, use: Use, steps: Mapping[int, Child]) -> Operation[bool]:
         """See `Store`."""
         self._memory.start(self._task, use, steps)
         return done(True)

@@ -10,7 +10,7 @@ import { writeSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import { parentPort } from "node:worker_threads";
 import { RequestRejected } from "../../errors.js";
-import { DECLINE_MS_MAX } from "../outcome.js";
+import { DECLINE_MS_MAX } from "../../tasks/outcome.js";
 import { sleep, within } from "../../time.js";
 import { keep } from "../../transport/addresses.js";
 import { Cluster } from "../../transport/cluster.js";

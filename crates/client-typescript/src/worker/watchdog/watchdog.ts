@@ -10,7 +10,7 @@ import { nextTick } from "node:process";
 import { clearInterval, setInterval } from "node:timers";
 import { Worker as Thread } from "node:worker_threads";
 import { SLOTS_MAX } from "../../tasks/checks.js";
-import { bodyOf, type Outcome } from "../outcome.js";
+import { bodyOf, type Outcome } from "../../tasks/outcome.js";
 import { within } from "../../time.js";
 import { keepFresh } from "../../transport/addresses.js";
 import { urlsOf } from "../../transport/cluster.js";

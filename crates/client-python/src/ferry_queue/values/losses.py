@@ -12,9 +12,9 @@ from decimal import Decimal
 from functools import cached_property
 from typing import Any
 
-from ferry_queue.app.unset import is_model
 from ferry_queue.errors import LossyConversionWarning
 from ferry_queue.introspection import signature_of
+from ferry_queue.values.unset import is_model
 from ferry_queue.warning import warn_caller
 
 SCALARS = (int, str, bool, float, type(None))

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Container
 from typing import Any
 
 from ferry_queue.aio.client import Client
-from ferry_queue.command.record import Record, digests, flattened, is_among, nested, version_of
+from ferry_queue.aio.record import Record, digests, flattened, is_among, nested, version_of
 from ferry_queue.errors import FerryError, RequestRejected
 
 Documents = dict[str, dict[str, Any]]

@@ -2,9 +2,9 @@
 
 import { inspect, types } from "node:util";
 import { NonRetryableError, RetryAfter, Snooze } from "../errors.js";
-import { warnOfLoss } from "../tasks/losses.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
+import { warnOfLoss } from "./losses.js";
 
 /** The end of an attempt. An ack has the JSON of the result, if there is one. */
 export type Outcome =
@@ -26,7 +26,7 @@ const ERROR_LENGTH_MAX = 4_096;
 const SHOWN_FIELDS = ["name", "message", "code", "status", "statusCode", "error", "reason", "detail", "type"];
 // Frames of this package and of the event loop, below those of the function.
 const OWN_FRAME =
-  /\b(Attempt\.#?\w+|enter|processing) \(.*(attempt|tracing)\.js:|worker[/\\]attempt\.js:|durable[/\\](methods|pass|recorder)\.js:|node:internal\/process\/task_queues/;
+  /\b(Attempt\.#?\w+|enter|processing) \(.*(attempt|tracing)\.js:|worker[/\\]attempt\.js:|(dist|cjs)[/\\]tasks[/\\]hooks\.js:|durable[/\\](methods|pass|recorder)\.js:|node:internal\/process\/task_queues/;
 
 /** Returns an ack. If the result cannot be stored, the task is dead, because a retry would end the same way. */
 export function ofResult(result: unknown, task: string): Outcome {

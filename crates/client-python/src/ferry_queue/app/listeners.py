@@ -16,9 +16,9 @@ from ferry_queue.app import databases
 from ferry_queue.app.context import Context
 from ferry_queue.app.hooks import EventName, Hooks, JobEvent
 from ferry_queue.app.job import arguments_in
-from ferry_queue.app.unset import without_notes
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.threads import DaemonThreads
+from ferry_queue.values.unset import without_notes
 
 # Seconds for which slow listeners keep the slot of their job, so that events do not pile up.
 WAIT_MAX = 10.0

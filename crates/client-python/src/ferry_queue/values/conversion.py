@@ -16,10 +16,10 @@ import types
 import typing
 from typing import Any, Literal
 
-from ferry_queue.app import aliases, losses, unset
-from ferry_queue.app.drift import TRIPS, drifts
 from ferry_queue.running.exceptions import message_of
 from ferry_queue.transport.documents import encode_strictly
+from ferry_queue.values import aliases, losses, unset
+from ferry_queue.values.drift import TRIPS, drifts
 from ferry_queue.warning import ALLOW
 
 UNIONS = (typing.Union, types.UnionType)

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from ferry_queue.errors import Snooze
+from ferry_queue.running.batches import MEMBERS
 from ferry_queue.running.exceptions import summary_of
 
 NOTHING = contextlib.nullcontext()
@@ -69,10 +70,14 @@ def process_span(task: dict[str, Any]) -> Iterator[None]:
     from opentelemetry import context, trace
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-    parent = TraceContextTextMapPropagator().extract({"traceparent": task.get("traceparent", "")})
+    extract, members = TraceContextTextMapPropagator().extract, task.get(MEMBERS, ())
+    parent, *sends = (
+        extract({"traceparent": it.get("traceparent", "")}) for it in (task, *members)
+    )
+    links = [trace.Link(trace.get_current_span(it).get_span_context()) for it in sends]
     fields = {**attributes("process", task["queue"]), "messaging.message.id": task["id"]}
     span = trace.get_tracer("ferry_queue").start_span(
-        f"process {task['type']}", parent, trace.SpanKind.CONSUMER, fields
+        f"process {task['type']}", parent, trace.SpanKind.CONSUMER, fields, links
     )
     span.set_attribute("ferry.attempt", task["attempt"])
     # Never detached: each attempt has its own copy of the context variables.

@@ -1,9 +1,9 @@
 /** The durable steps as a function sees them. */
 
-import type { Stored } from "../tasks/schema.js";
-import type { Group, Step } from "../tasks/steps.js";
-import type { JobContext } from "../tasks/task.js";
 import type { Duration } from "../time.js";
+import type { Stored } from "./schema.js";
+import type { Group, Step } from "./steps.js";
+import type { JobContext } from "./task.js";
 
 /** A message from `job.signal`. It has nothing to do with `task.signal`, which asks a function to stop. */
 export interface Signal<Value = unknown> {

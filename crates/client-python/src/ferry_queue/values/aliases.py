@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ferry_queue.app.unset import models_in
+from ferry_queue.values.unset import models_in
 
 Path = list[str | int]
 
