@@ -222,6 +222,18 @@ impl Pipeline {
         *held = held.chunks(self.batch).filter(|it| self.finish(it)).flatten().copied().collect();
     }
 
+    fn describe(&self) -> String {
+        let lines = self.machine.room_lines().map(|(room, line)| {
+            (
+                room,
+                room.stage.map(|it| self.machine.debts(it)),
+                line.waiting.len(),
+                line.woken.len(),
+            )
+        });
+        format!("{} refusals, {:?}\n{:#?}", self.refusals, lines.collect::<Vec<_>>(), self.jobs)
+    }
+
     fn compete(&mut self, pace: usize) {
         for _ in 0..pace {
             let Some(lease) = self.rivals.last() else { return };
@@ -278,7 +290,7 @@ fn drain(seed: u64) -> u64 {
         if state != progress.1 {
             progress = (it.round, state);
         }
-        assert!(it.round < progress.0 + 1_000, "seed {seed} stalls: {:#?}", it.jobs);
+        assert!(it.round < progress.0 + 1_000, "seed {seed} stalls: {}", it.describe());
         let weights = it.tasks.values().map(|task| 1 + u64::from(it.jobs[task.job].on_failure));
         assert!(weights.sum::<u64>() <= before + SHARE, "seed {seed} borrows too much");
         assert!(it.machine.load().tasks <= before, "seed {seed} takes the room of children");

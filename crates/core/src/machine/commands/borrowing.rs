@@ -3,6 +3,8 @@
 //! A pipeline holds the places that it has freed while it has debts. So one that does not grow in
 //! the end can drain, however much others want to grow.
 
+use std::cmp::Reverse;
+
 use ferry_types::TaskId;
 
 use crate::command::{Load, Pipeline, RecordBorrowing};
@@ -36,12 +38,13 @@ impl Machine {
         self.tasks.room().placed.get(&pipeline).copied().unwrap_or_default()
     }
 
-    /// Such a task should leave the places to those whose debts would keep it from running.
-    fn will_borrow(&self, id: TaskId) -> bool {
-        self.stage(id).is_some_and(|it| self.debts(it).of_stage > 0)
-            && self.tasks.get(id).is_some_and(|it| {
-                it.waits_for_room() || !it.is_dead() && *it.state() != TaskState::Scheduled
-            })
+    /// A task that will borrow leaves the places to those whose debts would keep it from running.
+    /// In a recursion, a placed task waits for its owed siblings, so it must be last in their key.
+    fn rank_for_place(&self, id: TaskId) -> Option<(bool, Option<Reverse<TaskId>>)> {
+        let (task, stage) = (self.tasks.get(id)?, self.stage(id)?);
+        let rests = task.is_dead() || *task.state() == TaskState::Scheduled;
+        let will_borrow = self.debts(stage).of_stage > 0 && (!rests || task.waits_for_room());
+        Some((will_borrow, (task.debtor()?.id == stage.id).then_some(Reverse(id))))
     }
 
     /// Returns owed tasks that find a place, and the places that their pipeline has afterwards.
@@ -59,7 +62,7 @@ impl Machine {
             let count = if own > 0 || free > 0 { unread } else { 0 };
             let mut ids: Vec<_> = debt.tasks.iter().take(count).collect();
             unread -= ids.len();
-            ids.sort_by_cached_key(|id| self.will_borrow(**id));
+            ids.sort_by_cached_key(|id| self.rank_for_place(**id));
             for id in ids.into_iter().take(PLACED_TASKS_MAX - found.len()) {
                 let weight = self.tasks.get(*id).map_or(0, Task::weight);
                 let Some(rest) = free.checked_sub(weight.saturating_sub(own)) else { break };
