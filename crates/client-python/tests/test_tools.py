@@ -219,7 +219,7 @@ def test_sentry_gets_the_exception_of_an_item_of_a_batch(project, mode):
     file.touch()
     with project.worker("--mode", mode, "--slots=2"):
         for item in range(2):
-            project.app.named("both").options(max_attempts=1).enqueue(item)
+            App(project.queue).named("both").options(max_attempts=1).enqueue(item)
         wait_until(lambda: "\n" in file.read_text(), "Sentry has an event")
     assert json.loads(file.read_text())["exception"]["values"][0]["type"] == "KeyError"
 
