@@ -1,11 +1,15 @@
 //! The pool of connections, and the order in which the addresses of a name are tried.
 
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ferry_tls::rustls::ClientConfig;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::process::Process;
@@ -28,12 +32,18 @@ struct Settings {
     tls: ClientConfig,
     user_agent: String,
     connect_timeout: Duration,
-    resolver: Arc<InTurns>,
+    turn: Arc<AtomicUsize>,
 }
 
+/// Resolves names on its own threads, because jobs can use up the blocking threads of the runtime.
 /// Begins each connection with the next address, because a frozen node still accepts connections.
-#[derive(Debug, Default)]
-struct InTurns(AtomicUsize);
+struct Resolver {
+    turn: Arc<AtomicUsize>,
+    /// The last lookup of each name.
+    lookups: Mutex<BTreeMap<String, Lookup>>,
+}
+
+type Lookup = watch::Receiver<Option<Result<Vec<SocketAddr>, Arc<io::Error>>>>;
 
 impl Connections {
     pub(super) fn new(
@@ -41,7 +51,7 @@ impl Connections {
         user_agent: String,
         connect_timeout: Duration,
     ) -> reqwest::Result<Self> {
-        let settings = Settings { tls, user_agent, connect_timeout, resolver: Arc::default() };
+        let settings = Settings { tls, user_agent, connect_timeout, turn: Arc::default() };
         Ok(Self { current: Mutex::new(settings.pool()?), settings })
     }
 
@@ -73,7 +83,7 @@ impl Settings {
             .user_agent(&self.user_agent)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
-            .dns_resolver(self.resolver.clone())
+            .dns_resolver(Arc::new(Resolver { turn: self.turn.clone(), lookups: Mutex::default() }))
             .connect_timeout(self.connect_timeout)
             .tcp_keepalive(Duration::from_secs(15))
             .build()?;
@@ -81,12 +91,30 @@ impl Settings {
     }
 }
 
-impl Resolve for InTurns {
+impl Resolver {
+    /// Joins a running lookup or starts one, so that a slow name server occupies few threads.
+    fn look_up(&self, name: String) -> io::Result<Lookup> {
+        let mut lookups = self.lookups.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(running) = lookups.get(&name).filter(|it| it.borrow().is_none()) {
+            return Ok(running.clone());
+        }
+        let (result, lookup) = watch::channel(None);
+        let host = (name.clone(), 0);
+        std::thread::Builder::new().name("ferry-resolver".into()).spawn(move || {
+            result.send_replace(Some(host.to_socket_addrs().map(Vec::from_iter).map_err(Arc::new)));
+        })?;
+        lookups.insert(name, lookup.clone());
+        Ok(lookup)
+    }
+}
+
+impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
-        let turn = self.0.fetch_add(1, Ordering::Relaxed);
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let lookup = self.look_up(name.as_str().into());
         Box::pin(async move {
-            let mut addresses: Vec<_> =
-                tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
+            let result = lookup?.wait_for(Option::is_some).await?.clone();
+            let mut addresses = result.expect("the lookup has ended")?;
             // A name server may rotate them too.
             addresses.sort_unstable();
             let first = turn % addresses.len().max(1);

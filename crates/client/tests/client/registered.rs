@@ -1,12 +1,14 @@
-//! Test of a registered worker whose connections keep closing.
+//! Tests of the connections of a registered worker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ferry_api::{Code, WorkerSettings};
 use ferry_client::Client;
+use ferry_client::tasks::BoxError;
 use ferry_client::worker::{Event, Outcome, Worker};
 use serde_json::json;
+use tokio::runtime::Builder;
 use tokio::sync::Notify;
 
 use crate::fake_server::{FakeServer, Reply, Seen};
@@ -59,4 +61,18 @@ async fn short_connections_are_reported_as_a_name_conflict() {
     ];
     assert_eq!(first, expected, "the worker registers before it opens the stream");
     assert_eq!(lines(&server, "DELETE /v1/workers/w"), 1);
+}
+
+#[test]
+fn a_heartbeat_needs_no_blocking_thread_of_the_runtime() -> Result<(), BoxError> {
+    let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?;
+    let (_busy, ended) = std::sync::mpsc::channel::<()>();
+    runtime.spawn_blocking(move || ended.recv());
+    runtime.block_on(async {
+        let server = FakeServer::start(|_, request| respond(request)).await;
+        let client = Client::builder().server(server.url.replace("127.0.0.1", "localhost"));
+        let answer = client.build()?.heartbeat(&"w".parse()?).await;
+        assert_eq!(lines(&server, "POST /v1/workers/w/heartbeat"), 1, "{answer:?}");
+        Ok(())
+    })
 }
