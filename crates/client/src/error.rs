@@ -45,6 +45,10 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn has_code(&self, code: ferry_api::Code) -> bool {
+        matches!(self, Self::Refused(problem) if problem.code == code)
+    }
+
     /// Returns the failure of the last attempt, unless a node rejected the request.
     pub fn last_failure(&self) -> Option<&Cause> {
         match self {

@@ -70,3 +70,18 @@ def test_an_item_that_raises_fails_alone_but_a_delay_applies_to_all(queue):
         for task in enqueue(queue, ["return", action, "return"], raises=True):
             queue.until(task, state)
             assert sizes(queue, task) == [3]
+
+
+@pytest.mark.parametrize("language", ["rust"])
+def test_a_call_goes_on_while_one_of_its_jobs_has_time(queue, tmp_path):
+    order = {"do": "wait", "text": str(tmp_path / "go")}
+    first, patient, last = [
+        queue.enqueue("bulk", order, queue=queue.side, time_limit_ms=it * 1000, max_attempts=1)
+        for it in (2, HOUR, 2)
+    ]
+    queue.start_worker(BATCH_WAIT=HOUR)
+    for task in (first, last):
+        queue.until_reported("event", task)
+    (tmp_path / "go").touch()
+    queue.until(patient, "succeeded")
+    assert sizes(queue, patient) == [3]

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use ferry_api::{FailedTask, FailureTask, NewTask, OnDependencyFailure, TaskDocument, TaskState};
+use ferry_api::{
+    FailedTask, FailureTask, NewTask, OnDependencyFailure, Report, ReportDocument, TaskDocument,
+    TaskState,
+};
 use ferry_types::limits::FAILURE_SUFFIX;
 use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
 use serde::de::DeserializeOwned;
@@ -11,10 +14,11 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::context::Ending;
-use super::durable::{Memory, call_with_steps};
+use super::definition::call_alone;
+use super::durable::Memory;
 use super::errors::{Decision, invalid};
 use super::plan::Plan;
-use super::{App, AppBuilder, Context, Task, TaskError, lock};
+use super::{App, AppBuilder, Task, TaskError, lock};
 use crate::worker::RunningTask;
 use crate::{Client, Error, client};
 
@@ -48,7 +52,7 @@ impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
 }
 
 impl Capture {
-    /// Returns all jobs with their options, in the order of their enqueue.
+    /// Returns all jobs with their options and reports, in the order of their enqueue.
     pub fn jobs(&self) -> Vec<TaskDocument> {
         lock(&self.records.tasks).values().cloned().collect()
     }
@@ -75,18 +79,13 @@ impl Capture {
             self.records.start_next()
         };
         while let Some(job) = self.records.start_next().or_else(after_wait) {
-            let (id, input) = (job.id, self.records.input_of(&job).into());
-            let task = Context {
-                task: RunningTask::new(job),
-                app: self.app.clone(),
-                input,
-                state: (),
-                pass: None,
-            };
-            let ending = match self.app.declared.function(task.name()) {
-                Ok(function) => call_with_steps(function, task).await,
-                Err(error) => Err(error),
-            };
+            let (id, task) = (job.id, RunningTask::new(job));
+            let ending = self.app.clone().attempt(task.clone(), call_alone).await;
+            if let Some(Report { progress, log }) = task.report() {
+                let at = lock(&self.records.memory).now;
+                let report = Some(ReportDocument { attempt: 1, at, progress, log });
+                lock(&self.records.tasks).entry(id).and_modify(|job| job.report = report);
+            }
             if let Err(TaskError { decision: Decision::Wait(timeout, wake), .. }) = ending {
                 self.records.suspend(id, timeout, wake);
                 continue;
@@ -178,7 +177,7 @@ impl Records {
     }
 
     /// Reads the payloads that steps have. The sources of a job are its first dependencies.
-    fn input_of(&self, job: &TaskDocument) -> Box<RawValue> {
+    pub(super) fn input_of(&self, job: &TaskDocument) -> Box<RawValue> {
         let payload = job.payload.clone().unwrap_or_default();
         let call: BTreeMap<&str, &RawValue> =
             serde_json::from_str(payload.get()).unwrap_or_default();

@@ -1,5 +1,6 @@
 //! Gives a task its function, and hides its types from the worker.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ impl<I: DeserializeOwned + Send + 'static, O: Serialize + 'static> Task<I, O> {
     }
 
     /// Gives the task a function for up to `size` jobs, of which none waits longer than `wait`. It
-    /// returns an outcome for each input.
+    /// returns an outcome for each input. With another number of outcomes, its jobs are dead.
     pub fn run_batch<S, E, F>(
         &self,
         size: u32,
@@ -176,9 +177,12 @@ where
             Box::pin(async move {
                 let outcomes = call?.await.map_err(|error| judged(error, &retry_on))?;
                 if outcomes.len() != count {
-                    return Err(TaskError::new(
-                        "a batch function must return an outcome for each input",
-                    ));
+                    // An error of the whole call would repeat work that is done.
+                    let found = outcomes.len();
+                    let reason = format!(
+                        "a batch must return an outcome for each input: {count}, not {found}"
+                    );
+                    return Ok(vec![Err(unstorable(reason)); count]);
                 }
                 Ok(outcomes
                     .into_iter()
@@ -199,8 +203,11 @@ fn judged<E: Into<BoxError> + 'static>(mut error: E, retry_on: &RetryOn<E>) -> T
 }
 
 fn stored(result: &impl Serialize) -> Ending {
-    raw_json(result)
-        .map_err(|error| TaskError::non_retryable(format!("the result cannot be stored: {error}")))
+    raw_json(result).map_err(unstorable)
+}
+
+fn unstorable(reason: impl Display) -> TaskError {
+    TaskError::non_retryable(format!("the result cannot be stored: {reason}"))
 }
 
 /// Calls a function for one job.

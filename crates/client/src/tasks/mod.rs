@@ -5,6 +5,7 @@
 //! has examples.
 
 mod app;
+mod attempt;
 mod capture;
 mod context;
 mod declare;

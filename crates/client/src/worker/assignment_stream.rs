@@ -1,11 +1,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferry_api::{Code, TaskDocument};
+use ferry_api::Code;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::registration::Registration;
+use super::main_loop::Input;
+use super::registration::{Registration, unless_session_is_over};
 use super::{Event, Worker};
 use crate::Error;
 
@@ -20,54 +21,50 @@ const LONG_CONNECTION: Duration = Duration::from_secs(15);
 /// Number of consecutive short connections after which a name conflict is reported.
 const SHORT_CONNECTIONS_MAX: u32 = 5;
 
-/// Receives the tasks assigned to a registered worker and reconnects when the stream ends.
+/// Receives the tasks assigned to a registered worker, and follows the settings of its queues.
 pub(super) struct AssignmentStream {
     pub(super) worker: Arc<Worker>,
-    pub(super) registration: Arc<Registration>,
-    /// Channel to the main loop. While it is full, further assignments wait in the cluster.
-    pub(super) assigned: mpsc::Sender<TaskDocument>,
+    pub(super) registration: Registration,
+    pub(super) inputs: mpsc::Sender<Input>,
 }
 
 impl AssignmentStream {
-    /// Runs until the cluster rejects a request permanently, and returns the rejection.
-    pub(super) async fn run(self) -> Error {
+    pub(super) async fn register(&self) -> Result<(), Error> {
+        self.survey(false).await?;
+        self.registration.register(&self.worker.client).await
+    }
+
+    /// Runs until the worker has to stop.
+    pub(super) async fn run(self) -> Input {
         let arrived = Notify::new();
-        tokio::select! {
+        Input::Stop(tokio::select! {
             rejection = self.stay_connected(&arrived) => rejection,
-            rejection = self.follow_policies(&arrived) => rejection,
-        }
+            outcome = self.follow_queues(&arrived) => outcome,
+        })
     }
 
-    /// Removes the extra slots after an assignment. Otherwise the cluster would assign a declined
-    /// task again and again.
-    async fn follow_policies(&self, arrived: &Notify) -> Error {
+    /// Surveys the queues at intervals, and after an assignment that may be for an extra slot. The
+    /// cluster would assign a declined task again and again while it knows these slots.
+    async fn follow_queues(&self, arrived: &Notify) -> Result<(), Error> {
         loop {
-            arrived.notified().await;
-            if !self.registration.has_registered_extra_slots() {
-                continue;
-            }
-            match self.update_slots().await {
-                Ok(()) => {}
-                // The next connection registers the worker again.
-                Err(Error::Refused(problem)) if problem.code == Code::WorkerNotFound => {}
-                Err(error) => {
-                    if let Err(rejection) = self.worker.report_retry(error) {
-                        return rejection;
-                    }
-                }
+            let arrival = timeout(self.worker.survey_interval(), arrived.notified()).await;
+            if let Some(outcome) = self.worker.outcome_after(self.survey(arrival.is_ok()).await) {
+                return outcome;
             }
         }
     }
 
-    /// Surveys the queues first, because a new stream also repeats the leases of dequeues.
-    async fn update_slots(&self) -> Result<(), Error> {
-        let survey = self.worker.survey_queues().await?;
-        let has_assignments = survey.pull.len() < self.worker.queues.len();
-        self.registration.has_assignments.send_replace(has_assignments);
-        self.registration.confirm(&self.worker.client).await
+    /// Returns true if the queues are empty.
+    async fn survey(&self, updates_slots: bool) -> Result<bool, Error> {
+        self.registration.survey.send_replace(self.worker.survey_queues().await?);
+        if updates_slots {
+            // The next connection starts a new session.
+            unless_session_is_over(self.registration.confirm(&self.worker.client).await)?;
+        }
+        Ok(self.registration.survey.borrow().are_empty)
     }
 
-    async fn stay_connected(&self, arrived: &Notify) -> Error {
+    async fn stay_connected(&self, arrived: &Notify) -> Result<(), Error> {
         let pause_max = PAUSE_MAX.min(self.registration.heartbeat_interval());
         let mut backoff = Backoff { short_connections: 0, leader: None, pause_max };
         loop {
@@ -85,11 +82,7 @@ impl AssignmentStream {
                     self.worker.report(Event::NameConflict(&self.registration.name));
                 }
                 Ok(()) => {}
-                Err(error) => {
-                    if let Err(rejection) = self.worker.report_retry(error) {
-                        return rejection;
-                    }
-                }
+                Err(error) => self.worker.report_retry(error)?,
             }
             tokio::time::sleep(pause).await;
         }
@@ -109,11 +102,11 @@ impl AssignmentStream {
         let mut stream = opened?;
         backoff.opened_at(stream.leader());
         while let Some(task) = stream.next().await? {
-            arrived.notify_one();
-            if self.assigned.send(task).await.is_err() {
-                // The worker is stopping.
-                break;
+            if self.registration.has_registered_extra_slots() {
+                arrived.notify_one();
             }
+            // This fails only if the worker is being dropped.
+            let _ = self.inputs.send(Input::Assigned(Box::new(task))).await;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@ use std::time::Duration;
 use ferry_api::{ExtendRequest, LeaseDocument};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
+use super::running_task::lease_duration;
 use super::settling::rejects_content;
 use super::{Outcome, RunningTask};
 use crate::{Client, Error};
@@ -31,9 +32,7 @@ pub(super) async fn run(
 }
 
 async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocument) {
-    // Both timestamps come from the cluster, so the local clock does not matter.
-    let started_at = task.started_at.unwrap_or(task.enqueued_at);
-    let duration = lease.expires_at.saturating_since(started_at);
+    let duration = lease_duration(task);
     let interval = (duration / 3).max(INTERVAL_MIN);
     let mut ticks = interval_at(Instant::now() + interval, interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

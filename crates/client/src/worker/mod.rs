@@ -1,10 +1,10 @@
 //! [`Worker`] runs a handler for each task of its queues.
 //!
-//! A plain worker sends dequeues (`pull_loop`). A registered worker receives the tasks that the
-//! cluster assigns to it (`assignment_stream`). It also sends dequeues for queues that do not
-//! assign their tasks (`registered`).
+//! All workers run `main_loop`, which sends `dequeues`. A registration adds the tasks that the cluster
+//! assigns (`assignment_stream`), `prefetch` and `suspects`.
 //!
-//! 1. A plain worker settles its finished tasks and fills all free slots with one dequeue.
+//! 1. A plain worker settles its finished tasks and fills all free slots with one dequeue. A
+//!    registered one settles each at once, because assignments and suspects wait for that.
 //! 2. The lease is extended each time a third of its duration has passed while the handler runs. If
 //!    the lease is lost, the handler is dropped, because another worker may already run the task.
 //!    Each extension also contains the progress and the log of the task.
@@ -16,13 +16,13 @@
 //!    most recent connection of a name.
 
 mod assignment_stream;
+mod dequeues;
 mod input;
 mod lease_renewal;
+mod main_loop;
 mod missing_queues;
 mod prefetch;
-mod pull_loop;
 mod queue_survey;
-mod registered;
 mod registration;
 mod running_task;
 mod settling;
@@ -43,14 +43,14 @@ use tokio::sync::watch;
 use tokio::task::JoinError;
 
 use crate::{Client, Error};
+use main_loop::MainLoop;
 use missing_queues::MissingQueues;
-use pull_loop::PullLoop;
-use registered::Registered;
 pub(crate) use registration::Registration;
 use suspects::Suspects;
 
 pub use running_task::RunningTask;
 pub(crate) use running_task::bounded_millis;
+pub(crate) use settling::check_result;
 
 /// Pause after a failed request. The client has already retried the request until its time limit.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -223,10 +223,16 @@ impl Worker {
         H: Fn(RunningTask) -> F + Send + Sync + 'static,
         F: Future<Output = Outcome> + Send + 'static,
     {
-        if let Some(registration) = self.registration.clone() {
-            return Registered::new(self, handler, registration).run(stop).await;
+        MainLoop::new(self, Arc::new(handler)).run(stop).await
+    }
+
+    /// Returns how many handlers may run at the moment.
+    fn slots(&self) -> usize {
+        match (&self.registration, &self.throttle) {
+            (Some(registration), _) => *registration.slots.borrow() as usize,
+            (None, Some(throttle)) => self.concurrency.min(*throttle.borrow()),
+            (None, None) => self.concurrency,
         }
-        PullLoop::new(self, handler).run(stop).await
     }
 
     /// Runs the handler for a task. Returns `None` if the lease was lost.
@@ -238,7 +244,11 @@ impl Worker {
         let lease = task.lease.as_ref()?.id;
         let task = RunningTask::new(task);
         self.report(Event::Started(&task));
-        let work = failing_on_panic(async { handler(task.clone()).await });
+        let failed =
+            |text| Outcome::Failed(NackRequest { error: Some(text), ..Default::default() });
+        let work = async {
+            catching_panic(async { handler(task.clone()).await }).await.unwrap_or_else(failed)
+        };
         let Some(outcome) = lease_renewal::run(&self.client, &task, work).await else {
             self.report(Event::LeaseLost(&task));
             return None;
@@ -296,17 +306,28 @@ impl Worker {
         tokio::time::sleep(RETRY_PAUSE).await;
         Ok(())
     }
+
+    async fn retrying<F>(&self, request: impl Fn() -> F) -> Result<(), Error>
+    where
+        F: Future<Output = Result<(), Error>>,
+    {
+        while let Err(error) = request().await {
+            self.pause_before_retry(error).await?;
+        }
+        Ok(())
+    }
 }
 
 /// Runs a handler. Its panic would otherwise end the worker, and leave all its tasks leased.
-async fn failing_on_panic(work: impl Future<Output = Outcome>) -> Outcome {
+pub(crate) async fn catching_panic<T>(work: impl Future<Output = T>) -> Result<T, String> {
     let mut work = std::pin::pin!(work);
     std::future::poll_fn(|context| {
-        catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))).unwrap_or_else(|panic| {
+        let poll = AssertUnwindSafe(|| work.as_mut().poll(context).map(Ok));
+        catch_unwind(poll).unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-            let error = format!("the handler panicked: {}", text.unwrap_or("without a message"));
-            Poll::Ready(Outcome::Failed(NackRequest { error: Some(error), ..Default::default() }))
+            let text = text.unwrap_or("without a message");
+            Poll::Ready(Err(format!("the handler panicked: {text}")))
         })
     })
     .await

@@ -2,14 +2,16 @@
 //!
 //! `docs/guides/jobs.md` has the rules, which all libraries share.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use ferry_api::{Action, ExtendRequest, Settlement, TaskDocument};
+use ferry_types::limits::WORKER_SLOTS_MAX;
 use ferry_types::{LeaseId, QueueName, WorkerName};
 use tokio::time::Instant;
 
-use super::registration::Registration;
+use super::running_task::lease_duration;
+use super::{Registration, Worker};
 use crate::{Client, Error};
 
 /// Longest wait for a slot. A quarter of the lease applies if that is shorter.
@@ -28,8 +30,11 @@ pub(super) struct Prefetch {
     waiting: VecDeque<Waiting>,
     /// The releases that the cluster has not confirmed. A dequeue would overtake their tasks.
     pub(super) returning: BTreeSet<LeaseId>,
-    /// The setting of each queue, as of the last survey.
-    pub(super) max_lost_leases: BTreeMap<QueueName, u32>,
+    /// The finished tasks that occupy a slot until they are settled.
+    pub(super) keeping_slots: BTreeSet<LeaseId>,
+    /// True if the last dequeue has leased all that it asked for.
+    pub(super) is_busy: bool,
+    pub(super) is_checking: bool,
     excluded_at: Option<Instant>,
     /// The starts of the tasks that ended last. `None` until a task has waited too long.
     recent: Option<VecDeque<Instant>>,
@@ -49,48 +54,49 @@ impl Prefetch {
     }
 
     /// Returns the number of tasks that may wait at the moment.
-    pub(super) fn size(&self, max: usize) -> usize {
+    pub(super) fn size(&self, worker: &Worker) -> usize {
+        let Some(lane) = worker.registration.as_ref().filter(|_| self.is_busy) else { return 0 };
+        let max = lane.extra_slots() as usize;
         let is_excluded = self.excluded_at.is_some_and(|at| at.elapsed() < EXCLUSION_TIME);
-        if is_excluded || self.max_lost_leases.values().any(|limit| *limit == 1) {
+        if is_excluded || lane.survey.borrow().max_lost_leases.values().any(|limit| *limit == 1) {
             return 0;
         }
         let now = Instant::now();
         self.recent.as_ref().map_or(max, |recent| {
-            recent.iter().filter(|start| now - **start < RATE_PERIOD).count().min(max)
+            recent.iter().take(max).filter(|start| now - **start < RATE_PERIOD).count()
         })
     }
 
-    /// Notes the arrival of a response. Returns false if a task must start, and not all can. Then
-    /// all must return, so that none overtakes that task, or crashes the worker while it is leased.
+    /// Adds the tasks of a response. Returns them all if one must start and not all can, so that none
+    /// overtakes that task, or crashes the worker while it is leased.
     pub(super) fn admit(
         &mut self,
-        tasks: &[(LeaseId, TaskDocument)],
+        tasks: Vec<(LeaseId, TaskDocument)>,
         free_slots: usize,
         registration: &Registration,
-    ) -> bool {
-        if !tasks.iter().any(|it| self.must_start(&it.1, registration)) {
-            return true;
-        }
-        self.excluded_at = Some(Instant::now());
-        tasks.len() <= free_slots && self.waiting.is_empty()
-    }
-
-    pub(super) fn push(&mut self, lease: LeaseId, task: TaskDocument) {
-        let times = task.lease.as_ref().zip(task.started_at);
-        let duration = times.map(|(lease, start)| lease.expires_at.saturating_since(start));
+    ) -> Vec<LeaseId> {
         let since = Instant::now();
-        let deadline = since + duration.map_or(WAIT_MAX, |it| WAIT_MAX.min(it / 4));
-        self.waiting.push_back(Waiting { lease, task, since, deadline });
+        if tasks.iter().any(|it| registration.must_start(&it.1)) {
+            self.excluded_at = Some(since);
+            if tasks.len() > free_slots || !self.waiting.is_empty() {
+                return tasks.iter().map(|it| it.0).collect();
+            }
+        }
+        for (lease, task) in tasks {
+            let deadline = since + WAIT_MAX.min(lease_duration(&task) / 4);
+            self.waiting.push_back(Waiting { lease, task, since, deadline });
+        }
+        Vec::new()
     }
 
     pub(super) fn pop(&mut self) -> Option<(LeaseId, TaskDocument)> {
         self.waiting.pop_front().map(|it| (it.lease, it.task))
     }
 
-    pub(super) fn note_end(&mut self, started_at: Instant, max: usize) {
+    pub(super) fn note_end(&mut self, started_at: Instant) {
         if let Some(recent) = &mut self.recent {
             recent.push_front(started_at);
-            recent.truncate(max);
+            recent.truncate(WORKER_SLOTS_MAX as usize);
         }
     }
 
@@ -115,33 +121,40 @@ impl Prefetch {
         taken
     }
 
-    /// Returns the leases for [`check`], if that is due.
-    pub(super) fn begin_check(&mut self) -> Option<Vec<(LeaseId, QueueName)>> {
+    /// Returns a [`check`], if one is due. If it fails, no task may start.
+    pub(super) fn begin_check(
+        &mut self,
+        worker: &Worker,
+    ) -> Option<impl Future<Output = BTreeSet<LeaseId>> + use<>> {
         self.check_due_at().filter(|due| *due <= Instant::now())?;
-        self.checked_at = Some(Instant::now());
-        Some(self.waiting.iter().map(|it| (it.lease, it.task.queue.clone())).collect())
+        (self.checked_at, self.is_checking) = (Some(Instant::now()), true);
+        let (client, name) = (worker.client.clone(), worker.registration.as_ref()?.name.clone());
+        let leases = self.waiting.iter().map(|it| (it.lease, it.task.queue.clone())).collect();
+        let all = self.waiting.iter().map(|it| it.lease).collect();
+        Some(async move { check(&client, &name, leases).await.unwrap_or(all) })
     }
 
-    pub(super) fn must_start(&self, task: &TaskDocument, registration: &Registration) -> bool {
-        let of_queue = self.max_lost_leases.get(&task.queue).copied();
+    fn check_due_at(&self) -> Option<Instant> {
+        let since = self.waiting.front().filter(|_| !self.is_checking)?.since;
+        Some(self.checked_at.map_or(since, |at| at.max(since)) + CHECK_INTERVAL)
+    }
+}
+
+impl Registration {
+    pub(super) fn must_start(&self, task: &TaskDocument) -> bool {
         // Both times are the cluster's. A retry or a release moves `run_at`, but not the end of the
         // time to live.
         let age =
             task.started_at.map_or(Duration::ZERO, |at| at.saturating_since(task.enqueued_at));
         task.lost_leases > 0
-            || registration.time_limit(task) < Duration::MAX
-            || task.max_lost_leases.or(of_queue) == Some(1)
+            || self.time_limit(task) < Duration::MAX
+            || self.max_lost_leases(task) == Some(1)
             || task.ttl_ms.is_some_and(|ttl| Duration::from_millis(ttl) < age + TTL_LEFT_MIN)
-    }
-
-    fn check_due_at(&self) -> Option<Instant> {
-        let since = self.waiting.front()?.since;
-        Some(self.checked_at.map_or(since, |at| at.max(since)) + CHECK_INTERVAL)
     }
 }
 
 /// Returns the leases whose tasks must not start, because of a cancellation, loss, pause or drain.
-pub(super) async fn check(
+async fn check(
     client: &Client,
     worker: &WorkerName,
     leases: Vec<(LeaseId, QueueName)>,

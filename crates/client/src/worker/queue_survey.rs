@@ -6,7 +6,7 @@ use ferry_types::QueueName;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::Worker;
+use super::{Worker, bounded_millis};
 use crate::Error;
 
 /// Time between surveys of a worker that stops when its queues are empty.
@@ -16,6 +16,7 @@ const INTERVAL_UNTIL_EMPTY: Duration = Duration::from_millis(500);
 const INTERVAL: Duration = Duration::from_secs(30);
 
 /// State of a worker's queues.
+#[derive(Debug, Default)]
 pub(super) struct QueueSurvey {
     /// Queues that do not assign their tasks, so that the worker has to send dequeues.
     pub(super) pull: Vec<QueueName>,
@@ -32,12 +33,7 @@ impl Worker {
     /// # Errors
     /// A request fails, or none of the queues exists and the worker stops when they are empty.
     pub(super) async fn survey_queues(&self) -> Result<QueueSurvey, Error> {
-        let mut survey = QueueSurvey {
-            pull: Vec::new(),
-            are_empty: true,
-            max_lost_leases: BTreeMap::new(),
-            time_limits_ms: BTreeMap::new(),
-        };
+        let mut survey = QueueSurvey { are_empty: true, ..QueueSurvey::default() };
         let mut missing = 0;
         for queue in &self.queues {
             let (document, json) = match self.client.queue(queue).send_with_json().await {
@@ -65,6 +61,17 @@ impl Worker {
         Ok(survey)
     }
 
+    /// Returns the result of the worker, if a survey stops it.
+    pub(super) fn outcome_after(
+        &self,
+        are_empty: Result<bool, Error>,
+    ) -> Option<Result<(), Error>> {
+        match are_empty {
+            Ok(are_empty) => (are_empty && self.until_empty).then_some(Ok(())),
+            Err(error) => self.report_retry(error).err().map(Err),
+        }
+    }
+
     pub(super) const fn survey_interval(&self) -> Duration {
         if self.until_empty { INTERVAL_UNTIL_EMPTY } else { INTERVAL }
     }
@@ -72,7 +79,7 @@ impl Worker {
     /// Returns how long a dequeue waits, in milliseconds. It must not delay the next survey.
     pub(super) fn wait_ms(&self) -> u64 {
         let wait = if self.until_empty { self.wait.min(INTERVAL_UNTIL_EMPTY) } else { self.wait };
-        u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)
+        bounded_millis(wait)
     }
 }
 

@@ -1,11 +1,11 @@
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ferry_api::{Action, Code, ReleaseRequest, Settlement, TaskDocument, WorkerSettings};
+use ferry_api::{Code, TaskDocument, WorkerSettings};
 use ferry_types::limits::WORKER_SLOTS_MAX;
-use ferry_types::{LeaseId, QueueName, WorkerName};
+use ferry_types::{LeaseId, WorkerName};
 use tokio::sync::watch;
 
+use super::queue_survey::QueueSurvey;
 use crate::{Client, Error};
 
 /// Number of looks at a draining worker without leases, which may be about to delete its name.
@@ -20,12 +20,9 @@ pub(crate) struct Registration {
     pub(crate) slots: watch::Sender<u32>,
     /// The number of tasks that may wait for a slot.
     pub(crate) prefetch: u32,
-    /// True if one of its queues assigns tasks, as of the last survey.
-    pub(super) has_assignments: watch::Sender<bool>,
     /// The slots that the cluster knows, or 0 before the first registration.
     pub(crate) known_slots: watch::Sender<u32>,
-    /// The setting `time_limit_ms` of its queues, as of the last survey.
-    pub(super) time_limits_ms: watch::Sender<BTreeMap<QueueName, u64>>,
+    pub(super) survey: watch::Sender<QueueSurvey>,
 }
 
 impl Registration {
@@ -34,24 +31,27 @@ impl Registration {
             name,
             slots: watch::Sender::new(settings.slots),
             prefetch: 0,
-            has_assignments: watch::Sender::new(false),
             known_slots: watch::Sender::new(0),
-            time_limits_ms: watch::Sender::default(),
+            survey: watch::Sender::default(),
             settings,
         }
     }
 
     /// Returns the time limit of a task, or else that of its queue.
     pub(crate) fn time_limit(&self, task: &TaskDocument) -> Duration {
-        let limit =
-            task.time_limit_ms.or_else(|| self.time_limits_ms.borrow().get(&task.queue).copied());
-        limit.map_or(Duration::MAX, Duration::from_millis)
+        let of_queue = || self.survey.borrow().time_limits_ms.get(&task.queue).copied();
+        task.time_limit_ms.or_else(of_queue).map_or(Duration::MAX, Duration::from_millis)
+    }
+
+    pub(super) fn max_lost_leases(&self, task: &TaskDocument) -> Option<u32> {
+        task.max_lost_leases.or(self.survey.borrow().max_lost_leases.get(&task.queue).copied())
     }
 
     /// Returns the slots to register for waiting tasks. Assignments would keep them filled.
     pub(super) fn extra_slots(&self) -> u32 {
         let spare = WORKER_SLOTS_MAX.saturating_sub(*self.slots.borrow());
-        if *self.has_assignments.borrow() { 0 } else { self.prefetch.min(spare) }
+        let has_assignments = self.survey.borrow().pull.len() < self.settings.queues.len();
+        if has_assignments { 0 } else { self.prefetch.min(spare) }
     }
 
     /// Returns true if the cluster knows slots for waiting tasks.
@@ -102,10 +102,10 @@ impl Registration {
     }
 
     /// Sends heartbeats until the session has ended.
-    pub(super) async fn send_heartbeats(&self, client: &Client) {
+    pub(super) async fn send_heartbeats(self, client: Client) {
         loop {
             match client.heartbeat(&self.name).timeout(self.heartbeat_interval()).await {
-                Err(error) if is_session_over(&error) => return,
+                Err(error) if error.has_code(Code::WorkerNotFound) => return,
                 // Without a leader the cluster's time does not advance, and no session expires.
                 Ok(_) | Err(_) => {}
             }
@@ -113,51 +113,22 @@ impl Registration {
         }
     }
 
-    /// Stops new assignments. Releases the leases that are not in `known`, and adds them to
-    /// `known`.
-    pub(super) async fn drain(
-        &self,
-        client: &Client,
-        known: &mut BTreeSet<LeaseId>,
-    ) -> Result<(), Error> {
-        let drained = match client.drain_worker(&self.name).await {
-            Ok(_) => client.worker(&self.name).await,
-            Err(error) => Err(error),
+    /// Stops new assignments, and returns the leases of the worker.
+    pub(super) async fn drain(self, client: Client) -> Result<Vec<LeaseId>, Error> {
+        let leases = async {
+            client.drain_worker(&self.name).await?;
+            let leases = client.worker(&self.name).await?.leases;
+            Ok(leases.into_iter().flatten().map(|it| it.lease).collect())
         };
-        match drained {
-            Ok(worker) => {
-                let leases = worker.leases.unwrap_or_default();
-                release(client, leases.into_iter().map(|lease| lease.lease), known).await
-            }
-            Err(error) if is_session_over(&error) => Ok(()),
-            Err(error) => Err(error),
-        }
+        unless_session_is_over(leases.await)
     }
 
     /// Ends the session. Remaining leases expire.
     pub(super) async fn unregister(&self, client: &Client) -> Result<(), Error> {
-        match client.delete_worker(&self.name).await {
-            Err(error) if is_session_over(&error) => Ok(()),
-            other => other,
-        }
+        unless_session_is_over(client.delete_worker(&self.name).await)
     }
 }
 
-/// Releases the leases that are not in `known`, and adds them to `known`.
-pub(super) async fn release(
-    client: &Client,
-    leases: impl Iterator<Item = LeaseId>,
-    known: &mut BTreeSet<LeaseId>,
-) -> Result<(), Error> {
-    let new = leases.filter(|lease| known.insert(*lease));
-    let action = || Action::Release(ReleaseRequest::default());
-    let settle: Vec<_> = new.map(|lease| Settlement { lease, action: action() }).collect();
-    if settle.is_empty() {
-        return Ok(());
-    }
-    client.settle(settle).await.map(drop)
-}
-
-fn is_session_over(error: &Error) -> bool {
-    matches!(error, Error::Refused(problem) if problem.code == Code::WorkerNotFound)
+pub(super) fn unless_session_is_over<T: Default>(result: Result<T, Error>) -> Result<T, Error> {
+    result.or_else(|error| error.has_code(Code::WorkerNotFound).then(T::default).ok_or(error))
 }

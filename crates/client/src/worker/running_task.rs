@@ -122,3 +122,9 @@ impl Deref for RunningTask {
 pub(crate) fn bounded_millis(duration: Duration) -> u64 {
     u64::try_from(duration.min(DELAY_MAX).as_millis()).expect("the limit fits")
 }
+
+/// Both timestamps come from the cluster, so the local clock does not matter.
+pub(super) fn lease_duration(task: &TaskDocument) -> Duration {
+    let start = task.started_at.unwrap_or(task.enqueued_at);
+    task.lease.as_ref().map_or(Duration::ZERO, |lease| lease.expires_at.saturating_since(start))
+}

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use ferry_api::{AckRequest, Action, Code, NackRequest, Problem, SettledItem, Settlement};
 use ferry_types::limits::{ERROR_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use serde_json::value::RawValue;
+use tokio::sync::watch;
 
 use super::running_task::bounded_millis;
 use super::{Event, Outcome, Worker};
@@ -15,34 +17,66 @@ impl Outcome {
     /// too large, and the worker would then repeat it for ever.
     pub(super) fn within_limits(self) -> Self {
         match self {
-            Self::Done(AckRequest { result: Some(result), report, .. })
-                if result.get().len() > PAYLOAD_BYTES_MAX =>
-            {
-                let bytes = result.get().len();
-                let error = format!(
-                    "the result is too large: it has {bytes} bytes as JSON, and the limit is \
-                     {PAYLOAD_BYTES_MAX}"
-                );
-                Self::Failed(NackRequest { report, ..without_retry(error) })
-            }
+            Self::Done(ack) => match ack.result.as_deref().map_or(Ok(()), check_result) {
+                Ok(()) => Self::Done(ack),
+                Err(error) => {
+                    Self::Failed(NackRequest { report: ack.report, ..without_retry(error) })
+                }
+            },
             Self::Failed(mut nack) => {
                 if let Some(error) = &mut nack.error {
                     error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
                 }
                 Self::Failed(nack)
             }
-            Self::Done(_) | Self::Released => self,
+            Self::Released => self,
         }
     }
 }
 
+pub(crate) fn check_result(result: &RawValue) -> Result<(), String> {
+    match result.get().len() {
+        ..=PAYLOAD_BYTES_MAX => Ok(()),
+        bytes => Err(format!(
+            "the result is too large: it has {bytes} bytes as JSON, and the limit is {PAYLOAD_BYTES_MAX}"
+        )),
+    }
+}
+
 impl Worker {
+    /// Sends a settlement until the cluster accepts or rejects it. A registered worker only reports
+    /// a rejection. A plain one fails, and tries only once more when it is stopping.
+    pub(super) async fn settle_with_retries(
+        &self,
+        settlement: &Settlement,
+        is_stopping: watch::Receiver<bool>,
+    ) -> Result<(), Error> {
+        let is_plain = self.registration.is_none();
+        let rejection = loop {
+            if is_plain && *is_stopping.borrow() {
+                // Waits for an unreachable cluster, because the task would run again otherwise.
+                return self.settle(settlement.clone(), Some(self.client.shared.timeout)).await;
+            }
+            let Err(error) = self.settle(settlement.clone(), None).await else { return Ok(()) };
+            if is_plain {
+                self.pause_before_retry(error).await?;
+            } else if error.has_code(Code::Unrecognized) {
+                // Endless retries would occupy the slot and keep the worker from stopping.
+                break error;
+            } else if let Err(rejection) = self.pause_before_retry(error).await {
+                break rejection;
+            }
+        };
+        self.report(Event::Retrying(&rejection));
+        Ok(())
+    }
+
     /// Sends a settlement in its own request. If a node rejects its content, sends it without its
     /// report, and then fails the attempt with the reason.
     ///
     /// # Errors
     /// A request has failed for another reason.
-    pub(super) async fn settle(
+    async fn settle(
         &self,
         mut settlement: Settlement,
         timeout: Option<Duration>,
@@ -103,24 +137,10 @@ impl Worker {
     }
 }
 
-/// Sends a settlement until the cluster accepts or rejects it.
-pub(super) async fn settle_with_retries(worker: &Worker, settlement: Settlement) {
-    loop {
-        match worker.settle(settlement.clone(), None).await {
-            Ok(()) => return,
-            // Endless retries would occupy the slot and keep the worker from stopping.
-            Err(Error::Refused(problem)) if problem.code == Code::Unrecognized => {
-                worker.report(Event::Retrying(&Error::Refused(problem)));
-                return;
-            }
-            Err(error) => {
-                if let Err(rejection) = worker.pause_before_retry(error).await {
-                    worker.report(Event::Retrying(&rejection));
-                    return;
-                }
-            }
-        }
-    }
+/// Returns the decline of a task that has not started, which also restores its rate limits.
+pub(super) fn unstarted(delay_ms: u64, error: Option<String>) -> Action {
+    let (delay_ms, decline_ms) = (Some(delay_ms), Some(bounded_millis(Duration::MAX)));
+    Action::Nack(NackRequest { error, delay_ms, decline_ms, ..NackRequest::default() })
 }
 
 /// Returns true if a result or a report can be the cause of a rejection.

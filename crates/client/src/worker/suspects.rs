@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ferry_api::{Action, NackRequest, TaskDocument};
-use ferry_types::{LeaseId, QueueName};
+use ferry_api::{Action, TaskDocument};
+use ferry_types::LeaseId;
 use tokio::time::Instant;
 
-use super::running_task::bounded_millis;
+use super::Registration;
+use super::running_task::{bounded_millis, lease_duration};
+use super::settling::unstarted;
 
 /// Number of lost leases that make a suspect, unless its limit is near.
 const LOST_LEASES: u32 = 3;
@@ -32,8 +34,6 @@ pub(super) struct Suspects(Mutex<State>);
 struct State {
     /// The last time at which the cluster was too old for a decline.
     turned_off_at: Option<Instant>,
-    /// The setting `max_lost_leases` of each queue.
-    limits: BTreeMap<QueueName, u32>,
     /// The unsettled tasks that have lost a lease, with the time of their arrival.
     held: BTreeMap<LeaseId, (Role, Instant)>,
 }
@@ -54,28 +54,26 @@ pub(super) struct Admission {
 }
 
 impl Suspects {
-    pub(super) fn set_limits(&self, limits: BTreeMap<QueueName, u32>) {
-        self.lock().limits.extend(limits);
-    }
-
     pub(super) fn turn_off(&self) {
         self.lock().turned_off_at = Some(Instant::now());
     }
 
-    pub(super) fn admit(self: &Arc<Self>, lease: LeaseId, task: &TaskDocument) -> Admission {
-        let mut role = Role::Ordinary;
-        if task.lost_leases > 0
-            && self.lock().turned_off_at.is_none_or(|at| at.elapsed() > OFF_TIME)
-        {
-            let mut state = self.lock();
-            role = state.role_of(lease, task);
-            state.held.insert(lease, (role, Instant::now()));
+    /// Returns `None` if the rule does not apply to the task.
+    pub(super) fn admit(
+        self: &Arc<Self>,
+        lease: LeaseId,
+        task: &TaskDocument,
+        registration: &Registration,
+    ) -> Option<Admission> {
+        let mut state = self.lock();
+        if task.lost_leases == 0 || state.turned_off_at.is_some_and(|at| at.elapsed() <= OFF_TIME) {
+            return None;
         }
+        let role = state.role_of(lease, task, registration.max_lost_leases(task));
+        state.held.insert(lease, (role, Instant::now()));
         // The delays must leave most of a short lease or time limit.
-        let times = task.lease.as_ref().zip(task.started_at);
-        let duration = times.map(|(lease, start)| lease.expires_at.saturating_since(start));
-        let start_delay = START_DELAY.min(duration.unwrap_or_default() / 25);
-        Admission { suspects: self.clone(), lease, role, start_delay }
+        let start_delay = START_DELAY.min(lease_duration(task) / 25);
+        Some(Admission { suspects: self.clone(), lease, role, start_delay })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -84,8 +82,7 @@ impl Suspects {
 }
 
 impl State {
-    fn role_of(&self, lease: LeaseId, task: &TaskDocument) -> Role {
-        let limit = task.max_lost_leases.or_else(|| self.limits.get(&task.queue).copied());
+    fn role_of(&self, lease: LeaseId, task: &TaskDocument, limit: Option<u32>) -> Role {
         let is_near = limit.is_some_and(|limit| limit > 0 && task.lost_leases + 2 >= limit);
         let is_suspect = is_near || task.lost_leases >= LOST_LEASES;
         let conflicts = |role| role == Role::Suspect || is_suspect && role == Role::Ordinary;
@@ -107,9 +104,9 @@ impl State {
 
 impl Admission {
     /// Waits until the handler may start, or returns the action that declines the task.
-    pub(super) async fn wait(&self) -> Result<(), Action> {
+    pub(super) async fn wait(&self) -> Option<Action> {
         match self.role {
-            Role::Ordinary => Ok(()),
+            Role::Ordinary => None,
             Role::Suspect => {
                 for _ in 0..START_DELAYS_MAX {
                     tokio::time::sleep(self.start_delay).await;
@@ -117,14 +114,9 @@ impl Admission {
                         break;
                     }
                 }
-                Ok(())
+                None
             }
-            Role::Declined(backoff) => Err(Action::Nack(NackRequest {
-                error: Some(REASON.into()),
-                delay_ms: Some(bounded_millis(backoff)),
-                decline_ms: Some(bounded_millis(Duration::MAX)),
-                ..NackRequest::default()
-            })),
+            Role::Declined(delay) => Some(unstarted(bounded_millis(delay), Some(REASON.into()))),
         }
     }
 }

@@ -20,7 +20,7 @@ pub(in crate::tasks) struct Memory {
     records: BTreeMap<TaskId, Vec<RecordDocument>>,
     /// The number of each child among those of its parent.
     numbers: BTreeMap<TaskId, u32>,
-    now: Timestamp,
+    pub(in crate::tasks) now: Timestamp,
 }
 
 impl Memory {

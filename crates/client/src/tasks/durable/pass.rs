@@ -13,9 +13,8 @@ use tokio::task::yield_now;
 use super::history::{History, Identity};
 use super::recorder::unrecordable;
 use crate::tasks::context::Ending;
-use crate::tasks::definition::{Function, call_alone};
 use crate::tasks::errors::Decision;
-use crate::tasks::{App, Context, TaskError, lock};
+use crate::tasks::{App, Context, Run, TaskError, lock};
 use crate::worker::RunningTask;
 
 const DROPPED: &str = "the function has dropped it: put a timeout inside the run";
@@ -89,7 +88,10 @@ impl<F: FnMut()> Drop for OnDrop<F> {
 }
 
 /// Calls a function inside the hooks. Drops both if a step cannot go on.
-pub(in crate::tasks) async fn call_with_steps(function: Function, task: Context) -> Ending {
+pub(in crate::tasks) async fn call_with_steps(
+    task: Context,
+    call: impl FnOnce(Context) -> Run,
+) -> Ending {
     let pass = Arc::new(Pass {
         app: task.app.clone(),
         task: task.task.clone(),
@@ -105,7 +107,7 @@ pub(in crate::tasks) async fn call_with_steps(function: Function, task: Context)
     let closing = OnDrop(|| pass.state().is_closed = true);
     let ending = tokio::select! {
         biased;
-        ending = declared.within_hooks(&task, Box::pin(call_alone(function, own))) => ending,
+        ending = declared.within_hooks(&task, call(own)) => ending,
         stop = pass.stopped() => Err(stop),
     };
     drop(closing);

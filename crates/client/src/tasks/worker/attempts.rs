@@ -5,19 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_api::{AckRequest, NackRequest};
-use serde_json::value::RawValue;
 use tokio::sync::watch;
-use tracing::Instrument;
+use tokio::task::JoinSet;
 
 use super::Worker;
 use super::batches::Collector;
 use super::journal::Journal;
 use super::service::{Phase, reached};
 use crate::tasks::context::Ending;
-use crate::tasks::definition::DeclaredTask;
-use crate::tasks::durable::call_with_steps;
+use crate::tasks::definition::{DeclaredTask, call_alone};
 use crate::tasks::errors::Decision;
-use crate::tasks::{App, Context, Run, TaskError};
+use crate::tasks::{App, TaskError};
 use crate::worker::{Outcome, Registration, RunningTask, bounded_millis};
 
 pub(super) struct Attempts {
@@ -37,12 +35,7 @@ impl Attempts {
         phase: watch::Receiver<Phase>,
     ) -> Self {
         let collector = |(name, task): (&String, &DeclaredTask)| {
-            let collector = Collector::new(
-                task.function.clone()?,
-                task.batch?,
-                lane.slots.subscribe(),
-                phase.clone(),
-            );
+            let collector = Collector::new(task.batch?, lane.slots.subscribe(), phase.clone());
             Some((name.clone(), Arc::new(collector)))
         };
         let collectors = worker.app.declared.tasks.iter().filter_map(collector).collect();
@@ -58,12 +51,11 @@ impl Attempts {
 
     pub(super) async fn run(self: Arc<Self>, task: RunningTask) -> Outcome {
         self.journal.begin(&task, self.lane.time_limit(&task));
-        let span = tracing::info_span!("job", id = %task.id, name = task.task_type, queue = %task.queue, attempt = task.attempt, traceparent = task.traceparent);
         // The cluster enforces the limit too, but it may be unreachable. That of a queue can change.
         let limit = task.time_limit_ms.map_or(Duration::MAX, Duration::from_millis);
         let ending = tokio::select! {
             biased;
-            ending = tokio::time::timeout(limit, self.call(&task).instrument(span)) => ending,
+            ending = tokio::time::timeout(limit, self.call(task.clone())) => ending,
             () = reached(self.phase.clone(), Phase::GraceOver) => return Outcome::Released,
         };
         match ending.unwrap_or_else(|_| Err(TaskError::new("time limit exceeded"))) {
@@ -75,25 +67,16 @@ impl Attempts {
         }
     }
 
-    async fn call(&self, task: &RunningTask) -> Ending {
-        let function = self.app.declared.function(task.task_type.as_deref().unwrap_or_default())?;
-        let input: Box<RawValue> =
-            task.input(&self.app.client).await.map_err(TaskError::decline)?;
-        let task = Context {
-            task: task.clone(),
-            app: self.app.clone(),
-            input: input.into(),
-            state: (),
-            pass: None,
-        };
+    async fn call(&self, task: RunningTask) -> Ending {
+        let collector = task.task_type.as_ref().and_then(|name| self.collectors.get(name));
         // A repeated job runs alone, because it may be bad.
-        let run: Run = match self.collectors.get(task.name()).filter(|_| task.attempt == 1) {
-            Some(collector) => {
-                Box::pin(collector.clone().run(task.clone(), self.lane.time_limit(&task)))
-            }
-            None => return call_with_steps(function, task).await,
+        let Some(collector) = collector.filter(|_| task.attempt == 1).cloned() else {
+            return self.app.clone().attempt(task, call_alone).await;
         };
-        self.app.declared.within_hooks(&task, run).await
+        let limit = self.lane.time_limit(&task);
+        let call = move |function, task| collector.run(function, task, limit);
+        // Spawned, so that a batch that blocks its thread does not hold up the extensions.
+        JoinSet::from_iter([self.app.clone().attempt(task, call)]).join_all().await.remove(0)
     }
 
     fn outcome(&self, task: &RunningTask, TaskError { text, decision }: TaskError) -> Outcome {

@@ -1,112 +1,99 @@
 //! Collects jobs into batches. `docs/guides/jobs.md` has the rules of all libraries.
+//!
+//! The attempt of one job polls the call, which thus runs inside hooks like any other. If that
+//! attempt is dropped, the next one continues the call. The last one drops it.
 
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
-use tracing::Instrument;
+use tokio::sync::{OnceCell, watch};
 
 use super::service::{Phase, reached};
-use crate::tasks::context::Ending;
-use crate::tasks::definition::{Batch, Function};
+use crate::tasks::context::{Boxed, Ending};
+use crate::tasks::definition::{Batch, Function, call_alone};
 use crate::tasks::errors::Decision;
 use crate::tasks::{Context, TaskError, lock};
+use crate::worker::catching_panic;
 
-/// A job, and the way to its attempt. That is closed once the attempt was dropped.
-type Member = (Context, oneshot::Sender<Ending>);
+/// By the position of the job in its batch. A job without an ending has to run alone.
+type Endings = BTreeMap<usize, Ending>;
 
 /// The jobs of a task that wait for more of them. Each keeps its slot.
 pub(super) struct Collector {
-    function: Function,
     batch: Batch,
     slots: watch::Receiver<u32>,
     phase: watch::Receiver<Phase>,
-    /// The number of the batch that is filling, and its jobs.
-    filling: Mutex<(u64, Vec<Member>)>,
+    filling: Mutex<Weak<SharedCall>>,
+}
+
+#[derive(Default)]
+struct SharedCall {
+    members: Mutex<Vec<Weak<Context>>>,
+    is_closed: watch::Sender<bool>,
+    running: tokio::sync::Mutex<Option<Boxed<Endings>>>,
+    endings: OnceCell<Endings>,
 }
 
 impl Collector {
     pub(super) fn new(
-        function: Function,
         batch: Batch,
         slots: watch::Receiver<u32>,
         phase: watch::Receiver<Phase>,
     ) -> Self {
-        Self { function, batch, slots, phase, filling: Mutex::default() }
+        Self { batch, slots, phase, filling: Mutex::default() }
     }
 
-    pub(super) async fn run(self: Arc<Self>, task: Context, limit: Duration) -> Ending {
-        let (sender, mut ending) = oneshot::channel();
-        let number = self.add((task, sender));
-        let due = tokio::time::timeout(
-            self.batch.wait.min(limit / 2),
-            reached(self.phase.clone(), Phase::Stopping),
-        );
-        let ending = tokio::select! {
-            ending = &mut ending => ending,
-            _ = due => {
-                self.close(&mut lock(&self.filling), number);
-                ending.await
-            }
+    pub(super) async fn run(
+        self: Arc<Self>,
+        function: Function,
+        task: Context,
+        limit: Duration,
+    ) -> Ending {
+        let task = Arc::new(task);
+        let (shared, position) = self.add(&task);
+        let mut is_closed = shared.is_closed.subscribe();
+        tokio::select! {
+            _ = is_closed.wait_for(|it| *it) => {}
+            () = tokio::time::sleep(self.batch.wait.min(limit / 2)) => {}
+            () = reached(self.phase.clone(), Phase::Stopping) => {}
+        }
+        let start = || -> Boxed<Endings> {
+            let _no_additions = lock(&self.filling);
+            shared.is_closed.send_replace(true);
+            Box::pin(call(function.clone(), lock(&shared.members).clone()))
         };
-        ending.map_err(TaskError::new)?
+        let poll = || async { shared.running.lock().await.get_or_insert_with(start).await };
+        match shared.endings.get_or_init(poll).await.get(&position) {
+            Some(ending) => ending.clone(),
+            None => call_alone(function, Arc::unwrap_or_clone(task)).await,
+        }
     }
 
-    /// Returns the number of the job's batch.
-    fn add(&self, member: Member) -> u64 {
+    /// Returns the batch of a job, and its position.
+    fn add(&self, task: &Arc<Context>) -> (Arc<SharedCall>, usize) {
         let mut filling = lock(&self.filling);
-        let number = filling.0;
-        filling.1.push(member);
-        if filling.1.len() >= self.batch.size.min(*self.slots.borrow()) as usize {
-            self.close(&mut filling, number);
+        let shared = filling.upgrade().filter(|it| !*it.is_closed.borrow()).unwrap_or_default();
+        *filling = Arc::downgrade(&shared);
+        let mut members = lock(&shared.members);
+        members.push(Arc::downgrade(task));
+        if members.len() >= self.batch.size.min(*self.slots.borrow()) as usize {
+            shared.is_closed.send_replace(true);
         }
-        number
-    }
-
-    /// Starts a batch, unless it has started.
-    fn close(&self, filling: &mut (u64, Vec<Member>), number: u64) {
-        if filling.0 == number {
-            let (_, members) = std::mem::replace(filling, (number + 1, Vec::new()));
-            start(self.function.clone(), members);
-        }
+        (shared.clone(), members.len() - 1)
     }
 }
 
-fn start(function: Function, members: Vec<Member>) {
-    tokio::spawn(settle(function, members).in_current_span());
-}
-
-async fn settle(function: Function, mut members: Vec<Member>) {
-    members.retain(|(_, attempt)| !attempt.is_closed());
-    let endings = match call(function.clone(), &mut members).await {
-        Ok(endings) => endings,
-        Err(error)
-            if members.len() == 1
-                || matches!(error.decision, Decision::Snooze(_) | Decision::RetryAfter(_)) =>
-        {
-            vec![Err(error); members.len()]
-        }
-        // They run side by side, so that a slow one does not use up the time of the others.
-        Err(_) => return members.into_iter().for_each(|it| start(function.clone(), vec![it])),
-    };
-    members.into_iter().zip(endings).for_each(|((_, attempt), ending)| drop(attempt.send(ending)));
-}
-
-/// Calls the function. Drops its future once no attempt waits for it.
-async fn call(function: Function, members: &mut [Member]) -> Result<Vec<Ending>, TaskError> {
-    let tasks: Vec<_> = members.iter().map(|(task, _)| task.clone()).collect();
-    let mut running = JoinSet::new();
-    if !tasks.is_empty() {
-        running.spawn(async move { function(tasks).await }.in_current_span());
-    }
-    let abandoned = async {
-        for (_, attempt) in members {
-            attempt.closed().await;
-        }
-    };
-    tokio::select! {
-        Some(ended) = running.join_next() => ended.map_err(TaskError::new)?,
-        () = abandoned => Ok(Vec::new()),
-    }
+/// Calls the function for the jobs whose attempts have not been dropped.
+async fn call(function: Function, members: Vec<Weak<Context>>) -> Endings {
+    let alive = |at: usize| Some((at, Arc::unwrap_or_clone(members[at].upgrade()?)));
+    let (positions, tasks): (Vec<_>, Vec<_>) = (0..members.len()).filter_map(alive).unzip();
+    let called = catching_panic(async { function(tasks).await }).await;
+    let endings =
+        called.unwrap_or_else(|panic| Err(TaskError::new(panic))).unwrap_or_else(|error| {
+            let is_for_all = positions.len() == 1
+                || matches!(error.decision, Decision::Snooze(_) | Decision::RetryAfter(_));
+            if is_for_all { vec![Err(error); positions.len()] } else { Vec::new() }
+        });
+    positions.into_iter().zip(endings).collect()
 }
