@@ -7,6 +7,7 @@ import socket
 import ssl
 import subprocess
 import time
+from base64 import b64encode
 from contextlib import suppress
 
 import httpx
@@ -178,6 +179,21 @@ def test_a_leader_whose_large_packets_are_lost_gives_way():
         leader, follower, _ = roles(machines)
         machines.router.bytes_max[leader] = 1400
         wait_until(lambda: can_write(machines, follower, os.urandom(3000).hex()), "writes go on")
+
+
+def test_a_large_entry_passes_a_slow_link():
+    with Machines() as machines:
+        leader, _, other = roles(machines)
+        limit = f"tc qdisc add dev tun{leader} root tbf rate 2mbit burst 16k latency 50ms"
+        inside = ["nsenter", "--net", f"--target={machines.processes[leader].pid}"]
+        subprocess.run([*inside, *limit.split()], check=True)
+        machines.processes[other].kill()
+        tasks = [{"payload_base64": b64encode(os.urandom(480_000)).decode()} for _ in range(6)]
+        sent = machines.http.post(
+            f"{machines.url(leader)}/v1/queues/q/tasks", json={"tasks": tasks}
+        )
+        assert sent.status_code == 504
+        wait_until(lambda: can_write(machines, leader), "writes go on")
 
 
 def test_one_broken_link_deposes_no_leader():

@@ -32,17 +32,19 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// callers and read their next requests.
 const COMMIT_DELAY_AFTER_LARGE: Duration = Duration::from_millis(5);
 const LARGE_APPEND_BYTES: usize = 8 << 10;
+/// On a slower link, a large append never arrives, because each attempt starts from its first byte.
+const SLOW_BYTES_PER_SECOND: u64 = 128 << 10;
 
 type Reply = Result<AppendResult<Config>, RPCError<Config>>;
 type Frames = Framed<PeerStream, FrameCodec>;
 type Writer = AbortOnDropHandle<io::Result<SplitSink<Frames, Frame>>>;
 
-/// Times at which the unanswered requests were sent, in order.
+/// Times at which the unanswered requests were sent, in order, with their bytes.
 #[derive(Clone, Default)]
-struct SentTimes(Arc<Mutex<VecDeque<Instant>>>);
+struct SentTimes(Arc<Mutex<VecDeque<(Instant, usize)>>>);
 
 impl SentTimes {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Instant>> {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(Instant, usize)>> {
         self.0.lock().expect("nothing panics while holding the lock")
     }
 }
@@ -131,9 +133,9 @@ where
             // The later request includes the commit, and its reply covers both.
             request = later;
         }
-        // Recorded before the request is sent, because the reply may arrive immediately.
-        sent.lock().push_back(Instant::now());
         let frame = encode_frame(Body::Append(append_request(request, clock.now())));
+        // Recorded before the request is sent, because the reply may arrive immediately.
+        sent.lock().push_back((Instant::now(), frame.body.len()));
         let is_large = frame.body.len() >= LARGE_APPEND_BYTES;
         commit_delay = if is_large { COMMIT_DELAY_AFTER_LARGE } else { COMMIT_DELAY };
         sink.feed(frame).await?;
@@ -168,7 +170,7 @@ impl Session<'_> {
                     let closed = || io::Error::from(io::ErrorKind::UnexpectedEof);
                     let reply = decode_frame(reply.ok_or_else(closed)??)?;
                     let result = append_result(reply)?;
-                    let sent = self.sent.lock().pop_front().ok_or_else(without_request)?;
+                    let (sent, _) = self.sent.lock().pop_front().ok_or_else(without_request)?;
                     if !matches!(result, Err(AppendError::HigherVote(_))) {
                         self.acks.1.record(self.acks.0, sent);
                     }
@@ -179,7 +181,7 @@ impl Session<'_> {
                     self.sink = Some(sink.map_err(io::Error::other)??);
                 }
                 () = time::sleep(self.timeout) => {
-                    if is_reply_due && !self.waits_for_slow_disk() {
+                    if is_reply_due && !self.is_only_slow() {
                         return Err(io::Error::new(io::ErrorKind::TimedOut, "no reply to an append"));
                     }
                 }
@@ -187,9 +189,11 @@ impl Session<'_> {
         }
     }
 
-    /// Returns true if the follower answers heartbeats, so that its disk probably delays the reply.
-    fn waits_for_slow_disk(&self) -> bool {
-        let is_in_time = self.sent.lock().front().is_some_and(|sent| sent.elapsed() < STOP_AFTER);
+    /// Returns true if the follower answers heartbeats, so that its disk or the link probably delays the reply.
+    fn is_only_slow(&self) -> bool {
+        let is_in_time = self.sent.lock().front().is_some_and(|(sent, bytes)| {
+            sent.elapsed() < STOP_AFTER + Duration::from_secs(*bytes as u64 / SLOW_BYTES_PER_SECOND)
+        });
         is_in_time && self.acks.1.is_recent(self.acks.0, self.timeout / 2)
     }
 
