@@ -31,7 +31,7 @@ LANGUAGES = {
     "typescript": {"mode": ["asyncio"], "grouped": [False]},
     "rust": {
         "function": ["async"],
-        "batch": ["no", "each", "raises", "summary"],
+        "batch": ["no", "each", "raises"],
         "hook": ["no", "scoped"],
         "context": ["no"],
         "grouped": [False],

@@ -10,6 +10,7 @@ import asyncio
 import builtins
 import contextlib
 import contextvars
+import decimal
 import json
 import logging
 import os
@@ -21,6 +22,7 @@ from ferry_queue import App, Context, NonRetryableError, TaskLogHandler
 from ferry_queue.testing import capture
 
 APP = SimpleNamespace(**json.loads(os.environ["APP"]))
+DIGITS = decimal.Decimal("1234.56")
 IS_WORKER = __name__ != "__main__"
 app = App(APP.home)
 setting, tag, leak = (contextvars.ContextVar(name, default=None) for name in "abc")
@@ -57,7 +59,7 @@ def outcome_of(task, job):
         error, group = kind(f"error {job['n']}"), getattr(builtins, "ExceptionGroup", None)
         return group(str(error), [error]) if APP.grouped and group else error
     others = {"nothing": None, "unfit": object(), "huge": "x" * (1 << 20)}
-    return others.get(job["result"], [job["n"], setting.get(), tag.get(), leak.get()])
+    return others.get(job["result"], [job["n"], setting.get(), tag.get(), leak.get(), str(+DIGITS)])
 
 
 def begin(tasks, jobs):
@@ -72,6 +74,7 @@ def begin(tasks, jobs):
 def end(tasks, jobs):
     outcomes = list(map(outcome_of, tasks, jobs))
     leak.set("another job")
+    decimal.getcontext().prec = 2
     for outcome in outcomes:
         if isinstance(outcome, Exception) and APP.batch != "each":
             raise outcome
@@ -99,6 +102,7 @@ def decorated(task: Context, job):
 
 if APP.context == "module":
     setting.set("module")
+    decimal.getcontext().prec = 5
 if APP.hook != "no":
     app.around(of_attempt)
 app.around_process(of_process)

@@ -32,7 +32,8 @@ def test_laws(cluster, language, app, tmp_path):
     count = sum(cluster.get(deployment.path)["counts"].values())
     assert count == len(set(made["ids"])) == len(app["jobs"]), "an enqueue is not one job"
     # A worker gives up if as many functions hang as it has slots.
-    is_full = app["fault"] == "hang" and app["slots"] == 1 and not app["own_queue"]
+    has_batch_slots = app["own_queue"] and app["batch"] != "no"
+    is_full = app["fault"] == "hang" and app["slots"] == 1 and not has_batch_slots
     assert len(deployment.exits) <= is_full, f"a job has stopped its worker: {deployment.exits}"
     tasks = [cluster.get(f"/v1/tasks/{it}") for it in made["ids"]]
     for job, task in zip(app["jobs"], tasks, strict=True):
@@ -46,9 +47,10 @@ def test_laws(cluster, language, app, tmp_path):
 def check_outcome(app, job, plain, task, place):
     """A job has the outcome of the plain call, if its result can be stored."""
     error, result = plain.get("error"), plain.get("result")
+    is_returned = app["hook"] in ("no", "scoped")
     if app["batch"] == "nothing":
         result = None
-    elif app["batch"] == "summary" or job["result"] in ("unfit", "huge"):
+    elif app["batch"] == "summary" or (job["result"] in ("unfit", "huge") and is_returned):
         error, result = error or "result", None
     found = (task["state"], task.get("result"))
     assert found == ("dead" if error else "succeeded", result), f"{place} changes {job}: {task}"

@@ -57,7 +57,7 @@ function bulk(orders, tasks) {
   report("batch", { ids: tasks.map((task) => task.id) });
   const outcomeOf = (order, position) =>
     run(order, tasks[position]).catch((error) => (order.raises ? Promise.reject(error) : error));
-  return Promise.all(orders.map(outcomeOf));
+  return Promise.all(orders.filter((order) => order.do !== "omit").map(outcomeOf));
 }
 
 function take(step, task) {

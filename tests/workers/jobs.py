@@ -152,7 +152,7 @@ async def follow(task: Context, script):
 async def bulk(tasks, orders):
     report("batch", ids=[task.id for task in tasks])
     outcomes = []
-    for order in orders:
+    for order in (it for it in orders if it["do"] != "omit"):
         try:
             outcomes.append(await obey.function(order))
         except Exception as error:

@@ -36,13 +36,12 @@ def test_a_batch_that_returns_a_count_causes_a_warning():
         App().batch(size=10)(insert)
 
 
-@pytest.mark.parametrize(("home", "served"), [("default", set()), ("shop", {"shop"})])
-def test_a_worker_serves_no_queue_of_another_application(ferry_node, home, served):
-    app = App(home)
+def test_a_worker_serves_no_queue_of_another_application(ferry_node):
+    app = App("shop")
     own = app.task(name="own", queue="mail")(lambda: None)
     app.declare_queue("declared")
     app.schedule("a", "0 0 1 1 *", app.named("report").options(queue="reports").step(0))
     app.schedule("b", "0 0 1 1 *", own.options(queue="yearly").step())
     ferry_node.serve(app)
     [worker] = httpx.get(f"{ferry_node.url}/v1/workers").json()["workers"]
-    assert set(worker["queues"]) == {"mail", "declared", "yearly", *served}
+    assert set(worker["queues"]) == {"mail", "declared", "yearly", "shop"}

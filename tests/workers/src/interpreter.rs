@@ -97,7 +97,7 @@ async fn call(tasks: Vec<Context<String>>, jobs: Vec<Job>) -> Result<Vec<Outcome
         let outcome = outcome_of(job, task.attempt);
         outcomes.push(if batch == "each" { outcome } else { Ok(outcome?) });
     }
-    Ok(if batch == "summary" { Vec::new() } else { outcomes })
+    Ok(outcomes)
 }
 
 fn outcome_of(job: &Job, attempt: u32) -> Outcome {

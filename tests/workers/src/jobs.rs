@@ -157,7 +157,7 @@ async fn bulk(tasks: Vec<Context<State>>, orders: Vec<Value>) -> Result<Vec<Outc
     let ids: Vec<_> = tasks.iter().map(|task| task.id).collect();
     println!("{}", json!({"kind": "batch", "ids": ids}));
     let mut outcomes = Vec::new();
-    for (task, order) in tasks.into_iter().zip(orders) {
+    for (task, order) in tasks.into_iter().zip(orders).filter(|it| it.1["do"] != "omit") {
         let raises = order["raises"] == true;
         match obey(task, order).await {
             Err(error) if raises => return Err(error),

@@ -58,6 +58,13 @@ def test_each_job_has_its_own_outcome_and_is_retried_alone(queue):
     assert "item 5" in queue.task(tasks[5])["last_error"]
 
 
+def test_an_item_that_is_left_out_dies_alone_and_at_once(queue):
+    tasks = enqueue(queue, ["return", "omit", "return"])
+    queue.start_worker(BATCH_WAIT=HOUR)
+    for task, state in zip(tasks, ["succeeded", "dead", "succeeded"], strict=True):
+        assert (queue.until(task, state)["attempt"], sizes(queue, task)) == (1, [3, 1])
+
+
 def test_an_item_that_raises_fails_alone_but_a_delay_applies_to_all(queue):
     queue.start_worker(BATCH_WAIT=HOUR)
     for action in ("fail", "give up", "crash"):

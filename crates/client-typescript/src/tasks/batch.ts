@@ -96,9 +96,11 @@ async function outcomesOf({ run }: Batch, inputs: unknown[], tasks: JobContext[]
   const { length } = inputs;
   const outcomes = (await run(inputs, tasks)) ?? Array.from({ length });
   if (Array.isArray(outcomes) && outcomes.length === length) return outcomes;
-  // The work is done, so it must not be repeated.
   const rule = "a batch function must return nothing, or a result or an Error for each input";
-  return Array(length).fill(new NonRetryableError(`the result cannot be stored: ${rule}`));
+  const error = new NonRetryableError(`the result cannot be stored: ${rule}`);
+  // Only single calls can tell which inputs an array has left out.
+  if (Array.isArray(outcomes)) throw error;
+  return Array(length).fill(error);
 }
 
 /** Also understands promises, and the items of `Promise.allSettled`, whose rejections must not pass for results. */

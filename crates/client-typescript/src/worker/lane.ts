@@ -23,12 +23,13 @@ const INTERRUPT_MS = 1_000;
 export const RELEASE_MS = 3_000;
 
 /** The parts of a worker that its lanes share. */
-export interface Shared extends Pick<Setup, "hungAfterMs" | "hung" | "allSlots"> {
+export interface Shared {
   ferry: Host;
   tasks: ReadonlyMap<string, Declaration>;
   journal: Journal;
   prefetch: number;
   deployWaitMs: number;
+  hungAfterMs: number;
   stopping: AbortSignal;
   graceOver: AbortSignal;
   /** Stops the worker with an error. */

@@ -26,9 +26,6 @@ import type { Watchdog } from "./watchdog/watchdog.js";
 export interface Setup {
   settings: { readonly slots: number };
   hungAfterMs: number;
-  /** Of all lanes: the hung calls by their leases, and the number of slots. */
-  hung: Map<object, object>;
-  allSlots: () => number;
   registration: Registration;
   watchdog: Watchdog;
   run: (attempt: Attempt) => Promise<Outcome>;
@@ -56,7 +53,7 @@ export class Slots {
   readonly prefetch: Prefetch;
   readonly #setup: Setup;
   readonly #suspects: Suspects;
-  /** The timers of interrupted functions. */
+  /** The timers of interrupted functions. Those that are no longer in `running` hang. */
   readonly #interrupted = new Map<Lease, NodeJS.Timeout>();
   readonly #parts: Parts;
   /** Leases without a slot, each with the timer that releases it. The cluster counts leases, not functions. */
@@ -192,7 +189,6 @@ export class Slots {
   #onEnded(lease: Lease, outcome: Outcome): void {
     clearTimeout(this.#interrupted.get(lease));
     this.#interrupted.delete(lease);
-    this.#setup.hung.delete(lease);
     const key = this.#setup.watchdog.end(lease, outcome);
     if (lease.isHeld) this.#parts.settlements.add(lease, outcome, key);
     if (lease.hasStarted) this.prefetch.noteEnd(lease.receivedAt);
@@ -230,7 +226,8 @@ export class Slots {
   #abandon(lease: Lease): void {
     if (this.#isClosed) return;
     const hang = `job ${lease.attempt.task.id} hangs`;
-    if (new Set(this.#setup.hung.set(lease, lease.attempt.call).values()).size < this.#setup.allSlots()) {
+    const hung = [...this.#interrupted.keys()].filter((each) => each === lease || !this.running.has(each));
+    if (new Set(hung.map((each) => each.attempt.call)).size < this.#setup.settings.slots) {
       this.#parts.journal.write("error", `${hang}; another job takes its slot`);
       this.#free(lease);
     } else {

@@ -80,8 +80,6 @@ export class Worker {
       prefetch: options.prefetch ?? 0,
       deployWaitMs: deployWaitOf(options),
       hungAfterMs: limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter"),
-      hung: new Map(),
-      allSlots: () => [...this.#settings.values()].reduce((sum, lane) => sum + lane.slots, 0),
       stopping: this.#stopping.signal,
       graceOver: this.#graceOver.signal,
       fail: (error) => {

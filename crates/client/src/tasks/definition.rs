@@ -58,7 +58,7 @@ impl<I: DeserializeOwned + Send + 'static, O: Serialize + 'static> Task<I, O> {
     }
 
     /// Gives the task a function for up to `size` jobs, of which none waits longer than `wait`. It
-    /// returns an outcome for each input. With another number of outcomes, its jobs are dead.
+    /// returns an outcome for each input.
     pub fn run_batch<S, E, F>(
         &self,
         size: u32,
@@ -177,12 +177,12 @@ where
             Box::pin(async move {
                 let outcomes = call?.await.map_err(|error| judged(error, &retry_on))?;
                 if outcomes.len() != count {
-                    // An error of the whole call would repeat work that is done.
+                    // Only single calls can tell which inputs it has left out.
                     let found = outcomes.len();
                     let reason = format!(
                         "a batch must return an outcome for each input: {count}, not {found}"
                     );
-                    return Ok(vec![Err(unstorable(reason)); count]);
+                    return Err(unstorable(reason));
                 }
                 Ok(outcomes
                     .into_iter()

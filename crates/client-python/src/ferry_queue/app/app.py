@@ -316,12 +316,11 @@ class App:
                 raise replaced(name)
 
     def _served_queues(self) -> list[str]:
-        """Leaves out those that are only for the tasks of others, as `default` may be."""
+        """Leaves out those that are only for schedules of other programs."""
         schedules = self._schedule_documents().values()
-        names = {*self._queues, *(it.queue for it in self.tasks.values())}
+        names = {self.queue, *self._queues, *(it.queue for it in self.tasks.values())}
         names |= {it["queue"] for it in schedules if it["task"]["type"] in self.tasks}
-        names |= {self.queue} - {"default"}
-        return [it for it in self._queue_documents() if it in names] or [self.queue]
+        return [it for it in self._queue_documents() if it in names]
 
     def _queue_documents(self) -> dict[str, dict[str, Any]]:
         """Returns the declared settings of all queues that tasks or schedules use."""

@@ -28,7 +28,7 @@ RULE = "a batch function must return None, or a result or exception for each ite
 
 
 class UnfitResult(NonRetryableError, TypeError):
-    """The work of a batch is done, so it must not be repeated."""
+    """Another attempt would repeat the work of a batch, and end the same way."""
 
 
 class BatchDecorator(Protocol):
@@ -97,8 +97,11 @@ def checked(count: int, outcomes: Any) -> Sequence[Any]:
     """Returns an outcome for each item."""
     if outcomes is None:
         return [None] * count
-    if not isinstance(outcomes, (list, tuple)) or len(outcomes) != count:
+    if not isinstance(outcomes, (list, tuple)):
         return [UnfitResult(f"the result cannot be stored: {RULE}")] * count
+    if len(outcomes) != count:
+        # Only single calls can tell which items it has left out.
+        raise UnfitResult(f"the result cannot be stored: {RULE}")
     return outcomes
 
 

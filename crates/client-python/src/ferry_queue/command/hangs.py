@@ -35,16 +35,11 @@ class Hangs:
     """The watch over the slots of a worker. It has a thread, because any loop can be blocked."""
 
     def __init__(
-        self,
-        slots: Slots,
-        lanes: list[Slots],
-        runner: ThreadRunner,
-        hung_after: float,
-        cluster: Cluster,
+        self, slots: Slots, runner: ThreadRunner, hung_after: float, cluster: Cluster
     ) -> None:
         self._cluster = cluster
         self._spared: set[Lease] = set()
-        self._slots, self._lanes = slots, lanes
+        self._slots = slots
         self._runner = runner
         self._hung_after = hung_after
         self._loop = asyncio.get_running_loop()
@@ -116,8 +111,8 @@ class Hangs:
     def _replace(self, lease: Lease, fail: Callable[[str, bool], None]) -> None:
         if lease not in self._slots.running or self._slots.is_closed:
             return
-        hung = {call for it in self._lanes for call in it.abandoned.values()}
-        if len(hung | {self._slots.running[lease].call}) >= sum(it.size for it in self._lanes):
+        hung = {*self._slots.abandoned.values(), self._slots.running[lease].call}
+        if len(hung) >= self._slots.size:
             fail(f"task {title(lease)} hangs, and too many threads cannot be stopped", False)
         else:
             log.error("task %s hangs; another thread takes its slot", title(lease))

@@ -158,8 +158,7 @@ class Service:
         """Runs a lane. Its failure stops the others."""
         slots, ended = lane.worker.slots, threading.Event()
         if isinstance(lane.caller, ThreadRunner):
-            every, cluster = [it.worker.slots for it in self._lanes.values()], self._client.cluster
-            watch = Hangs(slots, every, lane.caller, self._settings.hung_after, cluster).watch
+            watch = Hangs(slots, lane.caller, self._settings.hung_after, self._client.cluster).watch
             threading.Thread(None, watch, "ferry-hangs", (ended, self._fail), daemon=True).start()
         listeners = Listeners(self._app._hooks, slots.settlements)
         lane.journal.on_event = listeners.emit

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import decimal
 import inspect
 import types
 from collections.abc import Awaitable, Callable, Generator
@@ -18,6 +19,8 @@ def context_of(attempt: Attempt, of_process: Context) -> Context:
     """Returns the context in which an attempt runs, from its first hook to its outcome."""
     context = of_process.copy()
     context.run(current.set, attempt)
+    # Unlike other variables, this one is changed in place.
+    context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
     return context
 
 

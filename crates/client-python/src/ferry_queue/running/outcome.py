@@ -59,7 +59,8 @@ class Outcome:
         hide_own_frames(error)
         members = members_of(error)
         if all(issubclass(type(it), (Snooze, RetryAfter)) for it in members):
-            error = members[0]
+            with contextlib.suppress(Exception):
+                error = max(members, key=lambda it: vars(it)["seconds"])
         if issubclass(type(error), Snooze):
             try:
                 return cls.released(error.seconds)  # type: ignore[attr-defined]
