@@ -19,8 +19,9 @@ def context_of(attempt: Attempt, of_process: Context) -> Context:
     """Returns the context in which an attempt runs, from its first hook to its outcome."""
     context = of_process.copy()
     context.run(current.set, attempt)
-    # Unlike other variables, this one is changed in place.
-    context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
+    if of_process:
+        # Unlike other variables, this one is changed in place.
+        context.run(lambda: decimal.setcontext(decimal.getcontext().copy()))
     return context
 
 
