@@ -13,6 +13,8 @@ CHOICES = {
     "hook": ["no", "scoped", "quiet", "hasty"],
     # The place at which the application sets a variable of the context.
     "context": ["no", "module", "process"],
+    # Each job changes the precision of `decimal`, which is an object in the context.
+    "rounds": [False, True],
     # These two apply to some of the jobs.
     "result": ["value", "nothing", "unfit", "huge"],
     "error": ["no", "once", "always", "final", "excluded"],
@@ -28,13 +30,14 @@ CHOICES = {
 # The choices that a language limits.
 LANGUAGES = {
     "python": {"hook": ["no", "scoped"]},
-    "typescript": {"mode": ["asyncio"], "grouped": [False]},
+    "typescript": {"mode": ["asyncio"], "grouped": [False], "rounds": [False]},
     "rust": {
         "function": ["async"],
         "batch": ["no", "each", "raises"],
         "hook": ["no", "scoped"],
         "context": ["no"],
         "grouped": [False],
+        "rounds": [False],
         "mode": ["asyncio"],
     },
 }

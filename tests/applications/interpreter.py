@@ -74,7 +74,8 @@ def begin(tasks, jobs):
 def end(tasks, jobs):
     outcomes = list(map(outcome_of, tasks, jobs))
     leak.set("another job")
-    decimal.getcontext().prec = 2
+    if APP.rounds:
+        decimal.getcontext().prec = 2
     for outcome in outcomes:
         if isinstance(outcome, Exception) and APP.batch != "each":
             raise outcome
