@@ -192,6 +192,9 @@ routes! {
     "/v1/leases/{lease}/children" {
         START_CHILDREN = Post, Queue(Consume);
     }
+    "/v1/leases/{lease}/retry-children" {
+        RETRY_CHILDREN = Post, Queue(Consume);
+    }
     "/v1/tasks/{task}/records" {
         GET_TASK_RECORDS = Get, Queue(Read);
     }

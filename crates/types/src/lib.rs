@@ -11,6 +11,7 @@ pub mod encoding;
 pub mod limits;
 mod names;
 mod permission;
+pub mod record_names;
 mod schema;
 mod task;
 mod timestamp;

@@ -45,6 +45,12 @@ pub const SIGNALS_PART: u32 = 4;
 pub const RECORD_NAME_BYTES_MAX: usize = 256;
 /// This, a list of queues and a space precede the name of a record that does not count in them.
 pub const RECORD_SCOPE_PREFIX: &str = "$ferry:not-in:";
+/// Number of notes that a task can have beside its other records. Further ones count as records.
+pub const NOTES_MAX: u32 = RECORDS_MAX;
+/// Size of these notes.
+pub const NOTES_BYTES_MAX: u32 = 5 << 19;
+/// Maximum length of the digest of a record, in bytes.
+pub const RECORD_DIGEST_BYTES_MAX: usize = 16;
 /// Maximum number of records that a worker appends with one request.
 pub const RECORDS_PER_REQUEST_MAX: usize = 1_000;
 /// Maximum number of records in one import request.

@@ -5,7 +5,9 @@ mod dequeue;
 mod item;
 mod records;
 mod report;
+mod retries;
 mod settlement;
+mod start_over;
 
 use ferry_types::limits::SETTLE_MAX;
 use ferry_types::{LeaseId, TaskId, Timestamp};
@@ -19,7 +21,9 @@ use crate::{Code, InvalidField, TaskState};
 pub use dequeue::*;
 pub use records::*;
 pub use report::*;
+pub use retries::*;
 pub use settlement::*;
+pub use start_over::*;
 
 /// The body of `POST /v1/leases/settle`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use ferry_types::limits::{
-    DELAY_MAX, PAYLOAD_BYTES_MAX, RECORD_NAME_BYTES_MAX, RECORD_SCOPE_PREFIX, RECORDS_MAX,
-    TASKS_PER_REQUEST_MAX, UNIQUE_KEY_BYTES_MAX,
+    DELAY_MAX, NOTES_MAX, PAYLOAD_BYTES_MAX, RECORD_DIGEST_BYTES_MAX, RECORD_NAME_BYTES_MAX,
+    RECORD_SCOPE_PREFIX, RECORDS_MAX, TASKS_PER_REQUEST_MAX, UNIQUE_KEY_BYTES_MAX,
 };
 use ferry_types::{QueueName, TaskId, Timestamp};
 use schemars::JsonSchema;
@@ -14,6 +14,7 @@ use serde_with::skip_serializing_none;
 
 use crate::json::{self, Rfc3339};
 use crate::problem::invalid_field::millis;
+use crate::task::check_optional;
 use crate::{InvalidField, NewTask, OnConflict, TaskState};
 
 /// The meaning of a record. Workers append the kinds up to `restart`.
@@ -79,6 +80,9 @@ pub struct NewRecord {
     /// The time for which the step has run, in milliseconds.
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub duration_ms: Option<u64>,
+    /// A digest of the step's arguments. Below format level 4, it is dropped.
+    #[schemars(length(min = 1, max = RECORD_DIGEST_BYTES_MAX))]
+    pub digest: Option<String>,
 }
 
 /// A record of a task.
@@ -107,6 +111,9 @@ pub struct RecordDocument {
     pub value: Option<Box<RawValue>>,
     /// The time for which the step has run, in milliseconds.
     pub duration_ms: Option<u64>,
+    /// A digest of the step's arguments. Below format level 4, it is dropped.
+    #[schemars(length(min = 1, max = RECORD_DIGEST_BYTES_MAX))]
+    pub digest: Option<String>,
     /// The number of the child that has ended, or of the first one that has started, from 0.
     pub child: Option<u32>,
     /// The id of that child. An import leaves it out, because ids differ between clusters.
@@ -135,6 +142,23 @@ pub struct RecordList {
     /// The time of the cluster's last change. Later records are not older than this.
     #[serde(with = "Rfc3339")]
     pub now: Timestamp,
+}
+
+/// The query of `GET /v1/leases/{lease}/records`.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RecordsQuery {
+    /// With `failed`, a failure task gets the records that its failed or cancelled task had then.
+    #[schemars(regex(pattern = "^failed$"))]
+    pub of: Option<String>,
+}
+
+impl RecordsQuery {
+    /// Selects the records of the task that a failure task reports.
+    pub fn of_failed() -> Self {
+        Self { of: Some("failed".into()) }
+    }
 }
 
 /// The totals at which a waiting task becomes ready before its time. A sleep has neither.
@@ -203,6 +227,7 @@ impl NewRecord {
             ));
         }
         InvalidField::check_millis("duration_ms", self.duration_ms.unwrap_or(0), 0, DELAY_MAX)?;
+        check_optional("digest", self.digest.as_deref(), RECORD_DIGEST_BYTES_MAX)?;
         check_content(&self.name, self.value.as_deref())
     }
 }
@@ -210,9 +235,9 @@ impl NewRecord {
 /// Keeps extends comparable. The value is compared as text.
 impl PartialEq for NewRecord {
     fn eq(&self, other: &Self) -> bool {
-        let Self { kind, name, occurrence, value, duration_ms } = self;
-        (*kind, name, *occurrence, *duration_ms)
-            == (other.kind, &other.name, other.occurrence, other.duration_ms)
+        let Self { kind, name, occurrence, value, duration_ms, digest } = self;
+        (*kind, name, *occurrence, *duration_ms, digest)
+            == (other.kind, &other.name, other.occurrence, other.duration_ms, &other.digest)
             && value.as_deref().map(RawValue::get) == other.value.as_deref().map(RawValue::get)
     }
 }
@@ -238,7 +263,12 @@ impl RecordDocument {
     /// # Errors
     /// The first invalid field, with the index of its record.
     pub fn check_all(records: &[Self]) -> Result<BTreeSet<u32>, InvalidField> {
-        InvalidField::check_length("records", records.len(), RECORDS_MAX as usize, "items")?;
+        InvalidField::check_length(
+            "records",
+            records.len(),
+            (RECORDS_MAX + NOTES_MAX) as usize,
+            "items",
+        )?;
         let (mut started, mut unfinished) = (0, BTreeSet::new());
         for (index, record) in records.iter().enumerate() {
             let checked = record.check(&mut started, &mut unfinished);
@@ -253,6 +283,7 @@ impl RecordDocument {
         {
             return Err(InvalidField::new("value", format!("is invalid: {}", error.message)));
         }
+        check_optional("digest", self.digest.as_deref(), RECORD_DIGEST_BYTES_MAX)?;
         match (self.kind, self.child, self.count) {
             (RecordKind::Other, ..) => return Err(InvalidField::new("kind", "is unknown")),
             (RecordKind::Outcome, Some(child), None) if unfinished.remove(&child) => return Ok(()),
@@ -296,7 +327,7 @@ impl SignalRequest {
     /// # Errors
     /// The first invalid field.
     pub fn check(&self) -> Result<(), InvalidField> {
-        crate::task::check_optional("unique", self.unique.as_deref(), UNIQUE_KEY_BYTES_MAX)?;
+        check_optional("unique", self.unique.as_deref(), UNIQUE_KEY_BYTES_MAX)?;
         check_content(&self.name, self.value.as_deref())
     }
 }

@@ -92,8 +92,8 @@ pub struct ExtendRequest {
     /// without a lease is `retrying` for this time. The report is then ignored. Needs format level 3.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
-    /// Records to append to the task: all or none. A cancelled task gets none. Excludes `late`, and
-    /// needs format level 3.
+    /// Records to append to the task: all or none. A cancelled task gets none, unless it has
+    /// `on_cancel`. Excludes `late`, and needs format level 3.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = RECORDS_PER_REQUEST_MAX))]
     pub records: Vec<NewRecord>,

@@ -41,7 +41,7 @@ pub struct TaskDocument {
     pub lost_leases: u32,
     /// The maximum number of lost leases, if the producer set one.
     pub max_lost_leases: Option<u32>,
-    /// The time of the enqueue.
+    /// The time of the enqueue, or at which the task last started over.
     #[serde(with = "Rfc3339")]
     pub enqueued_at: Timestamp,
     /// The time from which the task may run, including its backoff; left out if it is
@@ -114,6 +114,14 @@ pub struct TaskDocument {
         deserialize_with = "json::or_default"
     )]
     pub on_failure: bool,
+    /// Enqueues a failure task when this task is cancelled, or when its lease ends after that. Until
+    /// then, its worker can extend the lease and append records. Needs format level 4.
+    #[serde(
+        default,
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "json::or_default"
+    )]
+    pub on_cancel: bool,
     /// The resources that the task uses while it is leased.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "Resources")]
     pub resources: BTreeMap<String, u64>,
@@ -127,7 +135,7 @@ pub struct TaskDocument {
     pub task_ref: Option<TaskRef>,
     /// The firing of a schedule that created the task.
     pub firing: Option<FiringDocument>,
-    /// The task that has died or expired, if this is a failure task.
+    /// The task that has died, expired or been cancelled, if this is a failure task.
     pub failed: Option<FailedTask>,
     /// The number of its records; left out if it is 0.
     #[serde(default, skip_serializing_if = "json::is_zero")]
@@ -182,6 +190,7 @@ impl TaskDocument {
             unique: self.unique,
             unique_ends: self.unique_ends,
             on_failure: self.on_failure,
+            on_cancel: self.on_cancel,
             depends_on: self.depends_on,
             on_dependency_failure: self.on_dependency_failure,
             resources: self.resources,

@@ -26,7 +26,7 @@ pub enum UniqueEnd {
     Death,
 }
 
-/// The task whose death or expiry a failure task reports.
+/// The task whose death, expiry or cancellation a failure task reports.
 #[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -38,9 +38,16 @@ pub struct FailedTask {
     #[serde(rename = "type")]
     #[schemars(length(min = 1, max = LABEL_VALUE_BYTES_MAX))]
     pub task_type: Option<String>,
-    /// True if its time to live has ended, false if it has died.
+    /// True if its time to live has ended.
     #[serde(default, deserialize_with = "json::or_default")]
     pub expired: bool,
+    /// True if it was cancelled; left out otherwise.
+    #[serde(
+        default,
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "json::or_default"
+    )]
+    pub cancelled: bool,
     /// The number of its attempts.
     pub attempt: u32,
     /// The error of its last failed attempt.

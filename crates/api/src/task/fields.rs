@@ -105,6 +105,14 @@ pub struct NewTask {
         deserialize_with = "json::or_default"
     )]
     pub on_failure: bool,
+    /// Enqueues a failure task when this task is cancelled, or when its lease ends after that. Until
+    /// then, its worker can extend the lease and append records. Needs format level 4.
+    #[serde(
+        default,
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "json::or_default"
+    )]
+    pub on_cancel: bool,
     /// The resources that the task uses while it is leased. Only registered workers with enough
     /// free resources get the task. Use few different combinations of `resources` and `selector`:
     /// to find a task for a worker, Ferry checks at most 1,000 of them.
@@ -178,7 +186,7 @@ impl NewTask {
         if self.unique_ends.is_some() && self.unique.is_none() {
             return Err(InvalidField::new("unique_ends", "needs `unique`"));
         }
-        if self.on_failure {
+        if self.on_failure || self.on_cancel {
             check_optional(
                 "type",
                 self.task_type.as_deref(),

@@ -103,8 +103,15 @@ pub(crate) const RESOURCES: &[Resource] = &[
         file: "records.md",
         title: "Records, signals and children",
         purpose: "Read the records of durable steps, send signals to a task, and start its children.",
-        routes: &[SIGNAL_TASK, SIGNAL_BY_KEY, GET_TASK_RECORDS, GET_LEASE_RECORDS, START_CHILDREN],
-        schemas: &["Record", "NewRecord", "Wake"],
+        routes: &[
+            SIGNAL_TASK,
+            SIGNAL_BY_KEY,
+            GET_TASK_RECORDS,
+            GET_LEASE_RECORDS,
+            START_CHILDREN,
+            RETRY_CHILDREN,
+        ],
+        schemas: &["Record", "NewRecord", "Wake", "StartOver"],
     },
     Resource {
         file: "transactions.md",

@@ -36,13 +36,14 @@ fn response_reader(name: &str) -> Reader {
 
 fn request_reader(name: &str) -> Reader {
     type DequeueFromRequest = DequeueRequest;
+    type ReleaseRequest = ReleaseBody;
     type WorkflowRequest = NewWorkflow;
     reader! { as_node, name;
         AckRequest AddNode ApiKeySettings ChangeTaskRequest ChangeTasksRequest DequeueFromRequest
         DequeueRequest ExtendRequest LimitSettings NackRequest NewTask PurgeRequest QueueSettings
         MoveRequest RedriveRequest ReleaseRequest ScheduleSettings SettleRequest TaskBatch TransactionRequest
         SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest ImportRequest
-        StoredBackup SignalRequest ChildrenRequest
+        StoredBackup SignalRequest ChildrenRequest RetryRequest RetryChildrenRequest
     }
 }
 

@@ -139,6 +139,7 @@ pub(super) fn tasks() -> Vec<Operation> {
         .returns::<TaskDocument>(200)
         .fails(OF_TASK),
         write(RETRY, "retry", "Retry a dead task. It gets all its attempts again and keeps its place.")
+            .optional_body::<RetryRequest, RetryRequest>("{}")
             .returns::<TaskDocument>(200)
             .fails(OF_TASK)
             .fails(&[Code::QueueFull]),
@@ -201,7 +202,7 @@ pub(super) fn leases() -> Vec<Operation> {
             "release",
             "Return a task to its queue. It keeps its place, and the attempt does not count.",
         )
-        .optional_body::<ReleaseRequest, ReleaseRequest>(r#"{"delay_ms": 60000}"#)
+        .optional_body::<ReleaseBody, ReleaseBody>(r#"{"delay_ms": 60000}"#)
         .returns::<Settled>(200)
         .fails(OF_LEASE),
         write(SETTLE, "settle", "Settle several leases. Each succeeds or fails independently.")
@@ -219,9 +220,10 @@ pub(super) fn records() -> Vec<Operation> {
         read(GET_TASK_RECORDS, "getTaskRecords", "Get the records of a task.")
             .returns::<RecordList>(200)
             .fails(&[Code::TaskNotFound]),
-        read(GET_LEASE_RECORDS, "getLeaseRecords", "Get the records of a leased task.")
+        read(GET_LEASE_RECORDS, "getLeaseRecords", "Get the records of a leased task. Leaves out those that a retry from a step has made void.")
+            .query::<RecordsQuery>()
             .returns::<RecordList>(200)
-            .fails(&[Code::LeaseNotFound, Code::LeaseLost]),
+            .fails(&[Code::TaskNotFound, Code::LeaseNotFound, Code::LeaseLost]),
         write(
             SIGNAL_TASK,
             "signalTask",
@@ -253,6 +255,17 @@ pub(super) fn records() -> Vec<Operation> {
         .returns::<EnqueuedTasks>(201)
         .fails(OF_ENQUEUE)
         .fails(&[Code::LeaseNotFound, Code::LeaseLost, Code::PreconditionFailed]),
+        write(
+            RETRY_CHILDREN,
+            "retryChildren",
+            "Retry failed children of a leased task. Afterwards, each of them has a `$ferry:revived` \
+             record, or can never run again. After an error, some may have been retried. Needs \
+             format level 4, and the permission `produce` for their queues.",
+        )
+        .body::<RetryChildrenRequest, RetryChildrenRequest>(r#"{"tasks": ["t43"]}"#)
+        .returns::<Settled>(200)
+        .fails(&[Code::LeaseNotFound, Code::LeaseLost, Code::QueueFull])
+        .fails(&full),
     ]
 }
 
