@@ -53,6 +53,12 @@ impl<T: Response> Request<T> {
         Self { client, call, read_newer, echo: None }
     }
 
+    /// Makes a read see all earlier writes, even if its client allows stale reads.
+    pub(crate) fn linearizable(mut self) -> Self {
+        self.call.query.retain(|it| it.0 != "consistency");
+        self
+    }
+
     /// Sets the time that the node may wait for a task before it responds.
     pub(crate) fn waiting(mut self, wait: Duration) -> Self {
         self.call.wait = wait;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use ferry_client::tasks::{ChildFailed, Context, Options, RunFailed, Signal, Task, group};
+use ferry_client::tasks::{
+    BoxError, ChildFailed, Context, Options, RunFailed, Signal, Task, group,
+};
 use futures::future::{BoxFuture, try_join_all};
 use serde_json::{Value, json};
 
@@ -21,7 +23,14 @@ pub(crate) async fn follow(task: Context<State>, script: Value) -> Outcome {
     Ok(values.into())
 }
 
-fn list(value: &Value) -> &[Value] {
+pub(crate) async fn report_runs(task: Context<State>, _: Value) -> Result<(), BoxError> {
+    let names: Vec<_> = task.recorded_runs().await?.into_iter().map(|it| it.name).collect();
+    let id = task.failure().and_then(|it| it.id);
+    println!("{}", json!({"kind": "cancelled", "id": id, "runs": names}));
+    Ok(())
+}
+
+pub(crate) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 

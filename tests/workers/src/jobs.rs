@@ -14,7 +14,7 @@ use ferry_client::tasks::{
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::follow::{FOLLOW, follow};
+use crate::follow::{FOLLOW, follow, report_runs};
 
 pub(crate) type State = Arc<OnceLock<WorkerHandle>>;
 pub(crate) type Outcome = Result<Value, BoxError>;
@@ -61,7 +61,8 @@ fn tasks(queue: &str, state: State) -> AppBuilder<State> {
         .around(report_attempt)
         .task(ECHO.run(|_, value| async { Outcome::Ok(value) }))
         .task(OBEY.run(obey).retry_on(|error| error.is::<io::Error>()).on_failure(undo))
-        .task(FOLLOW.run(follow))
+        // Only the jobs that ask for it have the handler, so that the others run on old clusters.
+        .task(FOLLOW.run(follow).on_cancel(report_runs).options(Options::new().on_cancel(false)))
         .task(UNDO.run(undo));
     if variable::<u32>("SIDE_SLOTS").is_some() {
         app = app.task(SIDE.run(obey).options(in_side_queue.clone()));

@@ -3,6 +3,7 @@
 mod calls;
 mod copies;
 mod deploy;
+mod durable;
 mod follow;
 mod interpreter;
 mod jobs;
@@ -30,6 +31,7 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["jobs", ref rest @ ..] => jobs::main(&queue, rest).await?,
+        ["durable"] => durable::main(&queue).await?,
         ["interpret", command] => interpreter::main(command).await?,
         ["work", slots] => {
             let mut terminated = signal(SignalKind::terminate())?;
@@ -71,7 +73,11 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
                 client.submit_workflow_with_options(&serde_json::from_str(&workflow)?).await?;
             println!("{}", submitted.tasks[3].id);
         }
-        _ => return Err("expected jobs, interpret, work, enqueue, call, listen or workflow".into()),
+        _ => {
+            return Err(
+                "expected jobs, durable, interpret, work, enqueue, call, listen or workflow".into(),
+            );
+        }
     }
     Ok(())
 }

@@ -1,6 +1,9 @@
 //! Records, signals and children.
 
-use ferry_api::{ChildrenRequest, EnqueuedTasks, RecordList, Settled, SignalRequest, routes};
+use ferry_api::{
+    ChildrenRequest, EnqueuedTasks, RecordList, RecordsQuery, ReleaseBody, RetryChildrenRequest,
+    Settled, SignalRequest, StartOver, routes,
+};
 use ferry_types::{LeaseId, QueueName, TaskId};
 
 use crate::{Client, Request};
@@ -14,6 +17,22 @@ impl Client {
     /// Returns all records of a leased task.
     pub fn lease_records(&self, lease: LeaseId) -> Request<RecordList> {
         self.read(routes::GET_LEASE_RECORDS, Some(&lease.to_string()), &())
+    }
+
+    /// Returns the records of the task whose failure or cancellation a leased task handles.
+    pub fn failed_records(&self, lease: LeaseId) -> Request<RecordList> {
+        self.read(routes::GET_LEASE_RECORDS, Some(&lease.to_string()), &RecordsQuery::of_failed())
+    }
+
+    /// Revives those of up to 1,000 tasks that are dead children of a leased task.
+    pub fn retry_children(&self, lease: LeaseId, tasks: &[TaskId]) -> Request<Settled> {
+        let body = RetryChildrenRequest::new(tasks.to_vec());
+        self.write(routes::RETRY_CHILDREN, Some(&lease.to_string()), &body)
+    }
+
+    /// Releases a task with a new payload. Of its records, only the unused signals stay.
+    pub fn start_over(&self, lease: LeaseId, request: StartOver) -> Request<Settled> {
+        self.write(routes::RELEASE, Some(&lease.to_string()), &ReleaseBody::from(request))
     }
 
     /// Sends a signal to an unfinished or dead task.

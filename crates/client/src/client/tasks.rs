@@ -4,9 +4,9 @@ use ferry_api::{
     AckRequest, ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, DequeueRequest,
     DequeueResponse, EnqueueRequest, EnqueuedTasks, ExtendRequest, Extended, FailureList,
     FailuresQuery, ImportRequest, ImportResponse, NackRequest, NewTask, NewWorkflow, PageQuery,
-    ReleaseRequest, SettleRequest, SettleResponse, Settled, Settlement, SubmittedWorkflow,
-    TaskBatch, TaskDocument, TaskHistory, TaskList, TasksQuery, WorkflowDocument, WorkflowList,
-    WorkflowRequest, WorkflowResults, WorkflowStatus, routes,
+    ReleaseRequest, RetryRequest, SettleRequest, SettleResponse, Settled, Settlement,
+    SubmittedWorkflow, TaskBatch, TaskDocument, TaskHistory, TaskList, TasksQuery,
+    WorkflowDocument, WorkflowList, WorkflowRequest, WorkflowResults, WorkflowStatus, routes,
 };
 use ferry_types::{LeaseId, QueueName, TaskId, WorkflowId};
 use serde_json::value::RawValue;
@@ -90,6 +90,15 @@ impl Client {
     /// Makes a dead task ready again and resets its attempts.
     pub fn retry(&self, task: TaskId) -> Request<TaskDocument> {
         self.act(routes::RETRY, &task.to_string())
+    }
+
+    /// Like [`retry`](Self::retry), but voids the records of a step and of all later ones.
+    pub fn retry_from(&self, task: TaskId, step: &str, occurrence: u32) -> Request<TaskDocument> {
+        self.write(
+            routes::RETRY,
+            Some(&task.to_string()),
+            &RetryRequest::from_step(step, occurrence),
+        )
     }
 
     /// Makes a scheduled or retrying task ready immediately.

@@ -1,10 +1,12 @@
 //! Starts each attempt: in a worker or a capture, and alone or in a batch.
 
+use tokio::sync::watch;
 use tracing::Instrument;
 
 use super::context::Ending;
 use super::definition::Function;
 use super::durable::call_with_steps;
+use super::worker::Phase;
 use super::{App, Context, TaskError};
 use crate::worker::{RunningTask, check_result};
 
@@ -13,6 +15,7 @@ impl App {
     pub(super) async fn attempt<F: Future<Output = Ending> + Send + 'static>(
         self,
         task: RunningTask,
+        phase: Option<watch::Receiver<Phase>>,
         call: impl FnOnce(Function, Context) -> F,
     ) -> Ending {
         let span = tracing::info_span!("job", id = %task.id, name = task.task_type, queue = %task.queue, attempt = task.attempt, traceparent = task.traceparent);
@@ -22,8 +25,16 @@ impl App {
                 Some(records) => records.input_of(&task),
                 None => task.input(&self.client).await.map_err(TaskError::decline)?,
             };
-            let task = Context { task, app: self, input: input.into(), state: (), pass: None };
-            let result = call_with_steps(task, |task| Box::pin(call(function, task))).await?;
+            let task = Context {
+                task,
+                app: self,
+                input: input.into(),
+                state: (),
+                pass: None,
+                branch: String::new(),
+            };
+            let result =
+                call_with_steps(task, phase, |task| Box::pin(call(function, task))).await?;
             check_result(&result).map_err(TaskError::non_retryable)?;
             Ok(result)
         };

@@ -79,12 +79,18 @@ impl Capture {
             self.records.start_next()
         };
         while let Some(job) = self.records.start_next().or_else(after_wait) {
-            let (id, task) = (job.id, RunningTask::new(job));
-            let ending = self.app.clone().attempt(task.clone(), call_alone).await;
-            if let Some(Report { progress, log }) = task.report() {
+            // As in a worker, each attempt begins with the whole budget of the runtime.
+            tokio::task::yield_now().await;
+            let (id, earlier, task) = (job.id, job.report.clone(), RunningTask::new(job));
+            let ending = self.app.clone().attempt(task.clone(), None, call_alone).await;
+            if let Some(Report { progress, log }) = task.report_after(earlier.as_ref()) {
                 let at = lock(&self.records.memory).now;
                 let report = Some(ReportDocument { attempt: 1, at, progress, log });
                 lock(&self.records.tasks).entry(id).and_modify(|job| job.report = report);
+            }
+            if let Some(request) = task.take_start_over() {
+                self.records.start_over(id, request);
+                continue;
             }
             if let Err(TaskError { decision: Decision::Wait(timeout, wake), .. }) = ending {
                 self.records.suspend(id, timeout, wake);
@@ -154,14 +160,46 @@ impl Records {
             Ok(result) => return (job.state, job.result) = (TaskState::Succeeded, Some(result)),
             Err(error) => (job.state, job.last_error) = (TaskState::Dead, Some(error.text)),
         }
-        let (job, mut failed) = (job.clone(), FailedTask::default());
+        let job = job.clone();
+        self.enqueue_handlers(&mut tasks, job);
+    }
+
+    /// Cancels a job that is ready or waits, with its children and the rest of its workflow.
+    pub(super) fn cancel(&self, id: TaskId) -> Result<bool, Error> {
+        let is_open =
+            |it: &TaskDocument| matches!(it.state, TaskState::Ready | TaskState::Scheduled);
+        let first = self.get(id)?;
+        let (mut tasks, mut cancelled) = (lock(&self.tasks), Vec::<TaskDocument>::new());
+        // Parents come before their children.
+        for job in tasks.values_mut().filter(|it| is_open(&first) && is_open(it)) {
+            if job.id == id
+                || (job.workflow.is_some() && job.workflow == first.workflow)
+                || cancelled.iter().any(|it| job.parent == Some(it.id))
+            {
+                (job.state, job.wake) = (TaskState::Cancelled, None);
+                cancelled.push(job.clone());
+            }
+        }
+        for job in cancelled {
+            lock(&self.memory).report(job.clone());
+            self.enqueue_handlers(&mut tasks, job);
+        }
+        Ok(is_open(&first))
+    }
+
+    fn enqueue_handlers(&self, tasks: &mut BTreeMap<TaskId, TaskDocument>, job: TaskDocument) {
+        let mut failed = FailedTask::default();
+        failed.cancelled = job.state == TaskState::Cancelled;
         (failed.id, failed.task_type, failed.attempt, failed.last_error) =
-            (Some(id), job.task_type.clone(), 1, job.last_error);
+            (Some(job.id), job.task_type.clone(), 1, job.last_error);
         let own = job
             .task_type
-            .filter(|_| job.on_failure)
+            .filter(|_| if failed.cancelled { job.on_cancel } else { job.on_failure })
             .map(|name| (name + FAILURE_SUFFIX, job.payload));
-        let of_workflow = job.workflow.and_then(|it| lock(&self.workflow_handlers).remove(&it));
+        let of_workflow = job
+            .workflow
+            .filter(|_| !failed.cancelled)
+            .and_then(|it| lock(&self.workflow_handlers).remove(&it));
         for (name, payload) in own.into_iter().chain(
             of_workflow.map(|it| (it.task_type, RawValue::from_string(it.payload_json).ok())),
         ) {
@@ -172,7 +210,7 @@ impl Records {
                 on_dependency_failure: OnDependencyFailure::Run,
                 ..NewTask::default()
             };
-            insert(&mut tasks, &job.queue, task).failed = Some(failed.clone());
+            insert(tasks, &job.queue, task).failed = Some(failed.clone());
         }
     }
 

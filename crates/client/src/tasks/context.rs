@@ -29,6 +29,8 @@ pub struct Context<S = ()> {
     pub(super) state: S,
     /// Hooks and batches have none.
     pub(super) pass: Option<Arc<Pass>>,
+    /// The prefix of step names in the branch of a map.
+    pub(super) branch: String,
 }
 
 impl<S> Context<S> {
@@ -59,7 +61,7 @@ impl<S> Context<S> {
         self.last_attempt || self.max_attempts.is_some_and(|limit| (1..=failures).contains(&limit))
     }
 
-    /// Returns the job that has died or expired, if this one handles its failure.
+    /// Returns the job that has died, has expired or was cancelled, if this one is its handler.
     pub fn failure(&self) -> Option<&FailedTask> {
         self.failed.as_ref()
     }
@@ -73,8 +75,8 @@ impl<S> Context<S> {
         let parsed = parsed.map_err(|error| {
             TaskError::decline(format!("the input of {} is invalid: {error}", self.name()))
         })?;
-        let Self { task, app, input, pass, .. } = self;
-        Ok((Context { task, app, input, state, pass }, parsed))
+        let Self { task, app, input, pass, branch, .. } = self;
+        Ok((Context { task, app, input, state, pass, branch }, parsed))
     }
 }
 

@@ -17,6 +17,7 @@ use super::{BoxError, Context, Options, RunFailed, Task, TaskError};
 pub(super) type Function =
     Arc<dyn Fn(Vec<Context>) -> Boxed<Result<Vec<Ending>, TaskError>> + Send + Sync>;
 type RetryOn<E> = Arc<dyn Fn(&E) -> bool + Send + Sync>;
+type Handler<S> = Box<dyn FnOnce(S) -> Function + Send>;
 type Bind<S, E> = Box<dyn FnOnce(S, RetryOn<E>) -> Function + Send>;
 
 #[derive(Clone, Copy)]
@@ -40,7 +41,8 @@ pub struct Definition<S, E> {
     batch: Option<Batch>,
     bind: Option<Bind<S, E>>,
     retry_on: RetryOn<E>,
-    on_failure: Option<Box<dyn FnOnce(S) -> Function + Send>>,
+    on_failure: Option<Handler<S>>,
+    on_cancel: Option<Handler<S>>,
 }
 
 impl<I: DeserializeOwned + Send + 'static, O: Serialize + 'static> Task<I, O> {
@@ -86,6 +88,7 @@ impl<I: DeserializeOwned + Send + 'static, O: Serialize + 'static> Task<I, O> {
             bind,
             retry_on: Arc::new(|_| true),
             on_failure: None,
+            on_cancel: None,
         }
     }
 }
@@ -120,16 +123,37 @@ impl<S: Clone + Send + Sync + 'static, E> Definition<S, E> {
         }
     }
 
-    /// Returns the task and its failure handler, each with the type of its jobs.
+    /// Sets the function that runs after a job was cancelled. It gets the same input, and can read
+    /// [`Context::recorded_runs`]. All nodes need format level 4.
+    pub fn on_cancel<I, X, F>(
+        self,
+        handler: impl Fn(Context<S>, I) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        I: DeserializeOwned + Send + 'static,
+        X: Into<BoxError> + 'static,
+        F: Future<Output = Result<(), X>> + Send + 'static,
+    {
+        let bind = for_one(handler);
+        Self {
+            options: self.options.on_cancel(true),
+            on_cancel: Some(Box::new(|state| bind(state, Arc::new(|_| true)))),
+            ..self
+        }
+    }
+
+    /// Returns the task and its failure task, each with the type of its jobs.
     pub(super) fn bind(
         self,
         state: &S,
     ) -> impl Iterator<Item = (String, DeclaredTask)> + use<S, E> {
-        let Self { name, options, batch, bind, retry_on, on_failure } = self;
-        let handler = on_failure.map(|bind| {
+        let Self { name, options, batch, bind, retry_on, on_failure, on_cancel } = self;
+        let [on_failure, on_cancel] =
+            [on_failure, on_cancel].map(|bind| Some(bind?(state.clone())));
+        let handler = (on_failure.is_some() || on_cancel.is_some()).then(|| {
             let task = DeclaredTask {
                 options: Options::new(),
-                function: Some(bind(state.clone())),
+                function: Some(either(on_failure, on_cancel)),
                 batch: None,
             };
             (format!("{name}{FAILURE_SUFFIX}"), task)
@@ -137,6 +161,21 @@ impl<S: Clone + Send + Sync + 'static, E> Definition<S, E> {
         let function = bind.map(|bind| bind(state.clone(), retry_on));
         handler.into_iter().chain([(name, DeclaredTask { options, function, batch })])
     }
+}
+
+/// The jobs of both handlers have one type.
+fn either(on_failure: Option<Function>, on_cancel: Option<Function>) -> Function {
+    Arc::new(move |tasks| {
+        let is_cancelled = tasks[0].failure().is_some_and(|it| it.cancelled);
+        let (name, handler) =
+            if is_cancelled { ("on_cancel", &on_cancel) } else { ("on_failure", &on_failure) };
+        match handler {
+            Some(handler) => handler(tasks),
+            None => Box::pin(async move {
+                Err(TaskError::decline(format!("this worker has no `{name}` for the task")))
+            }),
+        }
+    })
 }
 
 fn for_one<S, I, O, E, F>(
@@ -194,9 +233,11 @@ where
 }
 
 fn judged<E: Into<BoxError> + 'static>(mut error: E, retry_on: &RetryOn<E>) -> TaskError {
-    RunFailed::reveal_cause(&mut error);
-    let (is_retried, mut error) = (retry_on(&error), TaskError::new(error));
-    if error.decision == Decision::Retry && !is_retried {
+    let revealed = RunFailed::reveal_cause(&mut error);
+    let (is_retried, cause) = (retry_on(&error), TaskError::new(error));
+    let is_excluded = cause.decision == Decision::Retry && !is_retried;
+    let mut error = revealed.unwrap_or(cause);
+    if is_excluded {
         error.decision = Decision::Dead;
     }
     error

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ferry_api::{InvalidField, TaskDocument, Wake};
 
+use super::RunFailed;
 use crate::Error;
 
 /// Any error. A function can return everything that converts to it, such as `anyhow::Error`.
@@ -19,6 +20,8 @@ pub struct TaskError {
     pub(super) text: String,
     #[source]
     pub(super) decision: Decision,
+    /// The number of the step's failure that has caused it, in its pass.
+    pub(super) failure: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,12 +36,20 @@ pub(super) enum Decision {
     Dead,
     #[error("the job waits for a newer worker")]
     Decline,
-    /// A child has failed. Each pass numbers its failed calls.
+    /// A step has failed, and a plain retry cannot help. Its pass decides the rest.
     #[error("the job is not retried")]
-    Restart { call: usize },
+    Final { failure: usize },
     /// No function or hook sees this.
     #[error("the job waits in a step")]
     Wait(Option<Duration>, Wake),
+    #[error("the job starts over")]
+    StartOver,
+}
+
+impl Decision {
+    pub(super) const fn failure(self) -> Option<usize> {
+        if let Self::Final { failure } = self { Some(failure) } else { None }
+    }
 }
 
 impl TaskError {
@@ -49,14 +60,31 @@ impl TaskError {
 
     pub(super) fn of(error: &(dyn StdError + 'static)) -> Self {
         let (mut texts, mut decision) = (Vec::new(), Decision::Retry);
+        let mut failure = None;
         for cause in std::iter::successors(Some(error), |it| (*it).source()).take(20) {
+            failure = failure
+                .or_else(|| cause.downcast_ref::<RunFailed>()?.failure())
+                .or_else(|| cause.downcast_ref::<Self>()?.failure);
             match cause.downcast_ref() {
                 Some(found) => decision = *found,
                 None => texts.push(cause.to_string()),
             }
         }
         texts.dedup();
-        Self { text: texts.join(": "), decision }
+        Self { text: texts.join(": "), decision, failure: decision.failure().or(failure) }
+    }
+
+    pub(super) const fn decided(text: String, decision: Decision) -> Self {
+        Self { text, decision, failure: None }
+    }
+
+    /// Starts another pass at once. The attempt does not count.
+    pub(super) const fn release() -> Self {
+        Self::decided(String::new(), Decision::Wait(Some(Duration::ZERO), Wake::new(None, None)))
+    }
+
+    pub(super) const fn is_fatal(&self) -> bool {
+        matches!(self.decision, Decision::Dead | Decision::Final { .. })
     }
 
     /// Makes the job dead at once.
@@ -71,11 +99,11 @@ impl TaskError {
 
     /// Runs the job again later. The attempt does not count.
     pub fn snooze(delay: Duration) -> Self {
-        Self { text: "snoozed".into(), decision: Decision::Snooze(delay) }
+        Self::decided("snoozed".into(), Decision::Snooze(delay))
     }
 
     pub(super) fn decline(reason: impl Display) -> Self {
-        Self { text: reason.to_string(), decision: Decision::Decline }
+        Self::decided(reason.to_string(), Decision::Decline)
     }
 }
 

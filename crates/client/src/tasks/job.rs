@@ -67,7 +67,10 @@ impl<O> Job<O> {
     /// Cancels the job, even if it is running, and the rest of its workflow. Returns false if it has
     /// finished.
     pub async fn cancel(&self) -> Result<bool, Error> {
-        let (client, task) = (self.app.client()?, self.status().await?);
+        if let Some(captured) = &self.app.records {
+            return captured.cancel(self.id);
+        }
+        let (client, task) = (&self.app.client, self.status().await?);
         match task.workflow {
             _ if is_finished(&task) => Ok(false),
             Some(workflow) => was_allowed(client.cancel_workflow(workflow).await),
@@ -78,7 +81,10 @@ impl<O> Job<O> {
     /// Runs the job again if it is dead, or else the dead steps of its workflow. Returns false if
     /// nothing was dead.
     pub async fn retry(&self) -> Result<bool, Error> {
-        let (client, task) = (self.app.client()?, self.status().await?);
+        if let Some(captured) = &self.app.records {
+            return Ok(captured.retry(captured.end(self.id)?.id));
+        }
+        let (client, task) = (&self.app.client, self.status().await?);
         let dead = match task.workflow.filter(|_| task.state != TaskState::Dead) {
             Some(workflow) => self.dead_steps(workflow).await?,
             None => vec![self.id],
@@ -88,6 +94,12 @@ impl<O> Job<O> {
             was_dead |= was_allowed(client.retry(id).await)?;
         }
         Ok(was_dead)
+    }
+
+    /// Runs a dead job again without the records of a step and of all later ones. `occurrence` is the
+    /// number of earlier steps with that name. Returns false if the job is not dead.
+    pub async fn retry_from(&self, step: &str, occurrence: u32) -> Result<bool, Error> {
+        was_allowed(self.app.client()?.retry_from(self.id, step, occurrence).await)
     }
 
     /// Returns the finished job, or the dead step that stalls its workflow.

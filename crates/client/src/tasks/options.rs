@@ -79,6 +79,8 @@ impl Options {
         unique_ends(event: UniqueEnd) ["unique_ends"] = event;
         /// Asks for a failure handler that another program has.
         on_failure(is_wanted: bool) ["on_failure"] = is_wanted;
+        /// Asks for a handler of cancellations that another program has.
+        on_cancel(is_wanted: bool) ["on_cancel"] = is_wanted;
         /// Adds a label for finding the job.
         label(name: &str, value: &str) ["labels"][name] = value;
         /// Jobs that must succeed first.

@@ -48,7 +48,9 @@ impl<I, O> Task<I, O> {
 }
 
 /// Wraps an input that a worker could take for a list of arguments.
-fn payload_of<I: Serialize + DeserializeOwned>(input: &I) -> serde_json::Result<Box<RawValue>> {
+pub(super) fn payload_of<I: Serialize + DeserializeOwned>(
+    input: &I,
+) -> serde_json::Result<Box<RawValue>> {
     let json = raw_json(input)?;
     serde_json::from_str::<I>(json.get())?;
     match json.get().contains(r#"args""#) {
@@ -100,6 +102,10 @@ impl<O> Clone for Step<O> {
 }
 
 impl<O> Step<O> {
+    pub(super) fn untyped(self) -> Step<()> {
+        Step { call: self.call, on_failure: self.on_failure, result: PhantomData }
+    }
+
     /// Changes options of the task for this call.
     pub fn options(mut self, options: Options) -> Self {
         let own = &mut Arc::make_mut(&mut self.call).options;

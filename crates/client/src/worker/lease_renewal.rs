@@ -22,13 +22,17 @@ pub(super) async fn run(
     work: impl Future<Output = Outcome>,
 ) -> Option<Outcome> {
     let lease = task.lease.as_ref()?;
-    let outcome = tokio::select! {
+    let work = std::pin::pin!(work);
+    let work = async { work.await.with_report(task.whole_report(client).await) };
+    tokio::select! {
         // Handlers that finish at once need no timers.
         biased;
-        outcome = work => outcome,
-        () = renew_until_lost(client, task, lease) => return None,
-    };
-    Some(outcome.with_report(task.report()))
+        outcome = work => Some(outcome),
+        () = renew_until_lost(client, task, lease) => {
+            // The handler of the cancellation starts once the lease is settled.
+            (task.on_cancel && task.was_cancelled()).then_some(Outcome::Released)
+        }
+    }
 }
 
 async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocument) {
@@ -51,10 +55,15 @@ async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocu
             }
         };
         reports.mark_unchanged();
-        let report = if has_new_report { task.report() } else { None };
+        let report = if has_new_report { task.whole_report(client).await } else { None };
         let request = ExtendRequest { report, ..ExtendRequest::default() };
         match client.extend(lease.id, &request).timeout(duration).await {
-            Ok(extended) if extended.cancelled => return task.note_cancellation(),
+            Ok(extended) if extended.cancelled => {
+                task.note_cancellation();
+                if !task.outlasts_cancellation() {
+                    return;
+                }
+            }
             // The lease is not lost. It is extended without the report.
             Err(Error::Refused(problem))
                 if request.report.is_some() && rejects_content(&problem) =>

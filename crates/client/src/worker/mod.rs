@@ -255,11 +255,18 @@ impl Worker {
         };
         let outcome = outcome.within_limits();
         self.report(Event::Handled(&task, &outcome));
+        if matches!(outcome, Outcome::Released)
+            && let Some(request) = task.take_start_over()
+        {
+            return Box::pin(self.start_over(lease, request)).await;
+        }
         let mut action = outcome.into();
         if let Action::Release(release) = &mut action {
             *release = *task.release();
             // A release cannot carry the report, which people look at while the task waits.
-            if let report @ Some(_) = release.wake.and_then(|_| task.report()) {
+            if release.wake.is_some()
+                && let report @ Some(_) = task.whole_report(&self.client).await
+            {
                 let request = ExtendRequest { report, ..ExtendRequest::default() };
                 let _ = self.client.extend(lease, &request).timeout(REPORT_TIMEOUT).await;
             }

@@ -3,13 +3,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ferry_api::{NackRequest, ReleaseRequest, Report, TaskDocument, Wake};
+use ferry_api::{
+    NackRequest, ReleaseRequest, Report, ReportDocument, StartOver, TaskDocument, Wake,
+};
 use ferry_types::limits::DELAY_MAX;
 use serde::Serialize;
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 
-use super::Outcome;
-use crate::Error;
+use super::{Outcome, REPORT_TIMEOUT};
+use crate::{Client, Error};
 
 /// A task whose handler runs. The handler can report its progress and its log, which are sent when
 /// the lease is extended and when the attempt ends.
@@ -23,7 +25,10 @@ pub struct RunningTask {
 #[derive(Debug, Default)]
 struct End {
     release: Mutex<ReleaseRequest>,
+    start_over: Mutex<Option<StartOver>>,
+    earlier_report: OnceCell<Option<ReportDocument>>,
     is_cancelled: AtomicBool,
+    has_running_step: AtomicBool,
 }
 
 impl RunningTask {
@@ -74,6 +79,14 @@ impl RunningTask {
         Outcome::Released
     }
 
+    /// Returns the outcome that runs the task again with a new payload. If the cluster rejects that,
+    /// the attempt fails. All nodes need format level 4.
+    #[must_use]
+    pub fn start_over(&self, request: StartOver) -> Outcome {
+        *self.end.start_over.lock().unwrap_or_else(PoisonError::into_inner) = Some(request);
+        Outcome::Released
+    }
+
     /// Returns the outcome for a task that only a newer worker can run, such as one of an unknown
     /// type. Its attempts do not count until workers have declined it for `limit`.
     #[must_use]
@@ -87,7 +100,20 @@ impl RunningTask {
         self.end.is_cancelled.load(Ordering::Relaxed)
     }
 
-    pub(super) fn note_cancellation(&self) {
+    pub(crate) fn take_start_over(&self) -> Option<StartOver> {
+        self.end.start_over.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    pub(crate) fn set_has_running_step(&self, has_one: bool) {
+        self.end.has_running_step.store(has_one, Ordering::Relaxed);
+    }
+
+    /// The handler of a cancellation must see the result of a durable step that was running.
+    pub(super) fn outlasts_cancellation(&self) -> bool {
+        self.on_cancel && self.end.has_running_step.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_cancellation(&self) {
         self.end.is_cancelled.store(true, Ordering::Relaxed);
     }
 
@@ -99,6 +125,35 @@ impl RunningTask {
     pub fn report(&self) -> Option<Report> {
         let report = self.report.borrow();
         (report.progress.is_some() || !report.log.is_empty()).then(|| report.clone())
+    }
+
+    /// Returns the report to send. It continues the one that the attempt had before a durable wait,
+    /// if the worker may read that.
+    pub(super) async fn whole_report(&self, client: &Client) -> Option<Report> {
+        if self.records == 0 {
+            return self.report();
+        }
+        self.report()?;
+        let read = || async {
+            client.task_result(self.id, Duration::ZERO).timeout(REPORT_TIMEOUT).await.ok()?.report
+        };
+        self.report_after(Box::pin(self.end.earlier_report.get_or_init(read)).await.as_ref())
+    }
+
+    /// Adds to an earlier report of the attempt. Leaves out the lines that this pass has repeated.
+    pub(crate) fn report_after(&self, earlier: Option<&ReportDocument>) -> Option<Report> {
+        let mut report = self.report()?;
+        if let Some(earlier) = earlier.filter(|it| it.attempt == self.attempt) {
+            for line in &earlier.log {
+                if let Some(repeated) = report.log.iter().position(|it| it == line) {
+                    report.log.remove(repeated);
+                }
+            }
+            report.log.splice(..0, earlier.log.clone());
+            report.progress = report.progress.or_else(|| earlier.progress.clone());
+            report.truncate_log();
+        }
+        Some(report)
     }
 
     /// Returns a receiver that notices all reports, including those before this call.

@@ -3,14 +3,17 @@
 
 use std::time::Duration;
 
-use ferry_api::{AckRequest, Action, Code, NackRequest, Problem, SettledItem, Settlement};
+use ferry_api::{
+    AckRequest, Action, Code, NackRequest, Problem, SettledItem, Settlement, StartOver,
+};
+use ferry_types::LeaseId;
 use ferry_types::limits::{ERROR_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use serde_json::value::RawValue;
 use tokio::sync::watch;
 
 use super::running_task::bounded_millis;
 use super::{Event, Outcome, Worker};
-use crate::Error;
+use crate::{Error, Request};
 
 impl Outcome {
     /// Applies the size limits of the API. A node may close the connection during a request that is
@@ -132,6 +135,42 @@ impl Worker {
         }
     }
 
+    /// Sends the release that a list of settlements cannot contain. Returns a nack if it is rejected.
+    pub(super) async fn start_over(
+        &self,
+        lease: LeaseId,
+        request: StartOver,
+    ) -> Option<Settlement> {
+        let mut used_key = None;
+        let error = loop {
+            let release = self.client.start_over(lease, request.clone());
+            let error = match used_key.iter().cloned().fold(release, Request::key).await {
+                Ok(settled) => {
+                    let (state, attempt) = (Some(settled.state), Some(settled.attempt));
+                    self.report_settled(&[SettledItem { state, attempt, ..item(lease, 200) }]);
+                    return None;
+                }
+                Err(error @ (Error::Refused(_) | Error::Invalid(_))) => break error,
+                Err(error) => error,
+            };
+            if let Error::Unknown { key, .. } = &error {
+                used_key.clone_from(key);
+            }
+            let _ = self.pause_before_retry(error).await;
+        };
+        let advice = if error.has_code(Code::UnknownField) {
+            " without format level 4 on all nodes"
+        } else {
+            ""
+        };
+        let dead = matches!(&error, Error::Refused(problem) if rejects_content(problem));
+        let error = Some(format!("the task cannot start over{advice}: {error}"));
+        Some(Settlement {
+            lease,
+            action: Action::Nack(NackRequest { error, dead, ..NackRequest::default() }),
+        })
+    }
+
     pub(super) fn report_settled(&self, items: &[SettledItem]) {
         items.iter().for_each(|item| self.report(Event::Settled(item)));
     }
@@ -168,12 +207,17 @@ fn without_retry(error: String) -> NackRequest {
 }
 
 fn rejected(settlement: &Settlement, problem: &Problem) -> SettledItem {
+    let (code, detail) = (Some(problem.code), Some(problem.detail.clone()));
+    SettledItem { code, detail, ..item(settlement.lease, problem.status) }
+}
+
+const fn item(lease: LeaseId, status: u16) -> SettledItem {
     SettledItem {
-        lease: settlement.lease,
-        status: problem.status,
-        code: Some(problem.code),
-        detail: Some(problem.detail.clone()),
-        task: Some(settlement.lease.task),
+        lease,
+        status,
+        code: None,
+        detail: None,
+        task: Some(lease.task),
         state: None,
         attempt: None,
         expires_at: None,

@@ -141,16 +141,6 @@ async fn steps_that_cannot_work_end_the_function() -> Outcome {
 }
 
 #[tokio::test]
-async fn concurrent_steps_cannot_share_a_name() -> Outcome {
-    let ended = ending(|job| async move {
-        let _ = tokio::join!(job.run("a", |_| count(&job)), job.run("a", |_| count(&job)));
-        Ok(0)
-    });
-    assert!(ended.await?.contains("its own name"));
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_run_that_its_function_has_dropped_does_not_run_again() -> Outcome {
     let ended = ending(|job| async move {
         let begun = tokio::sync::Notify::new();
@@ -166,25 +156,6 @@ async fn a_run_that_its_function_has_dropped_does_not_run_again() -> Outcome {
         Ok(0)
     });
     assert!(ended.await?.contains("has dropped it"));
-    Ok(())
-}
-
-#[tokio::test]
-async fn branches_cannot_share_a_name_even_if_its_uses_never_overlap() -> Outcome {
-    let ended = ending(|job| async move {
-        let late = async {
-            job.sleep("nap", DAY).await;
-            job.run("charge", |_| count(&job)).await
-        };
-        let long = async {
-            for name in ["a", "b", "c", "d", "charge"] {
-                job.run(name, |_| count(&job)).await?;
-            }
-            Ok(())
-        };
-        Ok(tokio::try_join!(late, long)?.0)
-    });
-    assert!(ended.await?.contains("its own name"));
     Ok(())
 }
 

@@ -8,5 +8,6 @@ mod outcomes;
 mod registered;
 mod rejections;
 mod security;
+mod steps;
 mod tasks;
 mod worker;

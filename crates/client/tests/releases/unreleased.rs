@@ -2,7 +2,9 @@
 
 use ferry_client::api::routes::{self, Route};
 use ferry_client::api::{Code, MoveList, MoveStatus};
-use ferry_client::types::{QueueName, Timestamp};
+use ferry_client::api::{RecordList, Settled, StartOver, TaskDocument};
+use ferry_client::tasks::{Options, RecordedRun, StepRetry};
+use ferry_client::types::{LeaseId, QueueName, TaskId, Timestamp};
 use ferry_client::{Client, Request};
 
 constants! {
@@ -10,6 +12,7 @@ constants! {
 }
 
 fields! {
+    RecordedRun { name: String, occurrence: u32, value: serde_json::Value }
     MoveList { moves: Vec<MoveStatus> }
     MoveStatus {
         started_at: Timestamp, to: Option<QueueName>, per_second: u32, moved: u64, running: bool,
@@ -18,5 +21,13 @@ fields! {
 }
 
 methods! {
+    Client {
+        retry_from(&Client, TaskId, &str, u32) -> Request<TaskDocument>;
+        retry_children(&Client, LeaseId, &[TaskId]) -> Request<Settled>;
+        start_over(&Client, LeaseId, StartOver) -> Request<Settled>;
+        failed_records(&Client, LeaseId) -> Request<RecordList>;
+    }
+    Options { on_cancel(Options, bool) -> Options; }
+    StepRetry { new() -> StepRetry; attempts(StepRetry, u32) -> StepRetry; }
     Client { moves(&Client, &QueueName) -> Request<MoveList>; }
 }

@@ -1,17 +1,18 @@
 //! The step that starts children, and waits for them.
 
-use ferry_api::{ChildrenRequest, RecordKind};
+use ferry_api::ChildrenRequest;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::history::{History, Identity, has_failed};
-use super::pass::{Pass, Pause, Stop};
+use super::history::{Record, StepId};
+use super::matching::{Call, Member};
+use super::pass::Pass;
 use super::recorder::unrecordable;
+use super::step::Demand;
 use super::{ChildFailed, recorded_result};
 use crate::client;
-use crate::tasks::errors::Decision;
 use crate::tasks::producer::next_batch;
-use crate::tasks::{Context, Group, Step};
+use crate::tasks::{Context, Group, Step, TaskError};
 
 /// A [`Step`] or a [`Group`] for [`Context::call`]. Each child returns an `O`, and the call an `R`.
 #[derive(Debug)]
@@ -38,95 +39,80 @@ impl<S> Context<S> {
     ///
     /// # Errors
     /// The first child that has not succeeded.
-    pub async fn call<O: DeserializeOwned, R>(
+    pub fn call<O: DeserializeOwned, R>(
         &self,
         name: &str,
         children: impl Into<Children<O, R>>,
-    ) -> Result<R, ChildFailed> {
-        let (pass, Children { steps, combine }) = (self.pass(), children.into());
-        let called =
-            pass.perform(RecordKind::Children, name, |id, history| pass.call(id, history, &steps));
-        called.await.map(combine)
+    ) -> impl Future<Output = Result<R, ChildFailed>> {
+        let (ticket, Children { steps, combine }) = (self.ticket(), children.into());
+        async move {
+            let step = self.begin(ticket, name, Demand::Call(Call::new(steps)));
+            let outcomes =
+                step.ending().await.map_err(|it| ChildFailed::new(self.prefixed(name), it))?;
+            let error = match results(name, &outcomes) {
+                Ok(results) => return Ok(combine(results)),
+                Err(error) => error,
+            };
+            step.pass.halt(error).await
+        }
     }
+}
+
+fn results<O: DeserializeOwned>(name: &str, outcomes: &[Record]) -> Result<Vec<O>, TaskError> {
+    if outcomes.iter().any(|it| it.omitted) {
+        return Err(unrecordable(format!("the results of {name:?} do not fit into the records")));
+    }
+    outcomes.iter().map(|it| recorded_result(name, it)).collect()
 }
 
 struct Batch {
     request: ChildrenRequest,
     trace: Option<String>,
-    positions: Vec<usize>,
+    members: Vec<Member>,
 }
 
 impl Pass {
-    async fn call<O: DeserializeOwned>(
-        &self,
-        id: Identity,
-        history: &History,
-        steps: &[Step<O>],
-    ) -> Result<Result<Vec<O>, ChildFailed>, Stop> {
-        let missing: Vec<_> =
-            (0..steps.len()).filter(|at| history.child(&id, *at).is_none()).collect();
-        let mut batches = self.batches(&id, &missing, steps)?;
+    /// Returns false if the cluster has no room for a child.
+    pub(super) async fn enqueue(&self, id: &StepId, members: &[Member]) -> Result<bool, TaskError> {
+        let mut batches = self.batches(id, members)?;
         while !batches.is_empty() {
-            let Batch { request, trace, positions } = batches.remove(0);
-            match self.start(request, trace).await {
-                // The batch may be larger than the queue can ever hold.
-                Err(Stop::Pause(_)) if positions.len() > 1 => {
-                    for half in positions.rchunks(positions.len().div_ceil(2)) {
-                        batches.splice(..0, self.batches(&id, half, steps)?);
-                    }
-                }
-                started => started?,
+            let Batch { request, trace, members } = batches.remove(0);
+            if self.start_children(request, trace).await? {
+                continue;
+            }
+            if members.len() == 1 {
+                return Ok(false);
+            }
+            // The batch may be larger than the queue can ever hold.
+            for half in members.rchunks(members.len().div_ceil(2)) {
+                batches.splice(..0, self.batches(id, half)?);
             }
         }
-        let outcomes: Vec<_> = (0..steps.len())
-            .filter_map(|at| history.outcomes.get(history.child(&id, at)?))
-            .collect();
-        if outcomes.len() < steps.len() {
-            let total = history.outcomes.len() + steps.len() - outcomes.len();
-            return Err(Stop::Pause(Pause { outcomes: Some(total as u32), ..Pause::default() }));
-        }
-        if let Some((position, failed)) = outcomes.iter().enumerate().find(|it| has_failed(it.1)) {
-            let mut state = self.state();
-            state.failed_calls.push(id.clone());
-            return Ok(Err(ChildFailed {
-                name: id.name,
-                position,
-                id: failed.task,
-                state: failed.state,
-                error: failed.error.clone(),
-                decision: Decision::Restart { call: state.failed_calls.len() - 1 },
-            }));
-        }
-        if outcomes.iter().any(|it| it.omitted) {
-            let reason = format!("the results of {:?} do not fit into the records", id.name);
-            return Err(unrecordable(reason).into());
-        }
-        let results = outcomes.iter().map(|it| recorded_result(&id.name, it.value.as_deref()));
-        Ok(Ok(results.collect::<Result<_, _>>()?))
+        Ok(true)
     }
 
-    /// Checks the children at some positions, and returns their requests.
-    fn batches<O>(
-        &self,
-        id: &Identity,
-        positions: &[usize],
-        steps: &[Step<O>],
-    ) -> Result<Vec<Batch>, Stop> {
-        let mut missing = Vec::new();
-        for &at in positions {
-            missing.push((at, self.app.declared.single(&steps[at]).map_err(unrecordable)?));
+    /// Checks children, and returns their requests.
+    fn batches(&self, id: &StepId, members: &[Member]) -> Result<Vec<Batch>, TaskError> {
+        let mut planned = Vec::new();
+        for member in members {
+            planned.push((
+                member.clone(),
+                self.app.declared.single(&member.step).map_err(unrecordable)?,
+            ));
         }
-        missing.sort_by(|one, other| one.1.queue.cmp(&other.1.queue));
-        let (positions, tasks): (Vec<_>, Vec<_>) = missing.into_iter().unzip();
+        planned.sort_by(|one, other| one.1.queue.cmp(&other.1.queue));
+        let (members, tasks): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
         let (mut batches, mut done) = (Vec::new(), 0);
         while let rest @ [first, ..] = &tasks[done..] {
             let mut request = ChildrenRequest::new(&id.name, first.queue.clone(), next_batch(rest));
-            let positions = positions[done..][..request.tasks.len()].to_vec();
-            let value = json!({"positions": positions});
+            let members = members[done..][..request.tasks.len()].to_vec();
+            let (positions, digests): (Vec<_>, Vec<_>) =
+                members.iter().map(|it| (it.position, &it.digest)).unzip();
+            let value = json!({"positions": positions, "digests": digests});
             (request.occurrence, request.value) = (id.occurrence, Some(client::json(&value)));
             request.check().map_err(unrecordable)?;
             done += request.tasks.len();
-            batches.push(Batch { request, trace: first.traceparent.clone(), positions });
+            batches.push(Batch { request, trace: first.traceparent.clone(), members });
         }
         Ok(batches)
     }

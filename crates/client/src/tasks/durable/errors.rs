@@ -8,10 +8,36 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferry_api::TaskState;
 use ferry_types::TaskId;
-use ferry_types::limits::ERROR_BYTES_MAX;
+use serde::de::DeserializeOwned;
 
-use crate::tasks::BoxError;
+use super::decode;
+use super::history::{Record, has_failed};
 use crate::tasks::errors::Decision;
+use crate::tasks::{BoxError, TaskError};
+
+/// Ties an error to its failure in the pass.
+#[derive(Debug)]
+pub(super) struct Mark {
+    decision: Decision,
+    message: String,
+    outcomes: Vec<Record>,
+    is_final: AtomicBool,
+}
+
+impl Mark {
+    pub(super) const fn new(failure: usize, message: String, outcomes: Vec<Record>) -> Self {
+        Self {
+            decision: Decision::Final { failure },
+            message,
+            outcomes,
+            is_final: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn make_final(&self) {
+        self.is_final.store(true, Ordering::Relaxed);
+    }
+}
 
 /// The function of a [`run`](crate::tasks::Context::run) has failed. Its error is the source of this
 /// one until the failure is final.
@@ -23,31 +49,32 @@ pub struct RunFailed {
     /// The error with its causes. Unlike the source, it is the same in each pass.
     pub message: String,
     cause: Option<BoxError>,
-    pub(super) is_final: Arc<AtomicBool>,
+    mark: Arc<Mark>,
 }
 
 impl RunFailed {
-    pub(super) fn new(name: &str, mut message: String, cause: BoxError) -> Self {
-        message.truncate(message.floor_char_boundary(ERROR_BYTES_MAX));
-        Self { name: name.into(), message, cause: Some(cause), is_final: Arc::default() }
+    pub(super) fn new(name: String, cause: Option<BoxError>, mark: Arc<Mark>) -> Self {
+        Self { name, message: mark.message.clone(), cause, mark }
     }
 
-    pub(super) fn recorded(name: &str, message: String) -> Self {
-        Self { name: name.into(), message, cause: None, is_final: Arc::new(true.into()) }
+    /// Replaces a `BoxError` of this type with its cause, and returns the end of the attempt.
+    pub(in crate::tasks) fn reveal_cause(error: &mut dyn Any) -> Option<TaskError> {
+        let error = error.downcast_mut::<BoxError>()?;
+        let failed = error.downcast_mut::<Self>()?;
+        let ending = TaskError::of(
+            failed.open_cause().map_or(failed as &(dyn StdError + 'static), |it| &**it),
+        );
+        let ending = TaskError { failure: failed.failure(), ..ending };
+        *error = failed.cause.take()?;
+        Some(ending)
     }
 
-    /// Replaces a `BoxError` of this type with its cause, if a retry can help.
-    pub(in crate::tasks) fn reveal_cause(error: &mut dyn Any) {
-        if let Some(error) = error.downcast_mut::<BoxError>()
-            && let Some(Self { cause, is_final, .. }) = error.downcast_mut()
-            && let Some(cause) = cause.take_if(|_| !is_final.load(Ordering::Relaxed))
-        {
-            *error = cause;
-        }
+    pub(in crate::tasks) fn failure(&self) -> Option<usize> {
+        self.mark.decision.failure()
     }
 
     fn open_cause(&self) -> Option<&BoxError> {
-        self.cause.as_ref().filter(|_| !self.is_final.load(Ordering::Relaxed))
+        self.cause.as_ref().filter(|_| !self.mark.is_final.load(Ordering::Relaxed))
     }
 }
 
@@ -64,18 +91,13 @@ impl StdError for RunFailed {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self.open_cause() {
             Some(cause) => Some(&**cause),
-            None => Some(&Decision::Dead),
+            None => Some(&self.mark.decision),
         }
     }
 }
 
 /// A child of a [`call`](crate::tasks::Context::call) has not succeeded.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error(
-    "child {position} of the step {name:?} is {}{}",
-    .state.map_or("deleted".into(), |state| state.to_string()),
-    .error.as_ref().map(|error| format!(": {error}")).unwrap_or_default()
-)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ChildFailed {
     /// The name of the step.
@@ -88,6 +110,48 @@ pub struct ChildFailed {
     pub state: Option<TaskState>,
     /// One line of its error.
     pub error: Option<String>,
-    #[source]
-    pub(super) decision: Decision,
+    mark: Arc<Mark>,
+}
+
+impl ChildFailed {
+    pub(super) fn new(name: String, mark: Arc<Mark>) -> Self {
+        let position =
+            mark.outcomes.iter().position(|it| has_failed(it)).expect("a child has failed");
+        let failed = &mark.outcomes[position];
+        Self {
+            name,
+            position,
+            id: failed.task,
+            state: failed.state,
+            error: failed.error.clone(),
+            mark,
+        }
+    }
+
+    /// Returns the results of the group, with `None` for each child that has not succeeded.
+    ///
+    /// # Errors
+    /// A result does not fit its type, or did not fit into the records.
+    pub fn results<O: DeserializeOwned>(&self) -> serde_json::Result<Vec<Option<O>>> {
+        let results = self.mark.outcomes.iter().map(|it| match (has_failed(it), it.omitted) {
+            (true, _) => Ok(None),
+            (false, true) => Err(serde::de::Error::custom("a result did not fit into the records")),
+            (false, false) => decode(it.value.as_deref()).map(Some),
+        });
+        results.collect()
+    }
+}
+
+impl fmt::Display for ChildFailed {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = self.state.map_or("deleted".into(), |state| state.to_string());
+        write!(out, "child {} of the step {:?} is {state}", self.position, self.name)?;
+        self.error.iter().try_for_each(|error| write!(out, ": {error}"))
+    }
+}
+
+impl StdError for ChildFailed {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        Some(&self.mark.decision)
+    }
 }

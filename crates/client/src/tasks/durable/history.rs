@@ -1,36 +1,55 @@
-//! The records that a task had at the start of a pass.
+//! The records of a task, by their steps.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_api::{NewRecord, RecordDocument, RecordKind, RecordList, TaskState};
 use ferry_types::Timestamp;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::decode;
 use crate::client;
-use crate::tasks::lock;
 
-/// Identifies a step among the steps of its method.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Identity {
+pub(super) const ORDER: &str = "$ferry:order";
+pub(super) const AGAIN: &str = "$ferry:again";
+pub(super) const RETRY: &str = "$ferry:retry";
+pub(super) const REVIVED: &str = "$ferry:revived";
+
+pub(super) type Record = Arc<RecordDocument>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Method {
+    Run,
+    Sleep,
+    Wait,
+    Call,
+}
+
+/// Its JSON is a list of its fields.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub(super) struct StepId {
+    pub(super) method: Method,
     pub(super) name: String,
     pub(super) occurrence: u32,
 }
 
-impl Identity {
-    pub(super) fn record(&self, kind: RecordKind, value: Option<Value>) -> NewRecord {
-        let mut record = NewRecord::default();
-        (record.kind, record.name, record.occurrence) = (kind, self.name.clone(), self.occurrence);
-        record.value = value.as_ref().map(client::json);
-        record
-    }
+/// The position of an ending in the order in which the function sees them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Place {
+    /// At or after a rank.
+    Recorded(usize, Tie),
+    Fresh(Timestamp),
+}
 
-    pub(super) fn failure(&self, message: &str) -> NewRecord {
-        self.record(RecordKind::Failure, Some(json!({"type": "Error", "message": message})))
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tie {
+    Ranked,
+    Noted(usize),
+    Unnoted,
 }
 
 /// The values that libraries write for themselves.
@@ -39,8 +58,81 @@ impl Identity {
 pub(super) struct Details {
     ms: Option<u64>,
     positions: Vec<usize>,
+    digests: Vec<String>,
+    child: Option<u32>,
+    name: String,
+    occurrence: u32,
+    steps: Vec<StepId>,
+    trial: bool,
     pub(super) signal: Option<usize>,
     pub(super) message: String,
+    pub(super) retryable: Option<bool>,
+}
+
+/// The records of one step.
+#[derive(Debug, Default)]
+pub(super) struct Past {
+    /// A result or a decision.
+    pub(super) result: Option<(Place, Record)>,
+    /// Overrides a result: the function may have dropped the run while that was on its way.
+    pub(super) failure: Option<(Place, Record)>,
+    pub(super) note: Option<Place>,
+    /// The end of a sleep, of a timeout, or of the pause after a failed try.
+    pub(super) due_at: Option<Timestamp>,
+    pub(super) failed_tries: u32,
+    /// By their positions.
+    pub(super) children: BTreeMap<usize, Child>,
+    pub(super) trial: Option<Trial>,
+    /// The indexes of its first record, and of the one that has its failure or note.
+    first_index: usize,
+    failure_index: Option<usize>,
+}
+
+#[derive(Debug)]
+pub(super) struct Child {
+    pub(super) number: u32,
+    pub(super) digest: Option<String>,
+}
+
+/// A voided failure, with the records whose steps may have depended on it.
+#[derive(Debug)]
+pub(super) struct Trial {
+    pub(super) message: String,
+    indexes: Range<usize>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) steps: BTreeMap<StepId, Past>,
+    pub(super) signals: Vec<Record>,
+    /// The numbers of the signals that decisions have taken.
+    pub(super) taken: BTreeSet<usize>,
+    /// The index and the record, by the number of the child.
+    pub(super) outcomes: BTreeMap<u32, (usize, Record)>,
+    /// The next number of each child that has come back to life.
+    pub(super) revived: BTreeMap<u32, u32>,
+    /// The children whose failure does not count.
+    restarted: BTreeSet<u32>,
+    /// The part of the limit of records that is in use.
+    pub(super) used: usize,
+    pub(super) now: Timestamp,
+    length: usize,
+    ranks: usize,
+    notes: usize,
+    /// The notes of runs whose failure is not stored yet.
+    early_notes: BTreeMap<StepId, Place>,
+}
+
+impl StepId {
+    pub(super) fn record(&self, kind: RecordKind, value: Option<&Value>) -> NewRecord {
+        let mut record = new_record(kind, &self.name, value);
+        record.occurrence = self.occurrence;
+        record
+    }
+
+    pub(super) fn note(&self, after: usize) -> Value {
+        json!([self.method, self.name, self.occurrence, after])
+    }
 }
 
 impl Details {
@@ -49,83 +141,165 @@ impl Details {
     }
 }
 
-#[derive(Debug, Default)]
-pub(super) struct History {
-    pub(super) signals: Vec<RecordDocument>,
-    /// By the number of the child.
-    pub(super) outcomes: BTreeMap<u32, RecordDocument>,
-    first: BTreeMap<RecordKind, BTreeMap<Identity, RecordDocument>>,
-    /// The numbers of the children of each call, by their positions.
-    children: BTreeMap<Identity, BTreeMap<usize, u32>>,
-    taken: Mutex<BTreeSet<usize>>,
-    now: Timestamp,
-    read_at: Duration,
-}
-
 impl History {
-    pub(super) fn new(list: RecordList, read_at: Duration) -> Self {
-        let mut history = Self { now: list.now, read_at, ..Self::default() };
+    pub(super) fn new(list: RecordList) -> Self {
+        let mut history = Self { now: list.now, ..Self::default() };
         list.records.into_iter().for_each(|record| history.add(record));
-        let decisions = history.first.get(&RecordKind::Decision).into_iter().flatten();
-        history.taken =
-            Mutex::new(decisions.filter_map(|(_, it)| Details::of(it).signal).collect());
         history
     }
 
-    /// `Result` also finds a failure.
-    pub(super) fn find(&self, kind: RecordKind, id: &Identity) -> Option<&RecordDocument> {
-        self.first.get(&kind)?.get(id)
+    /// Follows a child through its restarts.
+    pub(super) fn current(&self, mut child: u32) -> u32 {
+        while let Some(next) = self.revived.get(&child).filter(|_| self.must_restart(child)) {
+            child = *next;
+        }
+        child
     }
 
-    pub(super) fn child(&self, id: &Identity, position: usize) -> Option<&u32> {
-        self.children.get(id)?.get(&position)
+    pub(super) fn must_restart(&self, child: u32) -> bool {
+        self.restarted.contains(&child) && self.failure_of(child).is_some()
     }
 
-    /// Uses up the oldest signal that a wait can take, and returns its number.
-    pub(super) fn take_signal(
-        &self,
-        names: &[&str],
-        begun: Option<&RecordDocument>,
-    ) -> Option<usize> {
-        let (end, mut taken) =
-            (begun.and_then(end_of).unwrap_or(Timestamp::MAX), lock(&self.taken));
-        self.signals.iter().enumerate().position(|(number, signal)| {
-            names.contains(&signal.name.as_str()) && signal.at <= end && taken.insert(number)
-        })
+    pub(super) fn has_early_note(&self, id: &StepId) -> bool {
+        self.early_notes.contains_key(id)
     }
 
-    /// Only the clock of the cluster ends a sleep or a timeout.
-    pub(super) fn has_ended(&self, begun: &RecordDocument) -> bool {
-        end_of(begun).is_some_and(|end| end <= self.now)
+    /// Returns the steps that were first recorded while a voided failure counted.
+    pub(super) fn steps_during(&self, trial: &Trial) -> impl Iterator<Item = &StepId> {
+        self.steps.iter().filter(|it| trial.indexes.contains(&it.1.first_index)).map(|it| it.0)
     }
 
-    /// Returns the end of a sleep or a timeout on the clock of the pass.
-    pub(super) fn due_at(&self, begun: &RecordDocument) -> Option<Duration> {
-        Some(self.read_at + end_of(begun)?.saturating_since(self.now))
-    }
-
-    fn add(&mut self, record: RecordDocument) {
-        let id = Identity { name: record.name.clone(), occurrence: record.occurrence };
-        let (kind, child) = (record.kind, record.child.unwrap_or(0));
-        if kind == RecordKind::Signal {
-            self.signals.push(record);
-        } else if kind == RecordKind::Outcome {
-            self.outcomes.insert(child, record);
-        } else if kind == RecordKind::Children {
-            let children = self.children.entry(id).or_default();
-            for (position, number) in Details::of(&record).positions.into_iter().zip(child..) {
-                children.entry(position).or_insert(number);
+    pub(super) fn add(&mut self, record: RecordDocument) {
+        self.length += 1;
+        let id =
+            |method| StepId { method, name: record.name.clone(), occurrence: record.occurrence };
+        let child = record.child.unwrap_or(0);
+        match (record.kind, record.name.as_str()) {
+            (RecordKind::Result, ORDER) => return self.add_notes(&record),
+            (RecordKind::Result, AGAIN) => {
+                let Details { steps, trial, .. } = Details::of(&record);
+                return steps.iter().for_each(|id| self.void(id, trial));
             }
-        } else if kind == RecordKind::Restart {
-            let children = self.children.entry(id).or_default();
-            children.retain(|_, number| !self.outcomes.get(number).is_some_and(has_failed));
-        } else if kind == RecordKind::Failure {
-            // The function may have given up the run while its result was on its way.
-            self.first.entry(RecordKind::Result).or_default().insert(id, record);
-        } else {
-            self.first.entry(kind).or_default().entry(id).or_insert(record);
+            (RecordKind::Outcome, _) => {
+                self.outcomes.insert(child, (self.length, record.into()));
+                return;
+            }
+            (RecordKind::Children, REVIVED) => {
+                let earlier = Details::of(&record).child.filter(|it| *it < child);
+                self.revived.extend(earlier.map(|it| (it, child)));
+            }
+            (RecordKind::Sleep, RETRY) => {
+                let Details { name, occurrence, .. } = Details::of(&record);
+                let past = self.past(StepId { method: Method::Run, name, occurrence });
+                (past.due_at, past.failed_tries) = (end_of(&record), past.failed_tries + 1);
+            }
+            (RecordKind::Signal, _) => self.signals.push(record.into()),
+            (RecordKind::Result, _) => self.add_ranked(id(Method::Run), record),
+            (RecordKind::Decision, _) => {
+                self.taken.extend(Details::of(&record).signal);
+                self.add_ranked(id(Method::Wait), record);
+            }
+            (RecordKind::Failure, _) => self.add_failure(id(Method::Run), record),
+            (RecordKind::Sleep, _) => self.add_timer(id(Method::Sleep), &record),
+            (RecordKind::Wait, _) => self.add_timer(id(Method::Wait), &record),
+            (RecordKind::Children, _) => {
+                let Details { positions, digests, .. } = Details::of(&record);
+                self.used += positions.len();
+                let mut digests = digests.into_iter();
+                let children = (child..).map(|number| Child { number, digest: digests.next() });
+                self.past(id(Method::Call)).children.extend(positions.into_iter().zip(children));
+            }
+            (RecordKind::Restart, _) => {
+                let mut failed = self.children_of(&id(Method::Call));
+                failed.retain(|it| self.failure_of(*it).is_some());
+                self.restarted.extend(failed);
+                let past = self.past(id(Method::Call));
+                (past.note, past.failure_index) = (None, None);
+            }
+            _ => {}
+        }
+        self.used += 1;
+    }
+
+    /// A further record of a step shows that it has passed its trial.
+    fn past(&mut self, id: StepId) -> &mut Past {
+        let new = Past { first_index: self.length, ..Past::default() };
+        let past = self.steps.entry(id).or_insert(new);
+        past.trial = None;
+        past
+    }
+
+    fn add_ranked(&mut self, id: StepId, record: RecordDocument) {
+        self.ranks += 1;
+        let place = Place::Recorded(self.ranks, Tie::Ranked);
+        self.past(id).result.get_or_insert((place, record.into()));
+    }
+
+    fn add_failure(&mut self, id: StepId, record: RecordDocument) {
+        let failure = (Place::Recorded(self.ranks, Tie::Unnoted), record.into());
+        let (note, index) = (self.early_notes.remove(&id), self.length);
+        let past = self.past(id);
+        (past.failure, past.failure_index, past.note) = (Some(failure), Some(index), note);
+    }
+
+    fn add_timer(&mut self, id: StepId, record: &RecordDocument) {
+        if !self.steps.contains_key(&id) {
+            self.past(id).due_at = end_of(record);
         }
     }
+
+    fn add_notes(&mut self, record: &RecordDocument) {
+        let notes: Vec<_> = decode(record.value.as_deref()).unwrap_or_default();
+        for (method, name, occurrence, after) in notes {
+            self.notes += 1;
+            let id = StepId { method, name, occurrence };
+            let (place, index) = (Place::Recorded(after, Tie::Noted(self.notes)), self.length);
+            if method == Method::Run && self.steps.get(&id).is_none_or(|it| it.failure.is_none()) {
+                self.early_notes.insert(id, place);
+            } else {
+                let past = self.past(id);
+                past.note = Some(place);
+                past.failure_index.get_or_insert(index);
+            }
+        }
+    }
+
+    fn void(&mut self, id: &StepId, has_trial: bool) {
+        let children = self.children_of(id);
+        let failed = children.iter().find_map(|it| self.failure_of(*it));
+        let of_child = failed.map(|it| (it.0, it.1.error.clone().unwrap_or_default()));
+        self.restarted.extend(children);
+        self.early_notes.remove(id);
+        let Some(past) = self.steps.get_mut(id) else { return };
+        let of_run = past.failure.take().map(|it| (self.length, Details::of(&it.1).message));
+        if let Some((index, message)) = of_run.or(of_child).filter(|_| has_trial) {
+            let indexes = past.failure_index.unwrap_or(index) + 1..self.length;
+            past.trial = Some(Trial { message, indexes });
+        }
+        (past.note, past.failure_index, past.due_at, past.failed_tries) = (None, None, None, 0);
+    }
+
+    fn children_of(&self, id: &StepId) -> Vec<u32> {
+        let children = self.steps.get(id).into_iter().flat_map(|it| it.children.values());
+        children.map(|it| self.current(it.number)).collect()
+    }
+
+    fn failure_of(&self, child: u32) -> Option<&(usize, Record)> {
+        self.outcomes.get(&child).filter(|it| has_failed(&it.1))
+    }
+}
+
+pub(super) fn new_record(kind: RecordKind, name: &str, value: Option<&Value>) -> NewRecord {
+    let mut record = NewRecord::default();
+    (record.kind, record.name, record.value) = (kind, name.into(), value.map(client::json));
+    record
+}
+
+pub(super) fn stored(record: NewRecord, at: Timestamp) -> RecordDocument {
+    let mut stored = RecordDocument::default();
+    (stored.kind, stored.name, stored.occurrence) = (record.kind, record.name, record.occurrence);
+    (stored.value, stored.at) = (record.value, at);
+    stored
 }
 
 pub(super) fn has_failed(outcome: &RecordDocument) -> bool {

@@ -1,16 +1,19 @@
 //! Keeps records and waits as a cluster does, for a capture. Its clock moves only by skipping ahead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ferry_api::{
-    ChildrenRequest, NewRecord, RecordDocument, RecordKind, RecordList, SignalRequest,
+    ChildrenRequest, NewRecord, RecordDocument, RecordKind, RecordList, SignalRequest, StartOver,
     TaskDocument, TaskState, Wake,
 };
 use ferry_types::limits::RECORDS_MAX;
-use ferry_types::{TaskId, Timestamp};
+use ferry_types::{IdempotencyKey, TaskId, Timestamp};
+use serde_json::json;
 
+use super::history::{REVIVED, stored};
 use super::recorder::unrecordable;
+use crate::client;
 use crate::tasks::capture::{Records, insert};
 use crate::tasks::{TaskError, lock};
 
@@ -20,12 +23,17 @@ pub(in crate::tasks) struct Memory {
     records: BTreeMap<TaskId, Vec<RecordDocument>>,
     /// The number of each child among those of its parent.
     numbers: BTreeMap<TaskId, u32>,
+    signal_keys: BTreeSet<String>,
     pub(in crate::tasks) now: Timestamp,
 }
 
 impl Memory {
     fn of(&self, task: TaskId) -> &[RecordDocument] {
         self.records.get(&task).map_or(&[], Vec::as_slice)
+    }
+
+    fn next_child(&self, parent: TaskId) -> u32 {
+        self.of(parent).iter().filter_map(|it| it.count).sum()
     }
 
     fn push(&mut self, task: TaskId, kind: RecordKind, fill: impl FnOnce(&mut RecordDocument)) {
@@ -75,16 +83,54 @@ impl Records {
     pub(super) fn append(&self, task: TaskId, record: NewRecord) -> Result<(), TaskError> {
         let mut memory = lock(&self.memory);
         memory.check_room(task)?;
-        memory.push(task, record.kind, |it| {
-            (it.name, it.occurrence, it.value) = (record.name, record.occurrence, record.value);
-        });
+        let record = stored(record, memory.now);
+        memory.records.entry(task).or_default().push(record);
         Ok(())
+    }
+
+    /// Returns false if the job is not dead. A child reports to its parent again.
+    pub(in crate::tasks) fn retry(&self, task: TaskId) -> bool {
+        let (mut tasks, mut memory) = (lock(&self.tasks), lock(&self.memory));
+        let Some(job) = tasks.get_mut(&task).filter(|it| it.state == TaskState::Dead) else {
+            return false;
+        };
+        job.state = TaskState::Ready;
+        if let Some(parent) = job.parent
+            && let Some(outcome) = memory.of(parent).iter().rfind(|it| it.task == Some(task))
+        {
+            let value = client::json(&json!({"positions": [], "child": outcome.child}));
+            let number = memory.next_child(parent);
+            memory.numbers.insert(task, number);
+            memory.push(parent, RecordKind::Children, |it| {
+                (it.name, it.value, it.child, it.count) =
+                    (REVIVED.into(), Some(value), Some(number), Some(1));
+            });
+        }
+        true
+    }
+
+    pub(super) fn skip(&self, time: Duration) {
+        let mut memory = lock(&self.memory);
+        memory.now = memory.now + time;
+    }
+
+    pub(in crate::tasks) fn start_over(&self, task: TaskId, request: StartOver) {
+        let (mut tasks, mut memory) = (lock(&self.tasks), lock(&self.memory));
+        memory.numbers.retain(|child, _| tasks[child].parent != Some(task));
+        let records = memory.records.remove(&task).unwrap_or_default();
+        let signals = records.into_iter().filter(|it| it.kind == RecordKind::Signal).zip(0..);
+        let unused = signals.filter(|it| !request.taken.contains(&it.1)).map(|it| it.0);
+        memory.records.insert(task, unused.collect());
+        if let Some(job) = tasks.get_mut(&task) {
+            (job.state, job.payload) = (TaskState::Ready, Some(request.payload));
+            job.enqueued_at = job.enqueued_at + Duration::from_millis(1);
+        }
     }
 
     pub(super) fn adopt(&self, parent: TaskId, request: ChildrenRequest) -> Result<(), TaskError> {
         let (mut tasks, mut memory) = (lock(&self.tasks), lock(&self.memory));
         memory.check_room(parent)?;
-        let first: u32 = memory.of(parent).iter().filter_map(|it| it.count).sum();
+        let first = memory.next_child(parent);
         memory.push(parent, RecordKind::Children, |it| {
             (it.name, it.occurrence, it.value) = (request.name, request.occurrence, request.value);
             (it.child, it.count) = (Some(first), Some(request.tasks.len() as u32));
@@ -101,12 +147,20 @@ impl Records {
     pub(super) fn signal(
         &self,
         signal: SignalRequest,
+        key: Option<&IdempotencyKey>,
         matches: impl Fn(&TaskDocument) -> bool,
     ) -> bool {
         let tasks = lock(&self.tasks);
-        let found = tasks.values().find(|job| job.state != TaskState::Succeeded && matches(job));
+        let mut memory = lock(&self.memory);
+        if key.is_some_and(|it| memory.signal_keys.contains(it.as_str())) {
+            return true;
+        }
+        let found = tasks.values().find(|job| {
+            !matches!(job.state, TaskState::Succeeded | TaskState::Cancelled) && matches(job)
+        });
         let Some(job) = found else { return false };
-        lock(&self.memory).push(job.id, RecordKind::Signal, |it| {
+        memory.signal_keys.extend(key.map(|it| it.as_str().into()));
+        memory.push(job.id, RecordKind::Signal, |it| {
             (it.name, it.value) = (signal.name, signal.value)
         });
         true

@@ -4,76 +4,151 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use ferry_api::{ChildrenRequest, Code, ExtendRequest, NewRecord, RecordList};
-use ferry_types::{IdempotencyKey, LeaseId};
+use ferry_api::{ChildrenRequest, Code, ExtendRequest, NewRecord, Problem, RecordList};
+use ferry_types::limits::TASKS_PER_REQUEST_MAX;
+use ferry_types::{IdempotencyKey, LeaseId, TaskId};
+use futures::future::try_join_all;
+use tokio::time::Instant;
 
-use super::history::History;
-use super::pass::{Pass, Pause, Stop};
+use super::matching::Start;
+use super::pass::Pass;
+use super::rest::Clock;
+use super::step::Pause;
 use crate::tasks::TaskError;
-use crate::{Cause, Client, Error, Request, Response};
+use crate::{Cause, Client, Error, Response};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Time after which children are offered to a full queue again.
-const FULL_DELAY: Duration = Duration::from_secs(1);
 const FULL: [Code; 4] = [Code::QueueFull, Code::QuotaExceeded, Code::DiskFull, Code::MemoryFull];
 
+/// The numbers are the tickets of steps.
+pub(super) enum Request {
+    /// If a sleep or a timeout is due, it has the time that has passed.
+    Read(Option<Duration>),
+    Append(Vec<(Option<u64>, NewRecord)>),
+    Start(Vec<(u64, Start)>),
+}
+
+pub(super) enum Reply {
+    Read(RecordList, Clock),
+    Appended(Vec<(Option<u64>, NewRecord)>),
+    /// A call without a pause has found no room. A read follows if children were revived.
+    Started(Vec<(u64, Option<Pause>)>, Option<Box<Self>>),
+}
+
 impl Pass {
-    pub(super) async fn read(&self) -> Result<Box<History>, TaskError> {
-        let list = match &self.app.records {
-            Some(captured) => captured.list(self.task.id),
-            None if self.task.records == 0 => RecordList::default(),
-            None => self.send(Client::lease_records, &[]).await.map_err(rejected)?,
-        };
-        Ok(Box::new(History::new(list, self.clock())))
-    }
-
-    pub(super) async fn append(&self, record: NewRecord) -> Result<(), TaskError> {
-        record.check().map_err(|field| unrecordable(format!("{:?}: {field}", record.name)))?;
-        if let Some(captured) = &self.app.records {
-            return captured.append(self.task.id, record);
-        }
-        let body = ExtendRequest { records: vec![record], ..ExtendRequest::default() };
-        let extended = self.send(|client, lease| client.extend(lease, &body), &[]).await;
-        match extended.map_err(rejected)?.cancelled {
-            true => Err(TaskError::new("the job was cancelled")),
-            false => Ok(()),
+    pub(super) async fn send(&self, request: Request) -> Result<Reply, TaskError> {
+        match request {
+            Request::Read(passed) => self.read(passed).await,
+            Request::Append(records) => {
+                self.append(records.iter().map(|it| it.1.clone()).collect()).await?;
+                Ok(Reply::Appended(records))
+            }
+            Request::Start(calls) => {
+                let revives = calls.iter().any(|it| matches!(it.1, Start::Revive(_)));
+                let calls =
+                    try_join_all(calls.into_iter().map(|it| self.start(it.0, it.1))).await?;
+                let read = if revives { Some(self.read(None).await?.into()) } else { None };
+                Ok(Reply::Started(calls, read))
+            }
         }
     }
 
-    pub(super) async fn start(
+    /// Returns false if the cluster has no room.
+    pub(super) async fn start_children(
         &self,
         children: ChildrenRequest,
         trace: Option<String>,
-    ) -> Result<(), Stop> {
+    ) -> Result<bool, TaskError> {
         if let Some(captured) = &self.app.records {
-            return Ok(captured.adopt(self.task.id, children)?);
+            return captured.adopt(self.task.id, children).map(|()| true);
         }
         let request = |client: &Client, lease| {
-            trace.iter().fold(client.start_children(lease, &children), Request::traceparent)
+            trace.iter().fold(client.start_children(lease, &children), crate::Request::traceparent)
         };
-        match self.send(request, &FULL).await {
-            Ok(_) => Ok(()),
-            Err(Error::Refused(problem)) if FULL.contains(&problem.code) => {
-                Err(Stop::Pause(Pause {
-                    due_at: Some(self.clock() + FULL_DELAY),
-                    ..Pause::default()
-                }))
-            }
-            Err(error) => Err(rejected(error).into()),
+        match self.repeat(request, &FULL).await {
+            Err(Error::Refused(problem)) if FULL.contains(&problem.code) => Ok(false),
+            other => other.map(|_| true).map_err(rejected),
         }
     }
 
+    async fn read(&self, passed: Option<Duration>) -> Result<Reply, TaskError> {
+        let (started_at, mut list) = (Instant::now(), RecordList::default());
+        if let Some(captured) = &self.app.records {
+            captured.skip(passed.unwrap_or_default());
+            list = captured.list(self.task.id);
+        } else if self.task.records == 0 && self.scheduler().clock.is_none() {
+            list.now = self.task.started_at.unwrap_or_default();
+        } else {
+            if passed.is_some() {
+                // Only a write advances the time that comes with the records.
+                self.append(Vec::new()).await?;
+            }
+            let read = |client: &Client, lease| client.lease_records(lease).linearizable();
+            list = self.repeat(read, &[]).await.map_err(rejected)?;
+        }
+        let clock = Clock {
+            time: list.now,
+            read_at: Instant::now(),
+            read_duration: started_at.elapsed(),
+            is_exact: passed.is_some(),
+            is_captured: self.app.records.is_some(),
+        };
+        Ok(Reply::Read(list, clock))
+    }
+
+    async fn append(&self, records: Vec<NewRecord>) -> Result<(), TaskError> {
+        if let Some(captured) = &self.app.records {
+            return records.into_iter().try_for_each(|it| captured.append(self.task.id, it));
+        }
+        let body = ExtendRequest { records, ..ExtendRequest::default() };
+        let extended = self.repeat(|client, lease| client.extend(lease, &body), &[]).await;
+        if extended.map_err(rejected)?.cancelled {
+            self.task.note_cancellation();
+        }
+        Ok(())
+    }
+
+    async fn start(&self, ticket: u64, start: Start) -> Result<(u64, Option<Pause>), TaskError> {
+        let pause = match start {
+            Start::Revive(children) => self.revive(&children).await?.then(Pause::default),
+            Start::Enqueue(id, members, pause) => {
+                self.enqueue(&id, &members).await?.then_some(pause)
+            }
+        };
+        Ok((ticket, pause))
+    }
+
+    /// Returns false if the cluster has no room. One that is too old revives nothing.
+    async fn revive(&self, children: &[TaskId]) -> Result<bool, TaskError> {
+        if let Some(captured) = &self.app.records {
+            for child in children {
+                captured.retry(*child);
+            }
+            return Ok(true);
+        }
+        for tasks in children.chunks(TASKS_PER_REQUEST_MAX) {
+            match self.repeat(|client, lease| client.retry_children(lease, tasks), &FULL).await {
+                Err(Error::Refused(problem)) if FULL.contains(&problem.code) => return Ok(false),
+                Err(Error::Refused(problem)) if is_too_old(&problem) => break,
+                other => _ = other.map_err(rejected)?,
+            }
+        }
+        Ok(true)
+    }
+
     /// Gives up at a lasting rejection, and at one with a code that the caller has `expected`.
-    async fn send<T: Response>(
+    async fn repeat<T: Response>(
         &self,
-        request: impl Fn(&Client, LeaseId) -> Request<T>,
+        request: impl Fn(&Client, LeaseId) -> crate::Request<T>,
         expected: &[Code],
     ) -> Result<T, Error> {
         let lease = self.task.lease.as_ref().expect("a running task has a lease").id;
         let mut used_key = None::<IdempotencyKey>;
         loop {
-            let request =
-                used_key.iter().cloned().fold(request(&self.app.client, lease), Request::key);
+            let request = used_key
+                .iter()
+                .cloned()
+                .fold(request(&self.app.client, lease), crate::Request::key);
             match request.send().await {
                 Err(
                     Error::Refused(problem)
@@ -90,11 +165,14 @@ impl Pass {
     }
 }
 
+fn is_too_old(problem: &Problem) -> bool {
+    matches!(problem.code, Code::UnknownField | Code::NotFound)
+        || problem.detail.contains("format level")
+}
+
 fn rejected(error: Error) -> TaskError {
     let Error::Refused(problem) = &error else { return TaskError::new(error) };
-    if matches!(problem.code, Code::UnknownField | Code::NotFound)
-        || problem.detail.contains("format level")
-    {
+    if is_too_old(problem) {
         TaskError::new(format!("durable steps need format level 3 on all nodes: {error}"))
     } else if problem.status == 400
         || matches!(problem.code, Code::PreconditionFailed | Code::BodyTooLarge)

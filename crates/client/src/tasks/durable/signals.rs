@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use ferry_api::{Code, RecordDocument, RecordKind, Settled, SignalRequest, raw_json};
+use ferry_api::{Code, Settled, SignalRequest, raw_json};
+use ferry_types::IdempotencyKey;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::decode;
-use super::history::{Details, History, Identity};
-use super::pass::{Pass, Pause, Stop};
-use super::recorder::unrecordable;
-use crate::Error;
+use super::step::Demand;
 use crate::tasks::errors::invalid;
 use crate::tasks::{App, Context, Job, Task, TaskError};
 use crate::worker::bounded_millis;
+use crate::{Error, Request};
 
 /// A message from [`Job::signal`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,11 +29,29 @@ impl<O> Job<O> {
     /// Sends a signal, which may come before its wait. Returns false if the job has finished and is
     /// not dead.
     pub async fn signal(&self, name: &str, value: impl Serialize) -> Result<bool, Error> {
-        let signal = request(name, value, None)?;
+        self.send_signal(request(name, value, None)?, None).await
+    }
+
+    /// Like [`signal`](Self::signal), but a repeat with the same key sends no second signal.
+    pub async fn signal_once(
+        &self,
+        name: &str,
+        value: impl Serialize,
+        key: &IdempotencyKey,
+    ) -> Result<bool, Error> {
+        self.send_signal(request(name, value, None)?, Some(key)).await
+    }
+
+    async fn send_signal(
+        &self,
+        signal: SignalRequest,
+        key: Option<&IdempotencyKey>,
+    ) -> Result<bool, Error> {
         match &self.app.records {
-            Some(captured) => Ok(captured.signal(signal, |job| job.id == self.id())),
+            Some(captured) => Ok(captured.signal(signal, key, |job| job.id == self.id())),
             None => {
-                has_arrived(self.app.client.signal(self.id(), &signal).await, &[Code::WrongState])
+                has_arrived(self.app.client.signal(self.id(), &signal), key, &[Code::WrongState])
+                    .await
             }
         }
     }
@@ -50,14 +67,35 @@ impl App {
         name: &str,
         value: impl Serialize,
     ) -> Result<bool, Error> {
+        self.send_signal(&task.name, request(name, value, Some(unique))?, None).await
+    }
+
+    /// Like [`signal`](Self::signal), but a repeat with the same key sends no second signal.
+    pub async fn signal_once<I, O>(
+        &self,
+        task: Task<I, O>,
+        unique: &str,
+        name: &str,
+        value: impl Serialize,
+        key: &IdempotencyKey,
+    ) -> Result<bool, Error> {
+        self.send_signal(&task.name, request(name, value, Some(unique))?, Some(key)).await
+    }
+
+    async fn send_signal(
+        &self,
+        task: &str,
+        signal: SignalRequest,
+        key: Option<&IdempotencyKey>,
+    ) -> Result<bool, Error> {
         const ABSENT: [Code; 3] = [Code::WrongState, Code::TaskNotFound, Code::QueueNotFound];
-        let (queue, signal) =
-            (self.declared.queue_of(&task.name), request(name, value, Some(unique))?);
+        let (queue, unique) =
+            (self.declared.queue_of(task), signal.unique.clone().unwrap_or_default());
         match &self.records {
-            Some(captured) => Ok(captured.signal(signal, |job| {
+            Some(captured) => Ok(captured.signal(signal, key, |job| {
                 job.queue == queue && job.unique.as_ref().is_some_and(|it| it.key == unique)
             })),
-            None => has_arrived(self.client.signal_by_key(&queue, &signal).await, &ABSENT),
+            None => has_arrived(self.client.signal_by_key(&queue, &signal), key, &ABSENT).await,
         }
     }
 }
@@ -74,8 +112,12 @@ fn request(
     Ok(signal)
 }
 
-fn has_arrived(sent: Result<Settled, Error>, absent: &[Code]) -> Result<bool, Error> {
-    match sent {
+async fn has_arrived(
+    request: Request<Settled>,
+    key: Option<&IdempotencyKey>,
+    absent: &[Code],
+) -> Result<bool, Error> {
+    match key.into_iter().cloned().fold(request, Request::key).await {
         Err(Error::Refused(problem)) if absent.contains(&problem.code) => Ok(false),
         other => other.map(|_| true),
     }
@@ -88,76 +130,43 @@ impl<S> Context<S> {
     /// # Errors
     /// The value does not fit its type, or an earlier release has begun this wait with a timeout that
     /// has passed. No retry can help, but the function may wait again.
-    pub async fn wait<T: DeserializeOwned>(&self, names: &[&str]) -> Result<Signal<T>, TaskError> {
-        let signal = self.next_signal(names, None).await?;
-        signal.ok_or_else(|| {
-            TaskError::non_retryable(format!("the wait for {names:?} has timed out"))
-        })
+    pub fn wait<T: DeserializeOwned>(
+        &self,
+        names: &[&str],
+    ) -> impl Future<Output = Result<Signal<T>, TaskError>> {
+        let signal = self.next_signal(self.ticket(), names, None);
+        async move {
+            signal.await?.ok_or_else(|| {
+                TaskError::non_retryable(format!("the wait for {names:?} has timed out"))
+            })
+        }
     }
 
     /// Like [`wait`](Self::wait), but returns `None` after a time of at most ten years.
     ///
     /// # Errors
     /// The value does not fit its type.
-    pub async fn wait_timeout<T: DeserializeOwned>(
+    pub fn wait_timeout<T: DeserializeOwned>(
         &self,
         names: &[&str],
         timeout: Duration,
-    ) -> Result<Option<Signal<T>>, TaskError> {
-        self.next_signal(names, Some(bounded_millis(timeout))).await
+    ) -> impl Future<Output = Result<Option<Signal<T>>, TaskError>> {
+        self.next_signal(self.ticket(), names, Some(bounded_millis(timeout)))
     }
 
     async fn next_signal<T: DeserializeOwned>(
         &self,
+        ticket: u64,
         names: &[&str],
         ms: Option<u64>,
     ) -> Result<Option<Signal<T>>, TaskError> {
-        let (pass, name) = (self.pass(), names.first().copied().unwrap_or_default());
-        let taken =
-            pass.perform(RecordKind::Wait, name, |id, history| pass.wait(id, history, names, ms));
-        let Some(RecordDocument { name, value, .. }) = taken.await else { return Ok(None) };
-        let value = decode(value.as_deref()).map_err(|error| {
+        let demand = Demand::Wait(names.iter().map(ToString::to_string).collect(), ms);
+        let step = self.begin(ticket, names.first().copied().unwrap_or_default(), demand);
+        let Some(signal) = step.ending().await.unwrap_or_default().pop() else { return Ok(None) };
+        let name = signal.name.clone();
+        let value = decode(signal.value.as_deref()).map_err(|error| {
             TaskError::non_retryable(format!("the signal {name:?} is invalid: {error}"))
         })?;
-        Ok(Some(Signal { name: name.clone(), value }))
-    }
-}
-
-impl Pass {
-    async fn wait<'a>(
-        &self,
-        id: Identity,
-        history: &'a History,
-        names: &[&str],
-        ms: Option<u64>,
-    ) -> Result<Option<&'a RecordDocument>, Stop> {
-        if let Some(decision) = history.find(RecordKind::Decision, &id) {
-            return Ok(Details::of(decision).signal.and_then(|it| history.signals.get(it)));
-        }
-        names
-            .iter()
-            .try_for_each(|it| SignalRequest::new(*it, None).check())
-            .map_err(unrecordable)?;
-        let begun = history.find(RecordKind::Wait, &id);
-        let number = history.take_signal(names, begun);
-        if number.is_some() || begun.is_some_and(|it| history.has_ended(it)) {
-            let value = number.map_or(json!({}), |it| json!({"signal": it}));
-            self.append(id.record(RecordKind::Decision, Some(value))).await?;
-            return Ok(number.map(|it| &history.signals[it]));
-        }
-        let due_at = match begun {
-            Some(begun) => history.due_at(begun),
-            None => {
-                let value =
-                    ms.map_or(json!({"signals": names}), |ms| json!({"signals": names, "ms": ms}));
-                self.append(id.record(RecordKind::Wait, Some(value))).await?;
-                ms.map(|ms| self.clock() + Duration::from_millis(ms))
-            }
-        };
-        Err(Stop::Pause(Pause {
-            due_at,
-            signals: Some(history.signals.len() as u32 + 1),
-            outcomes: None,
-        }))
+        Ok(Some(Signal { name, value }))
     }
 }

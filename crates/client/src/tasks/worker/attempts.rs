@@ -71,29 +71,26 @@ impl Attempts {
         let collector = task.task_type.as_ref().and_then(|name| self.collectors.get(name));
         // A repeated job runs alone, because it may be bad.
         let Some(collector) = collector.filter(|_| task.attempt == 1).cloned() else {
-            return self.app.clone().attempt(task, call_alone).await;
+            return self.app.clone().attempt(task, Some(self.phase.clone()), call_alone).await;
         };
         let limit = self.lane.time_limit(&task);
         let call = move |function, task| collector.run(function, task, limit);
         // Spawned, so that a batch that blocks its thread does not hold up the extensions.
-        JoinSet::from_iter([self.app.clone().attempt(task, call)]).join_all().await.remove(0)
+        JoinSet::from_iter([self.app.clone().attempt(task, None, call)]).join_all().await.remove(0)
     }
 
-    fn outcome(&self, task: &RunningTask, TaskError { text, decision }: TaskError) -> Outcome {
+    fn outcome(&self, task: &RunningTask, error: TaskError) -> Outcome {
+        let (dead, TaskError { text, decision, .. }) = (error.is_fatal(), error);
         let delay_ms = match decision {
             Decision::Snooze(delay) => return task.snooze(delay),
             Decision::Wait(timeout, wake) => return task.suspend(timeout, wake),
+            Decision::StartOver => return Outcome::Released,
             Decision::Decline if !self.deploy_wait.is_zero() => {
                 return task.decline(text, self.deploy_wait);
             }
             Decision::RetryAfter(delay) => Some(bounded_millis(delay)),
-            Decision::Retry | Decision::Dead | Decision::Restart { .. } | Decision::Decline => None,
+            Decision::Retry | Decision::Dead | Decision::Final { .. } | Decision::Decline => None,
         };
-        Outcome::Failed(NackRequest {
-            error: Some(text),
-            delay_ms,
-            dead: matches!(decision, Decision::Dead | Decision::Restart { .. }),
-            ..NackRequest::default()
-        })
+        Outcome::Failed(NackRequest { error: Some(text), delay_ms, dead, ..NackRequest::default() })
     }
 }

@@ -17,6 +17,7 @@ use ferry_api::WorkerSettings;
 use self::journal::Listener;
 pub use self::journal::{EventName, JobEvent};
 pub use self::lanes::WorkerHandle;
+pub(super) use self::service::Phase;
 use super::{App, Declare, safe_name};
 use crate::worker::bounded_millis;
 

@@ -25,8 +25,8 @@ const RELEASE_TIME: Duration = Duration::from_secs(4);
 /// Time in which a second signal is taken for a copy of the first.
 const SIGNAL_ECHO: Duration = Duration::from_millis(100);
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::tasks) enum Phase {
     Running,
     Stopping,
     GraceOver,

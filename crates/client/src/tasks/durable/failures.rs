@@ -1,0 +1,302 @@
+//! The failures that a pass has handed over. One is final only if a later step depends on it.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+
+use ferry_api::{NewRecord, RecordKind};
+use serde_json::json;
+
+use super::errors::Mark;
+use super::history::{AGAIN, Details, History, Method, Record, StepId, new_record};
+use super::map::Maps;
+use super::scheduler::Scheduler;
+use super::step::OpenStep;
+use super::turns::Turn;
+use crate::tasks::TaskError;
+use crate::tasks::errors::Decision;
+
+const DROPPED: &str = "the function has dropped it: put a timeout inside the run";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Run,
+    /// The last try of a run with its own retries.
+    LastTry,
+    /// The record of an earlier pass.
+    Replay,
+    Child {
+        is_revived: bool,
+    },
+    /// The function has dropped the step.
+    Drop {
+        has_run: bool,
+    },
+}
+
+/// The steps that have begun after a failure, outside other branches of its maps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Followers {
+    None,
+    Later,
+    InItsTurn,
+    /// Its turn has begun or dropped a step, and a name repeats. Without it, the numbers could shift.
+    Renumbering,
+}
+
+#[derive(Debug)]
+pub(super) struct Failure {
+    id: StepId,
+    origin: Origin,
+    cause: TaskError,
+    /// `None` once it is stored. A call has none.
+    record: Option<NewRecord>,
+    pub(super) is_concurrent: bool,
+    turn: Turn,
+    followers: Followers,
+    /// True if its turn has dropped a step, which could win a race without the failure.
+    has_dropped: bool,
+    /// Alive while the function has the error.
+    mark: Weak<Mark>,
+    /// Joins the failures that end one map, and the steps that were dropped because of them.
+    group: usize,
+    /// True if it has ended a branch of a map that goes on.
+    is_stranded: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    list: Vec<Failure>,
+    pub(super) has_trial: bool,
+}
+
+impl Failure {
+    pub(super) fn new(id: StepId, origin: Origin, cause: TaskError) -> Self {
+        Self {
+            id,
+            origin,
+            cause,
+            record: None,
+            is_concurrent: false,
+            turn: Turn::default(),
+            followers: Followers::None,
+            has_dropped: false,
+            mark: Weak::new(),
+            group: 0,
+            is_stranded: false,
+        }
+    }
+
+    pub(super) fn of_run(
+        id: StepId,
+        origin: Origin,
+        cause: TaskError,
+        duration_ms: Option<u64>,
+    ) -> Self {
+        let mut value = json!({"type": "Error", "message": cause.text});
+        if cause.is_fatal() {
+            value["retryable"] = false.into();
+        }
+        let mut record = id.record(RecordKind::Failure, Some(&value));
+        record.duration_ms = duration_ms;
+        Self { record: Some(record), ..Self::new(id, origin, cause) }
+    }
+
+    pub(super) fn replayed(id: StepId, details: Details) -> Self {
+        let decision =
+            if details.retryable == Some(false) { Decision::Dead } else { Decision::Retry };
+        Self::new(id, Origin::Replay, TaskError::decided(details.message, decision))
+    }
+
+    /// If the function goes on, a later pass must not complete the step and take another branch.
+    pub(super) fn dropped(step: OpenStep, turn: Turn) -> Option<Self> {
+        let (origin, cause) = (Origin::Drop { has_run: step.has_run }, TaskError::new(DROPPED));
+        match step.id.method {
+            Method::Run => Some(Self::of_run(step.id, origin, cause, None)),
+            Method::Call => Some(Self::new(step.id, origin, cause)),
+            Method::Wait if turn.is_loose => {
+                let timeout = step.id.record(RecordKind::Decision, Some(&json!({})));
+                Some(Self { record: Some(timeout), ..Self::new(step.id, origin, cause) })
+            }
+            Method::Wait | Method::Sleep => None,
+        }
+    }
+
+    const fn is_drop(&self) -> bool {
+        matches!(self.origin, Origin::Drop { .. })
+    }
+
+    fn is_pending(&self) -> bool {
+        self.record.is_some() && !self.is_drop()
+    }
+
+    fn is_final(&self) -> bool {
+        match self.id.method {
+            Method::Call => self.followers > Followers::None,
+            Method::Run | Method::Sleep | Method::Wait => self.record.is_none(),
+        }
+    }
+
+    fn count_as_followed(&mut self) {
+        self.followers = self.followers.max(Followers::Later);
+    }
+}
+
+impl Failures {
+    pub(super) fn add(
+        &mut self,
+        mut failure: Failure,
+        turn: Turn,
+        outcomes: Vec<Record>,
+    ) -> Arc<Mark> {
+        let index = self.list.len();
+        let mark = Arc::new(Mark::new(index, failure.cause.text.clone(), outcomes));
+        if failure.origin != Origin::Run {
+            mark.make_final();
+        }
+        let reason = self.list.last().filter(|it| failure.is_drop() && it.turn == turn);
+        failure.group = reason.map_or(index, |it| it.group);
+        (failure.turn, failure.mark, failure.cause.failure) =
+            (turn, Arc::downgrade(&mark), Some(index));
+        self.list.push(failure);
+        mark
+    }
+
+    pub(super) fn note_drop(&mut self, turn: Turn) {
+        if let Some(failure) = self.list.last_mut().filter(|it| it.turn == turn) {
+            failure.has_dropped = true;
+        }
+    }
+
+    /// Notes that a step has begun.
+    pub(super) fn follow(&mut self, id: &StepId, turn: Turn, maps: &Maps) {
+        for failure in self.list.iter_mut().filter(|it| !maps.separate(&it.id.name, &id.name)) {
+            let own = if failure.turn == turn { Followers::InItsTurn } else { Followers::Later };
+            failure.followers = failure.followers.max(own);
+            if (failure.has_dropped || failure.followers == Followers::InItsTurn)
+                && id.occurrence > 0
+            {
+                failure.followers = Followers::Renumbering;
+            }
+        }
+    }
+
+    /// Returns the records of the failures that steps have followed.
+    pub(super) fn take_followed(
+        &mut self,
+        history: &History,
+        mut note: impl FnMut(&StepId),
+    ) -> Vec<NewRecord> {
+        let followed = self.list.iter_mut().filter(|it| it.followers > Followers::None);
+        let records = followed.filter_map(|failure| {
+            let record = failure.record.take()?;
+            failure.mark.upgrade().inspect(|it| it.make_final());
+            let past = history.steps.get(&failure.id);
+            if failure.origin == (Origin::Drop { has_run: false })
+                && past.is_some_and(|it| it.result.is_some() || it.failure.is_some())
+            {
+                return None;
+            }
+            // The note of a failure in an earlier pass would place this one too early.
+            if failure.is_drop() && history.has_early_note(&failure.id) {
+                note(&failure.id);
+            }
+            Some(record)
+        });
+        records.collect()
+    }
+
+    /// Notes that a branch has returned an error. `group` is that of its map.
+    pub(super) fn strand(&mut self, branch: &str, group: &mut Option<usize>) {
+        let kept = self.list.iter().filter(|it| it.mark.strong_count() > 0);
+        let groups: BTreeSet<_> =
+            kept.filter(|it| it.id.name.starts_with(branch)).map(|it| it.group).collect();
+        for failure in self.list.iter_mut().filter(|it| groups.contains(&it.group)) {
+            (failure.group, failure.is_stranded) = (*group.get_or_insert(failure.group), true);
+        }
+    }
+
+    pub(super) fn end_map(&mut self, group: usize) {
+        self.list.iter_mut().filter(|it| it.group == group).for_each(|it| it.is_stranded = false);
+    }
+
+    /// Returns true if the function may still be on its way out with a failure.
+    pub(super) fn have_unhandled(&self) -> bool {
+        let mut fresh = self.list.iter().filter(|it| it.is_pending() && !it.is_stranded);
+        fresh.any(|it| it.followers == Followers::None)
+    }
+
+    /// Returns true if failures must be stored, because the next pass may not repeat their runs.
+    /// Fails with one that is better retried before the wait.
+    pub(super) fn settle_before_wait(&mut self, is_last_attempt: bool) -> Result<bool, TaskError> {
+        let mut must_store = false;
+        for failure in self.list.iter_mut().filter(|it| it.is_pending()) {
+            if failure.cause.is_fatal() || (failure.is_stranded && is_last_attempt) {
+                failure.count_as_followed();
+                must_store = true;
+            }
+        }
+        match self.list.iter().find(|it| it.is_pending() && it.is_stranded) {
+            Some(stranded) if !must_store => Err(stranded.cause.clone()),
+            _ => Ok(must_store),
+        }
+    }
+
+    pub(super) fn name_of(&self, error: &TaskError) -> Option<&str> {
+        Some(&self.list.get(error.failure?)?.id.name)
+    }
+
+    fn marker(&self, has_trial: bool, lists: impl Fn(&Failure) -> bool) -> Option<NewRecord> {
+        let ids = self
+            .list
+            .iter()
+            .filter(|it| it.id.method != Method::Wait && lists(it))
+            .map(|it| &it.id);
+        let steps: Vec<_> = ids.map(|it| json!([it.method, it.name, it.occurrence])).collect();
+        let value = json!({"steps": steps, "trial": has_trial});
+        (!steps.is_empty()).then(|| new_record(RecordKind::Result, AGAIN, Some(&value)))
+    }
+}
+
+impl Scheduler {
+    /// Lets the step whose failure has ended the function run again, unless it is final for certain.
+    pub(super) fn conclude(&mut self, error: &mut TaskError) {
+        let Some(main) = error.failure.and_then(|it| self.failures.list.get(it)) else { return };
+        let has_trial = |it: &Failure| {
+            it.is_final() && it.is_concurrent && it.followers < Followers::Renumbering
+        };
+        let needs_records = if main.is_final() { has_trial(main) } else { error.is_fatal() };
+        if !needs_records {
+            return;
+        }
+        if matches!(error.decision, Decision::Final { .. }) {
+            error.decision = main.cause.decision;
+            let is_retried = !main.cause.is_fatal() || self.failures.has_trial;
+            if matches!(
+                (main.origin, is_retried),
+                (Origin::Child { is_revived: true }, _) | (Origin::Replay, true)
+            ) {
+                *error = TaskError::release();
+            }
+        }
+        let (id, group) = (main.id.clone(), main.group);
+        let is_call = id.method == Method::Call;
+        let restart = (is_call && !main.is_final()).then(|| id.record(RecordKind::Restart, None));
+        let tried = self.failures.list.iter().filter(|it| it.group == group && has_trial(it));
+        let turns: BTreeSet<_> = tried.map(|it| it.turn.number).collect();
+        let trial =
+            self.failures.marker(true, |it| it.group == group && turns.contains(&it.turn.number));
+        if trial.is_some() {
+            // A compensation that has failed may have had its effect.
+            let others =
+                self.failures.list.iter_mut().filter(|it| it.group != group && it.is_pending());
+            others.for_each(Failure::count_as_followed);
+            self.store_seen();
+        }
+        let again = self.failures.marker(false, |it| {
+            let is_other_call =
+                it.id.method == Method::Call && it.id != id && (is_call || !it.is_drop());
+            !it.is_final() && (is_other_call || it.origin == Origin::LastTry)
+        });
+        self.store_first([restart, again, trial].into_iter().flatten().collect());
+    }
+}

@@ -1,0 +1,91 @@
+//! Jobs that start over, and the results that a job leaves to its handlers.
+
+use std::future::pending;
+
+use ferry_api::{RecordList, StartOver};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::decode;
+use super::history::{History, Method};
+use super::pass::{Pass, check_outside_run};
+use crate::Error;
+use crate::tasks::errors::{Decision, invalid};
+use crate::tasks::steps::payload_of;
+use crate::tasks::{Context, TaskError};
+
+/// The size of the records beyond which a job should start over.
+const ADVISED_RECORDS_MAX: usize = 500;
+const ADVISED_BYTES_MAX: usize = 1 << 20;
+
+/// A run that a job has completed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordedRun {
+    /// The name of the step.
+    pub name: String,
+    /// The number of earlier runs with this name.
+    pub occurrence: u32,
+    /// Its result.
+    pub value: Value,
+}
+
+impl<S> Context<S> {
+    /// Runs the job from the top with another input and without its records, once its running steps
+    /// have finished. It keeps its id, its unique key and its unused signals. This never returns.
+    pub async fn start_over<T>(&self, input: impl Serialize + DeserializeOwned) -> T {
+        let payload = payload_of(&input).map_err(|error| {
+            TaskError::non_retryable(format!("the input of `start_over` is invalid: {error}"))
+        });
+        match check_outside_run("start_over").and(payload) {
+            Ok(payload) => self.pass().change(|scheduler| {
+                scheduler.next_input.get_or_insert(payload);
+                scheduler.exit = Some(TaskError::decided(String::new(), Decision::StartOver));
+            }),
+            Err(error) => return self.pass().halt(error).await,
+        }
+        pending().await
+    }
+
+    /// Returns true once the steps that have ended so far have more than 500 records or 1 MiB.
+    pub fn should_start_over(&self) -> bool {
+        let scheduler = self.pass().scheduler();
+        scheduler.handed_records > ADVISED_RECORDS_MAX || scheduler.handed_bytes > ADVISED_BYTES_MAX
+    }
+
+    /// In the handler of a failure or a cancellation, returns the runs that the job has completed,
+    /// in their order. Other jobs get none.
+    ///
+    /// # Errors
+    /// The request has failed, for example because the cluster is below format level 4.
+    pub async fn recorded_runs(&self) -> Result<Vec<RecordedRun>, Error> {
+        let list = match (self.failure(), &self.app.records, &self.lease) {
+            (Some(failed), Some(captured), _) => {
+                failed.id.map(|it| captured.list(it)).unwrap_or_default()
+            }
+            (Some(_), None, Some(lease)) => self.app.client.failed_records(lease.id).await?,
+            _ => RecordList::default(),
+        };
+        let runs = History::new(list).steps.into_iter().filter(|it| it.0.method == Method::Run);
+        let mut results: Vec<_> = runs.filter_map(|it| it.1.result).collect();
+        results.sort_by_key(|it| it.0);
+        let runs = results.iter().map(|(_, record)| {
+            let value = decode(record.value.as_deref()).map_err(|it| invalid(&record.name, it))?;
+            Ok(RecordedRun { name: record.name.clone(), occurrence: record.occurrence, value })
+        });
+        runs.collect()
+    }
+}
+
+impl Pass {
+    pub(super) fn prepare_start_over(&self, ending: &TaskError) {
+        let mut scheduler = self.scheduler();
+        if let Some(payload) =
+            scheduler.next_input.take_if(|_| ending.decision == Decision::StartOver)
+        {
+            let taken = scheduler.history.taken.iter().map(|it| *it as u32).collect();
+            let _ = self.task.start_over(StartOver::new(payload, taken));
+        }
+    }
+}

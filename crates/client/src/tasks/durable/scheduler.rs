@@ -1,0 +1,346 @@
+//! Picks the next action of a pass. It sends nothing and awaits nothing.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferry_api::{NewRecord, RecordKind};
+use ferry_types::limits::{PAYLOAD_BYTES_MAX, RECORD_BASE_BYTES, RECORDS_PER_REQUEST_MAX};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::driver::Alarm;
+use super::failures::Failures;
+use super::history::{History, Method, ORDER, Place, new_record, stored};
+use super::map::Maps;
+use super::pass::Pass;
+use super::recorder::{Reply, Request};
+use super::rest::Clock;
+use super::shuffle::Shuffle;
+use super::step::{Demand, OpenStep, Pause, Phase, Polling};
+use super::turns::{Handed, Turn, Uses};
+use crate::tasks::TaskError;
+
+/// Time after which children are offered to a full queue again.
+const FULL_DELAY: Duration = Duration::from_secs(1);
+/// Number of notes that certainly fit into one record.
+const NOTES_MAX: usize = 1_000;
+
+pub(super) enum Action {
+    /// Poll the function until it is quiet.
+    Turn,
+    Send(Request),
+    /// Wait for the function, for a reply, or until a time.
+    Idle(Option<Instant>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Scheduler {
+    pub(super) history: History,
+    /// `None` until the records have been read.
+    pub(super) clock: Option<Clock>,
+    pub(super) failures: Failures,
+    pub(super) maps: Maps,
+    /// By their tickets.
+    pub(super) open: BTreeMap<u64, OpenStep>,
+    pub(super) uses: BTreeMap<(Method, String), Uses>,
+    /// The names and digests of recorded children that this pass has given to other steps,
+    /// with the occurrences of their calls.
+    replaced: BTreeMap<(String, String), u32>,
+
+    pub(super) alarm: Arc<Alarm>,
+    /// The task of the runtime that polls the function.
+    pub(super) poller: Option<tokio::task::Id>,
+    pub(super) turn: Turn,
+    pub(super) begun: BTreeSet<u64>,
+    pub(super) dropped: Vec<u64>,
+    pub(super) shuffle: Option<Shuffle>,
+    /// The step that may take its ending.
+    pub(super) offered: Option<u64>,
+    /// The endings of spawned steps, which take them in their own time.
+    pub(super) delivered: BTreeMap<u64, Handed>,
+    /// During a turn: the runs whose functions are polled after it, so that they cannot disturb it.
+    pub(super) postponed: Option<Vec<u64>>,
+    /// The highest rank that was handed over.
+    pub(super) rank: usize,
+    pub(super) notes: Vec<Value>,
+    pub(super) handed_records: usize,
+    pub(super) handed_bytes: usize,
+
+    /// Records to append, each with the step that waits for it.
+    unsent: VecDeque<(Option<u64>, NewRecord)>,
+    /// The number of notes and failures that must be stored before the next effect.
+    barrier: usize,
+    /// The wait whose decision is on its way. No other ending may overtake it.
+    deciding: Option<u64>,
+    pub(super) is_sending: bool,
+    has_recorded: bool,
+
+    pub(super) resting_since: Option<Instant>,
+    /// Ends the pass once the running steps are recorded.
+    pub(super) exit: Option<TaskError>,
+    pub(super) next_input: Option<Box<RawValue>>,
+    /// Ends the pass at once.
+    pub(super) halt: Option<TaskError>,
+    pub(super) is_closed: bool,
+}
+
+impl Scheduler {
+    /// An error ends the pass, and the function cannot catch it.
+    pub(super) fn next(&mut self, pass: &Pass) -> Result<Action, TaskError> {
+        if self.has_changes() {
+            self.end_turn();
+        }
+        self.halt.clone().map_or(Ok(()), Err)?;
+        if self.clock.is_none() {
+            let is_needed = !self.is_sending && (!self.open.is_empty() || self.exit.is_some());
+            return Ok(if is_needed {
+                Action::Send(Request::Read(None))
+            } else {
+                Action::Idle(None)
+            });
+        }
+        if pass.task.was_cancelled() {
+            let cancelled = self.exit.insert(TaskError::new("the job was cancelled"));
+            if !pass.task.on_cancel {
+                return Err(cancelled.clone());
+            }
+        }
+        self.assess()?;
+        if self.exit.is_none()
+            && self.offered.or(self.deciding).is_none()
+            && let Some(action) = self.advance(pass)?
+        {
+            return Ok(action);
+        }
+        pass.task.set_has_running_step(
+            self.open.values().any(|it| matches!(it.phase, Phase::Running | Phase::Storing)),
+        );
+        if self.is_sending {
+            return Ok(Action::Idle(None));
+        }
+        if self.unsent.is_empty() {
+            return self.rest(pass);
+        }
+        Ok(match self.stay(None) {
+            read @ Action::Send(_) => read,
+            Action::Turn | Action::Idle(_) => {
+                self.append().map_or(Action::Idle(None), Action::Send)
+            }
+        })
+    }
+
+    pub(super) fn apply(&mut self, reply: Reply) {
+        self.is_sending = false;
+        match reply {
+            Reply::Read(list, clock) => {
+                self.clock = Some(clock.after(self.clock));
+                self.history = History::new(list);
+                self.reassess(|it| {
+                    matches!(it, Phase::Due | Phase::Waiting(_) | Phase::Decidable(..))
+                });
+                self.doubt_polling();
+            }
+            Reply::Appended(records) => {
+                let at = self.clock().time_of_record(self.history.now);
+                for (ticket, record) in records {
+                    self.history.add(stored(record, at));
+                    match ticket {
+                        Some(ticket) => self.set_phase(ticket, Phase::Unknown),
+                        None => self.barrier -= 1,
+                    }
+                    if self.deciding.take_if(|it| Some(*it) == ticket).is_some() {
+                        self.reassess(|it| matches!(it, Phase::Decidable(..)));
+                    }
+                }
+                self.has_recorded = true;
+            }
+            Reply::Started(calls, read) => {
+                let full = Pause::until(self.clock().now() + FULL_DELAY);
+                for (ticket, pause) in &calls {
+                    self.set_phase(*ticket, pause.map_or(Phase::Storing, Phase::Waiting));
+                }
+                read.into_iter().for_each(|it| self.apply(*it));
+                for (ticket, _) in calls.iter().filter(|it| it.1.is_none()) {
+                    if let Some(OpenStep { demand: Demand::Call(call), phase, .. }) =
+                        self.open.get_mut(ticket)
+                    {
+                        call.postpone();
+                        *phase = Phase::Waiting(full);
+                    }
+                }
+                self.has_recorded = true;
+            }
+        }
+    }
+
+    /// Appends the record of a step, which is then assessed again.
+    pub(super) fn store(&mut self, ticket: u64, record: NewRecord) {
+        self.set_phase(ticket, Phase::Storing);
+        self.unsent.push_back((Some(ticket), record));
+    }
+
+    /// Appends records that the next effect has to wait for.
+    pub(super) fn store_first(&mut self, records: Vec<NewRecord>) {
+        self.barrier += records.len();
+        self.unsent.extend(records.into_iter().map(|it| (None, it)));
+    }
+
+    /// Appends the order and the failures on which the next effect can depend.
+    pub(super) fn store_seen(&mut self) {
+        let failures = self.failures.take_followed(&self.history, |id| {
+            self.notes.push(id.note(self.rank));
+        });
+        let notes = take(&mut self.notes);
+        let order = |notes| new_record(RecordKind::Result, ORDER, Some(&json!(notes)));
+        self.store_first(notes.chunks(NOTES_MAX).map(order).chain(failures).collect());
+    }
+
+    /// Returns a request with as many unsent records as fit.
+    pub(super) fn append(&mut self) -> Option<Request> {
+        self.unsent.front()?;
+        let mut bytes = 0;
+        let fitting = self.unsent.iter().take(RECORDS_PER_REQUEST_MAX).take_while(|(_, it)| {
+            bytes += RECORD_BASE_BYTES as usize + it.name.len();
+            bytes += it.value.as_ref().map_or(0, |it| it.get().len());
+            bytes <= PAYLOAD_BYTES_MAX
+        });
+        let count = fitting.count().max(1);
+        Some(Request::Append(self.unsent.drain(..count).collect()))
+    }
+
+    pub(super) fn set_phase(&mut self, ticket: u64, phase: Phase) {
+        self.open.entry(ticket).and_modify(|it| it.phase = phase);
+    }
+
+    pub(super) const fn clock(&self) -> Clock {
+        self.clock.expect("the records are read before any step goes on")
+    }
+
+    pub(super) fn is_unused(&self) -> bool {
+        self.uses.is_empty() && self.halt.is_none()
+    }
+
+    pub(super) fn note_progress(&mut self) {
+        self.resting_since = None;
+        self.doubt_polling();
+    }
+
+    fn doubt_polling(&mut self) {
+        let awaited = self.open.values_mut().filter(|it| it.polling == Polling::Awaited);
+        awaited.for_each(|it| it.polling = Polling::Unchecked);
+    }
+
+    fn reassess(&mut self, is_outdated: fn(&Phase) -> bool) {
+        let outdated = self.open.values_mut().filter(|it| is_outdated(&it.phase));
+        outdated.for_each(|it| it.phase = Phase::Unknown);
+    }
+
+    fn assess(&mut self) -> Result<(), TaskError> {
+        let Self { history, uses, maps, .. } = self;
+        for step in self.open.values_mut() {
+            if matches!(step.phase, Phase::Unknown)
+                && let Some(trial) = history.steps.get(&step.id).and_then(|it| it.trial.as_ref())
+            {
+                let later = history.steps_during(trial);
+                let later = later.filter(|it| !maps.separate(&it.name, &step.id.name));
+                step.phase = Phase::OnTrial(later.cloned().collect());
+                self.failures.has_trial = true;
+            }
+            if let Phase::OnTrial(later) = &mut step.phase {
+                let count = |key| uses.get(&key).map_or(0, |it| it.count);
+                while later
+                    .pop_if(|it| count((it.method, it.name.clone())) > it.occurrence)
+                    .is_some()
+                {}
+                if later.is_empty() {
+                    step.phase = Phase::Unknown;
+                }
+            }
+            if matches!(step.phase, Phase::Unknown) {
+                step.phase = step.assess(history)?;
+                if let Demand::Call(call) = &mut step.demand {
+                    call.check_replaced(&step.id, &mut self.replaced)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Hands over the first ending. Effects begin only when there is none.
+    fn advance(&mut self, pass: &Pass) -> Result<Option<Action>, TaskError> {
+        let is_trial = self.open.values().any(|it| matches!(it.phase, Phase::OnTrial(_)));
+        let endings = self.open.iter_mut().filter_map(|(ticket, step)| {
+            match (&step.phase, step.is_parked()) {
+                (&Phase::Ended(place, ..), false) => Some((place, *ticket, step)),
+                (&Phase::Decidable(at, _), false) if !is_trial => {
+                    Some((Place::Fresh(at), *ticket, step))
+                }
+                _ => None,
+            }
+        });
+        let Some((_, ticket, step)) = endings.min_by_key(|it| it.0) else {
+            return if is_trial { Ok(None) } else { self.admit(pass) };
+        };
+        let Phase::Decidable(_, signal) = step.phase else {
+            self.offered = Some(ticket);
+            step.wake();
+            if step.polling == Polling::Spawned {
+                let handed = self.hand_over(ticket);
+                self.delivered.insert(ticket, handed);
+            }
+            return Ok(Some(Action::Turn));
+        };
+        // A result that is on its way comes first, and the function may then drop the wait.
+        if !self.is_sending && self.unsent.is_empty() {
+            if step.probe() {
+                return Ok(Some(Action::Turn));
+            }
+            let value = signal.map_or_else(|| json!({}), |it| json!({"signal": it}));
+            let decision = step.id.record(RecordKind::Decision, Some(&value));
+            self.store_seen();
+            self.store(ticket, decision);
+            self.deciding = Some(ticket);
+        }
+        Ok(None)
+    }
+
+    fn admit(&mut self, pass: &Pass) -> Result<Option<Action>, TaskError> {
+        if !self.open.values().any(|it| matches!(it.phase, Phase::Due)) {
+            return Ok(None);
+        }
+        self.store_seen();
+        if self.has_recorded && pass.is_stopping() {
+            self.exit = Some(TaskError::release());
+            return Ok(None);
+        }
+        let (mut records, mut starts) = (Vec::new(), Vec::new());
+        for (&ticket, step) in self.open.iter_mut().filter(|it| matches!(it.1.phase, Phase::Due)) {
+            let mut record =
+                |kind, value| records.push((ticket, step.id.record(kind, Some(&value))));
+            match &mut step.demand {
+                Demand::Sleep(ms) => record(RecordKind::Sleep, json!({"ms": ms})),
+                Demand::Wait(names, None) => record(RecordKind::Wait, json!({"signals": names})),
+                Demand::Wait(names, Some(ms)) => {
+                    record(RecordKind::Wait, json!({"signals": names, "ms": ms}));
+                }
+                Demand::Run if self.barrier == 0 => {
+                    (step.phase, step.has_run) = (Phase::Running, true);
+                    pass.task.set_has_running_step(true);
+                    step.waker.wake_by_ref();
+                }
+                Demand::Call(call) if self.barrier == 0 && !self.is_sending => {
+                    starts.push((ticket, call.start(&step.id, &mut self.history)?));
+                    step.phase = Phase::Storing;
+                }
+                Demand::Run | Demand::Call(_) => {}
+            }
+        }
+        for (ticket, record) in records {
+            self.store(ticket, record);
+        }
+        Ok((!starts.is_empty()).then_some(Action::Send(Request::Start(starts))))
+    }
+}

@@ -1,0 +1,164 @@
+//! An open step, and the phase that its records give it.
+
+use std::task::Waker;
+
+use ferry_types::Timestamp;
+
+use super::failures::Failure;
+use super::history::{Details, History, Method, Past, Place, Record, StepId};
+use super::matching::Call;
+use super::turns::Turn;
+use crate::tasks::TaskError;
+
+/// The arguments of a step. Times are in milliseconds.
+#[derive(Debug)]
+pub(super) enum Demand {
+    Run,
+    Sleep(u64),
+    Wait(Vec<String>, Option<u64>),
+    Call(Call),
+}
+
+/// A wait for a time of the cluster, or for a total of signals or outcomes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Pause {
+    pub(super) due_at: Option<Timestamp>,
+    pub(super) signals: Option<u32>,
+    pub(super) outcomes: Option<u32>,
+}
+
+#[derive(Debug)]
+pub(super) enum Phase {
+    /// Its turn is not over, so it has no occurrence.
+    Begun,
+    /// It must be compared with the records.
+    Unknown,
+    /// It may run again once the function has asked for these steps.
+    OnTrial(Vec<StepId>),
+    /// Its effect is next.
+    Due,
+    Running,
+    /// A request for it is under way.
+    Storing,
+    Waiting(Pause),
+    /// A wait can take this signal, or else has timed out.
+    Decidable(Timestamp, Option<usize>),
+    /// It has a result, a signal or the outcomes of its children.
+    Ended(Place, Vec<Record>, Option<Box<Failure>>),
+}
+
+#[derive(Debug)]
+pub(super) struct OpenStep {
+    pub(super) id: StepId,
+    pub(super) demand: Demand,
+    pub(super) phase: Phase,
+    pub(super) turn: Turn,
+    /// The first ticket that was taken after its first poll.
+    pub(super) next_ticket: u64,
+    pub(super) waker: Waker,
+    pub(super) polling: Polling,
+    /// True if it is loose and has begun beside an earlier step, so that timing has numbered it.
+    pub(super) is_unordered: bool,
+    pub(super) has_overlapped: bool,
+    pub(super) has_run: bool,
+}
+
+/// A function can keep a future without polling it, as in the body of a loop over a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Polling {
+    Unchecked,
+    /// It was woken, and has not been polled since.
+    Parked,
+    Awaited,
+    /// Another task of the runtime polls it, outside all turns.
+    Spawned,
+}
+
+impl Demand {
+    pub(super) const fn method(&self) -> Method {
+        match self {
+            Self::Run => Method::Run,
+            Self::Sleep(_) => Method::Sleep,
+            Self::Wait(..) => Method::Wait,
+            Self::Call(_) => Method::Call,
+        }
+    }
+}
+
+impl Pause {
+    pub(super) const fn until(time: Timestamp) -> Self {
+        Self { due_at: Some(time), signals: None, outcomes: None }
+    }
+}
+
+impl OpenStep {
+    pub(super) fn is_parked(&self) -> bool {
+        self.polling == Polling::Parked
+    }
+
+    /// Wakes the step, so that the next turn shows if the function awaits it.
+    pub(super) fn wake(&mut self) {
+        if self.polling != Polling::Spawned {
+            self.polling = Polling::Parked;
+        }
+        self.waker.wake_by_ref();
+    }
+
+    /// Returns true if it takes a turn to know if the function awaits the step.
+    pub(super) fn probe(&mut self) -> bool {
+        let is_unchecked = self.polling == Polling::Unchecked;
+        if is_unchecked {
+            self.wake();
+        }
+        is_unchecked
+    }
+
+    pub(super) const fn pause(&self) -> Option<Pause> {
+        if let Phase::Waiting(pause) = self.phase { Some(pause) } else { None }
+    }
+
+    /// Only the time that came with the records ends a sleep or a timeout.
+    pub(super) fn assess(&mut self, history: &History) -> Result<Phase, TaskError> {
+        let past = history.steps.get(&self.id);
+        let due_at = past.and_then(|it| it.due_at);
+        let noted = |place| past.and_then(|it| it.note).unwrap_or(place);
+        Ok(match (&mut self.demand, past, due_at) {
+            (Demand::Call(call), ..) => call.assess(&self.id, history)?,
+            (Demand::Wait(names, _), ..) => assess_wait(names, past, history),
+            (Demand::Run, Some(Past { failure: Some((place, record)), .. }), _) => {
+                let failure = Failure::replayed(self.id.clone(), Details::of(record));
+                Phase::Ended(noted(*place), Vec::new(), Some(failure.into()))
+            }
+            (Demand::Run, Some(Past { result: Some((place, record)), .. }), _) => {
+                Phase::Ended(*place, vec![record.clone()], None)
+            }
+            (.., Some(time)) if time > history.now => Phase::Waiting(Pause::until(time)),
+            (Demand::Sleep(_), Some(_), time) => {
+                Phase::Ended(noted(Place::Fresh(time.unwrap_or_default())), Vec::new(), None)
+            }
+            (Demand::Run | Demand::Sleep(_), ..) => Phase::Due,
+        })
+    }
+}
+
+fn assess_wait(names: &[String], past: Option<&Past>, history: &History) -> Phase {
+    if let Some(Past { result: Some((place, decision)), .. }) = past {
+        let signal = Details::of(decision).signal.and_then(|it| history.signals.get(it));
+        return Phase::Ended(*place, signal.into_iter().cloned().collect(), None);
+    }
+    let due_at = past.and_then(|it| it.due_at);
+    let oldest = history.signals.iter().enumerate().find(|(number, signal)| {
+        names.contains(&signal.name)
+            && due_at.is_none_or(|end| signal.at <= end)
+            && !history.taken.contains(number)
+    });
+    match (oldest, due_at) {
+        (Some((number, signal)), _) => Phase::Decidable(signal.at, Some(number)),
+        (None, Some(end)) if end <= history.now => Phase::Decidable(end, None),
+        _ if past.is_none() => Phase::Due,
+        _ => {
+            let signals = Some(history.signals.len() as u32 + 1);
+            Phase::Waiting(Pause { due_at, signals, outcomes: None })
+        }
+    }
+}

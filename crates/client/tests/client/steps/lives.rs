@@ -1,0 +1,72 @@
+//! Jobs with long lives.
+
+use super::{DAY, Outcome, Test, run, shared};
+
+#[tokio::test]
+async fn a_job_starts_over_with_new_keys_and_its_unused_signals() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        shared(&job, &job.wait::<String>(&["say"]).await?.value).await?;
+        match job.input().get() {
+            "0" => job.start_over(7).await,
+            input => Ok(input.into()),
+        }
+    })
+    .await?;
+    for word in ["a", "a", "b"] {
+        assert!(test.job.signal_once("say", word, &word.parse()?).await?);
+    }
+    assert_eq!([test.end().await, test.effects()], ["7", "a b"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_clock_ids_and_the_advice_to_start_over_are_the_same_in_each_pass() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        let mut seen = vec![format!("{:?}", job.now().await)];
+        while !job.should_start_over() {
+            seen.push(job.uuid().await);
+        }
+        assert_eq!(shared(&job, &seen.concat()).await?, seen.concat());
+        job.sleep("replay", DAY).await;
+        Ok(seen.len().to_string())
+    })
+    .await?;
+    assert_eq!(test.end().await, "501");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_handler_of_a_cancellation_sees_the_recorded_runs() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        run(&job, "hotel").await?;
+        run(&job, "car").await?;
+        Ok(job.wait(&["never"]).await?.value)
+    })
+    .await?;
+    test.end().await;
+    assert!(test.job.cancel().await?);
+    assert_eq!(test.end().await, "job t1 is cancelled");
+    assert_eq!(test.effects(), "hotel car undo-hotel undo-car");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_log_survives_a_wait() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        job.log("begun");
+        let charge = |_| async {
+            job.log("charged");
+            job.progress(&50)
+        };
+        job.run("charge", charge).await?;
+        job.sleep("nap", DAY).await;
+        job.log("done");
+        Ok(String::new())
+    })
+    .await?;
+    test.end().await;
+    let report = test.job.status().await?.report.ok_or("no report")?;
+    assert_eq!(report.log, ["begun", "charged", "done"]);
+    assert!(report.progress.is_some());
+    Ok(())
+}
