@@ -7,7 +7,7 @@ JOBS = 16
 CHOICES = {
     # A decorated function is an ordinary one that returns an awaitable.
     "function": ["plain", "async", "decorated"],
-    # A batch returns each outcome, raises the first error, or returns nothing or a summary.
+    # A batch returns each outcome, raises the first error, returns nothing but it, or a summary.
     "batch": ["no", "each", "raises", "nothing", "summary"],
     # Each hook sets a variable. A quiet one drops the result, and a hasty one does not wait for it.
     "hook": ["no", "scoped", "quiet", "hasty"],

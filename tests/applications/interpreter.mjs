@@ -37,7 +37,9 @@ function outcomeOf(job, task) {
 function end(jobs, tasks) {
   const outcomes = jobs.map((job, at) => outcomeOf(job, tasks[at]));
   leak.enterWith("another job");
-  for (const outcome of outcomes) if (outcome instanceof Error && app.batch !== "each") throw outcome;
+  const error = outcomes.find((it) => it instanceof Error);
+  if (app.batch === "nothing") return error;
+  if (error && app.batch !== "each") throw error;
   return { no: outcomes[0], each: outcomes, raises: outcomes, summary: { count: jobs.length } }[app.batch];
 }
 

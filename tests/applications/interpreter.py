@@ -18,7 +18,7 @@ import sys
 import time
 from types import SimpleNamespace
 
-from ferry_queue import App, Context, NonRetryableError, TaskLogHandler
+from ferry_queue import App, Context, NonRetryableError, RetryAfter, TaskLogHandler
 from ferry_queue.testing import capture
 
 APP = SimpleNamespace(**json.loads(os.environ["APP"]))
@@ -57,7 +57,8 @@ def outcome_of(task, job):
     if job["error"] not in ("no", "once") or (job["error"], task.attempt) == ("once", 1):
         kind = {"final": NonRetryableError, "excluded": LookupError}.get(job["error"], OSError)
         error, group = kind(f"error {job['n']}"), getattr(builtins, "ExceptionGroup", None)
-        return group(str(error), [error]) if APP.grouped and group else error
+        member = RetryAfter(0) if job["error"] == "once" else error
+        return group(str(error), [member]) if APP.grouped and group else error
     others = {"nothing": None, "unfit": object(), "huge": "x" * (1 << 20)}
     return others.get(job["result"], [job["n"], setting.get(), tag.get(), leak.get(), str(+DIGITS)])
 
@@ -77,6 +78,8 @@ def end(tasks, jobs):
     if APP.rounds:
         decimal.getcontext().prec = 2
     for outcome in outcomes:
+        if isinstance(outcome, Exception) and APP.batch == "nothing":
+            return outcome
         if isinstance(outcome, Exception) and APP.batch != "each":
             raise outcome
     others = {"no": outcomes[0], "nothing": None, "summary": {"count": len(jobs)}}

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, TypeVar
 
 import pytest
-from pydantic import AliasChoices, AliasPath, BaseModel, Field, create_model, model_validator
+from pydantic import AliasChoices, AliasPath, BaseModel, Field, create_model, field_serializer, model_validator
 from typing_extensions import TypeAliasType
 
 from ferry_queue import App
@@ -58,6 +58,17 @@ def test_a_field_with_an_alias_stays_unset() -> None:
         dry_run: bool = Field(False, serialization_alias="dryRun")
 
     assert travel(Step, Step())[1].model_fields_set == set()
+
+
+def test_a_default_that_is_written_one_way_stays() -> None:
+    class Step(BaseModel):
+        timeout: int = Field(30, serialization_alias="timeoutMs")
+
+        @field_serializer("timeout")
+        def in_ms(self, seconds: int) -> int:
+            return seconds * 1000
+
+    assert travel(Step, Step())[1].timeout == 30
 
 
 def test_a_validator_may_read_the_alias_itself() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import decimal
 import hmac
 import io
 import json
@@ -268,3 +269,14 @@ def test_jobs_see_the_context_of_process_hooks(app, post):
     app.around_process(lambda: flask.Flask("shop").app_context())
     app.task(name="site")(lambda: flask.current_app.name)
     assert outcome(post(document("site"))) == ("ack", {"result": "shop"})
+
+
+def test_jobs_round_as_their_module_and_its_hooks_have_asked(app):
+    app.around_process(lambda: contextlib.nullcontext(setattr(decimal.getcontext(), "prec", 3)))
+    app.task(name="price")(lambda: str(+decimal.Decimal("2.665")))
+    with decimal.localcontext(decimal.Context(rounding=decimal.ROUND_HALF_UP)):
+        transport = httpx.WSGITransport(app.wsgi(secret=SECRET))
+    with httpx.Client(transport=transport) as client, decimal.localcontext():
+        body = document("price")
+        response = client.post("http://localhost/jobs", content=body, headers=signed(body))
+    assert outcome(response) == ("ack", {"result": "2.67"})

@@ -96,6 +96,7 @@ async function outcomesOf({ run }: Batch, inputs: unknown[], tasks: JobContext[]
   const { length } = inputs;
   const outcomes = (await run(inputs, tasks)) ?? Array.from({ length });
   if (Array.isArray(outcomes) && outcomes.length === length) return outcomes;
+  if (outcomes instanceof Error) throw outcomes;
   const rule = "a batch function must return nothing, or a result or an Error for each input";
   const error = new NonRetryableError(`the result cannot be stored: ${rule}`);
   // Only single calls can tell which inputs an array has left out.

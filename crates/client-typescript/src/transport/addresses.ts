@@ -2,7 +2,7 @@
  * The addresses of the nodes' names.
  *
  * Node.js asks the system for them in the thread pool of libuv, which jobs can fill. So a worker keeps the last
- * addresses, and a connection uses them if its own lookup is late.
+ * addresses, and a connection uses them if its own lookup is late or fails.
  */
 
 import dns, { type LookupAddress } from "node:dns";
@@ -72,7 +72,8 @@ export function lookupInTurns(): LookupFunction {
 
 async function addressesOf(name: string): Promise<LookupAddress[]> {
   const { found, isInTime } = lookUp(name);
-  return (await isInTime) ? found : (kept.get(name) ?? found);
+  await isInTime;
+  return kept.get(name) ?? found;
 }
 
 /** Starts a lookup, or joins the one that is running. */

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ferry_tls::rustls::ClientConfig;
@@ -13,6 +13,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::process::Process;
+
+/// Time after which the last addresses replace a lookup. A small part of the shortest session.
+const PATIENCE: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub(crate) struct Connections {
@@ -32,18 +35,26 @@ struct Settings {
     tls: ClientConfig,
     user_agent: String,
     connect_timeout: Duration,
-    turn: Arc<AtomicUsize>,
+    names: Arc<Names>,
+}
+
+/// The part of a resolver that outlasts its pool.
+#[derive(Debug, Default)]
+struct Names {
+    turn: AtomicUsize,
+    /// The last addresses of each name.
+    found: Mutex<BTreeMap<String, Vec<SocketAddr>>>,
 }
 
 /// Resolves names on its own threads, because jobs can use up the blocking threads of the runtime.
 /// Begins each connection with the next address, because a frozen node still accepts connections.
 struct Resolver {
-    turn: Arc<AtomicUsize>,
+    names: Arc<Names>,
     /// The last lookup of each name.
     lookups: Mutex<BTreeMap<String, Lookup>>,
 }
 
-type Lookup = watch::Receiver<Option<Result<Vec<SocketAddr>, Arc<io::Error>>>>;
+type Lookup = watch::Receiver<Option<Result<(), Arc<io::Error>>>>;
 
 impl Connections {
     pub(super) fn new(
@@ -51,7 +62,7 @@ impl Connections {
         user_agent: String,
         connect_timeout: Duration,
     ) -> reqwest::Result<Self> {
-        let settings = Settings { tls, user_agent, connect_timeout, turn: Arc::default() };
+        let settings = Settings { tls, user_agent, connect_timeout, names: Arc::default() };
         Ok(Self { current: Mutex::new(settings.pool()?), settings })
     }
 
@@ -83,11 +94,20 @@ impl Settings {
             .user_agent(&self.user_agent)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
-            .dns_resolver(Arc::new(Resolver { turn: self.turn.clone(), lookups: Mutex::default() }))
+            .dns_resolver(Arc::new(Resolver {
+                names: self.names.clone(),
+                lookups: Mutex::default(),
+            }))
             .connect_timeout(self.connect_timeout)
             .tcp_keepalive(Duration::from_secs(15))
             .build()?;
         Ok(Pool { client, created_at: Instant::now(), process: Process::current() })
+    }
+}
+
+impl Names {
+    fn found(&self) -> MutexGuard<'_, BTreeMap<String, Vec<SocketAddr>>> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -99,9 +119,11 @@ impl Resolver {
             return Ok(running.clone());
         }
         let (result, lookup) = watch::channel(None);
-        let host = (name.clone(), 0);
+        let (host, names) = ((name.clone(), 0), self.names.clone());
         std::thread::Builder::new().name("ferry-resolver".into()).spawn(move || {
-            result.send_replace(Some(host.to_socket_addrs().map(Vec::from_iter).map_err(Arc::new)));
+            let found = host.to_socket_addrs().map_err(Arc::new);
+            result
+                .send_replace(Some(found.map(|it| _ = names.found().insert(host.0, it.collect()))));
         })?;
         lookups.insert(name, lookup.clone());
         Ok(lookup)
@@ -110,11 +132,17 @@ impl Resolver {
 
 impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let names = self.names.clone();
+        let turn = names.turn.fetch_add(1, Ordering::Relaxed);
         let lookup = self.look_up(name.as_str().into());
         Box::pin(async move {
-            let result = lookup?.wait_for(Option::is_some).await?.clone();
-            let mut addresses = result.expect("the lookup has ended")?;
+            let mut lookup = lookup?;
+            if names.found().contains_key(name.as_str()) {
+                _ = tokio::time::timeout(PATIENCE, lookup.wait_for(Option::is_some)).await;
+            } else {
+                lookup.wait_for(Option::is_some).await?.clone().transpose()?;
+            }
+            let mut addresses = names.found()[name.as_str()].clone();
             // A name server may rotate them too.
             addresses.sort_unstable();
             let first = turn % addresses.len().max(1);

@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    typeof(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
+    if (hints && hints->ai_flags & AI_NUMERICHOST) return real(name, service, hints, found);
     char answer[64] = "hang";
     while (1) {
         FILE *file = fopen(getenv("RESOLVER_FILE"), "r");
@@ -21,6 +23,5 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         usleep(20000);
     }
     if (strcmp(answer, "fail") == 0) return EAI_AGAIN;
-    typeof(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
     return real(answer, service, hints, found);
 }

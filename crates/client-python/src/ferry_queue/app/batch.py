@@ -97,6 +97,8 @@ def checked(count: int, outcomes: Any) -> Sequence[Any]:
     """Returns an outcome for each item."""
     if outcomes is None:
         return [None] * count
+    if isinstance(outcomes, Exception):
+        raise outcomes
     if not isinstance(outcomes, (list, tuple)):
         return [UnfitResult(f"the result cannot be stored: {RULE}")] * count
     if len(outcomes) != count:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import contextlib
 import contextvars
+import decimal
 import logging
 import threading
 from typing import Any
@@ -25,6 +26,7 @@ class Endpoint:
         self._verifier = Verifier(secret)
         # Has the variables that the hooks have set, but none of the request that has entered them.
         self._context = contextvars.Context()
+        self._context.run(decimal.setcontext, decimal.getcontext().copy())
         self._opening = threading.Lock()
         # The entered hooks, by their process.
         self._hooks: dict[Identity, contextlib.ExitStack[Any]] = {}
@@ -49,6 +51,8 @@ class Endpoint:
 
     def _enter(self) -> contextlib.ExitStack[Any]:
         context, exits = contextvars.copy_context(), contextlib.ExitStack()
+        # Unlike other variables, this one is changed in place.
+        context.run(decimal.setcontext, self._context.run(decimal.getcontext))
         exits.callback(context.run, context.run(self._app.open).close)
         for variable, value in context.items():
             if variable.get(self) is not value:

@@ -10,6 +10,9 @@ from typing import Any
 
 from ferry_queue.transport.http import Endpoint
 
+# Seconds after which the last addresses replace a lookup. A small part of the shortest session.
+PATIENCE = 0.2
+
 
 class Resolver:
     """Serves one event loop. Its callers share a lookup, so a hanging one costs only one thread."""
@@ -17,9 +20,10 @@ class Resolver:
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
         self._lookup: asyncio.Future[Any] | None = None
+        self._last: Any = None
 
     async def resolve(self, limit: float) -> Any:
-        """Returns the result of `getaddrinfo` within `limit` seconds; raises OSError."""
+        """Returns the latest result of `getaddrinfo` within `limit` seconds; raises OSError."""
         with contextlib.suppress(OSError):
             return self._ask_system(socket.AI_NUMERICHOST)
         if self._lookup is None or self._lookup.done():
@@ -29,11 +33,12 @@ class Resolver:
                 # Python exits, or the system allows no more threads.
                 return self._ask_system()
         lookup = self._lookup
-        if not (await asyncio.wait([lookup], timeout=limit))[0]:
-            raise TimeoutError("the name was not resolved in time")
-        if isinstance(outcome := lookup.result(), Exception):
-            raise outcome
-        return outcome
+        await asyncio.wait([lookup], timeout=min(limit, PATIENCE) if self._last else limit)
+        if self._last:
+            return self._last
+        raise (
+            lookup.result() if lookup.done() else TimeoutError("the name was not resolved in time")
+        )
 
     def _start_lookup(self) -> asyncio.Future[Any]:
         """An error is the result of the future, because no caller may be left to retrieve it."""
@@ -42,7 +47,7 @@ class Resolver:
 
         def run() -> None:
             try:
-                outcome = self._ask_system()
+                outcome = self._last = self._ask_system()
             except Exception as error:
                 outcome = error
             # The loop may be closed.

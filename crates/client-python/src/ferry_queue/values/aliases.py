@@ -41,8 +41,22 @@ def unread(model: Any, document: dict[str, Any]) -> Iterator[tuple[str, Path]]:
         key = fields[name].serialization_alias or name
         if key not in document or fields[name].exclude:
             continue
-        if all(path[0] != key for each in fields.items() for path in paths_of(*each)):
+        if any(path[0] == key for each in fields.items() for path in paths_of(*each)):
+            continue
+        # A default is right as it is, and its JSON may not lead back to it, as with a secret.
+        if not is_default(model, name, document[key]):
             yield key, paths_of(name, fields[name])[0]
+
+
+def is_default(model: Any, name: str, dumped: Any) -> bool:
+    """Returns True if a field that was not read has the value that was sent."""
+    model = model.model_copy()
+    (model.model_extra or {}).clear()
+    try:
+        own = model.model_dump(mode="json", include={name}, by_alias=True, warnings=False)
+    except ValueError:
+        return False
+    return dumped in own.values()
 
 
 def paths_of(name: str, field: Any) -> list[Path]:
