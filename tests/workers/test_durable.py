@@ -172,7 +172,7 @@ def test_the_retry_of_a_parent_starts_only_its_failed_children(queue):
     queue.request("POST", f"/v1/tasks/{task}/retry")
     wait_until(lambda: len(records(queue, task, "children")) == 2, "a child starts again")
     again = records(queue, task, "children")[1]
-    assert again["value"] == {"positions": [0]}
+    assert again["value"]["positions"] == [0]
     go = signal(queue, again["task"])
     assert result(queue, task) == [[[go], ["a"]]]
     assert ran(queue) == ["a"]
@@ -250,13 +250,13 @@ def test_a_task_continues_in_the_next_language(queue):
 
 
 @only_pull
-def test_concurrent_steps_with_one_name_make_the_task_dead(queue):
+def test_concurrent_steps_can_share_a_name(queue):
     queue.start_worker()
-    for step in run("a", catch=True), GO:
-        dead = queue.until(follow(queue, {"together": [step, step]}, max_attempts=3), "dead")
-        assert dead["attempt"] == 1
-        assert "its own name" in dead["last_error"]
-    assert not ran(queue)
+    task = follow(queue, {"together": [run("a", "echo", 1), GO, run("a", "echo", 2), GO]})
+    until_waiting(queue, task, 2)
+    first, second = (signal(queue, task, value=it) for it in (1, 2))
+    assert result(queue, task) == [["1", first, "2", second]]
+    assert ran(queue) == ["a", "a"]
 
 
 @only_pull

@@ -4,7 +4,7 @@ import argparse
 import importlib
 import signal
 
-PARTS = ["rates", "length", "sleepers"]
+PARTS = ["rates", "length", "agent", "sleepers"]
 
 
 def positive(text):

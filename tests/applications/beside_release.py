@@ -1,0 +1,23 @@
+"""Workers of a release and current ones share durable programs. The suite `upgrade` runs this."""
+
+import os
+from contextlib import closing
+
+import pytest
+
+from cluster import Cluster
+from ordeal import Ordeal
+from test_durable_programs import SEEDS, check
+
+CRATES = f"{os.environ['FERRY_RELEASE']}/source/crates"
+OLD = {"PYTHONPATH": f"{CRATES}/client-python/src", "LIBRARY": f"{CRATES}/client-typescript/dist"}
+
+
+@pytest.mark.parametrize("language", ["python", "typescript"])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_old_and_new_workers_overlap(language, seed, tmp_path):
+    with (
+        Cluster(1) as cluster,
+        closing(Ordeal(cluster, language, tmp_path, seed, [OLD, {}])) as ordeal,
+    ):
+        check(ordeal, seed, style="sequence", is_released=True)

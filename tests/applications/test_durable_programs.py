@@ -1,0 +1,73 @@
+"""The laws of durable steps: a durable function does what the plain function would."""
+
+import json
+import os
+from collections import defaultdict
+from contextlib import closing
+
+import pytest
+
+from cluster import Cluster
+from ordeal import WORKERS, Ordeal
+from programs import Generator, is_possible, lives
+
+SEEDS = range(*map(int, os.environ.get("FERRY_SEEDS", "0..1").split("..")))
+PROGRAMS = 50
+
+
+@pytest.mark.parametrize("language", WORKERS)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_durable_laws(language, seed, tmp_path):
+    """Every tenth seed has three nodes, and kills leaders. OLD is for the libraries of 0.2.0."""
+    with (
+        Cluster(1 if seed % 10 else 3) as cluster,
+        closing(Ordeal(cluster, language, tmp_path, seed)) as ordeal,
+    ):
+        check(ordeal, seed, is_released="OLD" in os.environ)
+
+
+def check(ordeal, seed, **options):
+    programs = {}
+    for number in range(seed * PROGRAMS, (seed + 1) * PROGRAMS):
+        generator = Generator(number, **options)
+        programs[number] = generator.program()
+        ordeal.enqueue(programs[number], generator.signals)
+    tasks, reports = ordeal.run(), defaultdict(list)
+    for report in ordeal.reports():
+        reports[int(report[1].partition(".")[0])].append(report)
+    broken = {}
+    for (number, program), task in zip(programs.items(), tasks, strict=True):
+        if law := next(violations(lives(program)[-1], task, reports[number]), None):
+            broken[number] = law
+            records = ordeal.request("GET", f"/v1/tasks/{task['id']}/records")
+            facts = {"task": task, "program": program, "reports": reports[number], **records}
+            (ordeal.folder / f"{number}.json").write_text(json.dumps(facts))
+    assert not broken, f"{len(broken)} programs break a law; see {ordeal.folder}: {broken}"
+    assert not ordeal.deaths, f"tasks have died without a reason: {ordeal.deaths}"
+
+
+def violations(program, task, reports):
+    keys, owners, stamps, views = {}, {}, {}, defaultdict(list)
+    for kind, step, facts in reports:
+        if kind == "got":
+            if facts != [step, stamps.setdefault(step, facts[1])]:
+                yield f"{step} returns another result: {facts}"
+            continue
+        if keys.setdefault(step, facts["key"]) != facts["key"]:
+            yield f"{step} changes its key from {keys[step]} to {facts['key']}"
+        if owners.setdefault(facts["key"], step) != step:
+            yield f"{step} has the key of {owners[facts['key']]}"
+        if step in stamps:
+            yield f"{step} runs again after its record"
+        views[facts["scope"]].append(facts["seen"])
+    if task["state"] != "succeeded":
+        yield f"it is {task['state']}: {task.get('last_error', '')[:300]}"
+        return
+    if not is_possible(program["body"], task["result"]["value"]):
+        yield f"the plain function cannot return {task['result']['value']}"
+    views[program["id"]].append(task["result"]["seen"])
+    for seen in views.values():
+        longest = max(seen, key=len)
+        for view in seen:
+            if view != longest[: len(view)]:
+                yield f"one pass acts on the order {view}, and another on {longest}"
