@@ -147,16 +147,20 @@ export class ChildFailed extends Error {
   readonly state: Api["TaskState"] | "deleted";
   /** The error of its last attempt. */
   readonly error: string;
+  /** The results of the children that have succeeded, by their places. */
+  readonly results?: ReadonlyMap<number, unknown> | undefined;
 
   constructor(
     call: string,
     { position, jobId, state, error }: Pick<ChildFailed, "position" | "jobId" | "state" | "error">,
+    results?: ReadonlyMap<number, unknown>,
   ) {
     super(`child ${jobId ?? position} of ${call} is ${state}${error && `: ${error.split("\n", 1)[0]}`}`);
     this.call = call;
     this.position = position;
     this.jobId = jobId;
     this.state = state;
+    this.results = results;
     this.error = error;
   }
 }

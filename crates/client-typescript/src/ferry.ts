@@ -6,7 +6,7 @@ import { type Handler, handlerOf } from "./serve/handler.js";
 import { Receiver, type ServeOptions } from "./serve/receiver.js";
 import { runAlone } from "./tasks/batch.js";
 import { checkInteger, checkValues, SLOTS_MAX, warnOfValues } from "./tasks/checks.js";
-import type { DurableContext } from "./tasks/context.js";
+import type { TaskContext } from "./tasks/context.js";
 import { type Declarations, listSchedules, read, Schedule } from "./tasks/declarations.js";
 import { type AnyDefinition, split } from "./tasks/definitions.js";
 import type { Hook } from "./tasks/hooks.js";
@@ -29,7 +29,7 @@ import {
   type BatchDefinition,
   type Definition,
   type DefinitionFor,
-  type FailureHandler,
+  type EndHandler,
   Task,
 } from "./tasks/task.js";
 import { milliseconds } from "./time.js";
@@ -109,11 +109,11 @@ export class Ferry {
 
   /** Declares a task whose input is checked by a schema, when it is enqueued and before it runs. */
   task<Input, Parsed, Result = unknown>(
-    definition: { input: Schema<Input, Parsed> } & DefinitionFor<DurableContext, NoInfer<Parsed>, Result>,
+    definition: { input: Schema<Input, Parsed> } & DefinitionFor<TaskContext, NoInfer<Parsed>, Result>,
   ): Task<Input, Stored<Awaited<Result>>>;
   /** Declares a task whose input is not checked. */
   task<Input = void, Result = unknown>(
-    definition: { input?: undefined } & DefinitionFor<DurableContext, Input, Result>,
+    definition: { input?: undefined } & DefinitionFor<TaskContext, Input, Result>,
   ): Task<Input, Stored<Awaited<Result>>>;
   task(definition: AnyDefinition): AnyTask {
     const [declaration, options] = split(definition);
@@ -152,19 +152,28 @@ export class Ferry {
   /** Gives a declared task its functions, for example methods of a service. Workers that exist keep their tasks. */
   implement<Input, Result, Parsed = Input>(
     task: Task<Input, Result>,
-    functions: { run: (input: Parsed, task: DurableContext) => unknown; onFailure?: FailureHandler<Parsed> },
+    functions: {
+      run: (input: Parsed, task: TaskContext) => unknown;
+      onFailure?: EndHandler<Parsed>;
+      onCancel?: EndHandler<Parsed>;
+    },
   ): void {
-    checkNames(functions, ["run", "onFailure"]);
+    checkNames(functions, ["run", "onFailure", "onCancel"]);
     const { declaration } = task;
     if (declaration.batch) throw new TypeError(`${task.name} takes batches, and has its function`);
     if (typeof functions.run !== "function")
       throw new TypeError(`run of ${task.name} must be a function, not ${inspect(functions.run)}`);
-    if (Boolean(functions.onFailure) !== Boolean(declaration.onFailure))
-      throw new TypeError(
-        `${task.name} needs both onFailure: true where it is declared and the function here, or neither`,
-      );
-    const [{ run, onFailure }] = split({ name: task.name, spread: declaration.spread, ...functions } as AnyDefinition);
-    Object.assign(declaration, { run, onFailure });
+    for (const option of ["onFailure", "onCancel"] as const)
+      if (Boolean(functions[option]) !== Boolean(declaration[option]))
+        throw new TypeError(
+          `${task.name} needs both ${option}: true where it is declared and the function here, or neither`,
+        );
+    const [{ run, onFailure, onCancel }] = split({
+      name: task.name,
+      spread: declaration.spread,
+      ...functions,
+    } as AnyDefinition);
+    Object.assign(declaration, { run, onFailure, onCancel });
   }
 
   /** Returns the task with a name. If another program declares it, nothing is checked. */

@@ -22,7 +22,17 @@ export {
 export { Ferry, type FerryOptions } from "./ferry.js";
 export type { Handler } from "./serve/handler.js";
 export type { ServeOptions } from "./serve/receiver.js";
-export type { DurableContext, Run, Signal, SignalOptions } from "./tasks/context.js";
+export type {
+  DurableContext,
+  HandlerContext,
+  MapOptions,
+  RecordedRun,
+  Run,
+  RunOptions,
+  Signal,
+  SignalOptions,
+  TaskContext,
+} from "./tasks/context.js";
 export type { Hook } from "./tasks/hooks.js";
 export type { GroupJob, Job, JobStatus } from "./tasks/job.js";
 export type { JobFilter, Jobs } from "./tasks/jobs.js";

@@ -1,10 +1,10 @@
 /** Tests of an application without a server. */
 
-import type { TaskRecord } from "./durable/history.js";
 import { isPending, Memory } from "./durable/memory.js";
+import type { TaskRecord } from "./durable/step.js";
 import { RequestRejected } from "./errors.js";
 import type { Ferry } from "./ferry.js";
-import type { DurableContext } from "./tasks/context.js";
+import type { HandlerContext } from "./tasks/context.js";
 import { failureTypeOf, withFailureHandlers } from "./tasks/definitions.js";
 import { ofResult } from "./tasks/outcome.js";
 import { callOf, inputOf } from "./tasks/payload.js";
@@ -37,7 +37,8 @@ export class Capture {
   readonly jobs: CapturedJob[] = [];
   readonly #ferry: Ferry;
   readonly #tasks = new Map<string, LeasedTask>();
-  readonly #memory = new Memory();
+  readonly #memory = new Memory((task) => this.#addFailureTasks(task));
+  readonly #signalKeys = new Set<string>();
   readonly #workflowHandlers = new Map<unknown, Api["FailureTask"]>();
 
   /** @internal */
@@ -55,7 +56,7 @@ export class Capture {
    *
    * `replacements` has other functions for tasks, by name, such as for those of another program.
    */
-  async run(replacements: Record<string, (input: never, task: DurableContext) => unknown> = {}): Promise<void> {
+  async run(replacements: Record<string, (input: never, task: HandlerContext) => unknown> = {}): Promise<void> {
     const declared = withFailureHandlers([...this.#ferry.tasks.values()]);
     for (const [name, run] of Object.entries(replacements)) {
       const declaration = declared.get(name);
@@ -92,7 +93,9 @@ export class Capture {
     try {
       const result = await attempt.run(this.#ferry, declared);
       const outcome = attempt.outcome ?? ofResult(result, attempt.context.name);
-      if (outcome.action === "release") return this.#memory.suspend(task, outcome.delayMs, outcome.wake ?? {});
+      if (outcome.action === "release" && outcome.startOver)
+        return this.#memory.startOver(task, decode(outcome.startOver) as Parameters<Memory["startOver"]>[1]);
+      if (outcome.action === "release") return this.#memory.suspend(task, outcome.delayMs, outcome.wake);
       if (outcome.action === "nack") throw new TypeError(outcome.error);
       if (outcome.result) task.result = decode(outcome.result);
       this.#memory.end(task, "succeeded");
@@ -107,7 +110,7 @@ export class Capture {
     }
   }
 
-  #answer({ method, path, body = "{}", waitMs }: Request): unknown {
+  #answer({ method, path, body = "{}", waitMs, key }: Request): unknown {
     const [kind, id = "", part] = path.replace(/^\/v1\/|\?.*/g, "").split("/");
     const task = this.#tasks.get(id);
     switch ([method, kind, part].join(" ").trim()) {
@@ -123,6 +126,7 @@ export class Capture {
       }
       case "POST workflows":
         return this.#addWorkflow(decode(body) as Api["WorkflowRequest"]);
+      case "GET tasks":
       case "GET tasks result":
         if (task === undefined) throw new RequestRejected({ status: 404, code: "task_not_found" });
         if (waitMs && task.state === "ready") throw new Error(`job ${id} has not run: call run() of the capture first`);
@@ -130,7 +134,9 @@ export class Capture {
           throw new Error(`job ${id} waits: send its signal, and call run() of the capture again`);
         return task;
       case "GET leases records":
-        return this.#memory.list(task as LeasedTask);
+        return this.#memory.list(
+          (path.endsWith("?of=failed") ? this.#tasks.get(task?.failed?.id ?? "") : task) as LeasedTask,
+        );
       case "POST leases extend":
         for (const record of (decode(body) as { records?: TaskRecord[] }).records ?? [])
           this.#memory.append(task as LeasedTask, record);
@@ -145,12 +151,14 @@ export class Capture {
         );
         return { tasks: added };
       }
+      case "POST leases retry-children":
+        return {};
       case "POST tasks signals":
-        return this.#signal(task, decode(body) as TaskRecord);
+        return this.#signal(task, decode(body) as TaskRecord, key);
       case "POST queues signals": {
         const { unique, ...signal } = decode(body) as TaskRecord & { unique: string };
         const job = this.jobs.findLast(({ queue, fields }) => queue === id && fields.unique?.key === unique);
-        return this.#signal(job && this.#tasks.get(job.id), signal);
+        return this.#signal(job && this.#tasks.get(job.id), signal, key);
       }
       case "GET workflows":
         return { state: "succeeded", graph: { tasks: [] } };
@@ -166,11 +174,13 @@ export class Capture {
     }
   }
 
-  #signal(task: LeasedTask | undefined, { name, value }: TaskRecord): object {
+  #signal(task: LeasedTask | undefined, { name, value }: TaskRecord, key: string | undefined): object {
+    if (key && this.#signalKeys.has(key)) return {};
     if (task === undefined) throw new RequestRejected({ status: 404, code: "task_not_found", detail: "no such job" });
     if (task.state === "succeeded" || task.state === "cancelled")
       throw new RequestRejected({ status: 409, code: "wrong_state" });
     this.#memory.append(task, { kind: "signal", name, value });
+    if (key) this.#signalKeys.add(key);
     return {};
   }
 
@@ -195,19 +205,13 @@ export class Capture {
     return { id };
   }
 
-  #addFailureTasks({
-    id,
-    queue,
-    type,
-    attempt,
-    last_error,
-    payload,
-    payload_base64,
-    on_failure,
-    workflow,
-  }: LeasedTask): void {
-    const failed = { id, type, attempt, last_error, expired: false };
-    if (on_failure) this.#add(queue, { type: failureTypeOf(type ?? ""), payload, payload_base64 }, { failed });
+  #addFailureTasks(task: Api["TaskDocument"]): void {
+    const { id, queue, type, attempt, last_error, payload, payload_base64, workflow } = task;
+    const cancelled = task.state === "cancelled";
+    const failed = { id, type, attempt, last_error, expired: false, cancelled };
+    if (cancelled ? task.on_cancel : task.on_failure)
+      this.#add(queue, { type: failureTypeOf(type ?? ""), payload, payload_base64 }, { failed });
+    if (cancelled) return;
     const handler = this.#workflowHandlers.get(workflow);
     if (handler) this.#add(queue, { type: handler.type, payload: decode(handler.payload_json) }, { failed });
     this.#workflowHandlers.delete(workflow);

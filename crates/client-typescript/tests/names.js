@@ -88,7 +88,15 @@ export function extendsLine(line, released) {
   const path = released.slice(0, released.indexOf(": ") + 1);
   const parse = (text) =>
     ts.createSourceFile("", `type T =${text.slice(path.length)}`, ts.ScriptTarget.Latest, true).statements[0].type;
-  return path !== "" && line.startsWith(path) && extendsNode(parse(line), parse(released));
+  if (path === "" || !line.startsWith(path)) return false;
+  const takesCallback = /(Ferry\.(task|implement)|Capture\.run)\(\d\)/.test(path);
+  return extendsNode(parse(line), parse(takesCallback ? withFullContexts(released) : released));
+}
+
+/** A callback that the package calls may get more than it did. `types.ts` checks that the smaller types still fit. */
+function withFullContexts(released) {
+  const context = released.includes("Capture.run") ? "HandlerContext" : "TaskContext";
+  return released.replace(/\b(Durable)?Context\b/g, context).replaceAll("FailureHandler<", "EndHandler<");
 }
 
 function extendsNode(node, released) {
@@ -100,9 +108,6 @@ function extendsNode(node, released) {
     return parts.length - added.length === old.length && added.every(isOptional);
   }
   const [children, old] = [node.getChildren(), released.getChildren()];
-  // A callback may get more than it did.
-  if (ts.isParameter(node) && node.getText() === "task: DurableContext" && released.getText() === "task: Context")
-    return true;
   // `types.ts` checks that each of these two types is assignable to the other.
   if (old.length === 0)
     return [node.getText(), node.getText().replace(/^JobContext$/, "Context")].includes(released.getText());

@@ -1,7 +1,18 @@
 // Compiled against the packed package, and never run.
 
 import { createServer } from "node:http";
-import { type Context, type DurableContext, Ferry, group, type Job, type JobContext, type Signal } from "ferry-queue";
+import {
+  type Context,
+  type Definition,
+  type DurableContext,
+  type Failure,
+  Ferry,
+  group,
+  type Job,
+  type JobContext,
+  type Signal,
+  type TaskContext,
+} from "ferry-queue";
 import * as valibot from "valibot";
 import { z } from "zod";
 
@@ -17,7 +28,7 @@ const pay = ferry.task({
   input: z.object({ cents: z.string().transform(Number), note: z.string().default("") }),
   async run({ cents, note }, task) {
     is<number>()(cents);
-    is<DurableContext>()(task);
+    is<TaskContext>()(task);
     return { at: new Date(), note };
   },
 });
@@ -58,8 +69,13 @@ ferry.task({
     is<[number, string]>()(await task.call("two", group([length.step("a"), remote.step({ a: 1 })])));
     is<Signal<number>>()(await task.wait<number>("go"));
     is<Signal | undefined>()(await task.wait(["yes", "no"], { timeout: "1d" }));
+    is<number[]>()(
+      await task.map("each", new Set(["a"]), (text, { run }) => run("a", () => text.length, { retry: {} })),
+    );
+    is<Date>()(await task.now());
   },
-  onFailure: (_, task) => task.sleep("nap", "1s"),
+  onFailure: (_, task) => task.sleep("nap", "1s").then(task.recordedRuns),
+  onCancel: (_, task) => task.recordedRuns(),
 });
 
 // @ts-expect-error The input of the schema is a string.
@@ -80,6 +96,14 @@ ferry.task({ name: "wrong", input: z.string(), run: (n: number) => n });
 ferry.schedule("both", tick.step(), { cron: "* * * * *", every: "1m" });
 
 export const contexts = (plain: Context, full: JobContext): [JobContext, Context] => [plain, full];
+
+type Mock = Context & Pick<DurableContext, "run" | "call" | "wait" | "sleep"> & { failure: Failure };
+export function withMock(mock: Mock, definition: Definition<number, void>): DurableContext {
+  if (typeof definition.onFailure === "function") definition.onFailure(1, mock);
+  ferry.task(definition);
+  ferry.task({ name: "smaller", run: (_: number, task: DurableContext) => task.id });
+  return mock;
+}
 
 const handler = ferry.serve([length], { secret: process.env.PUSH_SECRET });
 createServer(handler);

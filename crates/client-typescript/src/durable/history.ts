@@ -1,91 +1,54 @@
-/** The records that a task had at the start of a pass. `docs/internals/records.md` has the rules of all libraries. */
+/** The records of a task, by step. `docs/internals/records.md` has the rules of all libraries. */
 
 import { performance } from "node:perf_hooks";
+import type { RecordedRun } from "../tasks/context.js";
 import type { Api } from "../transport/openapi.js";
+import { keyOf, type Method, type StepId, type TaskRecord } from "./step.js";
 
-export type TaskRecord = Api["RecordDocument"];
+export const RECORDS_MAX = 10_000;
 
-/** Identifies a step among the steps of its method. */
-export interface Identity {
-  name: string;
-  occurrence: number;
+export const ORDER = "$ferry:order";
+export const AGAIN = "$ferry:again";
+export const RETRY = "$ferry:retry";
+export const LATE = "$ferry:late";
+const REVIVED = "$ferry:revived";
+
+/** A place is a rank times this, plus the number of a note. */
+export const RANK: number = 2 ** 24;
+
+const METHODS: Partial<Record<string, Method>> = {
+  result: "run",
+  failure: "run",
+  sleep: "sleep",
+  wait: "wait",
+  decision: "wait",
+  children: "call",
+  restart: "call",
+};
+
+export type Note = [...StepId, after: number];
+
+/** A record with its time in milliseconds, and its number. */
+export interface Entry {
+  record: Omit<TaskRecord, "at">;
+  at: number;
+  index: number;
 }
 
-export class History {
-  readonly signals: TaskRecord[] = [];
-  /** By the number of the child. */
-  readonly outcomes: Map<number, TaskRecord> = new Map();
-  readonly #first = new Map<string, TaskRecord>();
-  readonly #children = new Map<string, Map<number, number>>();
-  readonly #taken = new Set<number | undefined>();
-  readonly #now: number;
-  readonly #readAt = performance.now();
-
-  constructor(list?: Api["RecordList"]) {
-    this.#now = list ? Date.parse(list.now) : 0;
-    for (const record of list?.records ?? []) this.#add(record);
-  }
-
-  /** `result` also finds a failure. */
-  find(kind: "result" | "sleep" | "wait" | "decision", id: Identity): TaskRecord | undefined {
-    return this.#first.get(keyOf(kind, id));
-  }
-
-  /** Returns the numbers of the children of a call, by their positions. */
-  childrenOf(id: Identity): Map<number, number> {
-    const key = keyOf("children", id);
-    const children = this.#children.get(key) ?? new Map();
-    this.#children.set(key, children);
-    return children;
-  }
-
-  /** Uses up the oldest signal that a wait can take, and returns its number. */
-  takeSignal(names: readonly string[], begun: TaskRecord | undefined): number | undefined {
-    const end = begun ? endOf(begun) : Infinity;
-    const found = this.signals.findIndex(
-      ({ name, at }, number) => !this.#taken.has(number) && names.includes(name ?? "") && Date.parse(at) <= end,
-    );
-    if (found < 0) return undefined;
-    this.#taken.add(found);
-    return found;
-  }
-
-  /** Only the clock of the cluster ends a sleep or a timeout. */
-  hasEnded(begun: TaskRecord): boolean {
-    return endOf(begun) <= this.#now;
-  }
-
-  /** Returns the end of a sleep or a timeout as a time of `performance.now`. */
-  dueAt(begun: TaskRecord): number {
-    return this.#readAt + endOf(begun) - this.#now;
-  }
-
-  #add(record: TaskRecord): void {
-    const { kind } = record;
-    const id = { name: record.name ?? "", occurrence: record.occurrence ?? 0 };
-    const child = record.child ?? 0;
-    if (kind === "signal") {
-      this.signals.push(record);
-    } else if (kind === "outcome") {
-      this.outcomes.set(child, record);
-    } else if (kind === "children") {
-      const children = this.childrenOf(id);
-      for (const [offset, position] of (detailsOf(record).positions ?? []).entries())
-        if (!children.has(position)) children.set(position, child + offset);
-    } else if (kind === "restart") {
-      const children = this.childrenOf(id);
-      for (const [position, number] of children) {
-        const outcome = this.outcomes.get(number);
-        if (outcome && hasFailed(outcome)) children.delete(position);
-      }
-    } else {
-      const key = keyOf(kind === "failure" ? "result" : kind, id);
-      // The function may have given up a run while its result was on its way.
-      if (this.#first.has(key) && kind !== "failure") return;
-      this.#first.set(key, record);
-      if (kind === "decision") this.#taken.add(detailsOf(record).signal);
-    }
-  }
+/** All that is recorded about one step. */
+export interface Facts {
+  /** The result of a run, or the decision of a wait. */
+  ended?: { value: unknown; place: number };
+  failure?: (Entry & { place: number }) | undefined;
+  /** The place that a note gives it. */
+  noted?: number | undefined;
+  /** The end of its sleep, of its timeout, or of the delay after its last try. */
+  endsAt?: number | undefined;
+  tries?: number;
+  /** By position: the number that each child had at its start. */
+  children?: Map<number, { child: number; digest: string | undefined }>;
+  /** Set after a void failure: the function must ask for the `later` steps before this one runs again. */
+  trial?: { later: StepId[]; reason: string } | undefined;
 }
 
 /** The values that libraries write for themselves. */
@@ -93,22 +56,161 @@ interface Details {
   ms?: number;
   signal?: number;
   positions?: number[];
+  digests?: string[];
+  child?: number;
   type?: string;
   message?: string;
+  retryable?: boolean;
+  name?: string;
+  occurrence?: number;
+  steps?: StepId[];
+  trial?: boolean;
 }
 
-export function detailsOf(record: TaskRecord): Details {
+export class History {
+  readonly signals: Entry[] = [];
+  /** The numbers of the signals that decisions have used. */
+  readonly taken: Set<number> = new Set();
+  /** By the number of the child. */
+  readonly outcomes: Map<number, Entry> = new Map();
+  /** The next number of each child that has come back to life. */
+  readonly revived: Map<number, number> = new Map();
+  /** The children whose failure does not count. */
+  readonly retried: Set<number> = new Set();
+  readonly steps: Map<string, Facts> = new Map();
+  /** The time of the cluster at the read. Only this clock ends a sleep or a timeout. */
+  readonly now: number;
+  readonly readAt: number = performance.now();
+  /** True if no step has made progress since a trial was asked for. */
+  endsWithTrial = false;
+  /** The number of records that count for the limit. */
+  length = 0;
+  /** The step of each record. */
+  readonly #owners: (StepId | undefined)[] = [];
+  #ranks = 0;
+  #notes = 0;
+
+  constructor(list?: Api["RecordList"]) {
+    this.now = list ? Date.parse(list.now) : 0;
+    for (const record of list?.records ?? []) this.add(record, Date.parse(record.at));
+  }
+
+  /** Converts a time of the cluster to one of `performance.now`. */
+  localTime(time: number): number {
+    return this.readAt + time - this.now;
+  }
+
+  /** Returns the number under which the outcome of a child counts. */
+  follow(child: number): number {
+    let last = child;
+    while (this.retried.has(last) && this.revived.has(last)) last = this.revived.get(last) as number;
+    return last;
+  }
+
+  /** The time of a record that this pass has written is an estimate until the next read. */
+  add(record: Entry["record"], at: number = this.now + 1 + performance.now() - this.readAt): void {
+    const { kind, name } = record;
+    const entry = { record, at, index: this.#owners.push(undefined) - 1 };
+    const details = detailsOf(record);
+    const method = METHODS[kind];
+    if (!hasOwnRoom(record)) this.length += 1;
+    if (kind === "signal") {
+      this.signals.push(entry);
+    } else if (kind === "outcome") {
+      this.outcomes.set(record.child ?? 0, entry);
+    } else if (name === REVIVED) {
+      this.revived.set(details.child ?? 0, record.child ?? 0);
+    } else if (name === AGAIN) {
+      for (const id of details.steps ?? []) this.#void(this.#factsOf(id), details.trial === true);
+    } else if (name === ORDER) {
+      for (const [of, step, occurrence, after] of record.value as Note[])
+        this.#progress([of, step, occurrence]).noted = after * RANK + ++this.#notes;
+    } else if (name === RETRY) {
+      const facts = this.#progress(["run", details.name ?? "", details.occurrence ?? 0], entry);
+      facts.tries = (facts.tries ?? 0) + 1;
+      facts.endsAt = at + (details.ms ?? 0);
+    } else if (kind === "restart") {
+      this.#restart(this.#factsOf(["call", name ?? "", record.occurrence ?? 0]));
+    } else if (method) {
+      this.#addTo(this.#progress([method, name ?? "", record.occurrence ?? 0], entry), entry);
+    }
+  }
+
+  #addTo(facts: Facts, entry: Entry): void {
+    const { kind, value, child } = entry.record;
+    const details = detailsOf(entry.record);
+    if (kind === "result" || kind === "decision") {
+      this.#ranks += 1;
+      if (kind === "decision" && !facts.ended && details.signal != null) this.taken.add(details.signal);
+      facts.ended ??= { value, place: this.#ranks * RANK };
+    } else if (kind === "failure") {
+      facts.failure = { ...entry, place: this.#ranks * RANK + ++this.#notes };
+    } else if (kind === "children") {
+      facts.children ??= new Map();
+      for (const [offset, position] of (details.positions ?? []).entries()) {
+        const earlier = facts.children.get(position);
+        if (!earlier || this.retried.has(earlier.child))
+          facts.children.set(position, { child: (child ?? 0) + offset, digest: details.digests?.[offset] });
+      }
+    } else {
+      facts.endsAt ??= entry.at + (details.ms ?? Infinity);
+    }
+  }
+
+  #restart(facts: Facts): void {
+    for (const child of this.#childrenOf(facts)) if (hasFailed(this.outcomes.get(child))) this.retried.add(child);
+    facts.noted = undefined;
+  }
+
+  #void(facts: Facts, isTrial: boolean): void {
+    const children = this.#childrenOf(facts);
+    const failed = facts.failure ?? children.map((child) => this.outcomes.get(child)).find(hasFailed);
+    if (isTrial && failed) {
+      const { type, message } = detailsOf(failed.record);
+      const reason = facts.failure ? `${type}: ${message}` : (failed.record.error ?? "a child has no result");
+      facts.trial = { later: this.#owners.slice(failed.index).filter((id) => id !== undefined), reason };
+      this.endsWithTrial = true;
+    }
+    for (const child of children) this.retried.add(child);
+    Object.assign(facts, { failure: undefined, noted: undefined, endsAt: undefined, tries: 0 });
+  }
+
+  #childrenOf(facts: Facts): number[] {
+    return Array.from(facts.children?.values() ?? [], ({ child }) => this.follow(child));
+  }
+
+  /** A step with a new record or note has passed its trial. */
+  #progress(id: StepId, entry?: Entry): Facts {
+    const facts = this.#factsOf(id);
+    if (entry) this.#owners[entry.index] = id;
+    facts.trial = undefined;
+    this.endsWithTrial = false;
+    return facts;
+  }
+
+  #factsOf(id: StepId): Facts {
+    const key = keyOf(id);
+    const facts = this.steps.get(key) ?? {};
+    this.steps.set(key, facts);
+    return facts;
+  }
+}
+
+/** Returns the results of the runs among some records. */
+export function runsIn({ records }: Api["RecordList"]): RecordedRun[] {
+  return records
+    .filter((record) => record.kind === "result" && !hasOwnRoom(record))
+    .map(({ name, occurrence, value }) => ({ name: name ?? "", occurrence: occurrence ?? 0, value }));
+}
+
+function hasOwnRoom({ name }: Entry["record"]): boolean {
+  return name === ORDER || name === AGAIN || name === REVIVED;
+}
+
+export function detailsOf(record: { value?: unknown }): Details {
   return record.value ?? {};
 }
 
-export function hasFailed(outcome: TaskRecord): boolean {
-  return outcome.state !== "succeeded";
-}
-
-function endOf(begun: TaskRecord): number {
-  return Date.parse(begun.at) + (detailsOf(begun).ms ?? Infinity);
-}
-
-function keyOf(kind: string, { name, occurrence }: Identity): string {
-  return `${kind} ${occurrence} ${name}`;
+export function hasFailed(outcome: Entry | undefined): boolean {
+  return outcome !== undefined && outcome.record.state !== "succeeded";
 }

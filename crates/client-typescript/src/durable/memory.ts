@@ -3,12 +3,12 @@
 import { performance } from "node:perf_hooks";
 import { RequestRejected } from "../errors.js";
 import type { Api } from "../transport/openapi.js";
-import type { TaskRecord } from "./history.js";
+import { RECORDS_MAX } from "./history.js";
+import type { TaskRecord } from "./step.js";
 
 type Task = Api["TaskDocument"];
 
-// The limit of a cluster. It also ends a function that would sleep in a loop for ever.
-const RECORDS_MAX = 10_000;
+const STARTS_OVER_MAX = 1_000;
 
 export class Memory {
   readonly #records = new Map<Task, TaskRecord[]>();
@@ -16,6 +16,9 @@ export class Memory {
   readonly #parents = new Map<Task, { parent: Task; child: number }>();
   readonly #waiting = new Map<Task, Api["Wake"] & { dueAt: number }>();
   #origin = performance.timeOrigin;
+  #startsOver = 0;
+
+  constructor(readonly onCancelled: (task: Task) => void) {}
 
   list(task: Task): Api["RecordList"] {
     return { records: structuredClone(this.#records.get(task) ?? []), now: new Date(this.#now()).toISOString() };
@@ -23,6 +26,7 @@ export class Memory {
 
   append(task: Task, record: Omit<TaskRecord, "at">): void {
     const records = this.#records.get(task) ?? [];
+    // The limit also ends a function that would sleep in a loop for ever.
     if (records.length >= RECORDS_MAX && record.kind !== "outcome")
       throw new RequestRejected({
         status: 412,
@@ -52,12 +56,25 @@ export class Memory {
   }
 
   cancel(task: Task): void {
-    if (isPending(task)) this.end(task, "cancelled");
+    if (!isPending(task)) return;
+    this.end(task, "cancelled");
+    this.onCancelled(task);
   }
 
-  suspend(task: Task, delayMs: number, wake: Api["Wake"]): void {
+  startOver(task: Task, { payload, taken }: { payload: unknown; taken: number[] }): void {
+    if (++this.#startsOver > STARTS_OVER_MAX)
+      throw new Error(`the jobs of a capture can start over ${STARTS_OVER_MAX} times; does ${task.type} ever end?`);
+    const signals = this.#records.get(task)?.filter(({ kind }) => kind === "signal") ?? [];
+    const kept = signals.filter((_, number) => !taken.includes(number));
+    const enqueued_at = new Date(Math.max(this.#now(), Date.parse(task.enqueued_at) + 1)).toISOString();
+    this.#records.set(task, kept);
+    for (const child of this.#children.get(task) ?? []) this.#parents.delete(child);
+    Object.assign(task, { state: "ready", payload, payload_base64: undefined, records: kept.length, enqueued_at });
+  }
+
+  suspend(task: Task, delayMs: number, wake: Api["Wake"] | undefined): void {
     task.state = "scheduled";
-    this.#waiting.set(task, { ...wake, dueAt: this.#now() + (delayMs || Infinity) });
+    this.#waiting.set(task, { ...wake, dueAt: this.#now() + (wake ? delayMs || Infinity : 0) });
     this.#check(task);
   }
 

@@ -1,65 +1,88 @@
-/** The four durable steps. Each returns what is recorded, or else does its work. */
+/** The steps without children. Each returns what is recorded, or else asks for its effect. */
 
+import { AsyncResource } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
-import { inspect } from "node:util";
-import { ChildFailed, RunFailed, Snooze } from "../errors.js";
-import type { Run, Signal, SignalOptions } from "../tasks/context.js";
+import { inspect, types } from "node:util";
+import { RetryAfter, RunFailed, Snooze } from "../errors.js";
+import { checkValues } from "../tasks/checks.js";
+import type { Run, RunOptions, Signal, SignalOptions } from "../tasks/context.js";
 import { warnOfLoss } from "../tasks/losses.js";
-import { checkNames } from "../tasks/options.js";
+import { checkNames, type Retry, retryFields } from "../tasks/options.js";
 import { summarize } from "../tasks/outcome.js";
-import { batchesOf } from "../tasks/producer.js";
-import { Group, Step } from "../tasks/steps.js";
-import { sending } from "../tasks/tracing.js";
+import { callOf, inputOf, payloadOf } from "../tasks/payload.js";
+import { validate } from "../tasks/schema.js";
 import { type Duration, milliseconds } from "../time.js";
-import { decode, encode, withField } from "../transport/json.js";
-import { detailsOf, hasFailed, type Identity } from "./history.js";
-import { invalidName, isName, type Pass, Pause } from "./pass.js";
+import { decode, encode } from "../transport/json.js";
+import { detailsOf, RETRY } from "./history.js";
+import type { Pass } from "./pass.js";
 import { Halt, unrecordable } from "./recorder.js";
+import { current, invalidName, isName, type Scope } from "./scope.js";
+import type { Effect, Ending, NewRecord, OpenStep } from "./step.js";
 
-// Time after which children are offered to a full queue again.
-const FULL_DELAY_MS = 1_000;
+const TRIES_DEFAULT = 5;
 
-export function run(pass: Pass, name: string, work: (run: Run) => unknown): Promise<unknown> {
+export function run<T>(
+  pass: Pass,
+  scope: Scope,
+  name: string,
+  work: (run: Run) => T,
+  options?: RunOptions,
+): Promise<T> {
   if (typeof work !== "function") throw new TypeError('run takes a function, as in run("charge", () => charge(cart))');
+  const retry = options?.retry;
+  if (retry != null) {
+    retryFields(retry);
+    checkValues({ retry });
+  }
   const { attempt, recorder } = pass;
-  return pass.begin("run", name, async (id, history) => {
-    const record = history.find("result", id);
-    if (record?.kind === "failure") throw new RunFailed(name, detailsOf(record));
-    if (record) return record.value;
+  const caller = new AsyncResource("FerryStep");
+  let failed: Ending | undefined;
 
-    const key = `${attempt.task.id}:${Date.parse(attempt.task.enqueued_at)}:${name}:${id.occurrence}`;
+  const perform = async (step: OpenStep): Promise<void> => {
+    const key = `${pass.keyPrefix}:${step.name}:${step.occurrence}`;
     const startedAt = performance.now();
-    const [ended] = await Promise.allSettled([pass.inside(id, async () => work({ key }))]);
-    const durationMs = Math.round(performance.now() - startedAt);
-    // A worker that is stopping still has its lease, and keeps a result that must be complete.
-    const { interruption } = attempt;
-    if (interruption && (interruption.code !== "stopping" || attempt.mayHaveStopped || ended.status === "rejected"))
-      throw new Halt(interruption);
-    if (ended.status === "fulfilled") {
-      const json = encodeResult(attempt.context.name, name, ended.value);
-      await recorder.append("result", id, json, durationMs);
-      return json && decode(json);
+    let result: unknown;
+    try {
+      result = await current.run({ scope, run: step }, work, { key });
+    } catch (error) {
+      if (attempt.interruption) throw new Halt(attempt.interruption);
+      failed = await afterFailure(pass, step, error, startedAt, retry);
+      return;
     }
-    if (ended.reason instanceof Snooze) throw ended.reason;
-    const summary = summarize(ended.reason);
-    const error = new RunFailed(name, summary, { cause: ended.reason });
-    pass.failedRuns.set(error, () => recorder.append("failure", id, encode(summary), durationMs));
-    throw error;
+    // A worker that is stopping still has its lease, and keeps a result that must be complete.
+    const isKept = attempt.interruption?.code === "stopping" ? !attempt.mayHaveStopped : attempt.hasCancelHandler;
+    if (attempt.interruption && !isKept) throw new Halt(attempt.interruption);
+    await recorder.append([recordOf("result", step, encodeResult(attempt.context.name, step.name, result), startedAt)]);
+  };
+
+  return pass.begin(scope, "run", name, (step) => {
+    const { ended, failure, noted, endsAt = 0, tries = 0 } = pass.factsOf(step);
+    // The function may have given up a run while its result was on its way.
+    if (failure) {
+      const details = detailsOf(failure.record);
+      const replayed = { error: new RunFailed(step.name, details), isRetryable: details.retryable !== false };
+      return { is: "ending", place: noted ?? failure.place, failure: replayed, records: tries + 1 };
+    }
+    if (ended) return { is: "ending", place: ended.place, value: ended.value, records: tries + 1 };
+    if (endsAt > recorder.history.now) return { is: "pause", dueAt: recorder.history.localTime(endsAt) };
+    return failed ?? { is: "effect", perform: () => caller.runInAsyncScope(perform, undefined, step) };
   });
 }
 
-export function sleep(pass: Pass, name: string, duration: Duration): Promise<void> {
+export function sleep(pass: Pass, scope: Scope, name: string, duration: Duration): Promise<void> {
   const ms = Math.max(milliseconds(duration, "the duration of sleep"), 0);
-  return pass.begin("sleep", name, async (id, history) => {
-    const begun = history.find("sleep", id);
-    if (begun && history.hasEnded(begun)) return;
-    if (!begun) await pass.recorder.append("sleep", id, encode({ ms }));
-    throw new Pause({ dueAt: begun ? history.dueAt(begun) : performance.now() + ms });
+  return pass.begin(scope, "sleep", name, (step) => {
+    const { history } = pass.recorder;
+    const { endsAt, noted } = pass.factsOf(step);
+    if (endsAt === undefined) return appending(pass, "sleep", step, { ms });
+    if (noted || endsAt <= history.now) return { is: "ending", place: noted, at: endsAt, records: 1 };
+    return { is: "pause", dueAt: history.localTime(endsAt) };
   });
 }
 
 export function wait(
   pass: Pass,
+  scope: Scope,
   names: string | readonly string[],
   options: SignalOptions = {},
 ): Promise<Signal | undefined> {
@@ -70,81 +93,77 @@ export function wait(
     options.timeout == null || options.timeout === Infinity
       ? undefined
       : Math.max(milliseconds(options.timeout, "timeout"), 0);
-  return pass.begin("wait", options.name ?? (signals[0] as string), async (id, history) => {
-    const [begun, decision] = [history.find("wait", id), history.find("decision", id)];
-    const signal = decision ? detailsOf(decision).signal : history.takeSignal(signals, begun);
-    if (decision || signal !== undefined || (begun && history.hasEnded(begun))) {
-      if (!decision) await pass.recorder.append("decision", id, encode({ signal }));
-      const taken = history.signals[signal ?? -1];
-      return taken && { name: taken.name ?? "", value: taken.value };
+  return pass.begin(scope, "wait", options.name ?? (signals[0] as string), (step) => {
+    const { history } = pass.recorder;
+    const { ended, endsAt } = pass.factsOf(step);
+    if (ended) {
+      const taken = history.signals[detailsOf(ended).signal ?? -1]?.record;
+      return { is: "ending", place: ended.place, value: taken && { name: taken.name, value: taken.value }, records: 3 };
     }
-    if (!begun) await pass.recorder.append("wait", id, encode({ signals, ms }));
-    const dueAt = begun ? history.dueAt(begun) : performance.now() + (ms ?? Infinity);
-    throw new Pause({ dueAt, signals: history.signals.length + 1 });
-  });
-}
-
-export function call(pass: Pass, name: string, called: Step<unknown> | Group<unknown[]>): Promise<unknown> {
-  const steps = called instanceof Group ? called.steps : [called];
-  for (const step of steps) checkChild(step);
-  return pass.begin("call", name, async (id, history) => {
-    const children = history.childrenOf(id);
-    await start(
-      pass,
-      id,
-      [...steps.entries()].filter(([position]) => !children.has(position)),
+    const signal = history.signals.findIndex(
+      ({ record, at }, number) =>
+        !history.taken.has(number) && signals.includes(record.name ?? "") && at <= (endsAt ?? at),
     );
-    const outcomes = steps.flatMap((_, position) => history.outcomes.get(children.get(position) ?? -1) ?? []);
-    if (outcomes.length < steps.length)
-      throw new Pause({ outcomes: history.outcomes.size + steps.length - outcomes.length });
-    const failed = outcomes.find(hasFailed);
-    if (!failed && outcomes.some(({ omitted }) => omitted))
-      throw unrecordable(`the results of ${inspect(name)} do not fit into the records; store large results elsewhere`);
-    if (!failed) return called instanceof Group ? outcomes.map(({ value }) => value) : outcomes[0]?.value;
-    const error = new ChildFailed(name, {
-      position: outcomes.indexOf(failed),
-      jobId: failed.task ?? undefined,
-      state: failed.state ?? "deleted",
-      error: failed.error ?? "",
-    });
-    pass.failedCalls.set(error, () => pass.recorder.append("restart", id));
-    throw error;
+    if (signal >= 0) return { ...appending(pass, "decision", step, { signal }), at: history.signals[signal]?.at };
+    if (endsAt === undefined) return appending(pass, "wait", step, { signals, ms });
+    if (endsAt <= history.now) return { ...appending(pass, "decision", step, {}), at: endsAt };
+    return { is: "pause", dueAt: history.localTime(endsAt), signals: history.signals.length + 1 };
   });
 }
 
-/** Sends a request for each queue and batch, after all inputs are checked. */
-async function start(pass: Pass, id: Identity, children: [position: number, step: Step<unknown>][]): Promise<void> {
-  for (const [, step] of children) await step.check();
-  for (const queue of new Set(children.map(([, step]) => step.task.queue))) {
-    const left = children.filter(([, step]) => step.task.queue === queue);
-    for (const batch of batchesOf(left.map(([, step]) => step))) {
-      const offered = left.splice(0, batch.length);
-      const positions = offered.map(([position]) => position);
-      const body = withField(
-        encode({ ...id, value: { positions }, queue }),
-        "tasks",
-        `[${batch.map(({ item }) => item)}]`,
-      );
-      const hadRoom = await sending(batch[0]?.task.name ?? "", queue, batch.length, (trace) =>
-        pass.recorder.start(body, trace),
-      );
-      if (hadRoom) continue;
-      if (offered.length === 1) throw new Pause({ dueAt: performance.now() + FULL_DELAY_MS });
-      // The batch may be larger than the queue can ever hold.
-      const half = Math.floor(offered.length / 2);
-      for (const part of [offered.slice(0, half), offered.slice(half)]) await start(pass, id, part);
-    }
-  }
+export function startOver(pass: Pass, _: Scope, input?: unknown): Promise<never> {
+  if (types.isUint8Array(input)) throw new TypeError("startOver takes JSON values, not bytes");
+  const { context, declaration } = pass.attempt;
+  const payload = payloadOf(input, false);
+  warnOfLoss("input", context.name, input, declaration?.input !== undefined);
+  pass.startOver(async () => {
+    if (declaration?.input)
+      await validate(context.name, declaration.input, inputOf(callOf({ payload: decode(payload) })));
+    return payload;
+  });
+  return new Promise(() => {});
 }
 
-function checkChild(step: unknown): void {
-  if (!(step instanceof Step))
-    throw new TypeError('call takes a step or a group, as in call("resize", resize.step(image))');
-  const { dependsOn, unique, onConflict } = step.task.settings;
-  if (step.source || step.dependencies.length > 0 || dependsOn?.length)
-    throw new TypeError(`the child ${step.task.name} cannot wait for other jobs; use one call after another`);
-  if (unique != null && (onConflict ?? "reject") !== "reject")
-    throw new TypeError(`the child ${step.task.name} cannot have onConflict: ${onConflict}`);
+/** Returns the ending of a run that has thrown, or nothing if it has another try. */
+async function afterFailure(
+  pass: Pass,
+  step: OpenStep,
+  cause: unknown,
+  startedAt: number,
+  retry: Retry | undefined,
+): Promise<Ending | undefined> {
+  if (cause instanceof Snooze) return { is: "ending", thrown: { error: cause }, records: 0 };
+  const { name, occurrence } = step;
+  const summary = summarize(cause);
+  const tries = (pass.factsOf(step).tries ?? 0) + 1;
+  if (retry && tries < (retry.attempts ?? TRIES_DEFAULT) && pass.isRetryable(cause)) {
+    const ms = cause instanceof RetryAfter ? cause.delayMs : backoffMs(retry, tries);
+    await pass.recorder.append([{ kind: "sleep", name: RETRY, json: encode({ ms, name, occurrence, ...summary }) }]);
+    return undefined;
+  }
+  const isRetryable = !retry && pass.isRetryable(cause);
+  const record = recordOf("failure", step, encode(isRetryable ? summary : { ...summary, retryable: false }), startedAt);
+  const error = new RunFailed(name, summary, { cause });
+  return { is: "ending", failure: { error, record, isRetryable, hasTries: Boolean(retry) }, records: tries };
+}
+
+function backoffMs(retry: Retry, tries: number): number {
+  const { initial_ms, multiplier, max_ms, jitter } = retryFields(retry).retry ?? {};
+  const ms = Math.min((initial_ms ?? 1_000) * (multiplier ?? 2) ** (tries - 1) || 0, max_ms ?? 3_600_000);
+  return Math.round(ms * (1 + (jitter ?? 0.1) * (2 * Math.random() - 1)));
+}
+
+function appending(pass: Pass, kind: NewRecord["kind"], step: OpenStep, value: object): Effect {
+  return { is: "effect", perform: () => pass.recorder.append([recordOf(kind, step, encode(value))]) };
+}
+
+function recordOf(
+  kind: NewRecord["kind"],
+  { name, occurrence }: OpenStep,
+  json?: string,
+  startedAt?: number,
+): NewRecord {
+  return { kind, name, occurrence, json, duration_ms: startedAt && Math.round(performance.now() - startedAt) };
 }
 
 function encodeResult(task: string, name: string, result: unknown): string | undefined {

@@ -1,198 +1,300 @@
 /**
- * One pass through a function with durable steps. It decides when steps may begin, and how the function ends.
+ * One pass through a function with durable steps: how its steps begin, and how it ends.
  *
- * A step that cannot go on leaves its promise pending. Nothing here keeps that promise, so the function is garbage.
+ * When the job waits, the promises of its steps stay pending, and the function is garbage with its attempt.
  */
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
-import { setImmediate as nextTurn } from "node:timers/promises";
-import { inspect } from "node:util";
-import { ChildFailed, NonRetryableError, RetryAfter, RunFailed, Snooze } from "../errors.js";
-import { DECLINE_MS_MAX, type Outcome, ofError } from "../tasks/outcome.js";
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+import { ChildFailed, NonRetryableError, RunFailed } from "../errors.js";
+import { warnOnce } from "../tasks/losses.js";
+import { describe, type Outcome, ofError, RELEASED } from "../tasks/outcome.js";
+import { TIMER_MAX_MS } from "../time.js";
+import { withField } from "../transport/json.js";
 import type { Sender } from "../transport/request.js";
-import { History, type Identity } from "./history.js";
+import { type Facts, LATE, RECORDS_MAX } from "./history.js";
+import { Ledger } from "./ledger.js";
 import { Halt, type Recorded, Recorder, unrecordable } from "./recorder.js";
+import { awaitsSteps, LATE_MS_MAX, nextReadAt, patienceMs, releaseFor } from "./rest.js";
+import { type Owner, Scheduler } from "./scheduler.js";
+import { current, invalidName, isName, Scope } from "./scope.js";
+import { keyOf, type Method, type OpenStep, type State, type StepId, titleOf, Watched } from "./step.js";
+import { rejectQuietly } from "./turns.js";
+import { failedTrial, failureIn, verdictOn } from "./verdict.js";
 
-const NAME_BYTES_MAX = 256;
+const NO_FACTS: Facts = {};
 
-// Costs nothing before the first `run` of the process.
-const currentRun = new AsyncLocalStorage<Identity>();
+type Phase =
+  | { is: "running" | "returned" | "waiting" | "left" }
+  | { is: "thrown"; error: unknown }
+  | { is: "starting over"; payload: () => Promise<string> };
 
-/** Thrown by a step that waits for a time of `performance.now`, or for a total of signals or outcomes. */
-export class Pause {
-  constructor(readonly until: { dueAt?: number; signals?: number; outcomes?: number }) {}
-}
-
-export class Pass {
+export class Pass implements Owner {
   readonly attempt: Recorded;
   readonly recorder: Recorder;
-  /** The errors since the last step began. Each has the write for a function that goes on, or for one that ends. */
-  readonly failedRuns: Map<RunFailed, () => Promise<void>> = new Map();
-  readonly failedCalls: Map<ChildFailed, () => Promise<void>> = new Map();
+  /** Begins the keys of its runs. */
+  readonly keyPrefix: string;
+  readonly ledger: Ledger = new Ledger();
+  readonly scheduler: Scheduler;
+  readonly root: Scope = new Scope();
+  /** The function, and the branches that have not ended. */
+  readonly scopes: Set<Scope> = new Set([this.root]);
+  /** The errors of the branches whose maps have not ended. */
+  readonly branchErrors: Set<unknown> = new Set();
+  /** The digests and names of recorded children whose results have gone to other children. */
+  readonly displaced: Set<string> = new Set();
   /** Replaces whatever the function and the hooks return. */
   outcome: Outcome | undefined;
+  /** The name of the step whose failure has ended the function. */
+  failedStep: string | undefined;
   readonly #leave: () => void;
-  readonly #uses = new Map<string, number>();
-  /** The methods and names of the steps that run or wait. */
-  readonly #unfinished = new Set<string>();
-  /** Those that began during a race. Another pass may reach them in another order. */
-  readonly #racy = new Set<string>();
-  readonly #running = new Set<Identity | undefined>();
-  readonly #pauses: Pause[] = [];
-  /** The failed calls after which any branch has asked for a step. */
-  readonly #followed = new Set<ChildFailed>();
-  /** Fulfilled once the records are read, and the failures before the latest step are stored. */
-  #ready: Promise<History>;
-  #halt: Halt | undefined;
-  /** True if a step has ended, and others have been unfinished ever since. */
-  #isRacing = false;
-  #isClosed = false;
-  #isWaiting = false;
-  #onIdle: (() => void) | undefined;
+  #phase: Phase = { is: "running" };
+  #timer: NodeJS.Timeout | undefined;
+  #willReview = false;
+  #refusals = 0;
+  #onDrained: (() => void) | undefined;
 
   /** `leave` ends the wait for a function that will not return. */
   constructor(sender: Sender, attempt: Recorded, hasRecords: boolean, leave: () => void) {
     this.attempt = attempt;
+    this.keyPrefix = `${attempt.task.id}:${Date.parse(attempt.task.enqueued_at)}`;
     this.recorder = new Recorder(sender, attempt);
+    this.scheduler = new Scheduler(this.recorder, this.ledger, this);
     this.#leave = leave;
-    this.#ready = hasRecords ? this.recorder.read() : Promise.resolve(new History());
-    // The first step may be invalid, and never ask for the records.
-    this.#ready.catch(() => {});
+    if (hasRecords) this.scheduler.read();
   }
 
-  /** Numbers a step at once, and performs it unless the pass is ending. */
-  begin<T>(method: string, name: string, perform: (id: Identity, history: History) => Promise<T>): Promise<T> {
-    return new Promise((resolve, reject) => {
-      const outer = currentRun.getStore();
-      if (this.#running.has(outer))
-        throw new TypeError(`${method} ${inspect(name)} cannot begin inside run ${inspect(outer?.name)}`);
-      for (const error of this.failedCalls.keys()) this.#followed.add(error);
-      if (this.#isClosed) return;
-      const key = `${method} ${name}`;
-      if (this.#unfinished.has(key) || this.#racy.has(key)) this.#halt ??= sharedName(name);
-      if (this.#isRacing) this.#racy.add(key);
-      const id = { name, occurrence: this.#uses.get(key) ?? 0 };
-      this.#uses.set(key, id.occurrence + 1);
-      this.#unfinished.add(key);
-      this.#running.add(id);
-      const finish = <V>(settle: (value: V) => void, value: V) => {
-        this.#unfinished.delete(key);
-        this.#isRacing = this.#unfinished.size > 0;
-        settle(value);
-      };
-      void this.#admit(name)
-        .then(async (history) => {
-          if (!history) return;
-          const value = await perform(id, history);
-          // Branches go on one at a time. In lockstep, they would look like a loop over `Promise.all`.
-          if (this.#unfinished.size > 1) await nextTurn();
-          finish(resolve, value);
-        })
-        .catch((thrown) => {
-          if (thrown instanceof Pause) this.#pauses.push(thrown);
-          else if (thrown instanceof Halt) this.#halt ??= thrown;
-          else finish(reject, thrown);
-        })
-        .then(() => this.#onStepEnded(id));
+  /** Returns the scope of the calling code. Within a branch, the contexts around it act as that branch. */
+  scopeFor(own: Scope = this.root): Scope {
+    const scope = current.getStore()?.scope;
+    return scope?.path.includes(own) ? scope : own;
+  }
+
+  factsOf({ key }: OpenStep): Readonly<Facts> {
+    return this.recorder.history.steps.get(key) ?? NO_FACTS;
+  }
+
+  begin<T>(scope: Scope, method: Method, ownName: string, state: OpenStep["state"]): Promise<T> {
+    const { scheduler } = this;
+    const name = typeof ownName === "string" && ownName ? scope.prefix + ownName : ownName;
+    const uses = scope.usesOf(method, name);
+    const id: StepId = [method, name, uses.count];
+    this.#checkOutsideRun(id);
+    let resolve!: OpenStep["resolve"];
+    let reject!: OpenStep["reject"];
+    const promise = new Watched<unknown>((onValue, onError) => {
+      resolve = onValue;
+      reject = onError;
     });
+    if (this.#phase.is !== "running") {
+      this.noteLate(id);
+      this.#refuse({ id, promise, reject });
+      return promise as Promise<T>;
+    }
+    scheduler.notice();
+    promise.onAwait = scheduler.notice;
+    const { turn } = scheduler;
+    const key = keyOf(id);
+    const step = {
+      id,
+      key,
+      name,
+      occurrence: id[2],
+      scope,
+      uses,
+      turn,
+      promise,
+      resolve,
+      reject,
+      state,
+      hasOverlapped: false,
+    };
+    if (this.attempt.interruption) scheduler.halt ??= new Halt(this.attempt.interruption);
+    if (!isName(name)) scheduler.halt ??= unrecordable(invalidName(name));
+    if (method === "wait" && uses.open > 0 && uses.turn < turn)
+      scheduler.halt ??= sharedName(id, "begins while an earlier one is open, which would take its signal");
+    if (!scope.enter(step, scheduler.turnKind === "loose"))
+      scheduler.halt ??= sharedName(id, "shares its name with concurrent steps, whose branches await other things");
+    this.ledger.steps.push(step);
+    if (!scheduler.halt) scheduler.add(step);
+    return promise as Promise<T>;
   }
 
-  /** Calls the function of a `run`. */
-  inside<T>(id: Identity, work: () => T): T {
-    return currentRun.run(id, work);
+  startOver(payload: () => Promise<string>): void {
+    this.#checkOutsideRun();
+    if (this.#phase.is === "running") this.#end({ is: "starting over", payload });
+    else this.noteLate();
+  }
+
+  /** Wakes the job if it was released although its function was still running. `id` is the step that shows this. */
+  noteLate(id?: StepId): void {
+    if (this.#phase.is !== "waiting") return;
+    this.#phase = { is: "left" };
+    const ms = Math.ceil(performance.now() - this.scheduler.activeAt);
+    const event = id ? `${titleOf(id)} began` : "the function ended";
+    this.warn("FERRY_LATE_STEP", `${event} after the job was released to wait; await other things in a run or a map`);
+    if (ms <= Math.min(LATE_MS_MAX, this.attempt.limitMs / 4)) this.recorder.signal(LATE, { step: id, ms });
+  }
+
+  warn(code: string, message: string): void {
+    warnOnce(`the task ${this.attempt.context.name}: ${message}`, { code });
+  }
+
+  isRetryable(error: unknown): boolean {
+    const outcome = ofError(error, this.attempt.declaration?.isRetried);
+    return !(outcome.action === "nack" && outcome.dead);
+  }
+
+  allowsEffects(): boolean {
+    const phase = this.#phase;
+    if (this.attempt.interruption) return false;
+    if (phase.is === "running") return !(this.attempt.stopping?.aborted && this.recorder.hasWritten);
+    if (phase.is === "thrown") return this.ledger.unstored.length === 0 && !failureIn(this.ledger, phase.error);
+    return phase.is === "returned" || phase.is === "starting over";
+  }
+
+  onIdle(): void {
+    const { isBusy, halt, open, running } = this.scheduler;
+    if (this.#phase.is !== "running") {
+      if (!isBusy) this.#onDrained?.();
+    } else if (!this.#willReview && (halt || open.size > running.size)) {
+      this.#willReview = true;
+      setImmediate(() => this.#review());
+    }
   }
 
   /** Lets the running steps finish. Throws if the attempt fails. `failure` has what the function has thrown. */
   async close(failure?: { error: unknown }): Promise<void> {
-    this.#isClosed = true;
-    if (this.#running.size > 0)
+    const { scheduler } = this;
+    if (this.#phase.is === "running") this.#end(failure ? { is: "thrown", ...failure } : { is: "returned" });
+    const phase = this.#phase;
+    if (scheduler.isBusy || scheduler.open.size > 0)
       await new Promise<void>((resolve) => {
-        this.#onIdle = resolve;
+        this.#onDrained = resolve;
+        scheduler.close((step, state) => this.#dismiss(step, state));
       });
-    const error = failure?.error;
-    const failedCall = failedCallIn(error);
-    if (failedCall && this.failedCalls.has(failedCall) && !this.#halt)
-      await this.#restart(failedCall).catch((halt) => {
-        this.#halt = halt;
-      });
-    if (this.#halt) {
-      this.outcome = ofError(this.#halt.error);
-      throw this.#halt.error;
+    try {
+      if (scheduler.halt) throw scheduler.halt;
+      if (phase.is === "returned") return this.#warnOfUnawaited();
+      if (phase.is === "thrown") await this.#fail(phase.error);
+      else if (phase.is === "starting over") this.outcome = this.#releaseWith(await phase.payload());
+      else await this.#suspend(phase.is === "waiting");
+      await this.recorder.report();
+    } catch (error) {
+      if (!(error instanceof Halt)) throw error;
+      this.outcome = ofError(error.error);
+      throw error.error;
     }
-    if (error instanceof RunFailed && this.failedRuns.has(error)) throw error.cause;
-    if (error instanceof RunFailed || failedCall) this.outcome = ofError(error, () => false);
-    if (failure) throw error;
-    if (!this.#isWaiting) return;
-    await this.recorder.report();
-    this.outcome = releaseFor(this.#pauses);
   }
 
-  /** Also restarts other failed calls, unless their branches may have gone on, for example to refund. */
-  async #restart(ending: ChildFailed): Promise<void> {
-    await nextTurn();
-    const calls = [...this.failedCalls].filter(([error]) => error === ending || !this.#followed.has(error));
-    await Promise.all(calls.map(([, restart]) => restart()));
+  /** Ends a pass that cannot go on, or sets the time of the next look. */
+  #review(): void {
+    const { scheduler, attempt, scopes } = this;
+    const { history, readMs } = this.recorder;
+    this.#willReview = false;
+    clearTimeout(this.#timer);
+    if (this.#phase.is !== "running" || !scheduler.isIdle) return;
+    const isAtRest = !scheduler.isBusy && awaitsSteps(scopes, scheduler.open);
+    if (attempt.interruption && scheduler.open.size > scheduler.running.size)
+      scheduler.halt ??= new Halt(attempt.interruption);
+    if (scheduler.halt) {
+      if (!scheduler.isBusy) this.#end({ is: "left" });
+      return;
+    }
+    const restAt = isAtRest
+      ? scheduler.activeAt + Math.min(patienceMs(scheduler, this.ledger, history, scopes), attempt.limitMs / 4)
+      : Infinity;
+    const readAt = nextReadAt(scheduler, history, readMs);
+    const now = performance.now();
+    const delayMs = Math.ceil(Math.min(restAt, readAt) - now);
+    if (restAt <= now) this.#end(this.#phaseAtRest());
+    else if (readAt <= now) scheduler.read();
+    else if (delayMs <= TIMER_MAX_MS) this.#timer = setTimeout(scheduler.advance, delayMs);
   }
 
-  /** Returns nothing if the step must not run. */
-  async #admit(name: string): Promise<History | undefined> {
-    if (!isName(name)) throw unrecordable(invalidName(name));
-    if (this.failedRuns.size + this.failedCalls.size > 0) this.#ready = this.#keepFailures(this.#ready);
-    const history = await this.#ready;
-    if (this.attempt.interruption) throw new Halt(this.attempt.interruption);
-    return this.#isClosed || this.#halt ? undefined : history;
+  #phaseAtRest(): Phase {
+    const { scheduler } = this;
+    for (const [step, missing] of scheduler.held)
+      scheduler.halt ??= new Halt(failedTrial(step, missing.at(-1) as StepId, this.recorder.history));
+    if (scheduler.halt) return { is: "left" };
+    // The retry of a branch must not wait for the others.
+    for (const error of this.attempt.context.isLastAttempt ? [] : this.branchErrors) {
+      const failure = failureIn(this.ledger, error);
+      if (failure?.isRetryable && !failure.isStored) return { is: "thrown", error };
+    }
+    return { is: scheduler.hasEffects ? "left" : "waiting" };
   }
 
-  /** Makes the failures so far final, so that each pass takes the same branch. */
-  async #keepFailures(earlier: Promise<History>): Promise<History> {
-    const [runs, calls] = [[...this.failedRuns], [...this.failedCalls.keys()]];
-    const history = await earlier;
-    // The step may belong to another branch of a `Promise.all`, while the error is on its way out of the function.
-    await nextTurn();
-    if (this.#isClosed || this.#halt || this.attempt.interruption) return history;
-    for (const error of calls) this.failedCalls.delete(error);
-    await Promise.all(runs.map(([error, store]) => this.failedRuns.delete(error) && store()));
-    return history;
-  }
-
-  async #onStepEnded(id: Identity): Promise<void> {
-    this.#running.delete(id);
-    if (this.#running.size > 0) return;
-    this.#onIdle?.();
-    if (!this.#halt && this.#pauses.length === 0) return;
-    // Other branches of the function may begin their next steps, or end it.
-    await nextTurn();
-    if (this.#running.size > 0 || this.#isClosed) return;
-    this.#isClosed = true;
-    this.#isWaiting = true;
+  #end(phase: Phase): void {
+    this.#phase = phase;
+    clearTimeout(this.#timer);
     this.#leave();
   }
+
+  async #suspend(isWaiting: boolean): Promise<void> {
+    if (this.ledger.unstored.length > 0) await this.recorder.append(this.ledger.take());
+    this.outcome = isWaiting ? releaseFor(this.scheduler, this.recorder.history) : RELEASED;
+  }
+
+  #releaseWith(payload: string): Outcome {
+    const { signals, taken } = this.recorder.history;
+    const used = [...signals.keys()].filter((number) => taken.has(number) || signals[number]?.record.name === LATE);
+    return { action: "release", delayMs: 0, startOver: withField(JSON.stringify({ taken: used }), "payload", payload) };
+  }
+
+  /** Throws the error for the hooks, unless the job only needs another pass. */
+  async #fail(error: unknown): Promise<void> {
+    const failure = failureIn(this.ledger, error);
+    if (!failure) {
+      if (error instanceof RunFailed || error instanceof ChildFailed) this.outcome = ofError(error, () => false);
+      throw error;
+    }
+    const { records, action } = verdictOn(failure, this.ledger, this.recorder.history, this.scheduler.open);
+    this.failedStep = failure.step.name;
+    const isWrapped = failure.error instanceof RunFailed && failure.error !== error;
+    // The function has declared a stored failure final.
+    if (isWrapped && failure.isStored && !this.isRetryable(error)) throw error;
+    await this.recorder.append(records);
+    if (isWrapped && !failure.hasTries) throw error;
+    if (action === "release") {
+      this.outcome = RELEASED;
+      return;
+    }
+    const cause = failure.record && !isWrapped ? failure.error.cause : error;
+    const thrown = failure.isStored ? error : cause;
+    if (action === "die") this.outcome = { action: "nack", error: describe(thrown), dead: true };
+    else if (failure.isStored) this.outcome = ofError(cause, this.attempt.declaration?.isRetried);
+    throw thrown;
+  }
+
+  /** Settles a step that has outlasted its function, so that its branch can free what it holds. */
+  #dismiss(step: OpenStep, state: State): void {
+    if (state.is === "ending") this.ledger.addFailure(step, state, Infinity);
+    if (state.is !== "ending") this.#refuse(step);
+    else if (state.failure ?? state.thrown) this.#refuse(step, state.failure ?? state.thrown);
+    else step.resolve(state.value);
+  }
+
+  #refuse({ id, promise, reject }: Pick<OpenStep, "id" | "promise" | "reject">, failed?: { error: unknown }): void {
+    // The limit ends a loop that catches every error.
+    if (this.#phase.is === "waiting" || this.#phase.is === "left" || ++this.#refusals > RECORDS_MAX) return;
+    const error = failed?.error ?? new NonRetryableError(`${titleOf(id)} cannot begin, because its function has ended`);
+    promise.markHandled();
+    rejectQuietly(() => reject(error));
+  }
+
+  #warnOfUnawaited(): void {
+    const step = this.ledger.steps.find(({ promise }) => !promise.isAwaited);
+    if (step) this.warn("FERRY_UNAWAITED_STEP", `the function has returned, but never awaited ${titleOf(step.id)}`);
+  }
+
+  #checkOutsideRun(id?: StepId): void {
+    const run = current.getStore()?.run;
+    if (run && this.scheduler.running.has(run))
+      throw new TypeError(`${id ? titleOf(id) : "startOver"} cannot begin inside ${titleOf(run.id)}`);
+  }
 }
 
-export function isName(name: unknown): name is string {
-  return typeof name === "string" && /^[^\p{Cc}\p{Cs}]+$/u.test(name) && Buffer.byteLength(name) <= NAME_BYTES_MAX;
-}
-
-export function invalidName(name: unknown): string {
-  return `a name has 1 to ${NAME_BYTES_MAX} bytes and no control characters, unlike ${inspect(name)}`;
-}
-
-function sharedName(name: string): Halt {
-  const reason = `concurrent steps repeat the name ${inspect(name)}: give each its own name`;
-  return new Halt(new NonRetryableError(`${reason}, with its branch or its loop's index`));
-}
-
-/** A function may give the failure of a child as the cause of its own error. */
-function failedCallIn(error: unknown): ChildFailed | undefined {
-  if (!(error instanceof Error) || error instanceof Snooze || error instanceof RetryAfter) return undefined;
-  return [error, error.cause].find((each) => each instanceof ChildFailed);
-}
-
-function releaseFor(pauses: readonly Pause[]): Outcome {
-  const [dueAt, signals, outcomes] = (["dueAt", "signals", "outcomes"] as const)
-    .map((field) => pauses.reduce((lowest, { until }) => Math.min(lowest, until[field] ?? Infinity), Infinity))
-    .map((lowest) => (lowest < Infinity ? lowest : undefined));
-  const delayMs = dueAt === undefined ? 0 : Math.max(Math.ceil(dueAt - performance.now()), 1);
-  return { action: "release", delayMs: Math.min(delayMs, DECLINE_MS_MAX), wake: { signals, outcomes } };
+function sharedName(id: StepId, reason: string): Halt {
+  return new Halt(new NonRetryableError(`${titleOf(id)} ${reason}: use task.map, or give each its own name`));
 }

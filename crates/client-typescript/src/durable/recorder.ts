@@ -1,57 +1,107 @@
 /** The requests of durable steps. Each is repeated with one idempotency key while the lease lasts. */
 
+import { performance } from "node:perf_hooks";
 import { FerryError, hasCode, type Interrupted, NonRetryableError, RequestRejected } from "../errors.js";
+import type { Declaration } from "../tasks/task.js";
 import { sleep } from "../time.js";
-import { withField } from "../transport/json.js";
+import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Request, type Sender } from "../transport/request.js";
-import { History, type Identity, type TaskRecord } from "./history.js";
+import { History } from "./history.js";
+import type { NewRecord } from "./step.js";
 
 /** The attempt whose steps are recorded. */
 export interface Recorded {
   readonly task: Api["TaskDocument"] & { lease: Api["LeaseDocument"] };
-  readonly context: { readonly name: string };
+  readonly context: { readonly name: string; readonly isLastAttempt: boolean };
+  readonly declaration: Declaration | undefined;
+  readonly stopping: AbortSignal | undefined;
+  readonly limitMs: number;
+  readonly hasCancelHandler: boolean;
   readonly holder: { lose(code: Interrupted["code"], reason: string): void };
   readonly interruption: Interrupted | undefined;
   readonly mayHaveStopped: boolean;
   readonly hasNews: boolean;
+  readonly reportLoading: Promise<void> | undefined;
   withReport(body: string): string;
 }
 
 const RETRY_DELAY_MS = 500;
 const REPORT_TIMEOUT_MS = 2_000;
+// A longer read has met an outage, and says nothing about the next.
+const READ_MS_MAX = 500;
+// Limits of one request: records or children, and the length of their JSON unless it has only one.
+const ITEMS_MAX = 1_000;
+const LENGTH_MAX = 256 << 10;
+const NO_ROOM: Api["ProblemCode"][] = ["queue_full", "quota_exceeded", "disk_full", "memory_full"];
+
+/** A request that waits for the one before it. Without records, it is a read. */
+interface Batch {
+  records: NewRecord[];
+  length: number;
+  done: Promise<void>;
+}
 
 /** Ends a pass with an error that its function cannot catch. */
 export class Halt {
   constructor(readonly error: unknown) {}
 }
 
+class OldCluster extends Halt {}
+
+/** Has one read or append in flight at a time, so that `history` has the records in the order of the cluster. */
 export class Recorder {
+  history: History = new History();
+  hasWritten = false;
+  /** The duration of the last read. */
+  readMs = 0;
+  #last: Promise<void> = Promise.resolve();
+  /** The last request, until it is sent. */
+  #next: Batch | undefined;
   readonly #sender: Sender;
   readonly #attempt: Recorded;
+  readonly #leasePath: string;
   /** Each ends the wait for a response. */
   readonly #inFlight = new Set<(reason: unknown) => void>();
 
   constructor(sender: Sender, attempt: Recorded) {
     this.#sender = sender;
     this.#attempt = attempt;
+    this.#leasePath = pathOf("leases", attempt.task.lease.id);
   }
 
-  async read(): Promise<History> {
-    return new History(await this.#send({ method: "GET", path: this.#path("records"), expects: "now" }));
+  read(): Promise<void> {
+    return (this.#next?.records.length === 0 ? this.#next : this.#enqueue()).done;
   }
 
-  /** `value` is JSON. */
-  async append(kind: TaskRecord["kind"], id: Identity, value?: string, duration_ms?: number): Promise<void> {
-    const head = JSON.stringify({ kind, ...id, duration_ms });
-    const body = `{"records":[${value === undefined ? head : withField(head, "value", value)}]}`;
-    const extended = await this.#send<Api["Extended"]>({
-      method: "POST",
-      path: this.#path("extend"),
-      body,
-      expects: "expires_at",
-    });
-    if (extended?.cancelled) throw this.#lost("cancelled");
+  /** The records share a request, if they fit into one. */
+  append(records: readonly NewRecord[]): Promise<void> {
+    if (records.length === 0) return Promise.resolve();
+    const length = records.reduce((sum, record) => sum + lengthOf(record), 0);
+    if (records.length > 1 && !fits(records.length, length))
+      return Promise.all(records.map((record) => this.append([record]))).then(() => {});
+    const next = this.#next;
+    const batch =
+      next?.records.length && fits(next.records.length + records.length, next.length + length) ? next : this.#enqueue();
+    batch.records.push(...records);
+    batch.length += length;
+    return batch.done;
+  }
+
+  /** Retries dead children. Afterwards `history` shows those that live again. Returns false if some had no room. */
+  async revive(tasks: string[]): Promise<boolean> {
+    const offer = async (part: string[]): Promise<boolean> => {
+      const request: Request = {
+        method: "POST",
+        path: this.#path("retry-children"),
+        body: JSON.stringify({ tasks: part }),
+      };
+      return (part.length <= ITEMS_MAX && (await this.#offer(request))) || inHalves(part, offer);
+    };
+    if (tasks.length === 0) return true;
+    const hadRoom = await offer(tasks).catch((halt) => halt instanceof OldCluster || Promise.reject(halt));
+    await this.read();
+    return hadRoom;
   }
 
   /** Returns false if there is no room for the children now. */
@@ -64,12 +114,21 @@ export class Recorder {
       prefer: "return=minimal",
       expects: "tasks",
     };
-    return (await this.#send(request, ["queue_full", "quota_exceeded", "disk_full", "memory_full"])) !== undefined;
+    const hadRoom = await this.#offer(request);
+    this.hasWritten ||= hadRoom;
+    return hadRoom;
+  }
+
+  /** Tries to signal the task itself, which needs no lease. */
+  signal(name: string, value: unknown): void {
+    const path = pathOf("tasks", this.#attempt.task.id, "signals");
+    this.#sender.send({ method: "POST", path, body: JSON.stringify({ name, value }) }).catch(() => {});
   }
 
   /** Tries to store the progress and the log, which a release cannot carry. */
   async report(): Promise<void> {
     if (!this.#attempt.hasNews) return;
+    await this.#attempt.reportLoading;
     const body = this.#attempt.withReport("{}");
     await this.#sender
       .send({ method: "POST", path: this.#path("extend"), body, timeoutMs: REPORT_TIMEOUT_MS })
@@ -81,21 +140,59 @@ export class Recorder {
     for (const reject of this.#inFlight) reject(this.#attempt.interruption);
   }
 
-  /** Returns nothing after a rejection with one of the `tolerated` codes. */
-  async #send<T>(request: Request, tolerated: Api["ProblemCode"][] = []): Promise<T | undefined> {
+  #enqueue(): Batch {
+    const records: NewRecord[] = [];
+    // Each run that has ended deserves its record, even if the pass is ending.
+    const send = (): Promise<void> => {
+      if (this.#next?.records === records) this.#next = undefined;
+      return records.length > 0 ? this.#write(records) : this.#read();
+    };
+    this.#last = this.#last.then(send, send);
+    this.#next = { records, length: 0, done: this.#last };
+    return this.#next;
+  }
+
+  async #read(): Promise<void> {
+    const startedAt = performance.now();
+    const list = await this.#send<Api["RecordList"]>({ method: "GET", path: this.#path("records"), expects: "now" });
+    this.history = new History(list || undefined);
+    this.readMs = Math.min(performance.now() - startedAt, READ_MS_MAX);
+  }
+
+  async #write(records: NewRecord[]): Promise<void> {
+    const items = records.map(({ kind, name, occurrence, duration_ms, json }) => {
+      const duration = duration_ms === undefined ? "" : `,"duration_ms":${duration_ms}`;
+      const value = json === undefined ? "" : `,"value":${json}`;
+      return `{"kind":"${kind}","name":${JSON.stringify(name)},"occurrence":${occurrence ?? 0}${duration}${value}}`;
+    });
+    const body = `{"records":[${items.length === 1 ? items[0] : items.join()}]}`;
+    const request: Request = { method: "POST", path: this.#path("extend"), body, expects: "expires_at" };
+    const extended = await this.#send<Api["Extended"]>(request);
+    if (extended !== false && extended.cancelled) throw this.#lost("cancelled");
+    this.hasWritten = true;
+    for (const { kind, name, occurrence, json } of records)
+      this.history.add({ kind, name, occurrence, value: json && decode(json) });
+  }
+
+  async #offer(request: Request): Promise<boolean> {
+    return (await this.#send(request, NO_ROOM)) !== false;
+  }
+
+  /** Returns false after a rejection with one of the `tolerated` codes. */
+  async #send<T>(request: Request, tolerated: Api["ProblemCode"][] = []): Promise<T | false> {
     for (;;) {
       try {
         return await new Promise<T>((resolve, reject) => {
           this.#inFlight.add(reject);
-          void this.#sender
-            .send<T>(request)
-            .then(resolve, reject)
-            .then(() => this.#inFlight.delete(reject));
+          this.#sender.send<T>(request).then(
+            (answer) => this.#inFlight.delete(reject) && resolve(answer),
+            (error) => this.#inFlight.delete(reject) && reject(error),
+          );
         });
       } catch (error) {
         if (this.#attempt.interruption || !(error instanceof FerryError))
           throw new Halt(this.#attempt.interruption ?? error);
-        if (hasCode(error, ...tolerated)) return undefined;
+        if (hasCode(error, ...tolerated)) return false;
         if (error instanceof RequestRejected && !hasCode(error, "disk_full", "memory_full"))
           throw this.#rejected(error);
       }
@@ -106,7 +203,7 @@ export class Recorder {
 
   #rejected(error: RequestRejected): Halt {
     if (hasCode(error, "unknown_field", "not_found") || error.message.includes("format level"))
-      return new Halt(new FerryError(`durable steps need format level 3 on all nodes: ${error.message}`));
+      return new OldCluster(new FerryError(`durable steps need format level 3 on all nodes: ${error.message}`));
     if (hasCode(error, "lease_lost", "lease_not_found", "wrong_state"))
       return this.#lost(error.problem.state === "cancelled" ? "cancelled" : "lease_lost");
     const isFinal = error.status === 400 || hasCode(error, "precondition_failed", "body_too_large");
@@ -119,8 +216,22 @@ export class Recorder {
   }
 
   #path(action: string): string {
-    return pathOf("leases", this.#attempt.task.lease.id, action);
+    return `${this.#leasePath}/${action}`;
   }
+}
+
+/** Offers the halves of a batch that may be larger than its queue can ever hold. Returns false if one has no room. */
+export async function inHalves<T>(batch: T[], offer: (half: T[]) => Promise<boolean>): Promise<boolean> {
+  const middle = Math.floor(batch.length / 2);
+  return middle > 0 && (await offer(batch.slice(0, middle))) && offer(batch.slice(middle));
+}
+
+function fits(count: number, length: number): boolean {
+  return count <= ITEMS_MAX && length <= LENGTH_MAX;
+}
+
+function lengthOf({ name, json }: NewRecord): number {
+  return (name?.length ?? 0) + (json?.length ?? 0);
 }
 
 export function unrecordable(reason: string): Halt {

@@ -1,9 +1,10 @@
 /** The durable steps as a function sees them. */
 
 import type { Duration } from "../time.js";
+import type { Retry } from "./options.js";
 import type { Stored } from "./schema.js";
 import type { Group, Step } from "./steps.js";
-import type { JobContext } from "./task.js";
+import type { Failure, JobContext } from "./task.js";
 
 /** A message from `job.signal`. It has nothing to do with `task.signal`, which asks a function to stop. */
 export interface Signal<Value = unknown> {
@@ -14,6 +15,25 @@ export interface Signal<Value = unknown> {
 export interface Run {
   /** The same each time that this step runs. Pass it to services that accept an idempotency key. */
   readonly key: string;
+}
+
+export interface RunOptions {
+  /** Gives the step its own tries, by default 5. They have one key, and use no attempts of the job. */
+  retry?: Retry | undefined;
+}
+
+export interface MapOptions<Item> {
+  /** Identifies an item in all passes. Default: the item if it is a string or an integer, else a digest of its JSON. */
+  key?: ((item: Item) => string | number | bigint) | undefined;
+  /** The number of branches that run or wait at a time. Default: all. */
+  limit?: number | undefined;
+}
+
+export interface RecordedRun {
+  readonly name: string;
+  /** The number of earlier runs with this name. */
+  readonly occurrence: number;
+  readonly value: unknown;
 }
 
 export interface SignalOptions {
@@ -45,4 +65,35 @@ export interface DurableContext extends JobContext {
   };
   /** Continues after a time. */
   readonly sleep: (name: string, duration: Duration) => Promise<void>;
+}
+
+/** The context that the function of a task gets. A test can implement the smaller `DurableContext`. */
+export interface TaskContext extends DurableContext {
+  readonly run: <Result>(
+    name: string,
+    work: (run: Run) => Result,
+    options?: RunOptions,
+  ) => Promise<Stored<Awaited<Result>>>;
+  /** Runs a branch with its own steps for each item. After all have ended, returns their results or throws the first error. */
+  readonly map: <Item, Result>(
+    name: string,
+    items: Iterable<Item>,
+    work: (item: Item, branch: TaskContext) => Result,
+    options?: MapOptions<Item>,
+  ) => Promise<Awaited<Result>[]>;
+  /** Records the time. */
+  readonly now: () => Promise<Date>;
+  /** Records a random UUID. */
+  readonly uuid: () => Promise<string>;
+  /** Runs the job again with a new input and without records. It keeps its id, its unique key and its unused signals. */
+  readonly startOver: (input?: unknown) => Promise<never>;
+  /** True once the steps so far have more than 500 records or 1 MiB. */
+  readonly shouldStartOver: boolean;
+}
+
+/** The context of `onFailure` and `onCancel`. */
+export interface HandlerContext extends TaskContext {
+  readonly failure: Failure;
+  /** Returns the results that the runs of the failed or cancelled job have recorded, in order. */
+  readonly recordedRuns: () => Promise<RecordedRun[]>;
 }

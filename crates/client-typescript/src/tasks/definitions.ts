@@ -1,26 +1,35 @@
 /** Checks the definitions of tasks. */
 
 import { inspect, types } from "node:util";
-import type { DurableContext } from "./context.js";
+import type { HandlerContext, TaskContext } from "./context.js";
 import type { Options } from "./options.js";
 import type { Schema } from "./schema.js";
 import type { Declaration, DefinitionFor } from "./task.js";
 
-export type AnyDefinition = { input?: Schema | undefined } & DefinitionFor<DurableContext, unknown, unknown>;
+export type AnyDefinition = { input?: Schema | undefined } & DefinitionFor<TaskContext, unknown, unknown>;
 
 export function split(definition: AnyDefinition): [Declaration, Options] {
-  const { name, input, run, spread = false, onFailure, retryOn, ...options } = definition;
+  const { name, input, run, spread = false, onFailure, onCancel, retryOn, ...options } = definition;
   if (typeof name !== "string" || name === "")
     throw new TypeError('a task needs a name, as in ferry.task({ name: "welcome", run })');
   if (run !== undefined && typeof run !== "function")
     throw new TypeError(`run of ${name} must be a function, not ${inspect(run)}`);
-  if (!["undefined", "boolean", "function"].includes(typeof onFailure))
-    throw new TypeError(`onFailure of ${name} must be a function or true, not ${inspect(onFailure)}`);
+  for (const [option, handler] of Object.entries({ onFailure, onCancel }))
+    if (!["undefined", "boolean", "function"].includes(typeof handler))
+      throw new TypeError(`${option} of ${name} must be a function or true, not ${inspect(handler)}`);
   if (input !== undefined && !input?.["~standard"])
     throw new TypeError(`input of ${name} must be a Standard Schema, such as one of Zod`);
   if (spread && run) throw new TypeError(`${name} has run, so it gets one input and cannot have spread`);
   return [
-    { name, input, run, spread, onFailure, isRetried: retryOn === undefined ? undefined : predicateOf(name, retryOn) },
+    {
+      name,
+      input,
+      run,
+      spread,
+      onFailure,
+      onCancel,
+      isRetried: retryOn === undefined ? undefined : predicateOf(name, retryOn),
+    },
     options,
   ];
 }
@@ -33,11 +42,16 @@ export function areRunnable(tasks: readonly { declaration: Declaration }[]): boo
 export function withFailureHandlers(tasks: readonly { declaration: Declaration }[]): Map<string, Declaration> {
   const all = new Map<string, Declaration>();
   for (const { declaration } of tasks) {
-    const { input, onFailure } = declaration;
+    const { input, onFailure, onCancel } = declaration;
     const name = failureTypeOf(declaration.name);
     all.set(declaration.name, declaration);
-    if (typeof onFailure === "function")
-      all.set(name, { name, input, run: onFailure as Declaration["run"], spread: false });
+    const run = (value: unknown, task: HandlerContext): unknown => {
+      const [option, handler] = task.failure?.cancelled ? ["onCancel", onCancel] : ["onFailure", onFailure];
+      if (typeof handler !== "function") throw new Error(`this worker has no ${option} for ${declaration.name}`);
+      return handler(value, task);
+    };
+    if (typeof onFailure === "function" || typeof onCancel === "function")
+      all.set(name, { name, input, run, spread: false });
   }
   return all;
 }

@@ -74,12 +74,18 @@ export class Job<out Result = unknown> {
     return this.#write("DELETE", task.workflow ? pathOf("workflows", task.workflow) : pathOf("tasks", task.id));
   }
 
-  /** Runs the job again if it is dead, or else the dead steps of its workflow. Returns false if nothing was dead. */
-  async retry(): Promise<boolean> {
+  /**
+   * Runs the job again if it is dead, or else the dead steps of its workflow. Returns false if nothing was dead.
+   *
+   * With `fromStep`, that durable step and all later ones run again. `occurrence` counts the uses of its name from 0.
+   */
+  async retry(options?: { fromStep?: string | undefined; occurrence?: number | undefined }): Promise<boolean> {
+    const body =
+      options?.fromStep == null ? undefined : encode({ from: options.fromStep, occurrence: options.occurrence });
     const { id, state, workflow } = await documentOf(this.#ferry.sender, this.id);
     let wasDead = false;
     for (const dead of state !== "dead" && workflow ? await deadSteps(this.#ferry.sender, workflow) : [id]) {
-      if (await this.#write("POST", pathOf("tasks", dead, "retry"))) wasDead = true;
+      if (await this.#write("POST", pathOf("tasks", dead, "retry"), body)) wasDead = true;
     }
     return wasDead;
   }
@@ -98,8 +104,8 @@ export class Job<out Result = unknown> {
   }
 
   /** Sends a signal to a `wait` of the job, which may begin later. Returns false if the job has ended and is not dead. */
-  async signal(name: string, value?: unknown): Promise<boolean> {
-    return sendSignal(this.#ferry, pathOf("tasks", this.id, "signals"), { name }, value);
+  async signal(name: string, value?: unknown, options?: Pick<Options, "idempotencyKey">): Promise<boolean> {
+    return sendSignal(this.#ferry, pathOf("tasks", this.id, "signals"), { name }, value, options);
   }
 
   /** Returns false if the state of the task does not allow a write. */
@@ -151,10 +157,13 @@ export async function sendSignal(
   path: string,
   fields: Api["SignalRequest"],
   value: unknown,
+  options: Pick<Options, "idempotencyKey"> | undefined,
 ): Promise<boolean> {
+  const key = options?.idempotencyKey;
+  taskFields({ idempotencyKey: key });
   const body = value === undefined ? encode(fields) : withField(encode(fields), "value", encode(value));
   try {
-    await ferry.sender.send({ method: "POST", path, body, expects: "state" });
+    await ferry.sender.send({ method: "POST", path, body, key, expects: "state" });
     return true;
   } catch (error) {
     if (!(error instanceof RequestRejected)) throw error;

@@ -8,11 +8,14 @@ const warned = new Set<string>();
 /** With `isTyped`, a schema or the type of a result accounts for `toJSON` and `bigint`. The value must have JSON. */
 export function warnOfLoss(part: "input" | "result", task: string, value: unknown, isTyped: boolean): void {
   const loss = lossIn(value, isTyped);
-  if (loss === undefined) return;
-  const message = `the ${part} of ${task}: ${loss}`;
+  if (loss !== undefined)
+    warnOnce(`the ${part} of ${task}: ${loss}`, { type: "LossyConversionWarning", code: "FERRY_LOSSY_CONVERSION" });
+}
+
+export function warnOnce(message: string, options: { type?: string; code: string }): void {
   if (warned.has(message) || warned.size >= WARNINGS_MAX) return;
   warned.add(message);
-  process.emitWarning(message, { type: "LossyConversionWarning", code: "FERRY_LOSSY_CONVERSION" });
+  process.emitWarning(message, options);
 }
 
 function lossIn(value: unknown, isTyped: boolean): string | undefined {

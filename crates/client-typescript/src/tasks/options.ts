@@ -259,7 +259,8 @@ export function scheduleFields(options: ScheduleOptions): Partial<Api["ScheduleS
   return fields;
 }
 
-function retryFields(retry: Retry | undefined): Pick<Api["NewTask"], "retry" | "max_attempts"> {
+/** @internal */
+export function retryFields(retry: Retry | undefined): Pick<Api["NewTask"], "retry" | "max_attempts"> {
   if (retry == null) return {};
   if (typeof retry !== "object") throw new TypeError(`retry must be like { attempts: 5 }, not ${inspect(retry)}`);
   // In the API, 0 means no limit. Other libraries take it for a single attempt.

@@ -6,11 +6,11 @@ import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { warnOfLoss } from "./losses.js";
 
-/** The end of an attempt. An ack has the JSON of the result, if there is one. */
+/** The end of an attempt. An ack has the JSON of the result, if there is one. `startOver` is JSON too. */
 export type Outcome =
   | { action: "ack"; result: string | undefined }
   | { action: "nack"; error: string; dead: boolean; declineMs?: number; delayMs?: number }
-  | { action: "release"; delayMs: number; wake?: Api["Wake"] };
+  | { action: "release"; delayMs: number; wake?: Api["Wake"]; startOver?: string };
 
 export const RELEASED: Outcome = { action: "release", delayMs: 0 };
 /** Stands for no limit: ten years. */
@@ -26,7 +26,7 @@ const ERROR_LENGTH_MAX = 4_096;
 const SHOWN_FIELDS = ["name", "message", "code", "status", "statusCode", "error", "reason", "detail", "type"];
 // Frames of this package and of the event loop, below those of the function.
 const OWN_FRAME =
-  /\b(Attempt\.#?\w+|enter|processing) \(.*(attempt|tracing)\.js:|worker[/\\]attempt\.js:|(dist|cjs)[/\\]tasks[/\\]hooks\.js:|durable[/\\](methods|pass|recorder)\.js:|node:internal\/process\/task_queues/;
+  /\b(Attempt\.#?\w+|enter|processing) \(.*(attempt|tracing)\.js:|worker[/\\]attempt\.js:|(dist|cjs)[/\\]tasks[/\\]hooks\.js:|durable[/\\](call|map|methods|pass|recorder|scheduler|turns|verdict)\.js:|node:(internal\/)?async_|node:internal\/process\/task_queues/;
 
 /** Returns an ack. If the result cannot be stored, the task is dead, because a retry would end the same way. */
 export function ofResult(result: unknown, task: string): Outcome {
@@ -69,6 +69,12 @@ export function ofRefusal(error: unknown, waitMs: number): Outcome {
     : outcome;
 }
 
+/** Names a step in an error, as its first frame. */
+export function inStep(outcome: Outcome, name: string): Outcome {
+  if (outcome.action !== "nack") return outcome;
+  return { ...outcome, error: outcome.error.replace(/(?=\n\s+at )|$/, () => `\n    in step ${inspect(name)}`) };
+}
+
 export function unstorable(subject: string, reason: string | undefined): Outcome {
   return { action: "nack", error: `the ${subject} cannot be stored: ${reason}`, dead: true };
 }
@@ -85,8 +91,10 @@ export function bodyOf(outcome: Outcome): string {
         decline_ms: outcome.declineMs,
         delay_ms: outcome.delayMs,
       });
-    case "release":
+    case "release": {
+      if (outcome.startOver) return withField("{}", "start_over", outcome.startOver);
       return JSON.stringify({ delay_ms: outcome.delayMs, wake: outcome.wake });
+    }
   }
 }
 

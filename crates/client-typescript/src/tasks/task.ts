@@ -6,18 +6,20 @@ import type { Api } from "../transport/openapi.js";
 import { pathOf } from "../transport/request.js";
 import type { Application } from "./application.js";
 import type { Batch } from "./batch.js";
-import type { DurableContext } from "./context.js";
+import type { DurableContext, HandlerContext, TaskContext } from "./context.js";
 import { Job, sendSignal } from "./job.js";
 import { merged, type Options, type Overrides, taskFields } from "./options.js";
 import type { Schema } from "./schema.js";
 import { Step } from "./steps.js";
 
-/** The job that has died or expired. */
+/** The job that has died, has expired or was cancelled. */
 export interface Failure {
   /** Missing if an import has brought the failure from another cluster. */
   readonly id: string | undefined;
   readonly name: string;
   readonly expired: boolean;
+  /** Set in `onCancel`. */
+  readonly cancelled?: boolean;
   readonly attempt: number;
   /** The error of its last attempt with the stack trace, or a reason such as `time limit exceeded`. */
   readonly error: string;
@@ -35,6 +37,8 @@ export interface JobContext extends Context {
 }
 
 export type FailureHandler<Input> = (input: Input, task: DurableContext & { readonly failure: Failure }) => unknown;
+
+export type EndHandler<Input> = (input: Input, task: HandlerContext) => unknown;
 
 /** The running attempt. */
 export interface Context {
@@ -69,7 +73,9 @@ export type DefinitionFor<Own, Input, Result> = Options & {
   /** The function. Leave it out if another program runs the task. */
   run?: (input: Input, task: Own) => Result;
   /** Runs after a job has died or expired. With `true`, another program or `implement` provides the function. */
-  onFailure?: FailureHandler<Input> | boolean | undefined;
+  onFailure?: (Own extends TaskContext ? EndHandler<Input> : FailureHandler<Input>) | boolean | undefined;
+  /** Runs after a job was cancelled. With `true`, another program or `implement` provides the function. */
+  onCancel?: EndHandler<Input> | boolean | undefined;
   /** Classes of errors, or a function that accepts some. Other errors make the job dead at once. */
   retryOn?: readonly (abstract new (...parameters: never) => unknown)[] | ((error: unknown) => boolean) | undefined;
   /** For a function in Python with several parameters: passes the items or fields of the input as its arguments. */
@@ -89,9 +95,10 @@ export type BatchDefinition<Input, Result> = Omit<Definition<Input, Result>, "ru
 export interface Declaration {
   name: string;
   input: Schema | undefined;
-  run: ((input: unknown, task: DurableContext) => unknown) | undefined;
+  run: ((input: unknown, task: HandlerContext) => unknown) | undefined;
   spread: boolean;
-  onFailure?: FailureHandler<unknown> | boolean | undefined;
+  onFailure?: EndHandler<unknown> | boolean | undefined;
+  onCancel?: EndHandler<unknown> | boolean | undefined;
   isRetried?: ((error: unknown) => boolean) | undefined;
   batch?: Batch | undefined;
 }
@@ -128,7 +135,12 @@ export class Task<in Input, out Result> {
 
   /** @internal Returns a new task without its payload. */
   newTask(): Api["NewTask"] {
-    return { type: this.name, ...taskFields(this.settings), on_failure: this.declaration.onFailure ? true : undefined };
+    return {
+      type: this.name,
+      ...taskFields(this.settings),
+      on_failure: this.declaration.onFailure ? true : undefined,
+      on_cancel: this.declaration.onCancel ? true : undefined,
+    };
   }
 
   /** Enqueues a job. Once the promise is fulfilled, the job is on disk on a majority of nodes. */
@@ -157,10 +169,15 @@ export class Task<in Input, out Result> {
   }
 
   /** Signals the job of this task's queue that has a `unique` key. Returns false if there is none. */
-  async signal({ unique }: { unique: string }, name: string, value?: unknown): Promise<boolean> {
+  async signal(
+    { unique }: { unique: string },
+    name: string,
+    value?: unknown,
+    options?: Pick<Options, "idempotencyKey">,
+  ): Promise<boolean> {
     if (typeof unique !== "string")
       throw new TypeError('signal needs a key, as in signal({ unique: "cart-7" }, "paid")');
-    return sendSignal(this.ferry, pathOf("queues", this.queue, "signals"), { unique, name }, value);
+    return sendSignal(this.ferry, pathOf("queues", this.queue, "signals"), { unique, name }, value, options);
   }
 
   /** Returns the job with an id, like `ferry.job`, but with the type of this task's result. */

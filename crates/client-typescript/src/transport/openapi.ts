@@ -105,7 +105,7 @@ export interface Api {
         lease: Api["LeaseId"];
         /** @description The new time until the lease expires, in milliseconds from now. By default, the previous duration of the lease. */
         lease_ms?: number | null;
-        /** @description Records to append to the task: all or none. A cancelled task gets none. Excludes `late`, and needs format level 3. */
+        /** @description Records to append to the task: all or none. A cancelled task gets none, unless it has `on_cancel`. Excludes `late`, and needs format level 3. */
         records?: Api["NewRecord"][] | null;
         /** @description The progress and log of the attempt so far. */
         report?: Api["Report"] | null;
@@ -126,11 +126,13 @@ export interface Api {
         /** @description The id of the leased task. */
         task: Api["TaskId"];
     };
-    /** @description The task whose death or expiry a failure task reports. */
+    /** @description The task whose death, expiry or cancellation a failure task reports. */
     FailedTask: {
         /** @description The number of its attempts. */
         attempt: number;
-        /** @description True if its time to live has ended, false if it has died. Default: `false`. */
+        /** @description True if it was cancelled; left out otherwise. */
+        cancelled?: boolean | null;
+        /** @description True if its time to live has ended. Default: `false`. */
         expired?: boolean | null;
         /** @description Its id. An import leaves it out, because ids differ between clusters. */
         id?: Api["TaskId"] | null;
@@ -230,6 +232,8 @@ export interface Api {
     };
     /** @description A record that a worker appends to its task. */
     NewRecord: {
+        /** @description A digest of the step's arguments. Below format level 4, it is dropped. */
+        digest?: string | null;
         /** @description The time for which the step has run, in milliseconds. */
         duration_ms?: number | null;
         /** @description Its meaning. Default: `"result"`. */
@@ -259,6 +263,8 @@ export interface Api {
         max_attempts?: number | null;
         /** @description The maximum number of lost leases: those that expire or end with the session of their worker. After the last one, the task is dead; 0 means no limit. Defaults to the queue's setting. */
         max_lost_leases?: number | null;
+        /** @description Enqueues a failure task when this task is cancelled, or when its lease ends after that. Until then, its worker can extend the lease and append records. Needs format level 4. */
+        on_cancel?: boolean | null;
         /** @description The reaction to a dependency that does not succeed. Default: `"cancel"`. */
         on_dependency_failure?: Api["OnDependencyFailure"] | null;
         /** @description Enqueues a failure task in the same queue when this task dies or expires. It has the same payload and labels, the type with `:failed` appended, and the field `failed`. */
@@ -503,6 +509,8 @@ export interface Api {
         child?: number | null;
         /** @description The number of children that have started. Their numbers and ids are consecutive. */
         count?: number | null;
+        /** @description A digest of the step's arguments. Below format level 4, it is dropped. */
+        digest?: string | null;
         /** @description The time for which the step has run, in milliseconds. */
         duration_ms?: number | null;
         /** @description One line of the error of a dead child. */
@@ -796,12 +804,12 @@ export interface Api {
         earlier_attempts?: number;
         /**
          * Format: date-time
-         * @description The time of the enqueue.
+         * @description The time of the enqueue, or at which the task last started over.
          */
         enqueued_at: string;
         /** @description True if the task existed already and owns the unique key of the request. Only the response to an enqueue has this field. */
         existed?: boolean;
-        /** @description The task that has died or expired, if this is a failure task. */
+        /** @description The task that has died, expired or been cancelled, if this is a failure task. */
         failed?: Api["FailedTask"];
         /** @description The group of failures of its last error. Only `GET /v1/tasks/{task}` returns it. */
         failure?: Api["FailureId"];
@@ -843,6 +851,8 @@ export interface Api {
         max_lost_leases?: number;
         /** @description The queue in which the task has died, if it is in the dead-letter queue of that one. */
         moved_from?: Api["QueueName"];
+        /** @description Enqueues a failure task when this task is cancelled, or when its lease ends after that. Until then, its worker can extend the lease and append records. Needs format level 4. */
+        on_cancel?: boolean;
         /** @description The reaction to a dependency that does not succeed; left out if it is `cancel`. */
         on_dependency_failure?: Api["OnDependencyFailure"];
         /** @description Enqueues a failure task in the same queue when this task dies or expires. It has the same payload and labels, the type with `:failed` appended, and the field `failed`. */
@@ -1186,6 +1196,8 @@ export interface Api {
         max_attempts?: number | null;
         /** @description The maximum number of lost leases: those that expire or end with the session of their worker. After the last one, the task is dead; 0 means no limit. Defaults to the queue's setting. */
         max_lost_leases?: number | null;
+        /** @description Enqueues a failure task when this task is cancelled, or when its lease ends after that. Until then, its worker can extend the lease and append records. Needs format level 4. */
+        on_cancel?: boolean | null;
         /** @description The reaction to a dependency that does not succeed. Default: `"cancel"`. */
         on_dependency_failure?: Api["OnDependencyFailure"] | null;
         /** @description Enqueues a failure task in the same queue when this task dies or expires. It has the same payload and labels, the type with `:failed` appended, and the field `failed`. */

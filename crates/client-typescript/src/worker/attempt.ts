@@ -1,34 +1,33 @@
 /** An attempt at a task, and the call of its function. */
 
-import * as durable from "../durable/methods.js";
+import { runsIn } from "../durable/history.js";
 import { Pass } from "../durable/pass.js";
 import { type Interrupted, NonRetryableError, RequestRejected } from "../errors.js";
 import type { Collector } from "../tasks/batch.js";
-import type { DurableContext } from "../tasks/context.js";
+import type { HandlerContext, RecordedRun } from "../tasks/context.js";
 import { around } from "../tasks/hooks.js";
-import { type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "../tasks/outcome.js";
+import { inStep, type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "../tasks/outcome.js";
 import { type Call, callOf, copyOf, inputOf } from "../tasks/payload.js";
 import { documentOf, resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
-import type { Declaration, Failure } from "../tasks/task.js";
+import type { Declaration } from "../tasks/task.js";
 import { processing } from "../tasks/tracing.js";
-import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf } from "../transport/request.js";
+import { AttemptContext } from "./context.js";
 import type { Host } from "./host.js";
 import type { Lease } from "./lease.js";
+import { Report } from "./report.js";
 
 export type LeasedTask = Api["TaskDocument"] & { lease: Api["LeaseDocument"] };
 
-const ATTEMPTS_DEFAULT = 25;
-const PROGRESS_BYTES_MAX = 1024;
-const LOG_LINES_MAX = 100;
-const LOG_LENGTH_MAX = 8192;
+// Limit of the requests without which a job can go on.
+const OPTIONAL_TIMEOUT_MS = 2_000;
 
 /** A leased task, as its function and its worker share it. */
 export class Attempt {
   readonly task: LeasedTask;
-  readonly context: DurableContext;
+  readonly context: HandlerContext;
   readonly holder: Pick<Lease, "lose">;
   /** The time limit of the task or of its queue. */
   limitMs: number = Infinity;
@@ -42,9 +41,12 @@ export class Attempt {
   attemptsOfQueue: number | undefined;
   /** Set if this worker cannot call the function, whatever a hook does with the error. */
   refusal: { error: unknown } | undefined;
+  declaration: Declaration | undefined;
+  /** Aborted once its worker has begun to stop. */
+  stopping: AbortSignal | undefined;
   #controller: AbortController | undefined;
-  #progress: string | undefined;
-  #log: string[] = [];
+  #report: Report | undefined;
+  #host: Host | undefined;
   /** Set while a function that may have durable steps runs. */
   #ferry: Host | undefined;
   /** Created by its first step. */
@@ -55,7 +57,7 @@ export class Attempt {
   constructor(task: LeasedTask, holder: Pick<Lease, "lose">) {
     this.holder = holder;
     this.task = task;
-    this.context = new AttemptContext(this);
+    this.context = new AttemptContext(this) as HandlerContext;
   }
 
   /** Created at first use, because it costs as much as the rest of an empty job. */
@@ -80,52 +82,62 @@ export class Attempt {
     return this.collector?.calls.get(this.context) ?? this;
   }
 
-  /** Returns a durable step as the context offers it. */
-  bind<Args extends unknown[], T>(method: (pass: Pass, ...args: Args) => Promise<T>): (...args: Args) => Promise<T> {
-    return async (...args) => {
-      // A hook can call the function again.
-      const hasRecords = Boolean(this.task.records) || this.#calls > 1;
-      this.#pass ??= this.#ferry && new Pass(this.#ferry.sender, this, hasRecords, () => this.#leave?.());
-      if (!this.#pass)
-        throw new NonRetryableError("durable steps belong in the function of a task, not in a batch or a hook");
-      return method(this.#pass, ...args);
-    };
+  /** True if the job was cancelled, and its handler waits for the records and the end of this attempt. */
+  get hasCancelHandler(): boolean {
+    return this.interruption?.code === "cancelled" && Boolean(this.task.on_cancel);
+  }
+
+  get hasRunningSteps(): boolean {
+    return this.#pass?.scheduler.isBusy ?? false;
+  }
+
+  get shouldStartOver(): boolean {
+    return this.#pass?.ledger.isLong ?? false;
+  }
+
+  pass(): Pass {
+    // A hook can call the function again.
+    const hasRecords = Boolean(this.task.records) || this.#calls > 1;
+    this.#pass ??= this.#ferry && new Pass(this.#ferry.sender, this, hasRecords, () => this.#leave?.());
+    if (!this.#pass)
+      throw new NonRetryableError("durable steps belong in the function of a task, not in a batch or a hook");
+    return this.#pass;
+  }
+
+  async recordedRuns(): Promise<RecordedRun[]> {
+    if (!this.task.failed || !this.#ferry) throw new NonRetryableError("recordedRuns belongs in onFailure or onCancel");
+    const path = `${pathOf("leases", this.task.lease.id, "records")}?of=failed`;
+    return runsIn(await this.#ferry.sender.send({ method: "GET", path, expects: "now" }));
   }
 
   /** Asks the function to stop. */
   interrupt(reason: Interrupted): void {
     this.interruption ??= reason;
     this.#controller?.abort(this.interruption);
-    if (reason.code !== "stopping") this.#pass?.recorder.abandon();
+    if (reason.code !== "stopping" && !this.hasCancelHandler) this.#pass?.recorder.abandon();
+    this.#pass?.scheduler.notice();
   }
 
-  setProgress(progress: unknown): void {
-    try {
-      this.#progress = encode(progress ?? null, PROGRESS_BYTES_MAX);
-    } catch (cause) {
-      throw new TypeError(`the progress cannot be stored: ${(cause as Error).message}`, { cause });
-    }
+  /** Returns the report for a change. */
+  report(): Report {
+    this.#report ??= new Report(this.task.records ? this.#storedReport() : undefined);
     this.hasNews = true;
+    return this.#report;
   }
 
-  addLine(line: string): void {
-    this.#log.push(String(line).slice(0, LOG_LENGTH_MAX).toWellFormed());
-    while (this.#log.length > LOG_LINES_MAX || this.#log.join("").length > LOG_LENGTH_MAX) this.#log.shift();
-    this.hasNews = true;
+  /** Set while a report must wait for that of the earlier passes. */
+  get reportLoading(): Promise<void> | undefined {
+    return this.#report?.loading;
   }
 
   /** Returns the JSON of a request with the report, if there is one. */
   withReport(body: string): string {
-    if (this.#progress === undefined && this.#log.length === 0) return body;
-    const log = JSON.stringify({ log: this.#log });
-    return withField(body, "report", this.#progress === undefined ? log : withField(log, "progress", this.#progress));
+    return this.#report?.addTo(body) ?? body;
   }
 
   /** Removes a progress that the cluster may have rejected. Returns false if there is none. */
   dropProgress(): boolean {
-    const hadProgress = this.#progress !== undefined;
-    this.#progress = undefined;
-    return hadProgress;
+    return this.#report?.dropProgress() ?? false;
   }
 
   /** Runs the task, and returns how its lease must be settled. Never throws. */
@@ -134,14 +146,17 @@ export class Attempt {
     // A function that stops because the worker does has neither failed nor succeeded.
     return this.run(ferry, tasks).then(
       (result) => {
+        if (this.hasCancelHandler) return this.#startCancelHandler(ferry);
         if (this.mayHaveStopped) return RELEASED;
         if (this.refusal) return ofRefusal(this.refusal.error, deployWaitMs);
         return this.outcome ?? ofResult(result, name);
       },
       (error) => {
+        if (this.hasCancelHandler) return this.#startCancelHandler(ferry);
         if (this.interruption) return RELEASED;
         if (this.refusal) return ofRefusal(error, deployWaitMs);
-        return this.outcome?.action === "nack" ? this.outcome : ofError(error, tasks.get(name)?.isRetried);
+        const outcome = this.outcome?.action === "nack" ? this.outcome : ofError(error, tasks.get(name)?.isRetried);
+        return this.#pass?.failedStep ? inStep(outcome, this.#pass.failedStep) : outcome;
       },
     );
   }
@@ -152,7 +167,26 @@ export class Attempt {
       const hook = ferry.hooks[depth];
       return hook ? await around(hook, this.context, () => enter(depth + 1)) : await this.#call(ferry, tasks);
     };
-    return processing(this.task, () => enter(0));
+    this.#host = ferry;
+    const result = processing(this.task, () => enter(0));
+    return this.task.records ? result.finally(() => this.reportLoading) : result;
+  }
+
+  /** Returns nothing without the permission `read`. */
+  async #storedReport(): Promise<Api["TaskDocument"]["report"]> {
+    const request = { method: "GET", path: pathOf("tasks", this.task.id), timeoutMs: OPTIONAL_TIMEOUT_MS } as const;
+    try {
+      return (await this.#host?.sender.send<Api["TaskDocument"]>(request))?.report;
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** If this request fails, the handler starts when the lease runs out. */
+  async #startCancelHandler({ sender }: Host): Promise<Outcome> {
+    const path = pathOf("leases", this.task.lease.id, "release");
+    await sender.send({ method: "POST", path, body: "{}", timeoutMs: OPTIONAL_TIMEOUT_MS }).catch(() => {});
+    return RELEASED;
   }
 
   async #call(ferry: Host, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
@@ -165,17 +199,21 @@ export class Attempt {
       throw error;
     }
     if (this.interruption) this.signal.throwIfAborted();
-    this.#open(tasks.get(this.context.name)?.batch ? undefined : ferry);
+    this.declaration = tasks.get(this.context.name);
+    this.#open(this.declaration?.batch ? undefined : ferry);
     let result: unknown;
     try {
-      const pending = Promise.resolve(call());
       result = await new Promise((resolve, reject) => {
+        const end = (settle: typeof resolve) => (value: unknown) => {
+          this.#pass?.noteLate();
+          settle(value);
+        };
         this.#leave = resolve;
-        pending.then(resolve, reject);
+        Promise.resolve(call()).then(end(resolve), end(reject));
       });
     } catch (error) {
-      await this.#pass?.close({ error });
-      throw error;
+      if (!this.#pass) throw error;
+      return await this.#pass.close({ error });
     } finally {
       this.#ferry = undefined;
     }
@@ -231,82 +269,5 @@ export class Attempt {
       throw new NonRetryableError(`the result of step ${position} has been deleted`);
     });
     return inputs ? results : results[0];
-  }
-}
-
-/** The part of an attempt that its function sees. Its functions can be destructured. */
-class AttemptContext implements DurableContext {
-  readonly id: string;
-  readonly name: string;
-  readonly queue: string;
-  readonly attempt: number;
-  readonly token: number;
-  readonly labels: Api["Labels"];
-  readonly scheduledFor: Date | undefined;
-  readonly progress = (progress: unknown): void => this.#attempt.setProgress(progress);
-  readonly log = (line: string): void => this.#attempt.addLine(line);
-  readonly #attempt: Attempt;
-
-  constructor(attempt: Attempt) {
-    const { task } = attempt;
-    this.id = task.id;
-    this.name = task.type ?? "";
-    this.queue = task.queue;
-    this.attempt = task.attempt;
-    this.token = task.lease.token;
-    this.labels = task.labels ?? {};
-    this.scheduledFor = task.firing ? new Date(task.firing.at) : undefined;
-    this.#attempt = attempt;
-  }
-
-  get signal(): AbortSignal {
-    return this.#attempt.signal;
-  }
-
-  get run(): DurableContext["run"] {
-    return this.#attempt.bind(durable.run) as DurableContext["run"];
-  }
-
-  get call(): DurableContext["call"] {
-    return this.#attempt.bind(durable.call) as DurableContext["call"];
-  }
-
-  get wait(): DurableContext["wait"] {
-    return this.#attempt.bind(durable.wait) as DurableContext["wait"];
-  }
-
-  get sleep(): DurableContext["sleep"] {
-    return this.#attempt.bind(durable.sleep);
-  }
-
-  get isWaiting(): boolean {
-    return this.#attempt.outcome?.action === "release";
-  }
-
-  get input(): unknown {
-    return inputOf(callOf(this.#attempt.task));
-  }
-
-  get enqueuedAt(): Date {
-    return new Date(this.#attempt.task.enqueued_at);
-  }
-
-  get failure(): Failure | undefined {
-    if (!this.#attempt.task.failed) return undefined;
-    const { id, type, expired, attempt, last_error } = this.#attempt.task.failed;
-    return {
-      id: id ?? undefined,
-      name: type ?? "",
-      expired: Boolean(expired),
-      attempt,
-      error: expired ? "expired" : (last_error ?? ""),
-    };
-  }
-
-  get isLastAttempt(): boolean {
-    const { task, attemptsOfQueue } = this.#attempt;
-    const limit = task.max_attempts ?? attemptsOfQueue ?? ATTEMPTS_DEFAULT;
-    // Older nodes do not have this field.
-    return task.last_attempt ?? (limit > 0 && task.attempt - (task.lost_leases ?? 0) >= limit);
   }
 }

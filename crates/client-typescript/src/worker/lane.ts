@@ -165,6 +165,7 @@ export class Lane {
       inContext: journal.inContext,
       run: (attempt) => {
         attempt.collector = this.#collectors.get(attempt.context.name);
+        attempt.stopping = this.#shared.stopping;
         return attempt.perform(ferry, tasks, deployWaitMs);
       },
     };

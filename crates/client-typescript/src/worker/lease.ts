@@ -87,6 +87,15 @@ export class Lease {
     if (!wasHeld) return;
     this.attempt.interrupt(new Interrupted(code, `job ${this.attempt.task.id} ${reason}`));
     this.#onLost(this);
+    if (this.attempt.hasCancelHandler) void this.#delayCancelHandler();
+  }
+
+  /** Extends a cancelled lease while steps run, so that the handler gets their results. */
+  async #delayCancelHandler(): Promise<void> {
+    while (this.attempt.hasRunningSteps) {
+      await this.#sender?.send({ method: "POST", path: pathOf("leases", this.id, "extend") }).catch(() => {});
+      await new Promise((resolve) => setTimeout(resolve, this.durationMs * EXTEND_AFTER).unref());
+    }
   }
 
   #exceed(limitMs: number): void {
@@ -111,8 +120,8 @@ export class Lease {
 
   async #extend(sender: Sender): Promise<void> {
     const { attempt } = this;
-    const { hasNews } = attempt;
-    attempt.hasNews = false;
+    const hasNews = attempt.hasNews && !attempt.reportLoading;
+    if (hasNews) attempt.hasNews = false;
     this.#extendedAt = performance.now();
     this.#expiresAt = Infinity;
     try {

@@ -103,6 +103,11 @@ export class Settlements {
       outcome = outcome.delayMs !== undefined ? RELEASED : { ...outcome, declineMs: undefined };
       state = await this.#store(lease, outcome);
     }
+    if (outcome.action === "release" && outcome.startOver && refusesStartOver(state)) {
+      const reason = state.code === "unknown_field" ? "it needs format level 4 on all nodes" : state.message;
+      outcome = { action: "nack", error: `the job cannot start over: ${reason}`, dead: false };
+      state = await this.#store(lease, outcome);
+    }
     if (isUnacceptable(state) && lease.attempt.dropProgress()) state = await this.#store(lease, outcome);
     if (isUnacceptable(state)) {
       outcome = unstorable(outcome.action === "ack" ? "result" : "outcome", state.problem.detail);
@@ -135,6 +140,12 @@ export class Settlements {
 export function requestOf(lease: Lease, outcome: Outcome, key: string | undefined): Request {
   const body = outcome.action === "release" ? bodyOf(outcome) : lease.attempt.withReport(bodyOf(outcome));
   return { method: "POST", path: pathOf("leases", lease.id, outcome.action), body, key, expects: "state" };
+}
+
+/** Returns true for a rejection after which the lease goes on. */
+function refusesStartOver(state: unknown): state is RequestRejected {
+  if (!(state instanceof RequestRejected) || hasCode(state, "lease_lost", "lease_not_found")) return false;
+  return (state.problem.state ?? "leased") === "leased";
 }
 
 function isUnacceptable(state: unknown): state is RequestRejected {

@@ -42,7 +42,7 @@ test("a waiting function is collected, does not hang, and keeps its progress", a
 });
 
 test("records share requests, and a lost response repeats neither a record nor a child", async (context) => {
-  const losing = new Set(["writes", "children"]);
+  const losing = new Set(["extend", "children"]);
   const { ferry, requests } = await behindProxy(context, async ({ path }, forward) => {
     const answer = await forward();
     return losing.delete(path.split("/").at(-1)) ? undefined : answer;

@@ -3,26 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { ChildFailed, Ferry, group, JobNotFound } from "ferry-queue";
-import { capture } from "ferry-queue/testing";
-
-async function start(run) {
-  const ferry = new Ferry();
-  const captured = capture(ferry);
-  const child = ferry.task({
-    name: "child",
-    run: (input, task) => (input === "wait" ? task.wait("go") : input || fail()),
-  });
-  const main = ferry.task({ name: "main", run: (input, task) => run(task, child, input) });
-  const job = await main.enqueue([], { unique: "only" });
-  return { ferry, captured, child, main, job, finish: () => captured.run().then(() => job.result()) };
-}
-
-const resultOf = async (run) => (await start(run)).finish();
-
-function fail() {
-  throw new RangeError("no stock");
-}
+import { ChildFailed, group, JobNotFound } from "ferry-queue";
+import { fail, resultOf, start } from "./captured.js";
 
 test("each pass sees the same input and JSON, and a day passes at once", async () => {
   const seen = [];
@@ -108,7 +90,12 @@ test("mistakes have clear errors", async () => {
     [({ run }) => run("a", Promise.resolve()), /run takes a function/],
     [({ run }) => run("a", () => new Map()).catch(() => {}), /cannot be recorded: the result of 'a'/],
     [({ sleep }) => sleep("", 1), /a name has 1 to 256 bytes/],
-    [({ run }) => Promise.allSettled([run("a", () => 1), run("a", () => 2)]), /its own name/],
+    [({ sleep }) => Promise.all([setImmediate().then(() => sleep("a", 1)), sleep("a", 1)]), /sleep 'a' .* task.map/],
+    [({ map }) => map("a", [new Map()], () => {}), /add the option key/],
+    [({ map }) => map("a", [1], () => {}, { limit: 0 }), /limit must be/],
+    [({ run }) => run("a", fail, { retry: 3 }), /retry must be like/],
+    [({ call }, child) => call("a", group(Array(10_000).fill(child.step(1)))), /children of call 'a' exceed/],
+    [({ startOver }) => startOver(), /does main ever end/],
     [({ run, wait }) => Promise.all([wait("go"), run("a", () => setImmediate()).then(() => wait("go"))]), /own name/],
     [({ wait }) => wait([]), /wait needs signals/],
     [({ wait }) => wait("yes", "no"), /expected an object with options/],
@@ -118,17 +105,6 @@ test("mistakes have clear errors", async () => {
   const { ferry, captured } = await start(() => {});
   await ferry.batch({ name: "many", size: 2, run: (_, [task]) => task.sleep("a", 1) }).enqueue(1);
   await assert.rejects(captured.run(), /not in a batch/);
-});
-
-test("branches cannot share a name, even if its uses never overlap", async () => {
-  const both = ({ run, sleep }) => {
-    const branch = async (first, ...names) => {
-      await first;
-      for (const name of names) await run(name, () => names);
-    };
-    return Promise.all([branch(sleep("nap", "1d"), "charge"), branch(null, "a", "b", "c", "d", "charge")]);
-  };
-  await assert.rejects(resultOf(both), /its own name/);
 });
 
 test("a loop can repeat steps that begin together", async () => {

@@ -1,0 +1,97 @@
+/** The endings that a function has seen, and the part of them that is not stored yet. */
+
+import { encode } from "../transport/json.js";
+import { type Note, ORDER, RANK } from "./history.js";
+import type { Ending, NewRecord, OpenStep, StepFailure } from "./step.js";
+
+// Records and their size after which a function should start over.
+const RECORDS_ADVISED = 500;
+const BYTES_ADVISED = 1 << 20;
+// With the longest names, this many ids fit into a record.
+const IDS_MAX = 1_800;
+
+export interface SeenFailure extends StepFailure {
+  readonly step: OpenStep;
+  readonly turn: number;
+  /** The number of steps that had begun before it. */
+  readonly begun: number;
+  readonly isReplayed: boolean;
+  isStored: boolean;
+}
+
+export class Ledger {
+  /** In the order in which they began. */
+  readonly steps: OpenStep[] = [];
+  /** By their errors. */
+  readonly failures: Map<unknown, SeenFailure> = new Map();
+  /** The errors of all branches, by the one that their map has thrown. */
+  readonly siblings: Map<unknown, unknown[]> = new Map();
+  #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
+  #rank = 0;
+  #records = 0;
+  #bytes = 0;
+
+  get isLong(): boolean {
+    return this.#records > RECORDS_ADVISED || this.#bytes > BYTES_ADVISED;
+  }
+
+  get unstored(): SeenFailure[] {
+    return [...this.failures.values()].filter(({ isStored }) => !isStored);
+  }
+
+  see(step: OpenStep, ending: Ending, turn: number, isConcurrent: boolean): void {
+    const failure = this.addFailure(step, ending, turn);
+    this.#records += ending.records;
+    if (!this.isLong) this.#bytes += sizeOf(ending.value);
+    if (ending.place !== undefined) this.#rank = Math.max(this.#rank, Math.floor(ending.place / RANK));
+    else if (failure || (isConcurrent && !ending.thrown))
+      this.#pending.push({ step, failure, note: isConcurrent ? [...step.id, this.#rank] : undefined });
+  }
+
+  addFailure(step: OpenStep, { failure, place }: Ending, turn: number): SeenFailure | undefined {
+    if (!failure) return undefined;
+    const isReplayed = place !== undefined;
+    const seen = { ...failure, step, turn, begun: this.steps.length, isReplayed, isStored: isReplayed };
+    this.failures.set(failure.error, seen);
+    return seen;
+  }
+
+  /** Returns true if a step that began after a failure, and may have seen it, passes a test. */
+  hasLater({ step, begun }: SeenFailure, test: (later: OpenStep) => boolean = () => true): boolean {
+    return this.steps.some((later, index) => index >= begun && step.scope.reaches(later.name) && test(later));
+  }
+
+  /** Returns the records that must precede the effects of some steps, or else all. They then count as stored. */
+  take(steps?: readonly OpenStep[]): NewRecord[] {
+    if (this.#pending.length === 0) return [];
+    const notes: Note[] = [];
+    const failures: NewRecord[] = [];
+    const keptScopes = new Set<unknown>();
+    this.#pending = this.#pending.filter(({ step: { scope }, note, failure }) => {
+      // The notes of a branch must not overtake its failure.
+      const mayStay = failure || scope.path.some((each) => keptScopes.has(each));
+      if (mayStay && steps?.every(({ name }) => !scope.reaches(name))) return keptScopes.add(scope);
+      if (note) notes.push(note);
+      if (failure) failure.isStored = true;
+      if (failure?.record) failures.push(failure.record);
+      return false;
+    });
+    return [...failures, ...listRecords(ORDER, notes, (part) => part)];
+  }
+}
+
+/** Returns the records with a reserved name for a list: none if it is empty, and several if it is very long. */
+export function listRecords<T>(name: string, list: T[], toValue: (part: T[]) => unknown): NewRecord[] {
+  return partsOf(list, IDS_MAX).map((part) => ({ kind: "result", name, json: encode(toValue(part)) }));
+}
+
+function partsOf<T>(list: T[], size: number): T[][] {
+  return Array.from({ length: Math.ceil(list.length / size) }, (_, at) => list.slice(at * size, (at + 1) * size));
+}
+
+/** Returns about the size of a value as JSON. */
+function sizeOf(value: unknown): number {
+  if (typeof value !== "object" || value === null) return Buffer.byteLength(String(value)) + 2;
+  if (Array.isArray(value)) return value.reduce((sum: number, item) => sum + sizeOf(item), 2);
+  return Object.entries(value).reduce((sum, [name, item]) => sum + sizeOf(name) + sizeOf(item), 2);
+}

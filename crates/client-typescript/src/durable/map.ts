@@ -1,0 +1,98 @@
+/** Runs a function for each item, in branches whose steps have names of their own. */
+
+import { inspect } from "node:util";
+import { checkInteger } from "../tasks/checks.js";
+import type { MapOptions } from "../tasks/context.js";
+import { checkNames } from "../tasks/options.js";
+import { encode } from "../transport/json.js";
+import { digestOf } from "./digest.js";
+import type { Pass } from "./pass.js";
+import { current, type Fork, invalidName, isName, Scope } from "./scope.js";
+import { Watched } from "./step.js";
+
+export function map<Item>(
+  pass: Pass,
+  outer: Scope,
+  name: string,
+  items: Iterable<Item>,
+  work: (item: Item, scope: Scope) => unknown,
+  options: MapOptions<Item> = {},
+): Promise<unknown[]> {
+  checkNames(options, ["key", "limit"]);
+  const { key = (item: Item): unknown => item, limit = Infinity } = options;
+  checkInteger("limit", limit, 1, Infinity);
+  if (!isName(name)) throw new TypeError(invalidName(name));
+  const all = [...items];
+  const keys = distinct(all.map((item) => textOf(name, key(item))));
+  const prefix = `${numbered(outer.prefix + name, outer.usesOf("map", outer.prefix + name).count++)}/`;
+  const fork: Fork = { outer, prefix, isAwaited: () => promise.isAwaited };
+  const branches = all.map((item, at) => {
+    const scope = new Scope(fork, keys[at]);
+    return { scope, work: () => work(item, scope) };
+  });
+  const promise: Watched<unknown[]> = new Watched((resolve) => resolve(join(pass, outer, branches, limit)));
+  promise.onAwait = pass.scheduler.notice;
+  promise.markHandled();
+  return promise;
+}
+
+/** Runs all branches to their ends, and then throws the error of the first that has failed. */
+async function join(
+  pass: Pass,
+  outer: Scope,
+  branches: { scope: Scope; work: () => unknown }[],
+  limit: number,
+): Promise<unknown[]> {
+  const results: unknown[] = [];
+  const failed: unknown[] = [];
+  const left = branches.entries();
+  const serve = async (): Promise<void> => {
+    for (const [at, { scope, work }] of left) {
+      pass.scopes.add(scope);
+      try {
+        results[at] = await current.run({ ...current.getStore(), scope }, work);
+      } catch (error) {
+        failed[at] = error;
+        pass.branchErrors.add(error);
+      }
+      pass.scopes.delete(scope);
+      pass.scheduler.notice();
+    }
+  };
+  await Promise.all(branches.slice(0, limit).map(serve));
+  outer.lastEnding = pass.scheduler.turn;
+  const errors = Object.values(failed);
+  if (errors.length === 0) return results;
+  const { siblings } = pass.ledger;
+  for (const error of errors) pass.branchErrors.delete(error);
+  siblings.set(
+    errors[0],
+    errors.flatMap((error) => siblings.get(error) ?? [error]),
+  );
+  throw errors[0];
+}
+
+function textOf(name: string, key: unknown): string {
+  if (typeof key === "string" || typeof key === "bigint" || Number.isInteger(key))
+    return String(key).replace(/[%/]/g, encodeURIComponent);
+  try {
+    return digestOf(encode(key, Infinity));
+  } catch (cause) {
+    throw new TypeError(`an item of map ${inspect(name)} has no JSON form; add the option key`, { cause });
+  }
+}
+
+function distinct(keys: string[]): string[] {
+  const counts = new Map<string, number>();
+  return keys.map((key) => {
+    let count = counts.get(key) ?? 0;
+    // An item may look like the repeat of another.
+    while (counts.has(numbered(key, count))) count += 1;
+    counts.set(numbered(key, count), 1).set(key, count + 1);
+    return numbered(key, count);
+  });
+}
+
+function numbered(text: string, repeat: number): string {
+  return repeat > 0 ? `${text}#${repeat}` : text;
+}

@@ -1,0 +1,73 @@
+/** Decides what follows when the failure of a step ends the function. It is final only if a later step depended on it. */
+
+import { ChildFailed, NonRetryableError, RetryAfter, Snooze } from "../errors.js";
+import { AGAIN, type History } from "./history.js";
+import { type Ledger, listRecords, type SeenFailure } from "./ledger.js";
+import { keyOf, type NewRecord, type OpenStep, type StepId, titleOf } from "./step.js";
+
+export interface Verdict {
+  /** They allow a later pass to run the steps again. */
+  records: NewRecord[];
+  /** `fail` ends the attempt like any error, and `release` repeats it at once. */
+  action: "fail" | "die" | "release";
+}
+
+/** Returns the failure behind an error. A function may give it as the cause of its own. */
+export function failureIn(ledger: Ledger, error: unknown): SeenFailure | undefined {
+  if (!(error instanceof Error) || error instanceof Snooze || error instanceof RetryAfter) return undefined;
+  return ledger.failures.get(error) ?? ledger.failures.get(error.cause);
+}
+
+export function verdictOn(failure: SeenFailure, ledger: Ledger, history: History, open: Iterable<OpenStep>): Verdict {
+  const isFollowed = (each: SeenFailure): boolean =>
+    each.isStored || (isCall(each) && ledger.hasLater(each, ({ key }) => history.steps.has(key)));
+  const mayRepeat = (each: SeenFailure): boolean => isFollowed(each) && allowsTrial(each, ledger, history);
+  if (isFollowed(failure) && !mayRepeat(failure)) return { records: [], action: "die" };
+  if (!isFollowed(failure) && failure.isRetryable) return { records: [], action: "fail" };
+
+  const culprits = (ledger.siblings.get(failure.error) ?? [failure.error]).flatMap((it) => failureIn(ledger, it) ?? []);
+  const onTrial = culprits.filter(mayRepeat);
+  const unfollowed = ledger.unstored.filter((each) => !isFollowed(each));
+  // A run that has failed since may have had its effect, so the trial must ask for it.
+  const witnesses = onTrial.length > 0 ? unfollowed.filter(({ record }) => record) : [];
+  const records = witnesses.flatMap(({ record }) => record ?? []);
+  const again = unfollowed
+    .filter((each) => each.hasTries || (isCall(each) && each !== failure && !failure.isRetryable))
+    .map(({ step }) => step);
+  if (isCall(failure)) {
+    const { name, occurrence } = failure.step;
+    if (!isFollowed(failure)) records.push({ kind: "restart", name, occurrence });
+    for (const step of open) if (step.id[0] === "call" && !history.steps.get(step.key)?.noted) again.push(step);
+  }
+  const tried = [...onTrial, ...witnesses].map(({ step }) => step);
+  records.push(...markers(tried, true), ...markers(again));
+
+  if (failure.isRevived || (failure.isReplayed && (failure.isRetryable || history.endsWithTrial)))
+    return { records, action: "release" };
+  return { records, action: failure.record && !failure.hasTries ? "fail" : "die" };
+}
+
+export function failedTrial(step: OpenStep, missing: StepId, history: History): Error {
+  const reason = history.steps.get(step.key)?.trial?.reason.split("\n", 1)[0]?.slice(0, 200);
+  return new NonRetryableError(
+    `${titleOf(step.id)} has failed: ${reason}\nIt cannot run again, because ${titleOf(missing)} has depended on its ` +
+      "failure. Use task.map for independent branches, a retry option for the step, or ferry tasks retry --from.",
+  );
+}
+
+/** Without the failure, the steps of its turn would begin later, and those that share a name could swap numbers. */
+function allowsTrial(failure: SeenFailure, ledger: Ledger, history: History): boolean {
+  const sharesName = ({ id: [method, name, occurrence] }: OpenStep): boolean =>
+    occurrence > 0 || history.steps.has(keyOf([method, name, 1]));
+  const mayShift =
+    ledger.hasLater(failure, ({ turn }) => turn === failure.turn) && ledger.hasLater(failure, sharesName);
+  return (failure.step.hasOverlapped || failure.step.scope.fork !== undefined) && !mayShift;
+}
+
+function markers(steps: OpenStep[], trial?: true): NewRecord[] {
+  return listRecords(AGAIN, steps, (part) => ({ steps: part.map(({ id }) => id), trial }));
+}
+
+function isCall({ error }: SeenFailure): boolean {
+  return error instanceof ChildFailed;
+}

@@ -1,0 +1,97 @@
+// Durable functions after failures, retries, cancellations and stops.
+
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { aborted, Cluster, gate, serve } from "../support.js";
+import { fail } from "./captured.js";
+
+const cluster = await Cluster.start();
+
+async function start(context, run, options, ferry = cluster.app()) {
+  const job = await ferry.task({ name: "main", retry: { delay: 1 }, run, ...options }).enqueue();
+  return { ferry, job, worker: serve(context, ferry) };
+}
+
+/** Returns the function of a run that fails at first. It then returns its number of calls and of keys. */
+function flaky(failures = 1) {
+  const keys = [];
+  return ({ key }) => (keys.push(key) > failures ? [keys.length, new Set(keys).size] : fail());
+}
+
+describe("recovery", { concurrency: true }, () => {
+  test("another branch does not make a failure final", async (context) => {
+    const [work, failed] = [flaky(), gate()];
+    const { job } = await start(context, async (_, { run }) => {
+      const upload = run("upload", work);
+      upload.catch(() => failed.open());
+      await run("a", () => failed);
+      await run("b", () => 1);
+      return upload;
+    });
+    assert.deepEqual(await job.result(), [2, 1]);
+  });
+
+  test("a compensated failure is final until a retry from its step", async (context) => {
+    const work = flaky();
+    const { job } = await start(context, (_, { run }) =>
+      Promise.all([run("book", work), run("other", () => 1)]).catch(async (error) => {
+        await run("refund", () => 1);
+        throw error;
+      }),
+    );
+    await assert.rejects(job.result(), { error: /run 'book' has failed: RangeError: no stock.*run 'refund'/s });
+    await job.retry({ fromStep: "book" });
+    assert.deepEqual(await job.result(), [[2, 1], 1]);
+  });
+
+  test("a branch of a map is retried while another waits", async (context) => {
+    const work = flaky();
+    const { job } = await start(context, (_, { map, run, wait }) =>
+      map("m", [0, 1], (waits) => (waits ? wait("go") : run("a", work).then(() => run("b", () => job.signal("go"))))),
+    );
+    assert.deepEqual(await job.result(), [true, { name: "go" }]);
+  });
+
+  test("the error names a step without tries left, and a retry restores them", async (context) => {
+    const work = flaky(3);
+    const { job } = await start(context, (_, { run }) => run("charge", work, { retry: { attempts: 2, delay: 1 } }));
+    await assert.rejects(job.result(), { error: /^RangeError: no stock\n {4}in step 'charge'\n {4}at fail/ });
+    await job.retry();
+    assert.deepEqual(await job.result(), [4, 1]);
+  });
+
+  test("a retry and a redrive continue the same child", async (context) => {
+    const [ferry, charge, ship] = [cluster.app(), flaky(0), flaky(2)];
+    const run = async (_, task) => [...(await task.run("charge", charge)), ...(await task.run("ship", ship))];
+    const child = ferry.task({ name: "child", retry: { attempts: 1 }, run });
+    const { job } = await start(context, (_, { call }) => call("a", child.step()), {}, ferry);
+    await assert.rejects(job.result());
+    await job.retry();
+    await assert.rejects(job.result());
+    await ferry.request("POST", `/v1/queues/${ferry.queue}/redrive`, {});
+    assert.deepEqual(await job.result(), [1, 1, 3, 1]);
+  });
+
+  test("the handler of a cancellation sees the run that was running", async (context) => {
+    const [started, handled] = [gate(), gate()];
+    const run = (_, task) => task.run("a", () => started.open() ?? aborted(task.signal).then(() => "paid"));
+    const onCancel = async (_, task) => handled.open(await task.recordedRuns());
+    const { job } = await start(context, run, { onCancel, lease: "1h" });
+    await started;
+    await job.cancel();
+    assert.deepEqual(await handled, [{ name: "a", occurrence: 0, value: "paid" }]);
+  });
+
+  test("a stopping worker hands a job over between two steps, with its log", async (context) => {
+    const { ferry, job, worker } = await start(context, async (_, { run, log, progress }) => {
+      log("begun");
+      await run("a", () => void [log("step"), progress(1), worker.stop()]);
+      await run("b", () => log("step"));
+    });
+    await worker.ended;
+    assert.equal((await job.status()).state, "ready");
+    serve(context, ferry);
+    const { attempt, report } = await cluster.untilState(job, "succeeded");
+    assert.deepEqual([attempt, report.progress, report.log], [1, 1, ["begun", "step", "step"]]);
+  });
+});
