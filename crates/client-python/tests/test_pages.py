@@ -12,6 +12,7 @@ import pytest
 from workers import worker
 
 PAGES = Path(__file__).parent.parent / "docs"
+GUIDE = "../../../docs/guides/durable-steps.md"
 
 
 def write_examples(page: str, folder: Path) -> None:
@@ -22,7 +23,9 @@ def write_examples(page: str, folder: Path) -> None:
             file.write(f"{example}\n\n")
 
 
-@pytest.mark.parametrize("page", ["../README.md", "app.md", "workflows.md", "durable-steps.md"])
+@pytest.mark.parametrize(
+    "page", ["../README.md", "app.md", "workflows.md", "durable-steps.md", GUIDE]
+)
 def test_examples_with_a_worker(ferry_node, tmp_path, page):
     write_examples(page, tmp_path)
     with worker(tmp_path, app="tasks", cwd=tmp_path) as process:

@@ -24,7 +24,7 @@ from ferry_queue.app import (
     TaskFunction,
     group,
 )
-from ferry_queue.durable.records import Signal
+from ferry_queue.durable.records import RunResult, Signal
 from ferry_queue.errors import (
     ChildFailed,
     ClusterUnavailable,
@@ -79,6 +79,7 @@ __all__ = [
     "Retry",
     "RetryAfter",
     "RunFailed",
+    "RunResult",
     "RunningWorker",
     "Signal",
     "Snooze",

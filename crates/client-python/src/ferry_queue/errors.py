@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import timedelta
+from types import MappingProxyType
 from typing import Any
 
 
@@ -87,6 +89,9 @@ class ChildFailed(Picklable, NonRetryableError):
 
     `error` has one line of the error of a dead one.
     """
+
+    results: Mapping[int, Any] = MappingProxyType({})
+    """The results of the children that have succeeded, by position."""
 
     def __init__(self, name: str, position: int, id: str | None, state: str, error: str) -> None:
         self.name, self.position, self.id, self.state, self.error = name, position, id, state, error

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from dataclasses import dataclass
 from datetime import date
 
@@ -42,3 +43,10 @@ async def aorder(task: Context, cart: int, pause: float = 86_400):
     answer = await task.await_signal("approved", "refused", timeout=86_400)
     await task.asleep("cool-off", pause)
     return [[it.day for it in dates], answer and answer.value]
+
+
+@app.task
+def endless(task: Context):
+    while True:
+        task.run("charge", charge, 1)
+        time.sleep(0.01)

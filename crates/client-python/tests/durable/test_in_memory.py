@@ -91,7 +91,13 @@ def test_the_annotation_of_any_callable_converts_its_result():
         (lambda it: it.run("a", fail), NonRetryableError, "use arun"),
         (lambda it: it.run("a", 5), TypeError, "expected a function"),
         (lambda it: it.run("a\n", int), NonRetryableError, "needs a name"),
-        (lambda it: it.wait("go", 60), NonRetryableError, "needs a name"),
+        (lambda it: it.wait("go", 60), NonRetryableError, "is a string.*timeout=60"),
+        (lambda it: it.wait(["a", "b"]), NonRetryableError, "is a string"),
+        (lambda it: it.map("a", [object()], print), TypeError, "pass a `key`"),
+        (lambda it: it.map("a", [1], print, limit=0), ValueError, "at least 1"),
+        (lambda it: it.map("a", [1], lambda *_: fail()), TypeError, "use amap"),
+        (lambda it: it.start_over(), RuntimeError, "has started over"),
+        (lambda it: it.failed_results(), LookupError, "failure handler"),
         (lambda it: it.run_key, LookupError, "only inside"),
     ],
 )
@@ -165,18 +171,6 @@ def test_a_run_that_its_function_has_given_up_does_not_run_again():
     assert seen == ["pay", "refund"]
 
 
-def test_concurrent_steps_cannot_share_a_name():
-    @App().task
-    async def both(task: Context):
-        async def fetch():
-            return 1
-
-        await asyncio.gather(task.arun("fetch", fetch), task.arun("fetch", fetch))
-
-    with pytest.raises(NonRetryableError, match="its own name"):
-        asyncio.run(both())
-
-
 def test_a_run_that_is_given_up_while_its_result_is_stored_stays_failed(monkeypatch):
     arun = memory.MemoryStore.arun
 
@@ -195,21 +189,6 @@ def test_a_run_that_is_given_up_while_its_result_is_stored_stays_failed(monkeypa
     monkeypatch.setattr(memory.MemoryStore, "arun", slow)
     with pytest.raises(NonRetryableError, match="inside the run"):
         asyncio.run(impatient())
-
-
-def test_branches_cannot_share_a_name_even_if_its_uses_never_overlap():
-    @App().task
-    async def both(task: Context):
-        async def branch(first, *names):
-            await first
-            for name in names:
-                await task.arun(name, asyncio.sleep, 0)
-
-        late = branch(task.asleep("nap", 1), "charge")
-        await asyncio.gather(late, branch(task.arun("a", int), "b", "c", "d", "charge"))
-
-    with pytest.raises(NonRetryableError, match="its own name"):
-        asyncio.run(both())
 
 
 def test_a_loop_can_repeat_steps_that_begin_together():

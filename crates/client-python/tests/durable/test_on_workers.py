@@ -20,8 +20,8 @@ from ferry_queue import (
     Retry,
     group,
 )
-from ferry_queue.aio import outbox
 from ferry_queue.aio.client import Client
+from ferry_queue.durable.store import ClusterStore
 from ferry_queue.testing import node
 from workers import MODES, worker
 
@@ -45,11 +45,11 @@ def test_orders_in_each_mode(cluster, name, mode, tmp_path, monkeypatch):
 
 
 def test_the_records_of_threads_share_requests(ferry_node, monkeypatch):
-    app, barrier, paths, combine = App(), threading.Barrier(8), [], outbox.combine
+    app, barrier, sizes, append = App(), threading.Barrier(8), [], ClusterStore.append
 
-    def spy(writes):
-        paths.extend(it.request.path for it in writes)
-        return combine(writes)
+    def spy(store, records):
+        sizes.append(len(records))
+        return append(store, records)
 
     @app.task
     def parallel(task: Context):
@@ -58,10 +58,10 @@ def test_the_records_of_threads_share_requests(ferry_node, monkeypatch):
         task.sleep("replay", 0)
         return sum(places)
 
-    monkeypatch.setattr(outbox, "combine", spy)
+    monkeypatch.setattr(ClusterStore, "append", spy)
     ferry_node.serve(app)
     assert parallel.enqueue().result(30) == 280
-    assert any(path.endswith("/extend") for path in paths)
+    assert max(sizes) > 1
 
 
 def test_full_records_make_a_job_dead_and_its_handler_has_its_own(ferry_node):
@@ -109,6 +109,9 @@ def test_an_old_cluster_fails_the_attempt_and_a_lost_answer_does_not(ferry_node,
     async def faulty(client, request, *arguments):
         if not request.content.startswith(b'{"records"'):
             return await send(client, request, *arguments)
+        if b'"digest"' in request.content:
+            calls.append("digest")
+            raise RequestRejected({"status": 400, "code": "unknown_field", "detail": "digest"})
         calls.append("write")
         if calls.count("write") == 1:
             raise RequestRejected({"status": 400, "code": "unknown_field"})
@@ -124,7 +127,7 @@ def test_an_old_cluster_fails_the_attempt_and_a_lost_answer_does_not(ferry_node,
     monkeypatch.setattr(Client, "send", faulty)
     ferry_node.serve(app)
     (job := once.enqueue()).result(30)
-    assert calls == [1, "write", 2, "write", "write"]
+    assert calls == [1, "digest", "write", 2, "write", "write"]
     assert httpx.get(f"{ferry_node.url}/v1/tasks/{job.id}").json()["records"] == 1
     wait_until(lambda: "format level 3" in "".join(errors), "the failure is reported")
 

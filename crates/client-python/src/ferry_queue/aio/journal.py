@@ -91,7 +91,7 @@ class Journal:
             log.warning("cannot settle task %s: %s", title(lease), state)
         elif outcome.action == "ack":
             self.succeeded(lease, outcome)
-        elif "wake" in outcome.fields:
+        elif outcome.is_wait:
             log.log(self._success_level, "task %s waits", title(lease))
         elif delay := outcome.fields["delay_ms"]:
             log.info("task %s runs again in %s seconds", title(lease), delay / 1000)

@@ -6,6 +6,7 @@ If a process dies, its leases are no longer extended. They expire, and other wor
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import time
 from collections.abc import Callable
@@ -31,6 +32,7 @@ EXPIRY_MARGIN = 0.05
 UNACCEPTABLE = (400, 413)
 # Stands for the state of a task after a nack that has not counted.
 DECLINED = "declined"
+CANCELLED = "was cancelled"
 
 
 class Lease:
@@ -58,10 +60,16 @@ class Lease:
         )
         self._client = client
         self._is_watched = is_watched
+        self._has_earlier_passes = bool(task.get("records"))
         loop = asyncio.get_running_loop()
         # Most leases are settled before this timer, and need no asyncio task.
         first = min(self.seconds * EXTEND_AFTER, WATCH_INTERVAL)
         self._extending: asyncio.Handle | asyncio.Task[None] = loop.call_later(first, self._begin)
+
+    @property
+    def must_read_report(self) -> bool:
+        """True if the report would replace that of an earlier pass with durable steps."""
+        return self._has_earlier_passes and bool(self.report.fields())
 
     async def settle(self, outcome: Outcome) -> tuple[Outcome, str]:
         """Settles the lease. Returns the outcome that was stored, and the state of the task.
@@ -74,12 +82,18 @@ class Lease:
         except RequestRejected as error:
             if "decline_ms" in outcome.fields and not isinstance(error, LeaseLost):
                 return await self.settle(outcome.without_decline())
-            if error.status not in UNACCEPTABLE:
+            detail = error.problem.get("detail", error.code)
+            is_dead = error.status in UNACCEPTABLE
+            if "start_over" in outcome.fields and error.code != "lease_lost":
+                hint = "; it needs format level 4 on all nodes" * (error.code == "unknown_field")
+                reason = f"the job cannot start over: {detail}{hint}"
+            elif is_dead:
+                subject = "result" if outcome.action == "ack" else "outcome"
+                reason = f"the {subject} cannot be stored: {detail}"
+            else:
                 raise
-            subject = "result" if outcome.action == "ack" else "outcome"
-            reason = f"the {subject} cannot be stored: {error.problem.get('detail', error.code)}"
         self.report = Report()
-        outcome = Outcome.failed(reason, dead=True)
+        outcome = Outcome.failed(reason, dead=is_dead)
         return outcome, await self._send(outcome)
 
     def settlement(self, outcome: Outcome, **fields: Any) -> bytes:
@@ -117,7 +131,21 @@ class Lease:
                 break
         return None
 
+    async def _read_report(self) -> None:
+        # The key of a worker need not have the permission `read`.
+        with contextlib.suppress(FerryError):
+            answer = await self._client.read("tasks", self.task["id"])
+            self.report.continue_from(answer.document.get("report", {}))
+        self._has_earlier_passes = False
+
     async def _send(self, outcome: Outcome) -> str:
+        if self.must_read_report:
+            await self._read_report()
+        if outcome.is_wait and (report := self.report.fields()):
+            # A release has no report.
+            self.stop_extending()
+            with contextlib.suppress(FerryError):
+                await self._client.write("POST", "leases", self.id, "extend", body=report)
         body = self.settlement(outcome)
         try:
             answer = await self._client.write("POST", "leases", self.id, outcome.action, body=body)
@@ -139,6 +167,8 @@ class Lease:
         extended_at, expires_at = self.received_at, math.inf
         while True:
             await self._wait_until_due(extended_at, expires_at)
+            if self.must_read_report:
+                await self._read_report()
             is_new, self.report.is_new = self.report.is_new, False
             body = self.report.fields() if is_new else {}
             extended_at, expires_at = time.monotonic(), math.inf
@@ -152,7 +182,7 @@ class Lease:
                 continue
             extended = answer.document or {}
             if extended.get("cancelled"):
-                return self.lose("was cancelled")
+                return self.lose(CANCELLED)
             end = self.received_at + self._duration_until(extended.get("expires_at"))
             # The clock of the cluster stands still while it has no leader.
             if end > time.monotonic():

@@ -39,7 +39,7 @@ class Settlements:
     def add(self, lease: Lease, outcome: Outcome, *, may_wait: bool = False) -> None:
         """Settles a lease. With `may_wait`, the caller must soon call `take` or `flush`."""
         has_space = self._waiting_bytes + len(outcome.result) < CARRIED_BYTES_MAX
-        if may_wait and has_space and outcome.action == "ack":
+        if may_wait and has_space and outcome.action == "ack" and not lease.must_read_report:
             item = lease.settlement(outcome, action="ack", lease=lease.id)
             self._waiting.append((lease, outcome, item))
             self._waiting_bytes += len(item)

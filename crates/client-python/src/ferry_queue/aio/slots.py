@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 
 from ferry_queue.aio.journal import Journal
-from ferry_queue.aio.lease import Lease
+from ferry_queue.aio.lease import CANCELLED, Lease
 from ferry_queue.aio.prefetch import Prefetch
 from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.settlements import Settlements
@@ -136,6 +136,11 @@ class Slots:
         if self.prefetch:
             self.prefetch.close()
 
+    def hand_over(self) -> None:
+        """Makes functions with durable steps release their jobs between two steps."""
+        for attempt in self.running.values():
+            attempt.hand_over()
+
     def abandon(self, lease: Lease) -> None:
         """Frees the slot of a function that hangs."""
         if attempt := self.running.pop(lease, None):
@@ -168,8 +173,11 @@ class Slots:
         if lease.is_held and self._can_start() and not self.is_closed:
             self._start(lease)
         else:
-            with contextlib.suppress(FerryError):
-                await lease.settle(Outcome.released())
+            await self._release(lease)
+
+    async def _release(self, lease: Lease) -> None:
+        with contextlib.suppress(FerryError):
+            await lease.settle(Outcome.released())
 
     def _start(self, lease: Lease) -> None:
         attempt = self.running[lease] = Attempt(lease.task, lease.report)
@@ -192,7 +200,12 @@ class Slots:
 
     def _on_lost(self, lease: Lease, attempt: Attempt) -> None:
         self.has_lost = True
-        attempt.interrupt()
+        if awaits_release(lease) and attempt.effects and attempt.on_interrupt:
+            # The handler should see the results of the running steps. No further one begins.
+            attempt.is_interrupted = True
+            asyncio.get_running_loop().call_later(lease.seconds, cancel, attempt)
+        else:
+            attempt.interrupt()
         is_overdue = time.monotonic() + LIMIT_MARGIN >= attempt.ends_at
         self._journal.lost(lease, runs_on=attempt.on_interrupt is None, is_overdue=is_overdue)
         self.changed.set()
@@ -216,6 +229,19 @@ class Slots:
         if lease.is_held:
             may_wait = self.is_busy and (self.prefetch is not None or self.free > 0)
             self.settlements.add(lease, outcome, may_wait=may_wait)
+        elif awaits_release(lease):
+            self.settlements.track(self._release(lease))
         if not self.prefetch and self.free <= 0:
             self.settlements.flush()
         self.fill()
+
+
+def awaits_release(lease: Lease) -> bool:
+    """Returns True for a cancelled task whose handler starts when this lease is settled."""
+    return lease.loss == CANCELLED and bool(lease.task.get("on_cancel"))
+
+
+def cancel(attempt: Attempt) -> None:
+    """Stops the function of an interrupted attempt, if it still runs."""
+    if attempt.on_interrupt is not None:
+        attempt.on_interrupt()

@@ -67,6 +67,7 @@ class Worker:
         """Makes `run` finish running tasks and return; after `grace` seconds it releases them."""
         self._stopping.set()
         if grace is not None:
+            self.slots.hand_over()
             asyncio.get_running_loop().call_later(grace, self._grace_is_over.set)
 
     async def run(self, prepare: Callable[[], Awaitable[None]]) -> None:

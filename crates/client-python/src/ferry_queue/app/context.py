@@ -7,19 +7,25 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timezone
 from typing import Any
 
+from ferry_queue.durable.history import History
 from ferry_queue.durable.methods import DurableSteps
-from ferry_queue.errors import TaskFailed
+from ferry_queue.durable.records import RunResult
+from ferry_queue.durable.store import Store
+from ferry_queue.errors import TaskCancelled, TaskFailed
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.running.exceptions import decode_error
 from ferry_queue.running.report import Report, checked_progress
+from ferry_queue.transport.cluster import Operation
 
 # The end of the name of a task's failure handler.
 FAILED = ":failed"
+# The handler for cancellations is declared under this name. Its jobs have the type of the other.
+CANCELLED = f"{FAILED}:cancelled"
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Failure:
-    """The job that has died or expired."""
+    """The job that has died, expired or been cancelled."""
 
     id: str | None
     """None if an import has brought the failure from another cluster."""
@@ -28,6 +34,7 @@ class Failure:
     attempt: int
     error: BaseException
     """The exception of its last attempt, or TaskFailed after a crash, time limit or expiry."""
+    cancelled: bool = False
 
 
 class Context(DurableSteps):
@@ -89,22 +96,47 @@ class Context(DurableSteps):
         if (failed := self._task.get("failed")) is None:
             raise LookupError(f"{self.name} was not enqueued as a failure handler")
         subject = failed.get("id", failed.get("type", ""))
-        error = (
-            TaskFailed(f"task {subject} is expired")
-            if failed["expired"]
-            else decode_error({**failed, "id": subject, "state": "dead"})
-        )
+        error: BaseException
+        if failed.get("cancelled"):
+            error = TaskCancelled(f"job {subject} was cancelled")
+        elif failed["expired"]:
+            error = TaskFailed(f"task {subject} is expired")
+        else:
+            error = decode_error({**failed, "id": subject, "state": "dead"})
         return Failure(
             id=failed.get("id"),
             name=failed.get("type", ""),
             expired=failed["expired"],
             attempt=failed["attempt"],
             error=error,
+            cancelled=failed.get("cancelled", False),
         )
+
+    def failed_results(self) -> list[RunResult]:
+        """Returns the recorded results of the runs of the job in `failure`, in order."""
+        store = self._store_of_handler()
+        return store.run(results_of_failed(store))
+
+    async def afailed_results(self) -> list[RunResult]:
+        """See `failed_results`."""
+        store = self._store_of_handler()
+        return await store.arun(results_of_failed(store))
 
     def progress(self, progress: Any) -> None:
         """Reports the progress: any JSON value of up to 1 KiB. `Job.status` returns it."""
         self._attempt.report.set_progress(checked_progress(progress), self.id)
+
+    def _store_of_handler(self) -> Store:
+        if "failed" not in self._task or self._invocation is None:
+            raise LookupError(f"{self.name} does not run as a failure handler")
+        return self._invocation.store()
+
+
+def results_of_failed(store: Store) -> Operation[list[RunResult]]:
+    """Reads the results of the job whose failure an attempt handles."""
+    history = History()
+    history.update((yield from store.read(of_failed=True))[0])
+    return history.run_results()
 
 
 def parse_time(text: str) -> datetime:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import functools
 import inspect
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any
 
 from ferry_queue.app.context import Context
-from ferry_queue.durable.replay import Waiting
+from ferry_queue.durable.ending import Waiting
 from ferry_queue.durable.store import Store
 from ferry_queue.running.attempt import Attempt
 
@@ -23,7 +24,8 @@ class DirectCall:
 
     def __init__(self, task: TaskFunction[Any, Any], args: Any, kwargs: Any) -> None:
         self._app = task.app
-        self._call = task.function, args, kwargs
+        self._task = task
+        self._arguments = args, kwargs
         self._attempt = Context.without_worker(task.name, task.queue)._attempt
 
     def result(self) -> Any:
@@ -39,7 +41,10 @@ class DirectCall:
         return result
 
     def _pass(self) -> Any:
-        return Context(self._attempt)._pass(self._store, *self._call)
+        # Only a start over sets a payload.
+        if payload := copy.deepcopy(self._attempt.task.get("payload")):
+            self._arguments = self._task.signature().load(payload["args"], payload["kwargs"])
+        return Context(self._attempt)._pass(self._store, self._task, *self._arguments)
 
     def _store(self, attempt: Attempt) -> Store:
         attempt.task.setdefault("enqueued_at", datetime.now(timezone.utc).isoformat())

@@ -12,15 +12,16 @@ from typing import TYPE_CHECKING, Any
 from ferry_queue.aio.functions import Arguments
 from ferry_queue.app import databases
 from ferry_queue.app.batch import then
-from ferry_queue.app.context import Context
+from ferry_queue.app.context import CANCELLED, FAILED, Context
 from ferry_queue.app.results import select
 from ferry_queue.app.signature import MISSING
-from ferry_queue.durable.replay import Waiting
+from ferry_queue.durable.ending import Waiting
 from ferry_queue.durable.store import ClusterStore, Store
 from ferry_queue.errors import NonRetryableError, RequestRejected
 from ferry_queue.running import tracing
 from ferry_queue.running.attempt import Attempt, current, declining, decode_payload
 from ferry_queue.running.batches import MEMBERS
+from ferry_queue.running.exceptions import format_error, members_of
 from ferry_queue.running.outcome import DECLINE_MS_MAX, Outcome, unusable_result
 from ferry_queue.transport.documents import result_of
 
@@ -46,7 +47,7 @@ class AppHandler:
 
     def is_async(self, task: dict[str, Any]) -> bool:
         """Returns True for a coroutine function, unless the results of other steps must be read."""
-        declared = self._app.tasks.get(task.get("type", ""))
+        declared = self._declared(task)
         return (
             declared is not None
             and declared.is_async
@@ -96,13 +97,16 @@ class AppHandler:
 
     def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
         """Returns the outcome for an exception."""
-        outcome, attempt = Outcome.of_error(error), current.get()
+        attempt = current.get()
+        describe = partial(format_error, note=attempt.failed_step if attempt else "")
+        outcome = Outcome.of_error(error, describe, retry=not (attempt and attempt.is_final))
+        if len(task.get(MEMBERS, ())) > 1 and members_of(error)[0] is not error:
+            # A delay in a group may be meant for one item. Only single calls can tell.
+            return Outcome.failed(describe(error))
         is_retried = outcome.action == "nack" and not outcome.fields["dead"]
         if is_retried and self._deploy_wait and attempt is not None and attempt.is_declined:
             outcome.fields["decline_ms"] = int(min(self._deploy_wait * 1000, DECLINE_MS_MAX))
-        elif (
-            is_retried and "delay_ms" not in outcome.fields and task.get("type") in self._app.tasks
-        ):
+        elif is_retried and "delay_ms" not in outcome.fields and self._declared(task):
             outcome.fields["dead"] = not self._find(task).is_retried(error)
         return outcome
 
@@ -118,14 +122,20 @@ class AppHandler:
         )
         return context
 
+    def _declared(self, task: dict[str, Any]) -> TaskFunction[Any, Any] | None:
+        tasks, name = self._app.tasks, task.get("type", "")
+        if "failed" in task and task["failed"].get("cancelled"):
+            return tasks.get(name.removesuffix(FAILED) + CANCELLED) or tasks.get(name)
+        return tasks.get(name)
+
     def _find(self, task: dict[str, Any]) -> TaskFunction[Any, Any]:
         name = task.get("type", "")
-        if name not in self._app.tasks:
+        if (declared := self._declared(task)) is None:
             raise LookupError(
                 f"this worker has no task named {name!r}: check the type of the job, and that the "
                 "worker has the current code and imports the module of the task"
             )
-        return self._app.tasks[name]
+        return declared
 
     async def _call_async(
         self, attempt: Attempt, declared: TaskFunction[Any, Any], bound: list[Context]
@@ -153,7 +163,7 @@ class AppHandler:
         elif declared.batch is not None:
             result = declared.function(context, *context.args, **context.kwargs)
         else:
-            result = context._pass(self.new_store, declared.function, context.args, context.kwargs)
+            result = context._pass(self.new_store, declared, context.args, context.kwargs)
         return then(result, partial(with_result, bound)) if self._app._hooks.of_attempt else result
 
     def _arguments(self, task: dict[str, Any], declared: TaskFunction[Any, Any]) -> tuple[Any, Any]:

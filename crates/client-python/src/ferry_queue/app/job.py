@@ -14,6 +14,7 @@ from ferry_queue.aio.queue_state import is_finished
 from ferry_queue.app.context import parse_time
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.results import select
+from ferry_queue.durable.results import Enqueued
 from ferry_queue.errors import TaskCancelled
 from ferry_queue.options import Duration
 from ferry_queue.running.attempt import decode_payload
@@ -58,7 +59,7 @@ class JobStatus(Generic[R]):
     kwargs: Mapping[str, Any] = dataclasses.field(default_factory=dict, hash=False)
 
 
-class Job(Generic[R]):
+class Job(Enqueued, Generic[R]):
     """An enqueued call. Its methods raise JobNotFound if the cluster does not have it (any more).
 
     Each method has a form for asyncio whose name begins with `a`.
@@ -119,27 +120,33 @@ class Job(Generic[R]):
         """See `cancel`."""
         return await self._producer.arun(self._producer.cancel(self.id))
 
-    def retry(self) -> bool:
+    def retry(self, *, from_step: str | None = None, occurrence: int = 0) -> bool:
         """Runs the job again if it is dead, or else the dead steps of its workflow.
 
-        Returns False if nothing was dead.
+        Returns False if nothing was dead. With `from_step`, this job forgets the records from
+        that use of a durable step on.
         """
-        return self._producer.run(self._producer.retry(self.id))
+        return self._producer.run(self._producer.retry(self.id, from_step, occurrence))
 
-    async def aretry(self) -> bool:
+    async def aretry(self, *, from_step: str | None = None, occurrence: int = 0) -> bool:
         """See `retry`."""
-        return await self._producer.arun(self._producer.retry(self.id))
+        return await self._producer.arun(self._producer.retry(self.id, from_step, occurrence))
 
-    def signal(self, name: str, value: Any = None) -> bool:
+    def signal(self, name: str, value: Any = None, *, idempotency_key: str | None = None) -> bool:
         """Sends a JSON value to a present or later `wait` of the job.
 
         Returns False if the job has ended. A dead job keeps the signal for its retry.
+        Signals with the same `idempotency_key` count once.
         """
-        return self._producer.run(self._producer.signal(self.id, name, value))
+        return self._producer.run(self._producer.signal(self.id, name, value, idempotency_key))
 
-    async def asignal(self, name: str, value: Any = None) -> bool:
+    async def asignal(
+        self, name: str, value: Any = None, *, idempotency_key: str | None = None
+    ) -> bool:
         """See `signal`."""
-        return await self._producer.arun(self._producer.signal(self.id, name, value))
+        return await self._producer.arun(
+            self._producer.signal(self.id, name, value, idempotency_key)
+        )
 
     def _unwrap(self, document: dict[str, Any]) -> R:
         if document["state"] == "cancelled":

@@ -54,6 +54,7 @@ class Options(TypedDict, total=False):
     unique_for: Duration | None
     unique_ends: Literal["start", "death"] | None
     on_failure: bool | None
+    on_cancel: bool | None
     on_conflict: Literal["reject", "return", "replace"] | None
     max_delay: Duration | None
     labels: dict[str, str] | None
@@ -98,17 +99,23 @@ class ScheduleOptions(TypedDict, total=False):
 def task_fields(options: Options) -> dict[str, Any]:
     """Returns the fields of a new task; raises TypeError or ValueError for a wrong option."""
     check_names(options, Options)
-    key = options.get("idempotency_key")
+    check_key(options.get("idempotency_key"))
+    own: dict[str, Any] = {**options}
+    for name in ("queue", "idempotency_key"):
+        own.pop(name, None)
+    handlers = {name: own.pop(name, None) for name in ("on_failure", "on_cancel")}
+    for name, value in handlers.items():
+        if not isinstance(value, bool | None):
+            raise TypeError(
+                f"{name} must be True or False; declare a handler with @your_task.{name}"
+            )
+    return {**TaskOptions(**own).fields(), **given(**handlers)}
+
+
+def check_key(key: str | None) -> None:
+    """Raises ValueError for an idempotency key that a request cannot have."""
     if key is not None and not re.fullmatch("[!-~]{1,255}", key):
         raise ValueError(f"an idempotency key must be 1 to 255 visible ASCII characters: {key!r}")
-    own: dict[str, Any] = {**options}
-    for name in ("queue", "idempotency_key", "on_failure"):
-        own.pop(name, None)
-    if not isinstance(options.get("on_failure"), bool | None):
-        raise TypeError(
-            "on_failure must be True or False; declare a handler with @your_task.on_failure"
-        )
-    return {**TaskOptions(**own).fields(), **given(on_failure=options.get("on_failure"))}
 
 
 def queue_fields(options: QueueOptions) -> dict[str, Any]:

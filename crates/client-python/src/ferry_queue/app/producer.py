@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.queue_state import RESULT_WAIT_MAX, is_finished
+from ferry_queue.app.options import check_key
 from ferry_queue.app.results import PAGE_ITEMS, read_pages
 from ferry_queue.errors import JobNotFound, RequestRejected
 from ferry_queue.options import Duration, milliseconds
@@ -35,6 +36,9 @@ CHECK_DELAY_MAX = 0.5
 
 class Producer:
     """Enqueues steps and follows their tasks. It connects at first use."""
+
+    # False once the cluster has refused the digest of a durable step.
+    keeps_digests = True
 
     def __init__(
         self, tasks: Mapping[str, TaskFunction[Any, Any]], connect: Callable[[], Cluster]
@@ -168,9 +172,14 @@ class Producer:
         path = ("workflows", document["workflow"]) if "workflow" in document else ("tasks", task_id)
         return (yield from unless_wrong_state(Request.write("DELETE", *path)))
 
-    def retry(self, task_id: str) -> Operation[bool]:
+    def retry(self, task_id: str, step: str | None = None, occurrence: int = 0) -> Operation[bool]:
         """Retries a dead task, or else the dead tasks of its workflow."""
         document = yield from self.document(task_id)
+        if step is not None:
+            if document["state"] == "dead":
+                body = {"from": step, "occurrence": occurrence}
+                yield Request.write("POST", "tasks", task_id, "retry", body=body)
+            return bool(document["state"] == "dead")
         dead = [task_id]
         if document["state"] != "dead" and "workflow" in document:
             dead = yield from self._dead_steps(document["workflow"])
@@ -179,11 +188,11 @@ class Producer:
             was_dead |= yield from unless_wrong_state(Request.write("POST", "tasks", each, "retry"))
         return was_dead
 
-    def signal(self, task_id: str, name: str, value: Any) -> Operation[bool]:
+    def signal(self, task_id: str, name: str, value: Any, key: str | None) -> Operation[bool]:
         """Sends a signal. Returns False if its task has ended."""
         body = encode_strictly({"name": name, "value": value})
         try:
-            yield Request.write("POST", "tasks", task_id, "signals", body=body)
+            yield signal_request("tasks", task_id, body, key)
         except RequestRejected as error:
             # Raises JobNotFound. A cluster that is too old also answers with `wrong_state`.
             state = (yield from self.document(task_id))["state"]
@@ -192,11 +201,13 @@ class Producer:
             return False
         return True
 
-    def signal_unique(self, queue: str, unique: str, name: str, value: Any) -> Operation[bool]:
+    def signal_unique(
+        self, queue: str, unique: str, name: str, value: Any, key: str | None
+    ) -> Operation[bool]:
         """Sends a signal. Returns False if no task that can take it has the unique key."""
         body = encode_strictly({"unique": unique, "name": name, "value": value})
         try:
-            yield Request.write("POST", "queues", queue, "signals", body=body)
+            yield signal_request("queues", queue, body, key)
         except RequestRejected as error:
             has_ended = error.code == "wrong_state" and "state" in error.problem
             if not has_ended and error.code not in ("task_not_found", "queue_not_found"):
@@ -248,6 +259,14 @@ class Clock:
             raise TimeoutError(f"{self._subject} has not finished in time: it is {state}")
         pause, self._delay = self._delay, min(self._delay * 2, CHECK_DELAY_MAX)
         return min(pause, self.left() + 0.005)
+
+
+def signal_request(collection: str, name: str, body: bytes, key: str | None) -> Request:
+    """Returns the request that sends a signal to a task, or into a queue."""
+    check_key(key)
+    request = Request.write("POST", collection, name, "signals", body=body)
+    request.use_key(key)
+    return request
 
 
 def may_stall(task: dict[str, Any]) -> bool:

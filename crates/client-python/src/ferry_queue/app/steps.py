@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ferry_queue.app.context import FAILED
+from ferry_queue.app.context import CANCELLED, FAILED
 from ferry_queue.app.databases import on_commit
 from ferry_queue.app.job import GroupJob, Job
 from ferry_queue.app.rows import row_of
@@ -126,6 +126,8 @@ class Step(Insertable, Generic[R]):
         fields = {"type": self.task.name, **self.task.fields, **fields}
         if self.task.name + FAILED in self.task.app.tasks:
             fields.setdefault("on_failure", True)
+        if self.task.name + CANCELLED in self.task.app.tasks:
+            fields.setdefault("on_cancel", True)
         head = encode_strictly(given(**fields))
         return b'%s,"payload":%s}' % (head[:-1], payload or self._payload)
 

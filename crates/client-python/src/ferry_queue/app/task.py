@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Collection, Coroutine
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ferry_queue.app.context import FAILED, Context
+from ferry_queue.app.context import CANCELLED, FAILED, Context
 from ferry_queue.app.direct import DirectCall
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.job import Job
@@ -104,15 +104,23 @@ class TaskFunction(Generic[P, R]):
         """Checks the arguments now, and enqueues once Django's transaction has been committed."""
         self.step(*args, **kwargs).enqueue_on_commit()
 
-    def signal(self, name: str, value: Any = None, *, unique: str) -> bool:
+    def signal(
+        self, name: str, value: Any = None, *, unique: str, idempotency_key: str | None = None
+    ) -> bool:
         """Signals the job with a unique key in the queue. Returns False if there is none."""
         producer = self.app._producer
-        return producer.run(producer.signal_unique(self.queue, unique, name, value))
+        return producer.run(
+            producer.signal_unique(self.queue, unique, name, value, idempotency_key)
+        )
 
-    async def asignal(self, name: str, value: Any = None, *, unique: str) -> bool:
+    async def asignal(
+        self, name: str, value: Any = None, *, unique: str, idempotency_key: str | None = None
+    ) -> bool:
         """Sends a signal like `signal`, from asyncio."""
         producer = self.app._producer
-        return await producer.arun(producer.signal_unique(self.queue, unique, name, value))
+        return await producer.arun(
+            producer.signal_unique(self.queue, unique, name, value, idempotency_key)
+        )
 
     def on_failure(self, handler: Function) -> Function:
         """Declares the function that runs after a job of this task has died or expired.
@@ -120,10 +128,11 @@ class TaskFunction(Generic[P, R]):
         It gets the same arguments, so it needs the same parameter names and defaults.
         With a first parameter for its Context, it can read `failure`.
         """
-        if self._check:
-            check_defaults(self, handler)
-        self.app._declare(handler, self.name + FAILED, self._check, queue=self.queue)
-        return handler
+        return self._declare_handler(handler, FAILED)
+
+    def on_cancel(self, handler: Function) -> Function:
+        """Declares the function that runs after a job was cancelled, like `on_failure`."""
+        return self._declare_handler(handler, CANCELLED)
 
     def is_retried(self, error: BaseException) -> bool:
         """Returns False if `retry_on` excludes an exception, and all members of a group."""
@@ -139,6 +148,12 @@ class TaskFunction(Generic[P, R]):
     def step(self, *args: P.args, **kwargs: P.kwargs) -> Step[R]:
         """Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule."""
         return Step(self, args, kwargs)
+
+    def _declare_handler(self, handler: Function, suffix: str) -> Function:
+        if self._check:
+            check_defaults(self, handler)
+        self.app._declare(handler, self.name + suffix, self._check, queue=self.queue)
+        return handler
 
     def _check_is_current(self) -> None:
         """Raises ValueError if a job of this task would run another function."""

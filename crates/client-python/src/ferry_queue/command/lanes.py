@@ -15,7 +15,7 @@ from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.worker import Worker
 from ferry_queue.app import App
 from ferry_queue.app.batch import SLOTS_MAX
-from ferry_queue.app.context import FAILED
+from ferry_queue.app.context import CANCELLED, FAILED
 from ferry_queue.app.handler import AppHandler
 from ferry_queue.app.steps import NAME_CHARACTERS_MAX
 from ferry_queue.command.settings import Settings
@@ -55,7 +55,11 @@ def plan(
 
 def batch_sizes(app: App, queues: Sequence[str]) -> list[int]:
     """Returns the sizes of the tasks of some queues, or nothing unless all of them take batches."""
-    tasks = [it for it in app.tasks.values() if it.queue in queues and not it.name.endswith(FAILED)]
+    tasks = [
+        it
+        for it in app.tasks.values()
+        if it.queue in queues and not it.name.endswith((FAILED, CANCELLED))
+    ]
     sizes = [task.batch.size for task in tasks if task.batch]
     return sizes if len(sizes) == len(tasks) else []
 

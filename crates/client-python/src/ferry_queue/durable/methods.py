@@ -2,24 +2,42 @@
 
 from __future__ import annotations
 
-import inspect
+import asyncio
+import copy
 import math
-import threading
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
+import uuid
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from datetime import datetime, timezone
+from functools import partial
+from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TypeVar, overload
+from uuid import UUID
 
-from ferry_queue.durable.driver import Driver
+from ferry_queue.durable import children as calls
+from ferry_queue.durable import runs, waits
+from ferry_queue.durable.callers import block
+from ferry_queue.durable.identity import plain_text
+from ferry_queue.durable.invocation import NO_STEPS, Invocation, must_await
+from ferry_queue.durable.maps import Map
 from ferry_queue.durable.records import Signal, unix_ms
-from ferry_queue.durable.replay import Replay
-from ferry_queue.durable.store import Store
-from ferry_queue.options import Duration, milliseconds
+from ferry_queue.durable.replay import Method, Replay, running
+from ferry_queue.durable.results import converter_for, converter_of
+from ferry_queue.durable.step import Scope, Unwind, current_scope
+from ferry_queue.durable.store import Declared, Store
+from ferry_queue.options import Duration, Retry, milliseconds
 from ferry_queue.running.attempt import Attempt
 
 if TYPE_CHECKING:
+    from typing_extensions import Self
+
     from ferry_queue.app.steps import Group, Step
 
 P = ParamSpec("P")
 R = TypeVar("R")
+T = TypeVar("T")
+
+# A job should start over when its steps have more records or bytes.
+RECORDS_ADVISED = 500
+BYTES_ADVISED = 1 << 20
 
 
 class DurableSteps:
@@ -28,26 +46,46 @@ class DurableSteps:
     is_waiting = False
     """True if the function has ended in order to wait, for a hook after its `yield`."""
     _attempt: Attempt
-    # Set while the function runs.
-    _new_store: Callable[[Attempt], Store] | None = None
-    # Made by the first step.
-    _driver: Driver | None = None
+    _invocation: Invocation | None = None
+    _scope = Scope(None)
+    _retry: Retry | None = None
+    _returns: Any = None
 
     @property
     def run_key(self) -> str:
         """An idempotency key for the current `run`. Raises LookupError outside its function."""
-        use, task = self._driver.current_run if self._driver else None, self._attempt.task
-        if use is None:
+        (token, step), task = running.get() or (None, None), self._attempt.task
+        if step is None or token is not self._scope.token:
             raise LookupError("run_key exists only inside the function of a run")
         enqueued_at = unix_ms(task["enqueued_at"])
-        return f"{task['id']}:{enqueued_at}:{use.name}:{use.occurrence}"
+        return f"{task['id']}:{enqueued_at}:{step.name}:{step.occurrence}"
+
+    @property
+    def should_start_over(self) -> bool:
+        """True once the steps so far have more than 500 records or 1 MiB. See `start_over`."""
+        if self._invocation is None or (replay := self._invocation._replay) is None:
+            return False
+        return replay.records_used > RECORDS_ADVISED or replay.bytes_used > BYTES_ADVISED
+
+    def options(self, *, retry: Retry | None = None, returns: Any = None) -> Self:
+        """Returns this context with options for the runs that are taken through the copy.
+
+        With `retry`, a run has its own tries, by default 5, which use no attempts of the job.
+        `returns` is the type of its result, in place of the return annotation.
+        """
+        if not isinstance(retry, Retry | None):
+            raise TypeError(f"`retry` must be like Retry(attempts=5), not {retry!r}")
+        changed = copy.copy(self)
+        changed._retry = retry or self._retry
+        changed._returns = self._returns if returns is None else returns
+        return changed
 
     def run(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls a function, unless its result is recorded. Raises RunFailed for its exception.
 
         The result is converted to JSON and back by the return annotation of the function.
         """
-        result: R = self._steps().run(name, function, args, kwargs)
+        result: R = block(self._run(True, name, function, args, kwargs))
         return result
 
     @overload
@@ -58,9 +96,10 @@ class DurableSteps:
     async def arun(
         self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs
     ) -> R: ...
+    @must_await
     async def arun(self, name: str, function: Any, /, *args: Any, **kwargs: Any) -> Any:
         """See `run`. An ordinary function is called in a thread."""
-        return await self._steps().arun(name, function, args, kwargs)
+        return await self._run(False, name, function, args, kwargs)
 
     @overload
     def call(self, name: str, children: Step[R]) -> R: ...
@@ -71,16 +110,17 @@ class DurableSteps:
 
         Raises ChildFailed for the first that has not succeeded.
         """
-        results = self._steps().take(Replay.call, name, independent(children))
+        results = block(self._call(True, name, children))
         return results if hasattr(children, "steps") else results[0]
 
     @overload
     async def acall(self, name: str, children: Step[R]) -> R: ...
     @overload
     async def acall(self, name: str, children: Group[R]) -> list[R]: ...
+    @must_await
     async def acall(self, name: str, children: Step[Any] | Group[Any]) -> Any:
         """See `call`."""
-        results = await self._steps().atake(Replay.call, name, independent(children))
+        results = await self._call(False, name, children)
         return results if hasattr(children, "steps") else results[0]
 
     @overload
@@ -98,7 +138,7 @@ class DurableSteps:
 
         It waits without a slot. The `name` of the step is by default that of the first signal.
         """
-        return self._steps().take(Replay.wait, name or signal, (signal, *others), limit(timeout))
+        return block(self._wait(True, name, (signal, *others), timeout))
 
     @overload
     async def await_signal(
@@ -108,61 +148,138 @@ class DurableSteps:
     async def await_signal(
         self, signal: str, /, *others: str, timeout: Duration, name: str | None = None
     ) -> Signal | None: ...
+    @must_await
     async def await_signal(
         self, signal: str, /, *others: str, timeout: Duration | None = None, name: str | None = None
     ) -> Any:
         """See `wait`."""
-        names = (signal, *others)
-        return await self._steps().atake(Replay.wait, name or signal, names, limit(timeout))
+        return await self._wait(False, name, (signal, *others), timeout)
 
     def sleep(self, name: str, duration: Duration) -> None:
         """Continues after a time, for which the job needs no slot."""
-        self._steps().take(Replay.sleep, name, length(duration))
+        block(self._take(True, waits.sleep, name, length(duration)))
 
+    @must_await
     async def asleep(self, name: str, duration: Duration) -> None:
         """See `sleep`."""
-        await self._steps().atake(Replay.sleep, name, length(duration))
+        await self._take(False, waits.sleep, name, length(duration))
 
-    def _steps(self) -> Driver:
-        if self._driver is None:
-            # Several threads may take the first step.
-            with vars(self).setdefault("_creating", threading.Lock()):
-                if self._new_store is None:
-                    raise RuntimeError(
-                        "only the function of a task can take durable steps: "
-                        "not a batch, a hook or a listener"
-                    )
-                self._driver = self._driver or Driver(self._attempt, self._new_store(self._attempt))
-        return self._driver
+    def map(
+        self,
+        name: str,
+        items: Iterable[T],
+        function: Callable[[Self, T], R],
+        key: Callable[[T], str | int] | None = None,
+        limit: int | None = None,
+    ) -> list[R]:
+        """Calls `function(branch, item)` for each item, in up to `limit` threads.
+
+        The steps of a branch are named after its `key`, by default the item. Returns the results
+        in the order of the items, or raises the first error after all branches have ended.
+        """
+        if asyncio._get_running_loop():
+            raise RuntimeError("map would block the event loop: use amap")
+        return self._map(name, items, function, key, limit).in_threads()
+
+    @must_await
+    async def amap(
+        self,
+        name: str,
+        items: Iterable[T],
+        function: Callable[[Self, T], Awaitable[R]],
+        key: Callable[[T], str | int] | None = None,
+        limit: int | None = None,
+    ) -> list[R]:
+        """See `map`. The branches are asyncio tasks."""
+        return await self._map(name, items, function, key, limit).in_tasks()
+
+    def now(self) -> datetime:
+        """Returns the time in UTC at which the job has first come here."""
+        return self.options(returns=datetime).run("now()", lambda: datetime.now(timezone.utc))
+
+    @must_await
+    async def anow(self) -> datetime:
+        """See `now`."""
+        task = self.options(returns=datetime)
+        return await task.arun("now()", lambda: datetime.now(timezone.utc))
+
+    def uuid(self) -> UUID:
+        """Returns a random id that is the same in each pass."""
+        return self.options(returns=UUID).run("uuid()", uuid.uuid4)
+
+    @must_await
+    async def auuid(self) -> UUID:
+        """See `uuid`."""
+        return await self.options(returns=UUID).arun("uuid()", uuid.uuid4)
+
+    def start_over(self, /, *args: Any, **kwargs: Any) -> NoReturn:
+        """Ends the function, and runs the job again with these arguments and without its records.
+
+        The job keeps its id, its unique key and its unused signals. Coroutines need no `await`.
+        """
+        replay, _ = self._place()
+        payload = replay.declared.step(*args, **kwargs)._payload
+        with replay.lock:
+            replay.check_step("start_over")
+            replay.next_payload = payload
+            replay.scheduler.end()
+        raise Unwind
+
+    def _place(self) -> tuple[Replay, Scope]:
+        """Returns the pass, and the branch: that of the caller, if it lies inside this one."""
+        if self._invocation is None:
+            raise RuntimeError(NO_STEPS)
+        scope, inner = self._scope, current_scope.get()
+        if inner and inner.path and inner.token is scope.token:
+            scope = inner if inner.prefix.startswith(scope.prefix) else scope
+        return self._invocation.replay(), scope
+
+    def _take(
+        self, blocks: bool, method: Method, name: str, *arguments: Any, text: str | None = None
+    ) -> Coroutine[Any, Any, Any]:
+        replay, scope = self._place()
+        return replay.take(blocks, scope, method, name, arguments, text)
+
+    def _run(
+        self, blocks: bool, name: str, function: Any, args: Any, kwargs: Any
+    ) -> Coroutine[Any, Any, Any]:
+        returns = self._returns
+        converter = converter_of(function) if returns is None else converter_for(returns)
+        work = runs.Work(partial(function, *args, **kwargs), converter, self._retry)
+        values = (*args, *(kwargs[it] for it in sorted(kwargs))) if kwargs else args
+        text = plain_text([it for it in values if not issubclass(type(it), DurableSteps)])
+        return self._take(blocks, runs.run, name, work, text=text)
+
+    def _call(self, blocks: bool, name: str, children: Any) -> Coroutine[Any, Any, Any]:
+        steps = independent(children)
+        digests = [calls.digest_of_child(it) for it in steps]
+        only = digests[0] if len(digests) == 1 else None
+        return self._take(blocks, calls.call, name, steps, digests, text=only)
+
+    def _wait(
+        self, blocks: bool, name: str | None, signals: tuple[str, ...], timeout: Duration | None
+    ) -> Coroutine[Any, Any, Any]:
+        replay, _ = self._place()
+        with replay.lock:
+            for signal in signals:
+                replay.check_name(signal, waits.USAGE)
+        return self._take(blocks, waits.wait, name or signals[0], signals, limit(timeout))
+
+    def _map(self, name: str, items: Any, function: Any, key: Any, limit: int | None) -> Map:
+        def call(scope: Scope, item: Any) -> Any:
+            branch = copy.copy(self)
+            branch._scope = scope
+            return function(branch, item)
+
+        return Map(*self._place(), name, items, call, key, limit)
 
     def _pass(
-        self, new_store: Callable[[Attempt], Store], function: Any, args: Any, kwargs: Any
+        self, new_store: Callable[[Attempt], Store], declared: Declared, args: Any, kwargs: Any
     ) -> Any:
         """Calls a function with this context. Its result is `Waiting` if it has to wait."""
-        self._new_store, result, error = new_store, None, None
-        try:
-            result = function(self, *args, **kwargs)
-        except BaseException as raised:
-            if self._driver is None:
-                self._new_store = None
-                raise
-            error = raised
-        if inspect.iscoroutine(result):
-            return self._apass(result)
-        self._new_store = None
-        return result if self._driver is None else self._driver.finish(result, error)
-
-    async def _apass(self, pending: Awaitable[Any]) -> Any:
-        result = error = None
-        try:
-            result = await pending
-        except BaseException as raised:
-            if self._driver is None:
-                raise
-            error = raised
-        finally:
-            self._new_store = None
-        return result if self._driver is None else await self._driver.afinish(result, error)
+        self._invocation = Invocation(self._attempt, declared, new_store)
+        self._scope = self._invocation.scope
+        return self._invocation.call(partial(declared.function, self, *args, **kwargs))
 
 
 def independent(children: Step[Any] | Group[Any]) -> tuple[Step[Any], ...]:

@@ -1,306 +1,337 @@
-"""One pass through a function with durable steps."""
+"""One pass through a function with durable steps: the rules that all kinds of steps share."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-import dataclasses
-import itertools
-import json
+import logging
 import math
-import re
+import sys
+import threading
 import time
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from functools import partial
 from typing import Any, NoReturn, TypeVar
 
-from ferry_queue.durable.records import Record, Records, Signal, Use, has_succeeded, unix_ms
-from ferry_queue.durable.store import Child, Store
-from ferry_queue.errors import (
-    ChildFailed,
-    FerryError,
-    LeaseLost,
-    NonRetryableError,
-    RetryAfter,
-    RunFailed,
-    Snooze,
-)
+from ferry_queue.durable.callers import Caller
+from ferry_queue.durable.coroutines import Coroutines
+from ferry_queue.durable.history import RANKED, History, Order
+from ferry_queue.durable.identity import ADVICE, NAME_BYTES_MAX, Diverged, Identities, is_name
+from ferry_queue.durable.records import DROPPED, ORDER, NewRecord, StepId
+from ferry_queue.durable.scheduler import Scheduler
+from ferry_queue.durable.step import Scope, Step, Unwind, Wake
+from ferry_queue.durable.store import Declared, Store, is_too_old
+from ferry_queue.durable.writer import Writer
+from ferry_queue.errors import FerryError, LeaseLost, NonRetryableError, Snooze
 from ferry_queue.running.attempt import Attempt
-from ferry_queue.running.exceptions import members_of, message_of
-from ferry_queue.running.outcome import DECLINE_MS_MAX, RESULT_BYTES_MAX, Outcome
-from ferry_queue.transport.batches import TASKS_MAX
 from ferry_queue.transport.cluster import Operation
-from ferry_queue.transport.documents import encode_strictly
-from ferry_queue.values.conversion import Converter
-from ferry_queue.values.unset import without_notes
 
 T = TypeVar("T")
+# A function of `runs`, `waits` or `children`. It takes the pass, the step and its own arguments.
+Method = Callable[..., Awaitable[Any]]
 
-NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
-NAME_BYTES_MAX = 256
-# Time after which children are offered again to a full queue.
-NO_ROOM_MS = 1_000
 NEVER_ACCEPTED = ("precondition_failed", "invalid_argument", "malformed_json", "body_too_large")
-# The answers of a cluster without records.
-TOO_OLD = ("unknown_field", "not_found", "wrong_state")
 
-
-class Unwind(BaseException):
-    """Ends a function that waits or cannot go on. Catching it does not change the outcome."""
+# The token of the pass, and the run whose function is the caller.
+running: ContextVar[tuple[object, StepId] | None] = ContextVar("ferry_run", default=None)
 
 
 class LeaseRefused(Snooze):
     """Ends a function because the cluster does not accept its lease."""
 
 
-@dataclasses.dataclass
-class Wake:
-    """The end of a wait: a time of the store's clock, or a total of signals or outcomes."""
-
-    at: float = math.inf
-    signals: float = math.inf
-    outcomes: float = math.inf
-
-
-class Waiting(Outcome):
-    """A release, in place of the result of a function that waits."""
-
-
 class Replay:
-    """The rules of the steps. An operation returns a Wake if its step cannot end in this pass."""
+    """The state of a pass."""
 
-    def __init__(self, attempt: Attempt, store: Store) -> None:
+    # The time of the cluster at the last read, and that of the store's clock.
+    now = read_at = 0.0
+    # The records of the steps that were handed over, and the bytes of their values.
+    records_used = bytes_used = 0
+    children_started = 0
+    # The payload with which the job starts over.
+    next_payload: bytes | None = None
+    # Set when the function has ended.
+    finisher: Caller | None = None
+    is_trial = False
+    # The rank of the last record that was added, and the highest that was handed over.
+    _ranks = _handed = 0
+    # The number of records that the writer must have stored before an effect.
+    _barrier = 0
+
+    def __init__(
+        self, attempt: Attempt, declared: Declared, store: Store, coroutines: Coroutines
+    ) -> None:
+        self.attempt = attempt
+        self.declared = declared
         self.store = store
-        self.records = Records()
-        # True once no step may begin.
-        self.is_over = False
-        self.wakes: list[Wake] = []
-        # The failures that no step has followed, each with its `failure` or `restart` record.
-        self.failures: dict[Exception, bytes] = {}
-        self._failed_runs: dict[Exception, Use] = {}
-        self._attempt = attempt
-        self._is_read = not attempt.task.get("records")
-        self._now, self._read_at = 0, 0.0
-        self._uses: dict[tuple[str, str], Iterator[int]] = defaultdict(itertools.count)
-        # Ends the attempt, whatever the function does.
-        self._error: Exception | None = None
+        self.coroutines = coroutines
+        self.history = History()
+        self.identities = Identities(self.history, attempt.task["id"])
+        self.scheduler = Scheduler(self.identities, coroutines, store.clock)
+        self.lock = self.scheduler.lock
+        self.writer = Writer(store, partial(refused, self.scheduler, attempt))
+        self.steps: list[Step] = []
+        # The steps whose failure or note no effect has followed.
+        self.unfollowed: dict[Step, None] = {}
+        # The step of each RunFailed and ChildFailed.
+        self.failures: dict[BaseException, Step] = {}
+        # The errors of the branches of unfinished maps, by their prefix.
+        self.branch_errors: dict[str, BaseException] = {}
+        self._dropped: list[StepId] = []
+        self._last_use: dict[str, Caller] = {}
 
     @property
-    def is_prepared(self) -> bool:
-        """True if `prepare` has nothing to do."""
-        return self._is_read and not self.failures
+    def current_run(self) -> StepId | None:
+        """The run whose function is the caller."""
+        token, step = running.get() or (None, None)
+        return step if token is self.coroutines.token else None
 
-    def use(self, method: str, name: str) -> Use:
-        """Counts a step."""
-        self.check_open()
-        self._check_name(name)
-        return Use(name, next(self._uses[method, name]))
+    async def start(self, blocks: bool) -> None:
+        """Reads the records of earlier passes."""
+        with self.lock, contextlib.suppress(Unwind):
+            await self.read(Caller(self.lock, self.store, blocks))
+            self._ranks = self.history.ranks
+
+    async def take(
+        self,
+        blocks: bool,
+        scope: Scope,
+        method: Method,
+        name: str,
+        arguments: tuple[Any, ...],
+        text: str | None,
+    ) -> Any:
+        """Takes a step. `text` stands for the arguments of a run, or for an only child."""
+        caller = Caller(self.lock, self.store, blocks)
+        with self.lock:
+            try:
+                step, is_dropped = self._begin(caller, scope, method.__name__, name, text), False
+                try:
+                    if step in self.scheduler.trials:
+                        await self.scheduler.until_admitted(step)
+                    while step.expects_drop:
+                        await self.rest(step, Wake())
+                    return await method(self, step, *arguments)
+                except asyncio.CancelledError:
+                    is_dropped = True
+                    self._drop(step)
+                    raise
+                finally:
+                    self.scheduler.close(step, is_dropped)
+            except Diverged as error:
+                self.refuse(str(error))
+            except Unwind:
+                # asyncio must not log the tasks that nobody awaits any more.
+                if caller.task and caller.task is not self.coroutines.root:
+                    if self.finisher:
+                        raise asyncio.CancelledError from None
+                    caller.task.add_done_callback(lambda it: it.cancelled() or it.exception())
+                raise
 
     def check_open(self) -> None:
         """Ends the function if no step may begin."""
-        if self._attempt.is_interrupted:
-            self.stop(Snooze(0))
-        if self.is_over:
+        if self.attempt.is_interrupted:
+            self.scheduler.stop(Snooze(0))
+        if self.scheduler.is_over:
             raise Unwind
 
-    def stop(self, error: Exception) -> NoReturn:
-        """Ends the attempt with an error that the function cannot catch."""
-        self.is_over, self._error = True, self._error or error
-        raise Unwind
-
-    def prepare(self) -> Operation[None]:
-        """Reads the records, and makes earlier failures final, before a step begins."""
+    def check_step(self, name: str) -> None:
+        """Ends the function if this step may not begin."""
+        if outer := self.current_run:
+            self.refuse(f"the step {name} cannot begin inside the run {outer.name}: move it out")
+        if self.scheduler.was_impatient and sys.exc_info()[0] is None:
+            self.identities.warn(
+                f"the step {name} has come after the job began to wait, and runs only after that "
+                "wait: put the slow await before it inside a run, or use task.amap",
+                logging.ERROR,
+            )
         self.check_open()
-        if not self._is_read:
-            records, self._now = yield from self._guarded(self.store.read())
-            self.records, self._read_at, self._is_read = Records(records), self.store.clock(), True
-        failures = self.failures.copy()
-        # A run can be cancelled before it has found its record.
-        runs, first = self._failed_runs, self.records.first
-        new = [it for it in failures if it in runs and ("result", runs[it]) not in first]
-        yield from self._append(*(failures[it] for it in new))
-        for failure in failures:
-            self.failures.pop(failure, None)
-            runs.pop(failure, None)
+        self.check_name(name)
+
+    def check_name(self, name: object, advice: str = "") -> None:
+        """Makes the job dead unless a record can have this name."""
+        if not is_name(name):
+            rule = f"of 1 to {NAME_BYTES_MAX} bytes without control characters"
+            rule = rule if isinstance(name, str) else "that is a string"
+            self.refuse(f"a step or signal needs a name {rule}, not {name!r}{advice}")
+
+    def refuse(self, reason: str) -> NoReturn:
+        """Makes the job dead."""
+        self.scheduler.stop(NonRetryableError(reason))
+
+    async def admit(self, step: Step) -> None:
+        """Waits until an effect may begin, and all that it can depend on is stored."""
+        while True:
+            await self.scheduler.until_admitted(step)
+            self.check_open()
+            self.follow(step.scope)
+            if self.writer.answered < self._barrier:
+                await self.write(step.caller)
+            elif (self.writer.added or self.children_started) and self.attempt.is_stopping():
+                self.scheduler.is_leaving = True
+                await self.rest(step, Wake(self.store.clock()))
+            else:
+                return
+
+    def follow(self, scope: Scope | None = None) -> None:
+        """Queues the failures and notes that the code of a scope may have seen."""
+        if not self.unfollowed and not self._dropped:
+            return
+        notes, withheld = [], set()
+        for step in list(self.unfollowed):
+            if scope and step.has_failed and scope.is_beside(step.id.name):
+                withheld.add(step.scope.prefix)
+            elif step.scope.prefix not in withheld:
+                del self.unfollowed[step]
+                notes += [step.note] if step.note else []
+                if step.failure:
+                    self._require(step.failure)
+        if notes:
+            self._require(NewRecord.of("result", ORDER, notes))
+        if self._dropped:
+            self._require(NewRecord.of("result", DROPPED, self._dropped))
+            self._dropped = []
+
+    async def write(self, caller: Caller, *records: NewRecord) -> None:
+        """Stores records, after those that are queued."""
+        self.writer.add(*records)
+        await self.writer.flush(caller)
+        if self.scheduler.error is not None:
+            raise Unwind
+
+    async def end_with(self, step: Step, record: NewRecord) -> None:
+        """Stores a result or a decision, and waits until it is handed over."""
+        rank = self._ranks = self._ranks + 1
+        self.scheduler.expect(step, (rank, RANKED))
+        await self.write(step.caller, record)
+        await self.scheduler.until_next(step)
+        self._handed = max(self._handed, rank)
+
+    async def end(self, step: Step, order: Order | None, at: float = math.inf) -> None:
+        """Waits until an ending is handed over: by its recorded order, or else by its time."""
+        self.scheduler.expect(step, order or (math.inf, at))
+        await self.scheduler.until_next(step)
+        if order:
+            self._handed = max(self._handed, int(order[0]))
+        else:
+            self._note(step)
+
+    async def rest(self, step: Step, wake: Wake) -> None:
+        """Makes the job wait. Returns if the pass has read the records again instead."""
+        await self.scheduler.until_news(step, wake)
         self.check_open()
+        if self.scheduler.reader is step:
+            await self.read(step.caller)
 
-    def recorded(self, record: Record, converter: Converter) -> Any:
-        """Returns or raises what an earlier pass has recorded for a run."""
-        if record["kind"] == "failure":
-            raise RunFailed(record["name"], record["value"]["type"], record["value"]["message"])
-        return self._load(record.get("value"), converter)
+    async def read(self, caller: Caller) -> None:
+        """Reads the records."""
+        began = time.monotonic()
+        records, now = await self.request(caller, self.store.read())
+        self.history.update(records)
+        if now >= self.now:
+            self.now, self.read_at = now, self.store.clock()
+        self.scheduler.has_read(time.monotonic() - began)
 
-    def returned(self, use: Use, result: Any, converter: Converter, began: float) -> Operation[Any]:
-        """Stores the result of a run, and returns it as later passes will."""
-        if self._attempt.has_noticed:
-            # The result may be incomplete.
-            self.stop(Snooze(0))
+    async def request(self, caller: Caller, operation: Operation[T]) -> T:
+        """Runs an operation of the store. Its error ends the attempt."""
         try:
-            value = encode_strictly(converter.dump(result, is_result=True))
-            if len(value) > RESULT_BYTES_MAX:
-                raise ValueError(f"it has {len(value):,} bytes as JSON, and the limit is 1 MiB")
-        except Exception as error:
-            reason = f"the result of the step {use.name} cannot be stored: {message_of(error)}"
-            if isinstance(error, TypeError) and converter.annotation is Any:
-                reason += "; give its function a return annotation"
-            self.stop(NonRetryableError(reason))
-        yield from self._append(use.record("result", value, duration_ms=ms_since(began)))
-        return self._load(json.loads(value), converter)
+            return await caller.request(operation)
+        except FerryError as error:
+            refused(self.scheduler, self.attempt, error)
+            raise Unwind from None
 
-    def raised(self, use: Use, error: Exception, began: float) -> NoReturn:
-        """Raises the exception for a failed run."""
-        if isinstance(error, Snooze):
-            raise error
-        raise self.note_failure(use, type(error).__name__, message_of(error), began) from error
+    def count_effects(self, change: int) -> None:
+        """Counts the effects that the end of the attempt must wait for."""
+        self.attempt.effects += change
+        if self.finisher:
+            self.finisher.wake()
 
-    def note_failure(self, use: Use, kind: str, message: str, began: float) -> RunFailed:
-        """Keeps the failure of a run, which the next step makes final."""
-        failure = RunFailed(use.name, kind, message)
-        value = {"type": failure.type, "message": failure.message}
-        self._failed_runs[failure] = use
-        self.failures[failure] = use.record("failure", value, duration_ms=ms_since(began))
+    def use(self, records: int, size: int = 0) -> None:
+        """Counts the records of a step that is handed over."""
+        self.records_used += records
+        self.bytes_used += size
+
+    def fail(self, step: Step, failure: Exception) -> Exception:
+        """Returns the exception of a step, which the end of the pass can then recognize."""
+        step.has_failed, step.ended_after = True, len(self.steps)
+        self.failures[failure] = step
         return failure
 
-    def sleep(self, use: Use, ms: int) -> Operation[Wake | None]:
-        """Takes a `sleep`."""
-        if (begun := self.records.first.get(("sleep", use))) is None:
-            yield from self._append(use.record("sleep", {"ms": ms}))
-            return Wake(self.store.clock() + ms)
-        left = end_of(begun) - self._now
-        return Wake(self._read_at + left) if left > 0 else None
-
-    def wait(self, use: Use, names: Sequence[str], ms: int | None) -> Operation[Any]:
-        """Takes a `wait`."""
-        for name in names:
-            self._check_name(name)
-        first, signals = self.records.first, self.records.signals
-        if decision := first.get(("decision", use)):
-            number = decision["value"].get("signal")
-        else:
-            begun = first.get(("wait", use))
-            end = end_of(begun) if begun else math.inf
-            number = self.records.take_signal(names, end)
-            if number is None and begun is None:
-                timeout = {} if ms is None else {"ms": ms}
-                yield from self._append(use.record("wait", {"signals": names, **timeout}))
-                return Wake(self.store.clock() + timeout.get("ms", math.inf), len(signals) + 1)
-            if number is None and end > self._now:
-                return Wake(self._read_at + end - self._now, len(signals) + 1)
-            value = {} if number is None else {"signal": number}
-            yield from self._append(use.record("decision", value))
-        if number is None:
-            return None
-        return Signal(signals[number]["name"], signals[number].get("value"))
-
-    def call(self, use: Use, steps: Sequence[Child]) -> Operation[list[Any] | Wake]:
-        """Takes a `call`."""
-        children, outcomes = self.records.children[use], self.records.outcomes
-        new = {at: step for at, step in enumerate(steps) if at not in children}
-        if new and not (yield from self._guarded(self.store.start(use, new))):
-            return Wake(self.store.clock() + NO_ROOM_MS)
-        if missing := sum(children.get(at) not in outcomes for at in range(len(steps))):
-            return Wake(outcomes=len(outcomes) + missing)
-        return [self._result(use, at, it, outcomes[children[at]]) for at, it in enumerate(steps)]
-
-    def finish(self, result: Any, error: BaseException | None, waits: bool) -> Operation[Any]:
-        """Returns or raises the end of the attempt for that of the function."""
-        wrapped = wrapped_in(error)
-        failure = wrapped or failure_in(error)
-        if self._error is None and isinstance(failure, ChildFailed) and failure in self.failures:
-            restarts = [it for key, it in self.failures.items() if isinstance(key, ChildFailed)]
-            with contextlib.suppress(Unwind):
-                yield from self._append(*restarts)
-        if self._error is not None:
-            raise self._error
-        if isinstance(failure, RunFailed):
-            if failure in self.failures:
-                raise failure.__cause__ or failure
-            raise NonRetryableError(f"{failure}; a later step has made this final") from failure
-        if wrapped is not None and error is not None:
-            raise NonRetryableError(f"{type(error).__name__}: {message_of(error)}") from error
-        if failure is not None:
-            raise failure
-        if waits:
-            return self._release()
-        if error is not None:
-            raise error
-        return result
-
-    def _release(self) -> Waiting:
-        lowest = {name: min(vars(it)[name] for it in self.wakes) for name in vars(Wake())}
-        left = lowest.pop("at") - self.store.clock()
-        delay = 0 if left == math.inf else min(max(math.ceil(left), 1), DECLINE_MS_MAX)
-        totals = {name: total for name, total in lowest.items() if total < math.inf}
-        return Waiting("release", {"delay_ms": delay, "wake": totals})
-
-    def _result(self, use: Use, position: int, step: Child, outcome: Record) -> Any:
-        if not has_succeeded(outcome):
-            child, state = outcome.get("task"), outcome.get("state", "deleted")
-            text = outcome.get("error", "")
-            failure = ChildFailed(use.name, position, child, state, text.partition("\n")[0])
-            self.failures[failure] = use.record("restart")
-            raise failure
-        if outcome.get("omitted"):
-            reason = f"the result of child {position} of {use.name} did not fit into the records"
-            self.stop(NonRetryableError(f"{reason}: store large results elsewhere"))
-        return self._load(outcome.get("value"), step.task.signature().result)
-
-    def _load(self, value: Any, converter: Converter) -> Any:
+    def load(self, load: Callable[[Any], T], value: Any) -> T:
+        """Converts a recorded value."""
         try:
-            return without_notes(value) if converter.annotation is Any else converter.load(value)
+            return load(value)
         except TypeError as error:
             # Another release may be able to read it, as with an argument.
-            self._attempt.is_declined = True
-            self.stop(TypeError(f"a record does not fit this code: {error}"))
+            self.attempt.is_declined = True
+            self.scheduler.stop(TypeError(f"a record does not fit this code: {error}"))
 
-    def _check_name(self, name: object) -> None:
-        if not is_name(name):
-            rule = f"1 to {NAME_BYTES_MAX} bytes without control characters"
-            self.stop(NonRetryableError(f"a step or signal needs a name of {rule}, not {name!r}"))
+    def _begin(
+        self, caller: Caller, scope: Scope, method: str, name: str, text: str | None
+    ) -> Step:
+        self.check_step(name)
+        if scope.path:
+            self.check_name(name := scope.prefix + name, "; give the map a shorter key")
+        if method == "call":
+            step = Step(self.identities.claim_call(name, text), None, scope, caller)
+        else:
+            digest = text and self.identities.digest(name, text)
+            step = Step(self.identities.claim(method, name, digest), digest, scope, caller)
+        self.scheduler.begin(step)
+        self.steps.append(step)
+        if caller.owner not in (self.coroutines.root, self.coroutines.thread):
+            step.is_concurrent = True
+            self._warn_of_namesake(step)
+        step.expects_drop = bool(caller.task) and step.id in self.history.dropped
+        if trial := self.history.trials.get(step.id):
+            later = [it for it in reversed(trial.later) if not scope.is_beside(it.name)]
+            self.scheduler.trials[step], self.is_trial = trial._replace(later=later), True
+        return step
 
-    def _append(self, *records: bytes) -> Operation[None]:
-        for start in range(0, len(records), TASKS_MAX):
-            yield from self._guarded(self.store.append(records[start : start + TASKS_MAX]))
+    def _warn_of_namesake(self, step: Step) -> None:
+        """Two branches may also take turns in a fixed order, so this is no error."""
+        other = self._last_use.get(step.id.name, step.caller).owner
+        self._last_use[step.id.name], turn = step.caller, self.scheduler.turn
+        is_alive = other.is_alive() if isinstance(other, threading.Thread) else not other.done()
+        is_loose = not turn or (turn.is_loose and len(turn.begun) == 1)
+        is_unverified = step.id.method == "run" and step.id.occurrence and not step.digest
+        if other is not step.caller.owner and is_alive and is_loose and is_unverified:
+            self.identities.warn(f"branches may swap the results of {step.id.name}: {ADVICE}")
 
-    def _guarded(self, operation: Operation[T]) -> Operation[T]:
-        try:
-            return (yield from operation)
-        except FerryError as error:
-            if self._attempt.is_interrupted:
-                self.stop(Snooze(0))
-            if isinstance(error, LeaseLost):
-                self.stop(LeaseRefused(0))
-            code, reason = getattr(error, "code", ""), f"the cluster has refused a step: {error}"
-            if code in TOO_OLD or "format level" in reason:
-                self.stop(FerryError(f"durable steps need format level 3 on all nodes; {reason}"))
-            self.stop((NonRetryableError if code in NEVER_ACCEPTED else FerryError)(reason))
+    def _drop(self, step: Step) -> None:
+        """Makes sure that a later pass does not end the step, and take another branch."""
+        history, turn = self.history, self.scheduler.turn
+        if step.id.method != "run":
+            if (not turn or turn.is_loose) and step.id not in history.dropped:
+                self._dropped.append(step.id)
+        elif step.has_run or not (step.id in history.results or step.id in history.failures):
+            reason = "the function has cancelled it: put a timeout inside the run"
+            value = {"type": "CancelledError", "message": reason}
+            step.failure = step.id.record("failure", value, digest=step.digest)
+            step.has_failed = True
+            self._note(step)
 
+    def _note(self, step: Step) -> None:
+        if step.caller.task and len(self.scheduler.open) > 1:
+            step.note = [*step.id, self._handed]
+        if step.note or step.has_failed:
+            self.unfollowed[step] = None
 
-def is_name(name: object) -> bool:
-    """Returns True if the cluster accepts a name for a record."""
-    if not isinstance(name, str) or not NAME.fullmatch(name):
-        return False
-    return len(name.encode()) <= NAME_BYTES_MAX
-
-
-def failure_in(error: BaseException | None) -> Exception | None:
-    """Returns the failure of a step that has ended a function, also through a TaskGroup."""
-    members = [] if error is None else members_of(error)
-    return next((it for it in members if isinstance(it, (RunFailed, ChildFailed))), None)
-
-
-def wrapped_in(error: BaseException | None) -> ChildFailed | None:
-    """Returns the failure of a child that a function has given as the cause of its own error."""
-    if error is None or isinstance(error, (Snooze, RetryAfter, RunFailed)):
-        return None
-    return error.__cause__ if isinstance(error.__cause__, ChildFailed) else None
+    def _require(self, record: NewRecord) -> None:
+        self.writer.add(record)
+        self._barrier = self.writer.added
 
 
-def end_of(begun: Record) -> float:
-    """Returns the time of the cluster at which a sleep or a wait ends."""
-    ms = begun["value"].get("ms")
-    return math.inf if ms is None else unix_ms(begun["at"]) + float(ms)
-
-
-def ms_since(began: float) -> int:
-    """Returns the milliseconds since a time of `time.monotonic`."""
-    return max(round((time.monotonic() - began) * 1000), 0)
+def refused(scheduler: Scheduler, attempt: Attempt, error: FerryError) -> None:
+    """Ends the attempt after a request of a step has failed."""
+    reason = f"the cluster has refused a step: {error}"
+    if attempt.is_interrupted:
+        scheduler.end(Snooze(0))
+    elif isinstance(error, LeaseLost):
+        scheduler.end(LeaseRefused(0))
+    elif is_too_old(error):
+        scheduler.end(FerryError(f"durable steps need format level 3 on all nodes; {reason}"))
+    else:
+        is_final = getattr(error, "code", "") in NEVER_ACCEPTED
+        scheduler.end((NonRetryableError if is_final else FerryError)(reason))

@@ -6,42 +6,65 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Protocol, TypeVar
+from functools import partial
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from ferry_queue import threads
 from ferry_queue.aio.client import Client
-from ferry_queue.durable.records import Record, Use, unix_ms
+from ferry_queue.durable.records import NewRecord, Record, StepId, unix_ms
 from ferry_queue.errors import FerryError, LeaseLost, RequestRejected
 from ferry_queue.running import tracing
 from ferry_queue.running.attempt import Attempt
-from ferry_queue.transport.attempt import Answer, Request
-from ferry_queue.transport.batches import NewTask, batches
+from ferry_queue.transport.attempt import Answer, Request, api_path
+from ferry_queue.transport.batches import TASKS_MAX, NewTask, batches
 from ferry_queue.transport.cluster import Cluster, Operation, drive
 from ferry_queue.transport.documents import encode
 
 T = TypeVar("T")
+# Stores some records once, however often it is called.
+Append = Callable[[], Operation[None]]
 
 # Delay before a request is sent again, in seconds.
 RETRY_DELAY = 0.5
 NO_ROOM = ("queue_full", "quota_exceeded", "disk_full", "memory_full")
+# The answers of a cluster that lacks a route or a field.
+TOO_OLD = ("unknown_field", "not_found", "wrong_state")
 
 
 class Child(Protocol):
     """A call that a job enqueues."""
 
+    _payload: bytes
+
     @property
-    def task(self) -> ChildTask:
+    def task(self) -> Declared:
         """The function to call."""
 
     def encode(self) -> bytes:
         """Returns the JSON of its job."""
 
 
-class ChildTask(Protocol):
+class NewChild(NamedTuple):
+    """A child, and the digest of its type and payload."""
+
+    step: Child
+    digest: str
+
+
+class Declared(Protocol):
     """A declared function."""
 
     name: str
     queue: str
+    app: Any
+    function: Callable[..., Any]
+    is_async: bool
+
+    def step(self, *args: Any, **kwargs: Any) -> Child:
+        """Returns a call."""
+
+    def is_retried(self, error: BaseException) -> bool:
+        """Returns False if `retry_on` excludes an exception."""
 
     @property
     def signature(self) -> Callable[[], Any]:
@@ -50,6 +73,8 @@ class ChildTask(Protocol):
 
 class Producer(Protocol):
     """The connections of an application."""
+
+    keeps_digests: bool
 
     @property
     def cluster(self) -> Cluster:
@@ -62,6 +87,12 @@ class Producer(Protocol):
 class Store(Protocol):
     """Keeps the records of one task."""
 
+    records_max: float
+
+    @property
+    def keeps_digests(self) -> bool:
+        """False once the cluster has refused a digest."""
+
     def run(self, operation: Operation[T]) -> T:
         """Runs an operation in this thread."""
 
@@ -71,23 +102,34 @@ class Store(Protocol):
     def clock(self) -> float:
         """Returns the milliseconds of a local clock."""
 
-    def read(self) -> Operation[tuple[list[Record], int]]:
-        """Returns the records, and the time of the cluster in milliseconds."""
+    def read(self, of_failed: bool = False) -> Operation[tuple[list[Record], int]]:
+        """Returns the records, or those of the failed job, and the time of the cluster."""
 
-    def append(self, records: Sequence[bytes]) -> Operation[None]:
-        """Stores records."""
+    def append(self, records: Sequence[NewRecord]) -> Append:
+        """Prepares a request that stores records."""
 
-    def start(self, use: Use, steps: Mapping[int, Child]) -> Operation[bool]:
-        """Starts children for positions of a call. Returns False if there is no room for all."""
+    def start(self, call: StepId, children: Mapping[int, NewChild]) -> Operation[list[int]]:
+        """Starts children for positions of a call. Returns those for which there was room."""
+
+    def revive(self, tasks: Sequence[str]) -> Operation[bool]:
+        """Retries dead children, if the cluster can. Returns False if there is no room."""
 
 
 class ClusterStore:
     """A store that uses the lease of an attempt."""
 
+    records_max: float = 10_000
+
     def __init__(self, producer: Producer, attempt: Attempt) -> None:
         self._producer = producer
         self._attempt = attempt
         self._lease: str = attempt.task["lease"]["id"]
+        self._extend = api_path(("leases", self._lease, "extend"))
+
+    @property
+    def keeps_digests(self) -> bool:
+        """See `Store`."""
+        return self._producer.keeps_digests
 
     def run(self, operation: Operation[T]) -> T:
         """See `Store`."""
@@ -101,41 +143,80 @@ class ClusterStore:
         """See `Store`."""
         return time.monotonic() * 1000
 
-    def read(self) -> Operation[tuple[list[Record], int]]:
+    def read(self, of_failed: bool = False) -> Operation[tuple[list[Record], int]]:
         """See `Store`."""
-        document = yield from self._repeat(Request.read("leases", self._lease, "records"))
+        query = {"of": "failed"} if of_failed else None
+        request = Request.read("leases", self._lease, "records", query=query)
+        document = yield from self._repeat(request)
         return document["records"], unix_ms(document["now"])
 
-    def append(self, records: Sequence[bytes]) -> Operation[None]:
+    def append(self, records: Sequence[NewRecord]) -> Append:
         """See `Store`."""
-        body = b'{"records":[%s]}' % b",".join(records)
-        request = Request.write("POST", "leases", self._lease, "extend", body=body)
-        if (yield from self._repeat(request, NO_ROOM)).get("cancelled"):
-            raise LeaseLost({"code": "lease_lost", "detail": "the task was cancelled"})
+        return partial(self._append, records, {})
 
-    def start(self, use: Use, steps: Mapping[int, Child]) -> Operation[bool]:
+    def start(self, call: StepId, children: Mapping[int, NewChild]) -> Operation[list[int]]:
         """See `Store`."""
-        for queue in dict.fromkeys(step.task.queue for step in steps.values()):
-            left = [at for at, step in steps.items() if step.task.queue == queue]
-            for batch in batches([NewTask(queue, steps[at].encode()) for at in left]):
+        started: list[int] = []
+        for queue in dict.fromkeys(it.step.task.queue for it in children.values()):
+            left = [at for at, it in children.items() if it.step.task.queue == queue]
+            for batch in batches([NewTask(queue, children[at].step.encode()) for at in left]):
                 positions, left = left[: len(batch)], left[len(batch) :]
-                head = encode({**use._asdict(), "value": {"positions": positions}, "queue": queue})
+                fields = children_fields(call, {at: children[at] for at in positions})
+                head = encode({**fields, "queue": queue})
                 body = b'%s,"tasks":[%s]}' % (head[:-1], b",".join(it.content for it in batch))
                 request = Request.write("POST", "leases", self._lease, "children", body=body)
+                name = children[positions[0]].step.task.name
                 try:
-                    with tracing.sending(steps[positions[0]].task.name, queue, len(batch)) as send:
+                    with tracing.sending(name, queue, len(batch)) as send:
                         request.headers, request.is_minimal = send.headers, True
                         yield from self._repeat(request)
+                    started += positions
                 except RequestRejected as error:
                     if error.code not in NO_ROOM:
                         raise
                     # The batch may be larger than the queue can ever hold.
                     if not (half := len(positions) // 2):
-                        return False
+                        return started
                     for part in positions[:half], positions[half:]:
-                        if not (yield from self.start(use, {at: steps[at] for at in part})):
-                            return False
+                        fitting = yield from self.start(call, {at: children[at] for at in part})
+                        started += fitting
+                        if fitting != part:
+                            return started
+        return started
+
+    def revive(self, tasks: Sequence[str]) -> Operation[bool]:
+        """See `Store`."""
+        size = min(len(tasks), TASKS_MAX)
+        while tasks:
+            body = {"tasks": tasks[:size]}
+            request = Request.write("POST", "leases", self._lease, "retry-children", body=body)
+            try:
+                yield from self._repeat(request)
+                tasks = tasks[size:]
+            except RequestRejected as error:
+                if is_too_old(error):
+                    break
+                if error.code not in NO_ROOM:
+                    raise
+                if not (size := size // 2):
+                    return False
         return True
+
+    def _append(self, records: Sequence[NewRecord], sent: dict[bool, Request]) -> Operation[None]:
+        """`sent` has the requests so far, with and without digests, for their keys."""
+        with_digests = min(sent, default=self._producer.keeps_digests)
+        while True:
+            body = b'{"records":[%s]}' % b",".join([it.encode(with_digests) for it in records])
+            request = Request("POST", self._extend, body, has_key=True)
+            try:
+                answer = yield from self._repeat(sent.setdefault(with_digests, request), NO_ROOM)
+                break
+            except RequestRejected as error:
+                if not (with_digests and error.code == "unknown_field" and "digest" in str(error)):
+                    raise
+                with_digests = self._producer.keeps_digests = False
+        if answer.get("cancelled"):
+            raise LeaseLost({"code": "lease_lost", "detail": "the task was cancelled"})
 
     def _repeat(self, request: Request, passing: Sequence[str] = ()) -> Operation[Any]:
         """Sends a request while the lease lasts, also after rejections with some codes."""
@@ -156,3 +237,14 @@ class ClusterStore:
 
     async def _send_combined(self, request: Request) -> Answer:
         return await self._producer.client().send(request)
+
+
+def children_fields(call: StepId, children: Mapping[int, NewChild]) -> dict[str, Any]:
+    """Returns the fields of the record for some children."""
+    value = {"positions": list(children), "digests": [it.digest for it in children.values()]}
+    return {"name": call.name, "occurrence": call.occurrence, "value": value}
+
+
+def is_too_old(error: FerryError) -> bool:
+    """Returns True if the nodes or their format level do not support a request."""
+    return getattr(error, "code", "") in TOO_OLD or "format level" in str(error)

@@ -64,7 +64,7 @@ class PushedLease(Lease):
 
     def _answer(self, outcome: Outcome) -> str:
         """Sets the response, and returns the state that it should give the task."""
-        report = self.report.fields() if "wake" in outcome.fields else {}
+        report = self.report.fields() if outcome.is_wait else {}
         self.response = Response(200, self.settlement(outcome, **report), outcome.action)
         self.has_ended.set()
         if outcome.action != "nack":

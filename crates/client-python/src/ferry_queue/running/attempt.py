@@ -18,6 +18,15 @@ from ferry_queue.transport.documents import UNREADABLE, UNREADABLE_REASON
 class Attempt:
     """A leased task, as its function and its worker share it."""
 
+    # The number of durable steps whose effect is under way in this process.
+    effects = 0
+    # A line for the error that names the step which has failed, and True if no retry can help it.
+    failed_step = ""
+    is_final = False
+    # Passes `hand_over` on to the process of the function.
+    on_hand_over: Callable[[], object] | None = None
+    _is_stopping = False
+
     def __init__(self, task: dict[str, Any], report: Report) -> None:
         self.task = task
         self.report = report
@@ -35,6 +44,16 @@ class Attempt:
         self.call = object()
         # Stops the function, if that is possible.
         self.on_interrupt: Callable[[], object] | None = None
+
+    def hand_over(self) -> None:
+        """Asks a function with durable steps to release its job before the next one."""
+        was_stopping, self._is_stopping = self._is_stopping, True
+        if self.on_hand_over is not None and not was_stopping:
+            self.on_hand_over()
+
+    def is_stopping(self) -> bool:
+        """Returns True after `hand_over`."""
+        return self._is_stopping
 
     def interrupt(self) -> None:
         """Asks the function to stop."""

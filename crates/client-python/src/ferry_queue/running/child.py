@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import functools
 import json
 import os
+import selectors
 import signal
 import socket
 import sys
@@ -33,7 +35,14 @@ class Parent(Report):
         self._socket.setblocking(True)
         self._lock = threading.Lock()
         self._process = identity()
-        self.tasks = map(json.loads, self._socket.makefile("rb"))
+        self.tasks = filter(None, map(json.loads, self._socket.makefile("rb")))
+
+    @functools.cached_property
+    def selector(self) -> selectors.BaseSelector:
+        """Shows if a message has come."""
+        selector = selectors.DefaultSelector()
+        selector.register(self._socket, selectors.EVENT_READ)
+        return selector
 
     def send(self, message: dict[str, Any]) -> None:
         """Sends a message, unless a function has forked this process."""
@@ -48,6 +57,16 @@ class Parent(Report):
     def add_line(self, line: str) -> None:
         """Passes a line of the log on."""
         self.send({"line": line[:10_000]})
+
+
+class ChildAttempt(Attempt):
+    """An attempt whose worker is the parent."""
+
+    report: Parent
+
+    def is_stopping(self) -> bool:
+        """The parent sends only one message during an attempt: `null`, when it begins to stop."""
+        return bool(self.report.selector.select(0))
 
 
 def end_with_parent(lifeline: int) -> None:
@@ -65,7 +84,7 @@ def serve(handler: Handler, descriptor: int, *, reports_memory: bool = False) ->
     loop = asyncio.new_event_loop()
     parent.send({})
     for task in parent.tasks:
-        attempt = Attempt(task, parent)
+        attempt = ChildAttempt(task, parent)
         outcome = run(handler, attempt, loop)
         # The output would be lost if the next task is killed.
         for stream in (sys.stdout, sys.stderr):

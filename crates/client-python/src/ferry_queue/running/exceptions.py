@@ -24,14 +24,14 @@ PART_BYTES_MAX = 800
 SUMMARY_BYTES_MAX = 200
 
 
-def format_error(error: BaseException) -> str:
-    """Returns an exception as a line, an ordinary traceback, and a line of JSON."""
+def format_error(error: BaseException, note: str = "") -> str:
+    """Returns an exception as a line, an ordinary traceback with a note, and a line of JSON."""
     fields = fields_of(error)
     if fields["args"] == [fields["message"]]:
         del fields["message"]
     first, last = summary_of(error), encode(fields).decode()
     # The last frames are the most useful ones.
-    text = traceback_of(error)
+    text = traceback_of(error) + (note and f"{repair(note)}\n")
     shortened = keep_end(text, ERROR_BYTES_MAX - len(f"{first}\n...\n{last}".encode()))
     if shortened != text:
         shortened = "...\n" + (shortened.partition("\n")[2] or shortened)

@@ -34,6 +34,11 @@ class Outcome:
     sketch: dict[str, Any] | None = None
     parts: Sequence[Outcome] = ()
 
+    @property
+    def is_wait(self) -> bool:
+        """True for the release of a function with durable steps, which goes on later."""
+        return "wake" in self.fields or "start_over" in self.fields
+
     @classmethod
     def of_message(cls, sent: dict[str, Any]) -> Outcome:
         """Returns the outcome that a child process has sent."""

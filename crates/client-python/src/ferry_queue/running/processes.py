@@ -86,6 +86,7 @@ class Child(asyncio.Protocol):
         """Sends a task to the idle child."""
         self._running = attempt, done
         attempt.on_interrupt = self._stop
+        attempt.on_hand_over = lambda: self._transport.write(b"null\n")
         self._transport.write(json.dumps(attempt.task).encode() + b"\n")
 
     def dismiss(self) -> None:
@@ -128,7 +129,7 @@ class Child(asyncio.Protocol):
     def _finish(self, outcome: Outcome) -> None:
         assert self._running is not None
         (attempt, done), self._running = self._running, None
-        attempt.on_interrupt = None
+        attempt.on_interrupt = attempt.on_hand_over = None
         done(outcome)
 
     def _stop(self) -> None:

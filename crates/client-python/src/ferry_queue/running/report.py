@@ -24,6 +24,7 @@ class Report:
         self._progress: Any = None
         # Replaced by each new line, because another thread may read it.
         self._log: list[str] = []
+        self._earlier: dict[str, Any] = {}
 
     def set_progress(self, progress: Any, job: str = "") -> None:
         """Replaces the progress with the result of `checked_progress`. A batch needs `job`."""
@@ -32,20 +33,30 @@ class Report:
 
     def add_line(self, line: str) -> None:
         """Adds a line to the log."""
-        log = [*self._log[1 - LOG_LINES_MAX :], repair(line)[:LOG_BYTES_MAX]]
-        while sum(map(len, log)) > LOG_BYTES_MAX:
-            del log[0]
-        self._log = log
+        self._log = last_lines([*self._log, repair(line)[:LOG_BYTES_MAX]])
         self.is_new = True
+
+    def continue_from(self, earlier: dict[str, Any]) -> None:
+        """Keeps the report of an earlier lease, which the cluster replaces with this one."""
+        self._earlier = earlier
 
     def fields(self) -> dict[str, Any]:
         """Returns the field `report` of a request, or nothing if there is no report."""
         report: dict[str, Any] = {}
-        if self._progress is not None:
-            report["progress"] = self._progress
-        if self._log:
-            report["log"] = self._log
+        progress = self._earlier.get("progress") if self._progress is None else self._progress
+        if progress is not None:
+            report["progress"] = progress
+        if log := [*self._earlier.get("log", ()), *self._log]:
+            report["log"] = last_lines(log)
         return {"report": report} if report else {}
+
+
+def last_lines(log: list[str]) -> list[str]:
+    """Returns the end of a log that fits into a report."""
+    log = log[-LOG_LINES_MAX:]
+    while sum(map(len, log)) > LOG_BYTES_MAX:
+        del log[0]
+    return log
 
 
 def checked_progress(progress: Any) -> Any:

@@ -12,11 +12,11 @@ import contextlib
 import contextvars
 import json
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timezone
 from typing import Any
 
-from ferry_queue.app import App, Step
+from ferry_queue.app import App, Step, TaskFunction
 from ferry_queue.app.context import FAILED
 from ferry_queue.app.handler import AppHandler
 from ferry_queue.app.producer import Producer
@@ -41,9 +41,16 @@ JOBS_MAX = 100_000
 class RaisingHandler(AppHandler):
     """Leaves exceptions to the test."""
 
+    def __init__(self, app: App) -> None:
+        super().__init__(app)
+        self.stand_ins: dict[str, TaskFunction[Any, Any]] = {}
+
     def failed(self, task: dict[str, Any], error: BaseException) -> Outcome:
         """Raises the exception."""
         raise error
+
+    def _declared(self, task: dict[str, Any]) -> TaskFunction[Any, Any] | None:
+        return self.stand_ins.get(task.get("type", "")) or super()._declared(task)
 
 
 class Captured(list[Step[Any]]):
@@ -61,6 +68,7 @@ class Captured(list[Step[Any]]):
         self._held: dict[str, list[dict[str, Any]]] = {}
         # The ids of the steps of workflows.
         self._refs: dict[tuple[str | None, str], str] = {}
+        self._signal_keys: set[str] = set()
 
     def run(self, *, timeouts: bool = True) -> None:
         """Runs the jobs that have not run yet, and those that they enqueue, in order.
@@ -86,7 +94,7 @@ class Captured(list[Step[Any]]):
                 return
             if (task := self._waiting.popleft()) is caller:
                 return
-            if not self._hold(task):
+            if task["state"] != "cancelled" and not self._hold(task):
                 self._run(task)
         raise RuntimeError(f"{JOBS_MAX:,} jobs have run, and they still enqueue more")
 
@@ -130,6 +138,20 @@ class Captured(list[Step[Any]]):
             )
             # It has the highest priority.
             self._waiting.rotate()
+
+    def _cancel(self, task: dict[str, Any]) -> bool:
+        if task["state"] not in ("ready", "scheduled"):
+            return False
+        task["state"] = "cancelled"
+        self._memory.ended(task)
+        if task.get("on_cancel"):
+            failed = {name: task[name] for name in ("id", "type", "attempt")}
+            failed |= {"expired": False, "cancelled": True}
+            call = {"type": task["type"] + FAILED, "payload": task["payload"]}
+            self._store({"queue": task["queue"], "failed": failed, **call})
+        for child in [it for it in self._tasks.values() if it.get("parent") == task["id"]]:
+            self._cancel(child)
+        return True
 
     def _store(self, task: dict[str, Any]) -> dict[str, Any]:
         number = len(self._tasks) + 1
@@ -239,20 +261,26 @@ class Recorder(Producer):
         workflow = tasks[path[1]]["workflow"] if path[0] == "leases" else path[1]
         return iter([task for task in tasks.values() if task.get("workflow") == workflow])
 
-    def signal(self, task_id: str, name: str, value: Any) -> Operation[bool]:
+    def signal(self, task_id: str, name: str, value: Any, key: str | None) -> Operation[bool]:
         """Records a signal, which the next `run` delivers."""
         task, value = (yield from self.document(task_id)), json.loads(encode_strictly(value))
-        if task["state"] == "succeeded":
+        if key in self._captured._signal_keys:
+            return True
+        if task["state"] in ("succeeded", "cancelled"):
             return False
+        if key is not None:
+            self._captured._signal_keys.add(key)
         self._captured._memory.append(task, kind="signal", name=name, value=value)
         return True
 
-    def signal_unique(self, queue: str, unique: str, name: str, value: Any) -> Operation[bool]:
+    def signal_unique(
+        self, queue: str, unique: str, name: str, value: Any, key: str | None
+    ) -> Operation[bool]:
         """Records a signal for the oldest job with a unique key that has not succeeded."""
         for task in self._captured._tasks.values():
             has_key = task["queue"] == queue and task.get("unique", {}).get("key") == unique
-            if has_key and task["state"] != "succeeded":
-                return self.signal(task["id"], name, value)
+            if has_key and task["state"] not in ("succeeded", "cancelled"):
+                return self.signal(task["id"], name, value, key)
         return done(False)
 
     def request(self, request: Request) -> Operation[dict[str, Any]]:
@@ -260,18 +288,28 @@ class Recorder(Producer):
         raise RuntimeError("a capture cannot select jobs: test this with `ferry_node`")
 
     def cancel(self, task_id: str) -> Operation[bool]:
-        """Raises RuntimeError."""
+        """Cancels a job that has a handler for that. Raises RuntimeError for others."""
+        task = yield from self.document(task_id)
+        if task.get("on_cancel") and "workflow" not in task:
+            return self._captured._cancel(task)
         raise RuntimeError("a captured job cannot be cancelled: test this with `ferry_node`")
 
-    def retry(self, task_id: str) -> Operation[bool]:
+    def retry(self, task_id: str, step: str | None = None, occurrence: int = 0) -> Operation[bool]:
         """Raises RuntimeError."""
         raise RuntimeError("a captured job cannot be retried: test this with `ferry_node`")
 
 
 @contextlib.contextmanager
-def capture(app: App) -> Iterator[Captured]:
-    """Records what any thread enqueues during the block, instead of sending it to a cluster."""
+def capture(
+    app: App, *, stand_ins: Mapping[str, Callable[..., Any]] | None = None
+) -> Iterator[Captured]:
+    """Records what any thread enqueues during the block, instead of sending it to a cluster.
+
+    `stand_ins` has functions that run in place of tasks, such as those of another language.
+    """
     captured = Captured(app)
+    for name, function in (stand_ins or {}).items():
+        captured._handler.stand_ins[name] = TaskFunction(app, function, name, {})
     real, app._producer = app._producer, Recorder(app, captured)
     try:
         yield captured

@@ -6,12 +6,12 @@ import json
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from typing import Any, NoReturn, TypeVar
 
-from ferry_queue.durable.records import Record, Use
-from ferry_queue.durable.replay import Wake
-from ferry_queue.durable.store import Child
+from ferry_queue.durable.records import NewRecord, Record, StepId
+from ferry_queue.durable.step import Wake
+from ferry_queue.durable.store import Append, NewChild, children_fields
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.transport.cluster import Operation, drive
@@ -31,7 +31,7 @@ class Memory:
         self.now = 0
         # As JSON, because a function may change the values that it gets.
         self.records: dict[str, list[str]] = defaultdict(list)
-        # By job and kind of record, or `child` or `timer`.
+        # By job and kind of record, or `child`, `timer` or `life`.
         self.counts: Counter[tuple[str, str]] = Counter()
         self._on_ready = on_ready
         self._waiting: dict[str, tuple[Task, Wake]] = {}
@@ -49,17 +49,18 @@ class Memory:
         task["records"] = len(self.records[task["id"]])
         self._wake_if_due(task["id"])
 
-    def start(self, parent: Task, use: Use, steps: Mapping[int, Child]) -> None:
+    def start(self, parent: Task, call: StepId, children: Mapping[int, NewChild]) -> None:
         """Enqueues children."""
-        first, value = self.counts[parent["id"], "child"], {"positions": list(steps)}
-        self.counts[parent["id"], "child"] += len(steps)
-        self.append(parent, kind="children", child=first, value=value, **use._asdict())
-        for number, step in enumerate(steps.values(), first):
+        first = self.counts[parent["id"], "child"]
+        self.counts[parent["id"], "child"] += len(children)
+        self.append(parent, kind="children", child=first, **children_fields(call, children))
+        for number, (step, _) in enumerate(children.values(), first):
             child = self.enqueue(step, step.encode(), parent=parent["id"])
             self._parents[child["id"]] = parent, number
 
     def ended(self, task: Task) -> None:
         """Gives the outcome of a child to its parent."""
+        self._waiting.pop(task["id"], None)
         if task["id"] in self._parents:
             parent, number = self._parents.pop(task["id"])
             end = {"value": task.get("result"), "error": task.get("last_error", "")}
@@ -68,7 +69,9 @@ class Memory:
             )
 
     def release(self, task: Task, outcome: Outcome) -> None:
-        """Makes a job wait."""
+        """Makes a job wait, or start over."""
+        if "start_over" in outcome.fields:
+            return self._start_over(task, **outcome.fields["start_over"])
         at = self.now + (outcome.fields["delay_ms"] or math.inf)
         task["state"] = "scheduled"
         self._waiting[task["id"]] = task, Wake(at, **outcome.fields["wake"])
@@ -89,6 +92,20 @@ class Memory:
             self._wake_if_due(task["id"])
         return True
 
+    def _start_over(self, task: Task, payload: Any, taken: list[int]) -> None:
+        job = task["id"]
+        self.counts[job, "life"] += 1
+        if self.counts[job, "life"] > TIMERS_MAX:
+            raise RuntimeError(f"{task['type']} has started over {TIMERS_MAX:,} times")
+        signals = [it for it in self.records[job] if json.loads(it)["kind"] == "signal"]
+        kept = self.records[job] = [it for at, it in enumerate(signals) if at not in taken]
+        self.counts[job, "signal"], self.counts[job, "outcome"] = len(kept), 0
+        self._parents = {child: it for child, it in self._parents.items() if it[0] is not task}
+        later = datetime.fromisoformat(task["enqueued_at"]) + timedelta(milliseconds=2)
+        task.update(payload=payload, records=len(kept), enqueued_at=later.isoformat())
+        task["state"] = "ready"
+        self._on_ready(task)
+
     def _wake_if_due(self, task_id: str) -> None:
         if task_id not in self._waiting:
             return
@@ -106,6 +123,9 @@ class Memory:
 class MemoryStore:
     """A store whose operations send no requests."""
 
+    records_max = math.inf
+    keeps_digests = True
+
     def __init__(self, memory: Memory, task: Task) -> None:
         self._memory = memory
         self._task = task
@@ -122,20 +142,24 @@ class MemoryStore:
         """See `Store`."""
         return self._memory.now
 
-    def read(self) -> Operation[tuple[list[Record], int]]:
+    def read(self, of_failed: bool = False) -> Operation[tuple[list[Record], int]]:
         """See `Store`."""
-        records = json.loads(f"[{','.join(self._memory.records[self._task['id']])}]")
-        return done((records, self._memory.now))
+        job = (self._task["failed"] if of_failed else self._task)["id"]
+        return done((json.loads(f"[{','.join(self._memory.records[job])}]"), self._memory.now))
 
-    def append(self, records: Sequence[bytes]) -> Operation[None]:
+    def append(self, records: Sequence[NewRecord]) -> Append:
         """See `Store`."""
         for record in records:
-            self._memory.append(self._task, **json.loads(record))
-        return done(None)
+            self._memory.append(self._task, **json.loads(record.encode()))
+        return lambda: done(None)
 
-    def start(self, use: Use, steps: Mapping[int, Child]) -> Operation[bool]:
+    def start(self, call: StepId, children: Mapping[int, NewChild]) -> Operation[list[int]]:
         """See `Store`."""
-        self._memory.start(self._task, use, steps)
+        self._memory.start(self._task, call, children)
+        return done(list(children))
+
+    def revive(self, tasks: Sequence[str]) -> Operation[bool]:
+        """Revives none, because a capture retries no job."""
         return done(True)
 
 

@@ -1,0 +1,192 @@
+"""Turns the end of a function into the end of its attempt."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import json
+import math
+import traceback
+from collections.abc import Sequence
+from typing import Any
+
+from ferry_queue.durable.callers import Caller
+from ferry_queue.durable.records import AGAIN, NewRecord
+from ferry_queue.durable.replay import Replay
+from ferry_queue.durable.runs import is_retryable
+from ferry_queue.durable.scheduler import final
+from ferry_queue.durable.step import Step, Unwind, Wake
+from ferry_queue.errors import ChildFailed, NonRetryableError, RetryAfter, RunFailed, Snooze
+from ferry_queue.running.exceptions import members_of, message_of
+from ferry_queue.running.outcome import DECLINE_MS_MAX, Outcome
+
+
+class Waiting(Outcome):
+    """A release, in place of the result of a function that waits."""
+
+
+async def finish(replay: Replay, blocks: bool, error: BaseException | None) -> Any:
+    """Waits for running steps. Returns an exception, a `Waiting`, or None to keep the result."""
+    scheduler, attempt = replay.scheduler, replay.attempt
+    with replay.lock:
+        caller = replay.finisher = Caller(replay.lock, replay.store, blocks)
+        unfinished = list(scheduler.open)
+        scheduler.end()
+        while attempt.effects and (not attempt.is_interrupted or attempt.task.get("on_cancel")):
+            await caller.park()
+        if scheduler.error is not None:
+            return scheduler.error
+        end = decide(replay, error, unfinished)
+        if not attempt.is_interrupted:
+            if error is not None:
+                await record_stragglers(replay, caller, failed_steps(replay, error))
+            await replay.writer.flush(caller)
+        return scheduler.error or end
+
+
+def decide(replay: Replay, error: BaseException | None, unfinished: list[Step]) -> Any:
+    """Queues the last records, and returns the end of the attempt."""
+    if replay.next_payload is not None:
+        fields = {"payload": json.loads(replay.next_payload), "taken": sorted(replay.history.taken)}
+        return Waiting("release", {"start_over": fields})
+    if error is not None and failures_in(error):
+        return after_failure(replay, error, unfinished)
+    if replay.scheduler.wakes is None:
+        return error
+    for failed in replay.branch_errors.values():
+        steps = failed_steps(replay, failed)
+        if steps:
+            can_retry = steps[0].is_retryable and not is_followed(replay, steps[0])
+        else:
+            can_retry = is_retryable(replay, failed)
+        if can_retry and not replay.attempt.task.get("last_attempt"):
+            return after_failure(replay, failed, []) if steps else failed
+    if replay.branch_errors:
+        replay.follow()
+    return release(replay, replay.scheduler.wakes)
+
+
+def after_failure(replay: Replay, error: BaseException, unfinished: list[Step]) -> Any:
+    """Returns the end of an attempt whose function has not handled the failure of a step."""
+    failure = failures_in(error)[0]
+    is_final = failure not in replay.failures or not void(replay, error, unfinished)
+    if not is_final:
+        step = replay.failures[failure]
+        is_replayed = step.id in replay.history.notes or isinstance(failure, RunFailed)
+        is_replayed = is_replayed and not (step.has_run or step.note)
+        if step.is_revived or (is_replayed and (step.is_retryable or replay.is_trial)):
+            return release(replay, [Wake(replay.store.clock())])
+    if isinstance(failure, ChildFailed):
+        if failure is not error.__cause__:
+            return failure
+        return caused(NonRetryableError(f"{type(error).__name__}: {message_of(error)}"), error)
+    if is_final:
+        return caused(final(str(failure)), failure)
+    replay.attempt.failed_step = f"in the step {failure.name}{place_of(failure)}"
+    replay.attempt.is_final = not step.is_retryable
+    return failure if failure.__cause__ is None else failure.__cause__
+
+
+def void(replay: Replay, error: BaseException, unfinished: list[Step]) -> bool:
+    """Lets a retry repeat the steps that have ended the function. Returns False if it cannot."""
+    steps = failed_steps(replay, error)
+    followed = [it for it in steps if is_followed(replay, it)]
+    on_trial = [it for it in followed if can_have_trial(replay, it)]
+    if steps[0] in followed and steps[0] not in on_trial:
+        return False
+    dropped = dropped_by(steps)
+    again = [it for it in steps if it.has_tries and it not in followed]
+    if steps[0].id.method == "call":
+        others = [it for it in replay.unfollowed if it.has_failed and not on_trial]
+        calls = [it for it in others if it.id.method == "call" and not is_followed(replay, it)]
+        calls += [it for it in unfinished + dropped if it.id.method == "call"]
+        again += [it for it in calls if it is not steps[0] and it.id not in replay.history.notes]
+    if on_trial:
+        replay.follow()
+        on_trial += [it for it in steps if it not in followed]
+        on_trial += [it for it in dropped if it.id.method == "run"]
+        value = {"steps": [it.id for it in on_trial], "trial": True}
+        replay.writer.add(NewRecord.of("result", AGAIN, value))
+    elif steps[0].id.method == "call":
+        replay.writer.add(steps[0].id.record("restart"))
+    if ids := [it.id for it in again if it not in on_trial]:
+        replay.writer.add(NewRecord.of("result", AGAIN, {"steps": ids}))
+    return True
+
+
+def is_followed(replay: Replay, step: Step) -> bool:
+    """Returns True if an effect has come after a failure, in this pass or an earlier one."""
+    if step not in replay.unfollowed:
+        return True
+    # The failure of a call has no record of its own.
+    return step.id.method == "call" and any(
+        it.id in replay.history.first and not step.scope.is_beside(it.id.name)
+        for it in replay.steps[step.ended_after :]
+    )
+
+
+def can_have_trial(replay: Replay, step: Step) -> bool:
+    """Returns True if a pass without a failure can show that no step has depended on it."""
+    if not (step.turn and any(not step.scope.is_beside(it.name) for it in step.turn.begun)):
+        return step.is_concurrent
+    # Without the steps that began in its turn, the others would get their occurrences.
+    return step.is_concurrent and not any(
+        replay.identities.is_shared(it.id) and not (it.digest and replay.store.keeps_digests)
+        for it in replay.steps[step.ended_after :]
+        if not step.scope.is_beside(it.id.name)
+    )
+
+
+async def record_stragglers(replay: Replay, caller: Caller, failed: Sequence[Step]) -> None:
+    """Waits for the threads of the runs that a failure has cancelled, so that none runs twice."""
+    for ended, record in [it.straggler for it in dropped_by(failed) if it.straggler]:
+        with contextlib.suppress(Exception, Unwind):
+            with caller:
+                result = await asyncio.wrap_future(ended) if caller.task else ended.result()
+            if not inspect.isawaitable(result):
+                replay.writer.add(record(result))
+
+
+def dropped_by(failed: Sequence[Step]) -> list[Step]:
+    """Returns the steps that the function has dropped in the turns of some failures."""
+    return [it for step in failed if step.turn for it in step.turn.dropped]
+
+
+def release(replay: Replay, wakes: Sequence[Wake]) -> Waiting:
+    """Returns the release that lasts until the first of some waits can end."""
+    lowest = {name: min(vars(it)[name] for it in wakes) for name in vars(Wake())}
+    left = lowest.pop("at") - replay.store.clock()
+    delay = 0 if left == math.inf else min(max(math.ceil(left), 1), DECLINE_MS_MAX)
+    totals = {name: total for name, total in lowest.items() if total < math.inf}
+    return Waiting("release", {"delay_ms": delay, "wake": totals})
+
+
+def failures_in(error: BaseException) -> list[RunFailed | ChildFailed]:
+    """Returns the failures of steps in an exception or a group, or a child's that is its cause."""
+    is_own = isinstance(error, (Snooze, RetryAfter, RunFailed))
+    if isinstance(error.__cause__, ChildFailed) and not is_own:
+        return [error.__cause__]
+    return [it for it in members_of(error) if isinstance(it, (RunFailed, ChildFailed))]
+
+
+def failed_steps(replay: Replay, error: BaseException) -> list[Step]:
+    """Returns the steps for which an exception stands."""
+    steps = [replay.failures[it] for it in failures_in(error) if it in replay.failures]
+    return [it for step in steps for it in (step, *step.companions)]
+
+
+def place_of(failure: BaseException) -> str:
+    """Returns the line of the application that has taken a failed step."""
+    places = [
+        f", at {frame.f_code.co_filename}:{line}"
+        for frame, line in traceback.walk_tb(failure.__traceback__)
+        if not frame.f_globals.get("__name__", "").startswith(("ferry_queue.", "asyncio."))
+    ]
+    return places[-1] if places else ""
+
+
+def caused(error: Exception, cause: BaseException) -> Exception:
+    """Returns an exception with a cause."""
+    error.__cause__ = cause
+    return error

@@ -1,0 +1,175 @@
+"""Finds the records that belong to a step, by its name and by what it is."""
+
+from __future__ import annotations
+
+import dataclasses
+import hashlib
+import json
+import logging
+import re
+from collections import defaultdict, deque
+from collections.abc import Sequence
+from datetime import date, timedelta
+from decimal import Decimal
+from itertools import count
+from typing import Any
+from uuid import UUID
+
+from ferry_queue.durable.history import History
+from ferry_queue.durable.records import StepId
+from ferry_queue.errors import NonRetryableError
+from ferry_queue.escape import escape_record
+
+NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
+NAME_BYTES_MAX = 256
+SCALARS = {type(None), bool, float, Decimal, UUID}
+# Larger arguments get no digest, because each pass would read them again for each step.
+VALUES_MAX = 256
+LENGTH_MAX = 16 << 10
+ADVICE = "use task.map, or put the item into the name"
+
+log = logging.getLogger("ferry_queue.worker")
+
+
+class Diverged(NonRetryableError):
+    """A pass cannot be matched with the records."""
+
+
+class Identities:
+    """The ids that one pass has given to its steps."""
+
+    def __init__(self, history: History, job: str) -> None:
+        self.claimed: set[StepId] = set()
+        self._history = history
+        self._job = job
+        self._lowest: dict[tuple[str, str], int] = {}
+        self._repeats: dict[tuple[str, bytes], int] = {}
+        # The method, name and digest of records that went to other arguments.
+        self._given_away: dict[tuple[str, str, str | None], StepId] = {}
+        self._warnings: set[str] = set()
+
+    def digest(self, name: str, arguments: str) -> str:
+        """Returns the digest of a run. That of each repetition differs, to keep them apart."""
+        hashed = hashlib.sha256(arguments.encode())
+        key = name, hashed.digest()
+        self._repeats[key] = self._repeats.get(key, 0) + 1
+        hashed.update(b"%d" % self._repeats[key])
+        return hashed.hexdigest()[:12]
+
+    def claim(self, method: str, name: str, digest: str | None = None) -> StepId:
+        """Returns the free id that has a record with the digest, or else the lowest."""
+        history = self._history
+        step = history.by_digest.get((name, digest)) if digest else None
+        if step is None or step in self.claimed:
+            step = self._lowest_free(method, name)
+            if digest and step in history.digests:
+                self._give_away(step, history.digests[step])
+            if step not in history.results and step not in history.failures:
+                self._check_is_new(step, digest)
+        self.claimed.add(step)
+        return step
+
+    def claim_call(self, name: str, digest: str | None) -> StepId:
+        """Returns the lowest free id, unless it has another child, and a later one has this."""
+        step = self._lowest_free("call", name)
+        first = self._history.children[step].get(0)
+        if digest and first and first[1] not in (None, digest):
+            calls = self._history.by_child[name, digest]
+            step = min((it for it in calls if it not in self.claimed), default=step)
+        self.claimed.add(step)
+        return step
+
+    def is_shared(self, step: StepId) -> bool:
+        """Returns True if several steps have the method and the name of this one."""
+        second = step._replace(occurrence=1)
+        return step.occurrence > 0 or second in self.claimed or second in self._history.first
+
+    def place(self, call: StepId, digests: Sequence[str]) -> list[int]:
+        """Returns the recorded or new position of each child of a call."""
+        recorded = {at: digest for at, (_, digest) in self._history.children[call].items()}
+        places = {at: at for at, digest in enumerate(digests) if recorded.get(at) == digest}
+        free: dict[str | None, deque[int]] = defaultdict(deque)
+        for at in sorted(recorded.keys() - places.keys()):
+            free[recorded[at]].append(at)
+        for at, digest in enumerate(digests):
+            if at not in places and free[digest]:
+                places[at] = free[digest].popleft()
+        has_moved = any(at != place for at, place in places.items())
+        unmatched = [at for at in range(len(digests)) if at not in places]
+        if has_moved and unmatched and any(free.values()):
+            raise Diverged(
+                f"the step {call.name} has other children than before, in another order: "
+                "make its list inside a run"
+            )
+        unused = (at for at in count() if at not in recorded)
+        for at in unmatched:
+            places[at] = next(unused) if has_moved else at
+            if places[at] not in recorded:
+                self._check_is_new(call, digests[at])
+            elif other := recorded[at]:
+                self._give_away(call, other)
+        return [places[at] for at in range(len(digests))]
+
+    def warn(self, text: str, level: int = logging.WARNING) -> None:
+        """Logs a likely mistake of the function, once in a pass."""
+        if text not in self._warnings:
+            self._warnings.add(text)
+            log.log(level, "task %s: %s", self._job, escape_record(text))
+
+    def _lowest_free(self, method: str, name: str) -> StepId:
+        occurrence = self._lowest.get((method, name), 0)
+        while (method, name, occurrence) in self.claimed:
+            occurrence += 1
+        self._lowest[method, name] = occurrence
+        return StepId(method, name, occurrence)
+
+    def _give_away(self, step: StepId, digest: str) -> None:
+        self._given_away[step.method, step.name, digest] = step
+        self.warn(
+            f"the step {step.name} gets a record that was made for other arguments; "
+            f"if they stand for another item, {ADVICE}"
+        )
+
+    def _check_is_new(self, step: StepId, digest: str | None) -> None:
+        if self._given_away.get((step.method, step.name, digest), step) != step:
+            raise Diverged(
+                f"the step {step.name} would run twice with the same arguments, "
+                f"because its uses come in another order than before: {ADVICE}"
+            )
+
+
+def is_name(name: object) -> bool:
+    """Returns True if the cluster accepts a name for a record."""
+    if not isinstance(name, str) or not NAME.fullmatch(name):
+        return False
+    return len(name.encode()) <= NAME_BYTES_MAX
+
+
+def digest_of(value: Any, prefix: str = "") -> str:
+    """Returns the digest of a JSON value, as all libraries compute it."""
+    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
+    return hashlib.sha256((prefix + text).encode()).hexdigest()[:12]
+
+
+def plain_text(arguments: Sequence[Any]) -> str | None:
+    """Returns a text that is the same in each process, if all arguments are small, plain values."""
+    parts: list[Any]
+    values, parts = list(arguments), []
+    for value in values:
+        kind = type(value)
+        if (
+            (kind in (str, bytes) and len(value) <= LENGTH_MAX)
+            or (kind is int and value.bit_length() <= VALUES_MAX)
+            or kind in SCALARS
+        ):
+            parts.append(value)
+        elif isinstance(value, (date, timedelta)):
+            parts.append(str(value))
+        elif kind in (list, tuple, dict) and len(values) + len(value) <= VALUES_MAX:
+            parts.append([len(value)])
+            values += sorted(value.items(), key=lambda it: str(it[0])) if kind is dict else value
+        elif dataclasses.is_dataclass(kind):
+            values.append([getattr(value, it.name, None) for it in dataclasses.fields(value)])
+        else:
+            return None
+    return ascii(parts) if parts else None

@@ -1,0 +1,214 @@
+"""The step `run`, with its retries."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import random
+import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from typing import Any, NamedTuple
+
+from ferry_queue.durable.records import RETRY, NewRecord, Record, size_of
+from ferry_queue.durable.replay import Replay, running
+from ferry_queue.durable.results import JOB, Enqueued, load
+from ferry_queue.durable.step import Step
+from ferry_queue.durable.store import ClusterStore
+from ferry_queue.durable.waits import until_over
+from ferry_queue.errors import NonRetryableError, RetryAfter, RunFailed, Snooze
+from ferry_queue.options import Retry
+from ferry_queue.running.exceptions import members_of, message_of
+from ferry_queue.running.outcome import DECLINE_MS_MAX, RESULT_BYTES_MAX
+from ferry_queue.transport.documents import encode_strictly
+from ferry_queue.values.conversion import Converter
+
+# Results that are neither awaitable nor changed by JSON.
+SCALARS = {type(None), bool, int, str}
+TRIES = 5
+BACKOFF = {"initial_ms": 1_000, "multiplier": 2, "max_ms": 3_600_000, "jitter": 0.1}
+
+
+class Work(NamedTuple):
+    """The function of a run with its arguments, and its options."""
+
+    call: partial[Any]
+    converter: Converter
+    retry: Retry | None
+
+
+async def run(replay: Replay, step: Step, work: Work) -> Any:
+    """Takes a `run`."""
+    history, step.has_tries = replay.history, work.retry is not None
+    tries, ms = len(history.tries.get(step.id, ())), 0
+    # The function may have given up the run while its result was on its way.
+    if record := history.failures.get(step.id):
+        await replay.end(step, history.notes.get(step.id, record["order"]))
+        replay.use(1 + tries)
+        value = record["value"]
+        step.is_retryable = value.get("retryable", True)
+        raise replay.fail(step, RunFailed(step.id.name, value["type"], value["message"]))
+    if record := history.results.get(step.id):
+        await replay.end(step, record["order"])
+        replay.use(1 + tries, size_of(record))
+        return replay.load(partial(loaded, replay, work), record.get("value"))
+    while True:
+        if tries:
+            await until_over(replay, step, partial(record_of_try, replay, step, tries), ms)
+        await replay.admit(step)
+        tries, began, step.has_run = tries + 1, time.monotonic(), True
+        replay.count_effects(1)
+        try:
+            result, error = await invoke(replay, step, work, began)
+            if error is None:
+                new, result, size = converted(replay, step, work, began, result)
+                await replay.end_with(step, new)
+                replay.use(tries, size)
+                return result
+            value = {"type": type(error).__name__, "message": message_of(error)}
+            step.is_retryable = is_retryable(replay, error)
+            if not (work.retry and step.is_retryable and has_tries_left(work.retry, tries)):
+                break
+            ms = delay_ms(work.retry, tries, error)
+            value |= {"ms": ms, "name": step.id.name, "occurrence": step.id.occurrence}
+            await replay.write(step.caller, NewRecord.of("sleep", RETRY, value, step.digest))
+        finally:
+            replay.count_effects(-1)
+    failure = RunFailed(step.id.name, **value)
+    step.has_failed, step.is_retryable = True, step.is_retryable and not step.has_tries
+    value |= {} if step.is_retryable else {"retryable": False}
+    step.failure = record_of(step, "failure", value, began)
+    await replay.end(step, None)
+    replay.use(tries)
+    raise replay.fail(step, failure) from error
+
+
+async def invoke(
+    replay: Replay, step: Step, work: Work, began: float
+) -> tuple[Any, Exception | None]:
+    """Calls the function of a run. Returns its result or its exception."""
+    if not step.caller.task and "django.db" in sys.modules:
+        warn_of_transaction(replay, step)
+    token = running.set((replay.coroutines.token, step.id))
+    try:
+        with step.caller:
+            if not step.caller.task:
+                return work.call(), None
+            if inspect.iscoroutinefunction(work.call.func):
+                result = work.call()
+            else:
+                result = await in_thread(
+                    step, work, lambda it: converted(replay, step, work, began, it)[0]
+                )
+            while type(result) not in SCALARS and inspect.isawaitable(result):
+                result = await result
+            return result, None
+    except Snooze:
+        raise
+    except Exception as error:
+        return None, error
+    finally:
+        running.reset(token)
+
+
+async def in_thread(step: Step, work: Work, record: Callable[[Any], NewRecord]) -> Any:
+    """Calls an ordinary function. A cancellation cannot stop it, so the step keeps its result."""
+    ended: Future[Any] = Future()
+
+    def call() -> Any:
+        if not ended.set_running_or_notify_cancel():
+            return None
+        try:
+            ended.set_result(result := work.call())
+        except BaseException as error:
+            ended.set_exception(error)
+            raise
+        return result
+
+    try:
+        return await asyncio.to_thread(call)
+    except asyncio.CancelledError:
+        if not ended.cancel():
+            step.straggler = ended, record
+        raise
+
+
+def converted(
+    replay: Replay, step: Step, work: Work, began: float, result: Any
+) -> tuple[NewRecord, Any, int]:
+    """Returns the record of a result, the result as later passes will get it, and its size."""
+    if inspect.iscoroutine(result):
+        result.close()
+        replay.refuse(f"the step {step.id.name} is a coroutine: use arun")
+    if replay.attempt.has_noticed:
+        # The result may be incomplete.
+        replay.scheduler.stop(Snooze(0))
+    try:
+        result = {JOB: result.id} if isinstance(result, Enqueued) else result
+        value = encode_strictly(dumped := work.converter.dump(result, is_result=True))
+        if len(value) > RESULT_BYTES_MAX:
+            raise ValueError(f"it has {len(value):,} bytes as JSON, and the limit is 1 MiB")
+        result = loaded(replay, work, dumped if type(dumped) in SCALARS else json.loads(value))
+    except Exception as error:
+        reason = f"the result of the step {step.id.name} cannot be stored: {message_of(error)}"
+        if isinstance(error, TypeError) and work.converter.annotation is Any:
+            reason += "; give its function a return annotation, or use task.options(returns=...)"
+        replay.refuse(reason)
+    return record_of(step, "result", value, began), result, len(value)
+
+
+def loaded(replay: Replay, work: Work, value: Any) -> Any:
+    """Converts the JSON value of a result."""
+    if type(value) is dict and value.keys() == {JOB} and work.converter.annotation is Any:
+        return replay.declared.app.job(value[JOB])
+    return load(work.converter, value)
+
+
+def record_of(step: Step, kind: str, value: Any, began: float) -> NewRecord:
+    """Returns the record for the end of a run."""
+    duration = max(round((time.monotonic() - began) * 1000), 0)
+    return step.id.record(kind, value, step.digest, duration)
+
+
+def record_of_try(replay: Replay, step: Step, number: int) -> Record | None:
+    """Returns the record of a failed try, counted from 1, if the pass has read it."""
+    tries = replay.history.tries.get(step.id, [])
+    return tries[number - 1] if number <= len(tries) else None
+
+
+def is_retryable(replay: Replay, error: BaseException) -> bool:
+    """Returns True if the job would be retried after an exception."""
+    if any(isinstance(it, NonRetryableError) for it in members_of(error)):
+        return False
+    return isinstance(error, (RetryAfter, Snooze)) or replay.declared.is_retried(error)
+
+
+def has_tries_left(retry: Retry, tries: int) -> bool:
+    """Returns True if another try follows a number of failed ones."""
+    return retry.attempts == 0 or tries < (retry.attempts or TRIES)
+
+
+def delay_ms(retry: Retry, tries: int, error: Exception) -> int:
+    """Returns the wait after a number of failed tries."""
+    if isinstance(error, RetryAfter):
+        ms = error.seconds * 1000
+    else:
+        backoff = BACKOFF | retry.fields().get("retry", {})
+        grown = backoff["initial_ms"] * backoff["multiplier"] ** min(tries - 1, 100)
+        jitter = random.SystemRandom().uniform(-1, 1) * backoff["jitter"]
+        ms = min(grown, backoff["max_ms"]) * (1 + jitter)
+    return round(min(max(0, ms), DECLINE_MS_MAX))
+
+
+def warn_of_transaction(replay: Replay, step: Step) -> None:
+    """Warns inside Django's `atomic`. Tests without a cluster usually run in one."""
+    if isinstance(replay.store, ClusterStore) and sys.modules["django.conf"].settings.configured:
+        connections = sys.modules["django.db"].connections.all()
+        if any(it.in_atomic_block for it in connections):
+            replay.identities.warn(
+                f"the step {step.id.name} runs inside a transaction, and stays recorded after "
+                "a rollback: open the transaction inside the run"
+            )

@@ -1,0 +1,97 @@
+"""A step of one pass, and its place among the others."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from contextvars import ContextVar
+from typing import Any, NamedTuple
+
+from ferry_queue.durable.callers import Caller
+from ferry_queue.durable.records import NewRecord, StepId
+
+
+class Unwind(BaseException):
+    """Ends a function that waits or cannot go on. Catching it does not change the outcome."""
+
+
+@dataclasses.dataclass
+class Wake:
+    """The end of a wait: a time of the store's clock, or a total of signals or outcomes."""
+
+    at: float = math.inf
+    signals: float = math.inf
+    outcomes: float = math.inf
+
+
+class Lane:
+    """A thread or asyncio task that takes the branches of a map, one after another."""
+
+    # Its open steps and maps. Without any, it is doing something else.
+    load = 0
+
+
+class Scope(NamedTuple):
+    """The function itself, or a branch of a map."""
+
+    # Identifies the pass.
+    token: object
+    # The prefix of the map and that of the branch, for each map around it.
+    path: tuple[tuple[str, str], ...] = ()
+    lane: Lane | None = None
+
+    @property
+    def prefix(self) -> str:
+        """The start of the names of its steps."""
+        return self.path[-1][1] if self.path else ""
+
+    def is_beside(self, name: str) -> bool:
+        """Returns True for the name of a step in another branch of one of its maps."""
+        return any(name.startswith(whole) and not name.startswith(own) for whole, own in self.path)
+
+
+current_scope: ContextVar[Scope | None] = ContextVar("ferry_scope", default=None)
+
+
+class Turn:
+    """The time from an ending until the function is quiet. A loose one has another cause."""
+
+    def __init__(self, is_loose: bool) -> None:
+        self.is_loose = is_loose
+        self.begun: list[StepId] = []
+        self.dropped: list[Step] = []
+
+
+class Step:
+    """A step is open from its call until its ending is handed over, or the function drops it."""
+
+    # True if other code of the function may have run while it was open.
+    is_concurrent = False
+    # True while it is parked until its ending is next.
+    is_ready = False
+    # True while it waits to be dropped, as in an earlier pass.
+    expects_drop = False
+    # The note and the failure that must be stored before an effect can depend on its ending.
+    note: list[Any] | None = None
+    failure: NewRecord | None = None
+    has_run = has_failed = False
+    is_retryable = True
+    # True for a run with retries of its own.
+    has_tries = False
+    # True for a call whose failed children all run again already.
+    is_revived = False
+    # The turn of its ending, and the number of steps that had begun before it.
+    turn: Turn | None = None
+    ended_after = 0
+    # The failures of the other branches, if its own has ended a map.
+    companions: Sequence[Step] = ()
+    # The thread of a dropped run, and the function that makes the record of its result.
+    straggler: tuple[Future[Any], Callable[[Any], NewRecord]] | None = None
+
+    def __init__(self, id: StepId, digest: str | None, scope: Scope, caller: Caller) -> None:
+        self.id = id
+        self.digest = digest
+        self.scope = scope
+        self.caller = caller

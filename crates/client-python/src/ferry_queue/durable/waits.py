@@ -1,0 +1,95 @@
+"""The steps `sleep` and `wait`."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+
+from ferry_queue.durable.records import Record, Signal, StepId, end_of, size_of, unix_ms
+from ferry_queue.durable.replay import Replay
+from ferry_queue.durable.step import Step, Wake
+
+USAGE = '; write it as in wait("yes", "no", timeout=60)'
+
+
+async def sleep(replay: Replay, step: Step, ms: int) -> None:
+    """Takes a `sleep`."""
+    history = replay.history
+    if step.id not in history.begun:
+        await replay.admit(step)
+        await replay.write(step.caller, step.id.record("sleep", {"ms": ms}))
+    end = await until_over(replay, step, lambda: history.begun.get(step.id), ms)
+    await replay.end(step, history.notes.get(step.id), end)
+    replay.use(1)
+
+
+async def until_over(
+    replay: Replay, step: Step, find: Callable[[], Record | None], ms: float
+) -> float:
+    """Waits for the end of a stored `sleep` record, which may be unread, and returns its time."""
+    expected = replay.store.clock() + ms
+    while (begun := find()) is None:
+        await replay.rest(step, Wake(expected))
+    while (end := end_of(begun)) > replay.now:
+        await replay.rest(step, Wake(replay.read_at + end - replay.now))
+    return end
+
+
+async def wait(replay: Replay, step: Step, names: Sequence[str], ms: int | None) -> Signal | None:
+    """Takes a `wait`."""
+    if decision := replay.history.results.get(step.id):
+        number = decision["value"].get("signal")
+        await replay.end(step, decision["order"])
+    else:
+        number = await decide(replay, step, names, ms)
+        value = {} if number is None else {"signal": number}
+        replay.history.taken.update(value.values())
+        replay.follow(step.scope)
+        await replay.end_with(step, step.id.record("decision", value))
+    if number is None:
+        replay.use(2)
+        return None
+    signal = replay.history.signals[number]
+    replay.use(3, size_of(signal))
+    return Signal(signal["name"], signal.get("value"))
+
+
+async def decide(replay: Replay, step: Step, names: Sequence[str], ms: int | None) -> int | None:
+    """Returns the number of a free signal, or None for the timeout, once this ending is next."""
+    history, scheduler = replay.history, replay.scheduler
+    # The timeout by the local clock, if this pass has stored the record.
+    expected: float | None = None
+    while True:
+        begun = history.begun.get(step.id)
+        end = end_of(begun) if begun else math.inf
+        number = history.free_signal(names, end)
+        if number is not None or end <= replay.now:
+            at = end if number is None else unix_ms(history.signals[number]["at"])
+            scheduler.expect(step, (math.inf, at))
+            await scheduler.until_next(step)
+            if scheduler.doubt():
+                await scheduler.until_admitted(step)
+            elif number == history.free_signal(names, end):
+                return number
+        elif begun:
+            at = replay.read_at + end - replay.now
+            await replay.rest(step, Wake(at, len(history.signals) + 1))
+        elif expected is not None:
+            await replay.rest(step, Wake(expected, len(history.signals) + 1))
+        else:
+            await replay.admit(step)
+            warn_if_renamed(replay, step, names)
+            timeout = {} if ms is None else {"ms": ms}
+            await replay.write(step.caller, step.id.record("wait", {"signals": names, **timeout}))
+            expected = replay.store.clock() + timeout.get("ms", math.inf)
+
+
+def warn_if_renamed(replay: Replay, step: Step, names: Sequence[str]) -> None:
+    """A deploy that has added a wait looks the same, so the old decision cannot be taken over."""
+    for name in names:
+        old = StepId("wait", step.scope.prefix + name, step.id.occurrence)
+        if old in replay.history.results and old not in replay.identities.claimed:
+            replay.identities.warn(
+                f"the wait {step.id.name} begins, although the wait {old.name} has ended; "
+                f'if they are the same step, pass name="{name}"'
+            )

@@ -1,0 +1,219 @@
+"""The order, the identities and the waits of concurrent steps, without a cluster."""
+
+import asyncio
+import contextlib
+import inspect
+
+import pytest
+
+from ferry_queue import App, ChildFailed, Context, NonRetryableError, group
+from ferry_queue.durable import coroutines, scheduler
+from ferry_queue.testing import capture, memory
+
+
+def outcome(function, *args, app=None):
+    """Calls a function as a task."""
+    result = (app or App()).task(function)(*args)
+    return asyncio.run(result) if inspect.iscoroutine(result) else result
+
+
+async def other_await():
+    """Outlasts a turn, however slow the machine is."""
+    for _ in range(3 * scheduler.ITERATIONS_MAX):
+        await asyncio.sleep(0)
+
+
+async def echo(value):
+    return value
+
+
+@pytest.mark.parametrize("is_opaque", [False, True])
+def test_each_pass_sees_the_same_order_under_one_name(is_opaque, monkeypatch):
+    views = []
+    if is_opaque:
+        monkeypatch.setattr(coroutines.Coroutines, "are_quiet", lambda *_: None)
+        monkeypatch.setattr(coroutines.Coroutines, "has_started_none", lambda _: False)
+
+    async def collect(task: Context):
+        async def branch(seconds):
+            await task.asleep("nap", seconds)
+            assert await task.arun("pay", lambda: echo(seconds)) == seconds
+            return seconds
+
+        branches = [asyncio.create_task(branch(it)) for it in (3, 1, 2)]
+        views.append([await it for it in asyncio.as_completed(branches)])
+        await task.asleep("replay", 1)
+
+    outcome(collect)
+    assert views == [[1, 2, 3]] * 2
+
+
+def test_as_completed_shuffles_its_coroutines_so_steps_are_found_by_their_arguments():
+    app = App()
+    child = app.task(echo)
+
+    async def collect(task: Context, hides: bool):
+        async def branch(item):
+            work = [lambda: echo(item)] if hides else [echo, item]
+            step = task.arun("pay", *work) if item % 2 else task.acall("ship", child.step(item))
+            assert await step == item
+
+        for ended in asyncio.as_completed([branch(it) for it in range(20)]):
+            await ended
+        await task.asleep("replay", 1)
+
+    outcome(collect, False, app=app)
+    with pytest.raises(NonRetryableError, match="repeat the name pay"):
+        outcome(collect, True, app=app)
+
+
+@pytest.mark.parametrize("rival", ["sleep", "timeout"])
+def test_a_late_signal_does_not_change_the_winner_of_a_race(rival):
+    app = App()
+
+    @app.task
+    async def race(task: Context):
+        waiting = asyncio.create_task(task.await_signal("go"))
+        if rival == "sleep":
+            both = [waiting, asyncio.create_task(task.asleep("nap", 1))]
+            await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+            assert waiting.cancel()
+        else:
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(waiting, 0.01)
+        return (await task.await_signal("go")).value
+
+    with capture(app) as enqueued:
+        job = race.enqueue()
+        enqueued.run()
+        job.signal("go", 7)
+        enqueued.run()
+        assert job.result() == 7
+
+
+def test_a_loose_step_cannot_share_its_name():
+    async def both(task: Context):
+        async def late():
+            await other_await()
+            await task.asleep("nap", 1)
+
+        await asyncio.gather(task.asleep("nap", 1), late())
+
+    with pytest.raises(NonRetryableError, match=r"name nap: use task\.map"):
+        outcome(both)
+
+
+@pytest.mark.parametrize("blocks", [False, True])
+def test_a_map_keeps_the_keys_of_a_list_that_changes(blocks):
+    keys, items = [], ["a/b", 7, 7, {"x": 1}]
+
+    def note(task):
+        keys.append(task.run_key.split(":")[2])
+
+    def threads(task: Context):
+        items.reverse()
+        return task.map(
+            "m", items, lambda own, it: task.run("r", note, own) or own.sleep("s", 1) or it
+        )
+
+    async def tasks(task: Context):
+        async def branch(own, item):
+            await asyncio.sleep(0.001)
+            await task.arun("r", note, own)
+            return await own.asleep("s", 1) or item
+
+        items.reverse()
+        return await task.amap("m", items, branch, limit=2)
+
+    assert outcome(threads if blocks else tasks) == items
+    assert sorted(keys) == ["m/5041bf1f713d/r", "m/7#1/r", "m/7/r", "m/a%2Fb/r"]
+
+
+def test_a_loop_in_another_order_stops_before_it_repeats_an_effect():
+    orders, sent = ["ba", "ab"], []
+
+    def mail(task: Context):
+        for user in orders.pop():
+            task.run("mail", sent.append, user)
+            task.sleep("pause", 1)
+
+    with pytest.raises(NonRetryableError, match="mail would run twice"):
+        outcome(mail)
+    assert sent == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("later", "found"), [("cb", "cb"), ("abc", "abc"), ("xy", "bc"), ("ab", "")]
+)
+def test_a_group_finds_its_children_by_what_they_are(later, found):
+    app, lists = App(), [later, later, "bc"]
+    child = app.task(echo)
+
+    def parent(task: Context):
+        return "".join(task.call("all", group(map(child.step, lists.pop()))))
+
+    with contextlib.nullcontext() if found else pytest.raises(NonRetryableError, match="step all"):
+        assert outcome(parent, app=app) == found
+
+
+def test_a_failed_group_has_its_other_results_and_a_large_one_does_not_begin(monkeypatch):
+    monkeypatch.setattr(memory.MemoryStore, "records_max", 9)
+    app = App()
+
+    @app.task
+    def parent(task: Context):
+        with pytest.raises(ChildFailed) as raised:
+            task.call("few", group(map(app.named("foreign").step, range(3))))
+        assert raised.value.results == {1: 4, 2: 2}
+        task.call("many", group(map(app.named("foreign").step, range(6))))
+
+    with capture(app, stand_ins={"foreign": lambda it: 4 // it}) as enqueued:
+        parent.enqueue()
+        with pytest.raises(NonRetryableError, match="6 children of many"):
+            enqueued.run()
+    assert len(enqueued) == 4
+
+
+@pytest.mark.parametrize("is_patient", [True, False])
+def test_a_wait_that_nothing_awaits_does_not_stall_silently(is_patient, monkeypatch, caplog):
+    app, asked = App(), []
+    monkeypatch.setattr(scheduler, "PATIENCE_UNAWAITED", 60 * is_patient)
+
+    @app.task
+    async def approve(task: Context):
+        approval = asyncio.create_task(task.await_signal("ok"))
+        await other_await()
+        await task.arun("ask", asked.append, 1)
+        await approval
+
+    with capture(app) as enqueued:
+        approve.enqueue()
+        enqueued.run()
+    assert bool(asked) == is_patient == ("step ask has come after" not in caplog.text)
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_a_step_without_await_is_noticed(caplog):
+    def forgetful(task: Context):
+        assert inspect.iscoroutinefunction(task.arun)
+        assert inspect.iscoroutine(task.arun("pay", int))
+        with pytest.raises(TypeError, match="needs `await`"):
+            bool(task.await_signal("approved"))
+
+    outcome(forgetful)
+    assert "arun(pay) was never awaited" in caplog.text
+
+
+def test_a_long_timeout_of_asyncio_and_a_renamed_wait_are_reported(caplog):
+    app, deploys = App(), [["no", "yes"], ["yes"]]
+
+    @app.task
+    async def ask(task: Context):
+        await task.await_signal(*deploys.pop())
+        await asyncio.wait_for(task.asleep("deploy", 1), 3600)
+
+    with capture(app) as enqueued:
+        ask.enqueue().signal("yes")
+        enqueued.run()
+    assert "cannot end the step deploy" in caplog.text
+    assert 'pass name="yes"' in caplog.text

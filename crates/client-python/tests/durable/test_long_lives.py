@@ -1,0 +1,98 @@
+"""Retries of runs, recorded values, new starts and cancellations, without a cluster."""
+
+import uuid
+from datetime import datetime
+
+import pydantic
+import pytest
+
+from ferry_queue import App, Context, NonRetryableError, Retry, RunFailed
+from ferry_queue.testing import capture
+
+
+@pytest.mark.parametrize(("error", "tries"), [(OSError, 5), (NonRetryableError, 1), (KeyError, 1)])
+def test_the_tries_of_a_run_have_one_key(error, tries):
+    keys = []
+
+    @App().task(retry_on=OSError)
+    def pay(task: Context):
+        def charge():
+            keys.append(task.run_key)
+            raise error
+
+        with pytest.raises(RunFailed):
+            task.options(retry=Retry()).run("charge", charge)
+        task.sleep("replay", 1)
+
+    pay()
+    assert keys == keys[:1] * tries
+
+
+def test_clocks_ids_and_jobs_are_recorded():
+    app, seen = App(), []
+
+    @app.task
+    def stamp(task: Context):
+        job = task.run("mail", app.named("mail").enqueue, 1)
+        ids = task.uuid(), task.run("id", uuid.uuid4)
+        seen.append((job.id, *ids, task.now(), task.run("now", datetime.now)))
+        task.sleep("replay", 1)
+
+    with capture(app) as enqueued:
+        stamp()
+    assert len(enqueued) == len(set(seen)) == 1
+    assert list(map(type, seen[1])) == [str, uuid.UUID, uuid.UUID, datetime, datetime]
+
+
+@pytest.mark.filterwarnings("ignore::ferry_queue.LossyConversionWarning")
+def test_a_result_that_cannot_be_read_is_not_stored():
+    class Answer(pydantic.BaseModel):
+        tokens: pydantic.PositiveInt
+
+    @App().task
+    def ask(task: Context):
+        task.options(returns=Answer).run("ask", Answer.model_construct, tokens=0)
+
+    with pytest.raises(NonRetryableError, match="step ask cannot be stored"):
+        ask()
+
+
+def test_a_job_starts_over_with_its_unused_signals_and_new_keys():
+    app, keys = App(), set()
+
+    @app.task
+    def chat(task: Context, heard: list[int]):
+        if (signal := task.wait("say", timeout=1)) is None and heard:
+            return heard
+        while not task.should_start_over:
+            task.run("think", lambda: keys.add(task.run_key) or "x" * 600_000)
+            task.sleep("replay", 1)
+        task.start_over([*heard, signal.value if signal else 0])
+
+    with capture(app) as enqueued:
+        job = chat.enqueue([])
+        for value in 1, 1, 2:
+            job.signal("say", value, idempotency_key=str(value))
+        enqueued.run()
+        assert (job.result(), len(keys)) == ([1, 2], 4)
+    assert chat([]) == [0]
+
+
+def test_a_capture_runs_the_handler_for_a_cancellation():
+    app, seen = App(), []
+
+    @app.task
+    def trip(task: Context):
+        task.run("book", int, 7)
+        task.wait("go")
+
+    @trip.on_cancel
+    async def undo(task: Context):
+        seen.extend([task.failure.cancelled, *await task.afailed_results()])
+
+    with capture(app) as enqueued:
+        job = trip.enqueue()
+        enqueued.run()
+        assert job.cancel()
+        enqueued.run()
+    assert seen == [True, ("book", 0, 7)]
