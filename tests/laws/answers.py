@@ -169,7 +169,7 @@ class Acks(Law):
 
 
 class Records(Law):
-    """Confirmed records stay as they are, a child gives one outcome, and a total ends a wait."""
+    """Confirmed records stay for a life, each start of a child gives an outcome, and totals wake."""
 
     def __init__(self, history):
         super().__init__(history)
@@ -178,6 +178,9 @@ class Records(Law):
     def answered(self, request, answer):
         for write, it in writes_of(request, answer):
             is_new = it.status == 200 and not it.is_replayed
+            if is_new and "start_over" in (write.body or {}):
+                self.known.pop(it.body["task"], None)
+                self.confirmed = [old for old in self.confirmed if old[0] != it.body["task"]]
             if is_new and write.route.endswith("/signals"):
                 self.confirmed.append((it.body["task"], write.body))
             if is_new and write.route.endswith("/extend") and not it.body["cancelled"]:
@@ -209,8 +212,10 @@ class Records(Law):
         is_due = any(totals[name] >= goal for name, goal in task.get("wake", {}).items())
         self.require(not is_due, f"a wait has not ended: {what}")
         outcomes = Counter(it.get("task") for it in records if it["kind"] == "outcome")
-        for start in (it for it in records if it["kind"] == "children" and "task" in it):
-            for child in (f"t{number(start['task']) + it}" for it in range(start["count"])):
-                has_ended = self.history.tasks.get(child, {}).get("state") not in UNFINISHED
-                is_owed = has_ended and task["state"] in (*UNFINISHED, "dead")
-                self.require(is_owed <= outcomes[child] <= 1, f"outcomes of {child}: {what}")
+        calls = [it for it in records if it["kind"] == "children" and "task" in it]
+        starts = Counter(f"t{number(it['task']) + n}" for it in calls for n in range(it["count"]))
+        for child, count in starts.items():
+            found = self.history.tasks.get(child, {})
+            runs = found.get("state") in UNFINISHED and "moved_from" not in found
+            missing = [runs] if task["state"] in (*UNFINISHED, "dead") else [0, 1]
+            self.require(count - outcomes[child] in missing, f"outcomes of {child}: {what}")

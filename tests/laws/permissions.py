@@ -13,6 +13,7 @@ RECORD_ROUTES = {
     "{task}/records": ["read"],
     "{lease}/records": ["consume"],
     "/children": ["consume"],
+    "/retry-children": ["consume"],
 }
 
 
@@ -79,7 +80,7 @@ class Permissions(Law):
                 added = (self.subject.records(task) or [])[old.get("records", 0) :]
                 steps = [it["name"] for it in added if it["kind"] not in ("signal", "outcome")]
                 is_void = re.compile(rf"\$ferry:not-in:(\S+,)?{old['moved_from']}[, ]").match
-                if not all(map(is_void, steps)):
+                if not all(is_void(it) or it == "$ferry:revived" for it in steps):
                     self.require_writer(request, old["moved_from"], task)
         self.follow(
             [it for it in self.history.tasks.values() if before.get(it["id"]) != it], request

@@ -20,10 +20,10 @@ FREQUENCIES = {
     **dict.fromkeys(["dead_letter_queue", "overlap", "payload", "queue", "until"], (0.6, 0.9)),
     **dict.fromkeys(["error", "force", "max", "max_attempts", "on_conflict"], (0.1, 0.5)),
     **dict.fromkeys(["after", "decline_ms", "depends_on", "max_lost_leases"], (0.1, 0.4)),
-    **dict.fromkeys(["key", "key_rate", "on_failure", "unique_ends"], (0.05, 0.4)),
+    **dict.fromkeys(["key", "key_rate", "from", "on_cancel", "on_failure", "unique_ends"], (0.05, 0.4)),
     **dict.fromkeys(["on_loss", "retroactive_ttl", "stay", "yield_after"], (0.1, 0.6)),
     **dict.fromkeys(["outcomes", "records", "signals", "value", "wake"], (0.4, 0.8)),
-    "free_unique_keys": (0.1, 0.6),
+    **dict.fromkeys(["free_unique_keys", "start_over"], (0.1, 0.6)),
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {
@@ -33,7 +33,7 @@ CHOICES = {
     "worker": ["w1", "w2"],
     "schedule": ["s1", "s2", "s3"],
     "overlap": ["skip", "skip", "allow"],
-    "/limit api_key name ref spread": ["one", "two"],
+    "/limit api_key digest from name ref spread": ["one", "two"],
     "key filter.unique ?unique signals.unique": ["x", "y"],
     "failed.id": ["t1"],
     "type": ["mail", "sms"],
@@ -76,6 +76,8 @@ CHOICES = {
     "signing_keys.id": ["FERRYABCDEFGHIJKLMNO"],
     "secret": ["s" * 40],
     "after": [[0]],
+    "taken": [[], [0]],
+    "?of": ["failed"],
     "kind": ["result", "failure", "sleep", "wait", "decision", "restart"],
     "occurrence duration_ms": [0, 2],
     "signals outcomes": [1, 1, 2],
@@ -94,6 +96,7 @@ class Values:
             "payload_base64": lambda: base64.b64encode(self.payload().encode()).decode(),
             "/task cancel.task require.task": lambda: self.task()["id"],
             "depends_on": lambda: [self.task()["id"]],
+            "retry-children.tasks": lambda: [self.task("parent")["id"] for _ in range(3)],
             "/workflow": lambda: self.task("workflow").get("workflow", "w1"),
             "value": lambda: self.serial("~v") + "~",
             "tasks.records": self.exported_records,
@@ -158,10 +161,13 @@ class Values:
             {"kind": "children", "name": "one", "count": 1, **child},
             {"kind": "outcome", "state": "dead", "error": "boom", "omitted": True, **child},
         ]
+        records[0]["digest"] = "one"
         return [it | {"at": self.draws["at"]()} for it in records[: self.random.choice([1, 2, 4])]]
 
     def complete(self, fields, known, path):
         """Adds and removes fields, so that most requests are valid."""
+        if "start_over" in fields:
+            return {"start_over": fields["start_over"]}
         if "locks" in known:
             fields.setdefault("payload", self.payload())
             if "schedules" not in path and self.random.random() < 0.8:

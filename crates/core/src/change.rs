@@ -1,11 +1,9 @@
-use std::ops::Range;
-
 use bytes::Bytes;
 use ferry_types::{LogIndex, TaskId};
 
 use crate::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, ErrorKey, EventRow, FailureRow, IdempotencyRow,
-    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, RecordRow,
+    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, RecordRow, RecordSpan,
     ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 
@@ -102,8 +100,8 @@ pub enum Change {
     DeleteFailure(u32, u32),
     /// Writes the new records of all tasks.
     PutRecords(Vec<RecordRow>),
-    /// Deletes records of a removed task by their numbers.
-    DeleteRecords(TaskId, Range<u32>),
+    /// Deletes records of a task that was removed or has started over.
+    DeleteRecords(TaskId, RecordSpan),
     /// Writes the work that the end of a task has left.
     PutLeftover(LeftoverRow),
     /// Deletes such a row by its [key](LeftoverRow::key).

@@ -42,7 +42,9 @@ pub use schedule::{
 };
 pub use settle::{Ack, Action, Extend, Nack, Release, Report, RoomWait, Settle, Settlement};
 pub use sweep::{ChangeTasks, ErrorMatches, Sweep, TaskAction, TaskFilter};
-pub use task::record::{Record, RecordKind, Signal, StartChildren, Wake};
+pub use task::record::{
+    Record, RecordKind, RetryChildren, RetryFrom, Signal, StartChildren, StartOver, Wake,
+};
 pub use task::{Cancel, ChangeTask, Retry, RunNow};
 pub use transact::{LeaseAck, LeaseNack, Operation, Require, Step, Transact};
 pub use worker::{DeleteWorker, DrainWorker, EndSessions, PutWorker, Session, WorkerSettings};
@@ -121,7 +123,7 @@ pub struct Proposal {
     /// Always set: [`Entry::read`] rejects proposals whose command is missing or unknown.
     #[prost(
         oneof = "Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35, 36, 37, 38"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35, 36, 37, 38, 39, 40, 41"
     )]
     pub command: Option<Command>,
     /// Key under which the reply is cached. Without a key, the reply is not cached.
@@ -262,4 +264,13 @@ pub enum Command {
     /// Records that children have begun or ceased to borrow memory.
     #[prost(message, tag = "38")]
     RecordBorrowing(RecordBorrowing),
+    /// Retries failed children of a leased task.
+    #[prost(message, tag = "39")]
+    RetryChildren(RetryChildren),
+    /// Retries a dead task from one of its steps.
+    #[prost(message, boxed, tag = "40")]
+    RetryFrom(Box<RetryFrom>),
+    /// Releases a task with a new payload, and drops its records.
+    #[prost(message, boxed, tag = "41")]
+    StartOver(Box<StartOver>),
 }

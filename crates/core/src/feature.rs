@@ -136,6 +136,18 @@ pub enum Feature {
     MoveRules,
     /// A parent can wait for the room that its children need.
     RoomWaits,
+    /// A child that is retried reports to its parent again.
+    Revivals,
+    /// A dead task can be retried from one of its steps.
+    RetriesFromSteps,
+    /// A task can start over with a new payload.
+    StartOver,
+    /// A recorded step starts the backoff of its task again.
+    BackoffResets,
+    /// A cancellation can enqueue a failure task, and records outlast their task for failure tasks.
+    CancelHandlers,
+    /// A record can have a digest, or be a note.
+    RecordDetails,
 }
 
 impl Feature {
@@ -197,7 +209,13 @@ impl Feature {
             | Self::DeletedBuckets
             | Self::DurableReturns
             | Self::MoveRules
-            | Self::RoomWaits => 4,
+            | Self::RoomWaits
+            | Self::Revivals
+            | Self::RetriesFromSteps
+            | Self::StartOver
+            | Self::BackoffResets
+            | Self::CancelHandlers
+            | Self::RecordDetails => 4,
         }
     }
 }
@@ -260,6 +278,12 @@ impl fmt::Display for Feature {
             Self::DurableReturns => "returning a task with records to a full queue",
             Self::MoveRules => "leaving tasks with records out of a move",
             Self::RoomWaits => "waiting for room",
+            Self::Revivals => "retrying children",
+            Self::RetriesFromSteps => "a retry from a step",
+            Self::StartOver => "starting over",
+            Self::BackoffResets => "resetting the backoff",
+            Self::CancelHandlers => "a failure task for a cancellation",
+            Self::RecordDetails => "a digest or a note in a record",
             Self::Spilling => "keeping errors on disk",
             Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })

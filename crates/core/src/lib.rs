@@ -32,8 +32,8 @@
 //!   of a registered worker end with its session.
 //! - **I13** Each firing of a schedule takes effect once: the entry that enqueues its task also
 //!   sets the next firing.
-//! - **I14** Records never change, each child gives its parent one outcome, and no task waits for a
-//!   total that it has reached.
+//! - **I14** Records never change, each start or revival of a child gives one outcome to the life of
+//!   the parent that started it, and no task waits for a total that it has reached.
 //!
 //! Payloads, results, reports, records and long errors pass through to the disk. The leader
 //! handles waiting requests and timers outside this crate, by reacting to [`Effect`]s.

@@ -69,6 +69,8 @@ pub struct Machine {
     /// task succeeded.
     ended: BTreeMap<TaskId, bool>,
     leftovers: BTreeMap<(bool, u64), LeftoverRow>,
+    /// The records of removed tasks that failure tasks still read, with the same keys.
+    kept_records: BTreeMap<(bool, u64), LeftoverRow>,
     leaders: Leaders,
     schedules: Schedules,
     api_keys: ApiKeys,
@@ -107,6 +109,7 @@ impl Default for Machine {
             idempotency: IdempotencyCache::default(),
             ended: BTreeMap::new(),
             leftovers: BTreeMap::new(),
+            kept_records: BTreeMap::new(),
             leaders: Leaders::default(),
             schedules: Schedules::default(),
             api_keys: ApiKeys::default(),
@@ -131,6 +134,7 @@ impl PartialEq for Machine {
             idempotency,
             ended,
             leftovers,
+            kept_records,
             leaders,
             schedules,
             api_keys,
@@ -148,6 +152,7 @@ impl PartialEq for Machine {
             && *idempotency == other.idempotency
             && *ended == other.ended
             && *leftovers == other.leftovers
+            && *kept_records == other.kept_records
             && *leaders == other.leaders
             && *schedules == other.schedules
             && *api_keys == other.api_keys

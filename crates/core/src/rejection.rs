@@ -12,7 +12,7 @@ pub use capacity::{
     Deferred, TableFull, TooManyApiKeys, TooManyKeys, TooManyLimits, TooManyQueues,
     TooManySchedules, TooManyWorkers,
 };
-pub use record::{KeyNotOwned, RecordsFull};
+pub use record::{KeyNotOwned, RecordsFull, TaskBusy};
 
 /// The reason why a command was rejected, and what the client can do.
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -108,6 +108,9 @@ pub enum Rejection {
     /// No task owns the unique key: enqueue it first.
     #[prost(message, tag = "33")]
     KeyNotOwned(KeyNotOwned),
+    /// The task cannot be retried at this moment: try again.
+    #[prost(message, tag = "34")]
+    TaskBusy(TaskBusy),
 }
 
 /// The queue does not exist.

@@ -27,7 +27,7 @@ pub use past::{Moved, PastLeases, ReplacedError, StoredDeath};
 pub use queue::{
     KeyBucketRow, KeyTurnRow, LimitRow, OldKeyRules, PacedMove, QueueRow, ReleasedLockRow, Retiming,
 };
-pub use record::{Durable, LeftoverRow, RecordRow};
+pub use record::{Durable, LeftoverRow, Life, RecordRow, RecordSpan};
 pub use schedule::{Run, ScheduleRow, Skip, SkipReason};
 pub(crate) use spilled::HISTORY_SLOTS;
 pub use spilled::{ErrorKey, SpilledError, history_slots};

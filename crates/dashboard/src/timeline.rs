@@ -3,7 +3,7 @@
 
 mod fold;
 
-use ferry_api::{RecordList, TaskDocument, TaskState, Wake};
+use ferry_api::{RecordDocument, RecordList, TaskDocument, TaskState, Wake};
 use ferry_types::limits::DELAY_MAX;
 use ferry_types::{TaskId, Timestamp};
 use minijinja::value::Serde;
@@ -44,6 +44,8 @@ pub struct Row {
     pub method: &'static str,
     /// The name, with a number from its second use on.
     pub name: String,
+    /// The name and the occurrence for a retry from this step. A signal has none.
+    pub step: Option<(String, u32)>,
     /// How it has ended, or `waiting`.
     pub state: &'static str,
     /// The time of its start.
@@ -72,7 +74,9 @@ impl Timeline {
     /// Folds the records of a task into at most `rows_max` rows.
     pub fn new(task: &TaskDocument, list: &RecordList, rows_max: usize) -> Self {
         let now = task.finished_at.unwrap_or_else(|| now().max(list.now));
-        let mut rows = Records::new(&list.records, task, now).rows();
+        let valid = RecordDocument::without_void(list.records.clone());
+        let valid: Vec<_> = valid.into_iter().map(|(_, record)| record).collect();
+        let mut rows = Records::new(&valid, task, now).rows();
         let start = rows.iter().map(|row| row.times[0]).min().unwrap_or(now);
         let length = millis(start, rows.iter().map(|row| row.times[1]).max().unwrap_or(now));
         let mut signals = Vec::new();

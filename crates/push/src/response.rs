@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use ferry_api::{
-    AckRequest, InvalidField, NackRequest, ReleaseRequest, Report, Wake, payload_check,
+    AckRequest, InvalidField, NackRequest, ReleaseRequest, Report, StartOver, Wake, payload_check,
 };
 use ferry_client::worker::{Outcome, RunningTask};
 use ferry_types::limits::{ERROR_BYTES_MAX, PAYLOAD_BYTES_MAX};
@@ -37,7 +37,22 @@ pub(crate) struct Response {
 struct Release {
     delay_ms: Option<u64>,
     wake: Option<Wake>,
+    start_over: Option<StartOver>,
     report: Option<Report>,
+}
+
+impl Release {
+    fn outcome(self, task: &RunningTask) -> Result<Outcome, InvalidField> {
+        let (delay_ms, wake) = (self.delay_ms.unwrap_or(0), self.wake);
+        let release = ReleaseRequest { delay_ms, wake, ..ReleaseRequest::default() }.check()?;
+        if let Some(start_over) = self.start_over {
+            start_over.check(release)?;
+            return Ok(task.start_over(start_over));
+        }
+        let delay = Duration::from_millis(delay_ms);
+        let timeout = (delay_ms > 0).then_some(delay);
+        Ok(wake.map_or_else(|| task.snooze(delay), |wake| task.suspend(timeout, wake)))
+    }
 }
 
 impl Response {
@@ -82,17 +97,8 @@ impl Response {
                 (nack.report.take(), Outcome::Failed(nack.check().map_err(text)?))
             }
             b"release" => {
-                let Release { delay_ms, wake, report } = self.parse()?;
-                let delay_ms = delay_ms.unwrap_or(0);
-                ReleaseRequest { delay_ms, wake, ..ReleaseRequest::default() }
-                    .check()
-                    .map_err(text)?;
-                let delay = Duration::from_millis(delay_ms);
-                let timeout = (delay_ms > 0).then_some(delay);
-                (
-                    report,
-                    wake.map_or_else(|| task.snooze(delay), |wake| task.suspend(timeout, wake)),
-                )
+                let mut release = self.parse::<Release>()?;
+                (release.report.take(), release.outcome(task).map_err(text)?)
             }
             _ => return Err("it must be ack, nack or release".into()),
         };

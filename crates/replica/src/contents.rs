@@ -40,9 +40,9 @@ impl Replica {
     pub fn records(
         &self,
         task: TaskId,
-        count: u32,
+        span: ferry_core::row::RecordSpan,
     ) -> Result<Option<Vec<ferry_core::command::Record>>, StoreError> {
-        self.inner.fail_stop.check_read(self.inner.state.records(task, count))
+        self.inner.fail_stop.check_read(self.inner.state.records(task, span))
     }
 
     /// Returns the events of the entries after `after`, in order and with real times. Stops when

@@ -150,9 +150,9 @@ impl StoredCluster {
     /// The copy of the source cannot be read.
     pub fn records(&self, id: TaskId) -> Result<Option<Vec<RecordDocument>>, OfflineError> {
         let OpenedState { machine, state, .. } = &self.opened;
-        let Some(count) = machine.records_of_task(id) else { return Ok(None) };
+        let Some(span) = machine.record_span(id) else { return Ok(None) };
         let document = |record| translate::record_document(record, machine.time_offset());
-        Ok(state.records(id, count)?.map(|all| all.into_iter().map(document).collect()))
+        Ok(state.records(id, span)?.map(|all| all.into_iter().map(document).collect()))
     }
 
     fn document(&self, view: TaskView) -> Result<TaskDocument, OfflineError> {

@@ -130,6 +130,9 @@ fn leases() -> Rows {
         ("Size of the records of a task, as JSON", bytes(RECORDS_BYTES_MAX as usize)),
         ("Signals among these records", count((RECORDS_MAX / SIGNALS_PART) as usize)),
         ("Size of these signals", bytes((RECORDS_BYTES_MAX / SIGNALS_PART) as usize)),
+        ("Further records for notes, such as the order of steps", count(NOTES_MAX as usize)),
+        ("Size of these notes", bytes(NOTES_BYTES_MAX as usize)),
+        ("`digest` of a record", bytes(RECORD_DIGEST_BYTES_MAX)),
         (
             "Size that each record counts beside its name and value",
             bytes(RECORD_BASE_BYTES as usize),
@@ -192,7 +195,10 @@ fn workflows() -> Rows {
         ("Dependencies in a workflow, over all its tasks", count(WORKFLOW_DEPENDENCIES_MAX)),
         ("`name` of a workflow", bytes(WORKFLOW_NAME_BYTES_MAX)),
         ("Payload of the failure task of a workflow", bytes(FAILURE_PAYLOAD_BYTES_MAX)),
-        ("`type` of a task with `on_failure`", bytes(LABEL_VALUE_BYTES_MAX - FAILURE_SUFFIX.len())),
+        (
+            "`type` of a task with `on_failure` or `on_cancel`",
+            bytes(LABEL_VALUE_BYTES_MAX - FAILURE_SUFFIX.len()),
+        ),
         ("`ref` of a task in a workflow", characters(TaskRef::BYTES_MAX)),
         ("Operations in a transaction", count(OPERATIONS_MAX)),
     ]

@@ -16,6 +16,8 @@ mod tasks {
     mod cancel;
     mod dead_tasks;
     mod dependencies;
+    mod durable;
+    mod durable_retries;
     mod events;
     mod find;
     mod history;

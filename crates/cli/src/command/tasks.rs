@@ -128,7 +128,7 @@ enum Action {
     /// Cancel tasks; their workers are notified when they next extend or settle the lease
     Cancel(OneOrMany),
     /// Make dead tasks ready again and reset their attempts
-    Retry(OneOrMany),
+    Retry(durable::Retry),
     /// Make scheduled or retrying tasks ready immediately
     RunNow(OneOrMany),
     /// Delete tasks that are not leased
@@ -218,9 +218,7 @@ impl Tasks {
             Some(Action::Cancel(tasks)) => {
                 tasks.run(global, |task| client.cancel(task), TaskAction::Cancel).await
             }
-            Some(Action::Retry(tasks)) => {
-                tasks.run(global, |task| client.retry(task), TaskAction::Retry).await
-            }
+            Some(Action::Retry(retry)) => retry.run(&client, global).await,
             Some(Action::RunNow(tasks)) => {
                 tasks.run(global, |task| client.run_now(task), TaskAction::RunNow).await
             }

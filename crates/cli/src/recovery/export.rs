@@ -10,7 +10,7 @@ use ferry_api::{
 use ferry_client::{Client, Error};
 use ferry_server::offline::StoredCluster;
 use ferry_types::limits::PAGE_MAX;
-use ferry_types::{QueueName, TaskId, WorkflowId};
+use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -32,7 +32,8 @@ use crate::output;
 const AHEAD_MAX: usize = 32;
 
 /// A running request for the records of a task.
-type RecordsRequest = JoinHandle<Result<Document<RecordList>, Error>>;
+type RecordsRequest = JoinHandle<Result<FetchedRecords, Error>>;
+type FetchedRecords = (Document<RecordList>, Option<Document<TaskDocument>>);
 
 /// Write tasks as JSON Lines, from a cluster, a backup or a stopped node
 #[derive(Debug, Args)]
@@ -136,8 +137,8 @@ async fn write_tasks(
             let Some(task) = first.and_then(|pages| pages.tasks.pop_front()) else { break };
             ahead.push_back((origin.request_records(&task), task));
         }
-        let Some((request, task)) = ahead.pop_front() else { break };
-        let records = origin.records(&task, request).await?;
+        let Some((request, mut task)) = ahead.pop_front() else { break };
+        let records = origin.records(&mut task, request).await?;
         // The task was removed after its page was read.
         if has_records(&task) && records.is_none() {
             continue;
@@ -170,6 +171,24 @@ async fn write_tasks(
 /// Returns true if the line of a task needs its records.
 fn has_records(task: &TaskDocument) -> bool {
     task.records > 0 && lines::is_imported(task.state)
+}
+
+/// Returns the records of a task, and the task if it has started over since `enqueued_at`. The payload
+/// of one life must not get the records of another.
+async fn fetch_records(
+    client: Client,
+    id: TaskId,
+    mut enqueued_at: Timestamp,
+) -> Result<FetchedRecords, Error> {
+    let mut has_started_over = false;
+    loop {
+        let list = fetch(client.task_records(id)).await?;
+        let task = fetch(client.task(id)).await?;
+        if task.enqueued_at == enqueued_at {
+            return Ok((list, has_started_over.then_some(task)));
+        }
+        (enqueued_at, has_started_over) = (task.enqueued_at, true);
+    }
 }
 
 impl Origin {
@@ -206,13 +225,15 @@ impl Origin {
 
     fn request_records(&self, task: &TaskDocument) -> Option<RecordsRequest> {
         let Self::Cluster(client) = self else { return None };
-        has_records(task).then(|| tokio::spawn(fetch(client.task_records(task.id))))
+        has_records(task)
+            .then(|| tokio::spawn(fetch_records(client.clone(), task.id, task.enqueued_at)))
     }
 
-    /// Returns the list of records, unless the task needs none or is gone.
+    /// Returns the list of records, unless the task needs none or is gone. Updates a task that has
+    /// started over.
     async fn records(
         &self,
-        task: &TaskDocument,
+        task: &mut Document<TaskDocument>,
         request: Option<RecordsRequest>,
     ) -> Result<Option<Box<RawValue>>, Failure> {
         if let Self::Stored { cluster, .. } = self
@@ -224,7 +245,13 @@ impl Origin {
         let Some(request) = request else { return Ok(None) };
         match request.await.expect("a request does not panic") {
             Err(Error::Refused(problem)) if problem.code == Code::TaskNotFound => Ok(None),
-            list => Ok(list?.fields().get("records").map(RawValue::to_owned)),
+            fetched => {
+                let (list, newer) = fetched?;
+                if let Some(newer) = newer {
+                    *task = newer;
+                }
+                Ok(list.fields().get("records").map(RawValue::to_owned))
+            }
         }
     }
 

@@ -109,6 +109,9 @@ pub struct TaskOptions {
     /// True to enqueue a failure task when the task dies or expires.
     #[prost(bool, tag = "18")]
     pub on_failure: bool,
+    /// True to enqueue a failure task when the task is cancelled and has no lease.
+    #[prost(bool, tag = "19")]
+    pub on_cancel: bool,
 }
 
 /// Limits of the attempts of a task. If one is missing, that of the queue applies.

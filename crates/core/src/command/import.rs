@@ -1,5 +1,5 @@
 use super::{Record, Wake, WorkflowOptions, WorkflowTask};
-use crate::row::ErrorKey;
+use crate::row::{ErrorKey, RecordSpan};
 
 /// Adds exported tasks, except those that the cluster already has: all of them or none.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -55,7 +55,7 @@ pub struct FailedTask {
     /// Its id, or 0 after an import, because ids differ between clusters.
     #[prost(uint64, tag = "1")]
     pub task: u64,
-    /// True if it has expired, false if it has died.
+    /// True if it has expired.
     #[prost(bool, tag = "2")]
     pub expired: bool,
     /// Number of its attempts.
@@ -73,6 +73,12 @@ pub struct FailedTask {
     /// Replaces `error` in a stored task, if that has its own row. Ignored in an import.
     #[prost(message, optional, tag = "7")]
     pub error_key: Option<ErrorKey>,
+    /// True if it was cancelled.
+    #[prost(bool, tag = "8")]
+    pub cancelled: bool,
+    /// Its records at that time, if it had any. They stay on disk. Ignored in an import.
+    #[prost(message, optional, tag = "9")]
+    pub records: Option<RecordSpan>,
 }
 
 /// The past of an imported dead letter.

@@ -1,10 +1,12 @@
 //! The feature that each command needs.
 
+use ferry_types::record_names;
+
 use super::Feature;
 use crate::Command;
 use crate::command::{
-    Action, Dequeue, ImportedTask, NewTask, Rate, Settle, Settlement, Step, TaskAction, UniqueEnd,
-    WorkflowOptions,
+    Action, Dequeue, ImportedTask, NewTask, Rate, Record, Settle, Settlement, TaskAction,
+    UniqueEnd, WorkflowOptions,
 };
 
 impl Command {
@@ -14,7 +16,31 @@ impl Command {
     /// The list must be complete from level 2 on, which `tests/golden.rs` checks. No cluster writes
     /// entries below level 1.
     pub fn feature(&self) -> Option<Feature> {
-        self.feature_of_tasks().or_else(|| self.own_feature())
+        highest([self.own_feature(), self.feature_of_tasks()])
+    }
+
+    /// Removes the parts of new records that need [`Feature::RecordDetails`], unless `level` returns
+    /// one that has it. A record that makes others void keeps them, because older nodes would ignore it.
+    pub fn fit_records_to(&mut self, level: impl Fn() -> u32) {
+        let fit = |record: &mut Record| {
+            if has_details(record)
+                && record.name != record_names::VOID
+                && level() < Feature::RecordDetails.level()
+            {
+                (record.digest, record.is_note) = (String::new(), false);
+            }
+        };
+        if let Self::Import(import) = self {
+            import.tasks.iter_mut().flat_map(|it| &mut it.records).for_each(fit);
+        } else if let Self::Dequeue(Dequeue { settle: items, .. })
+        | Self::Settle(Settle { items }) = self
+        {
+            for item in items {
+                if let Some(Action::Extend(extend)) = &mut item.action {
+                    extend.records.iter_mut().for_each(fit);
+                }
+            }
+        }
     }
 
     /// Returns the feature that the options of new tasks and workflows need.
@@ -24,21 +50,18 @@ impl Command {
             options?.on_failure.as_ref().map(|_| Feature::FailureTasks)
         };
         match self {
-            Self::Enqueue(enqueue) => enqueue.tasks.iter().find_map(of_task),
+            Self::Enqueue(enqueue) => highest(enqueue.tasks.iter().map(of_task)),
+            Self::StartChildren(start) => highest(start.enqueue.tasks.iter().map(of_task)),
             Self::PutSchedule(put) => of_task(&put.settings.task),
-            Self::Transact(all) => {
-                all.operations.iter().find_map(|operation| match &operation.step {
-                    Some(Step::Enqueue(enqueue)) => enqueue.tasks.iter().find_map(of_task),
-                    _ => None,
-                })
+            Self::Transact(all) => highest(all.enqueues().flat_map(|it| &it.tasks).map(of_task)),
+            Self::SubmitWorkflow(submit) => {
+                let tasks = submit.tasks.iter().map(|it| of_task(&it.task));
+                highest(tasks.chain([of_workflow(submit.options.as_deref())]))
             }
-            Self::SubmitWorkflow(submit) => of_workflow(submit.options.as_deref())
-                .or_else(|| submit.tasks.iter().find_map(|it| of_task(&it.task))),
-            Self::Import(import) if import.tasks.iter().any(|it| it.failed.is_some()) => {
-                Some(Feature::FailureTasks)
+            Self::Import(import) => {
+                let tasks = import.tasks.iter().map(of_imported);
+                highest(tasks.chain([of_workflow(import.workflow_options.as_deref())]))
             }
-            Self::Import(import) => of_workflow(import.workflow_options.as_deref())
-                .or_else(|| import.tasks.iter().find_map(|it| of_task(&it.task.task))),
             _ => None,
         }
     }
@@ -54,6 +77,14 @@ impl Command {
                 ) =>
             {
                 Some(Feature::RoomWaits)
+            }
+            Self::RetryChildren(_) => Some(Feature::Revivals),
+            Self::RetryFrom(_) => Some(Feature::RetriesFromSteps),
+            Self::StartOver(_) => Some(Feature::StartOver),
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().flat_map(Settlement::records).any(has_details) =>
+            {
+                Some(Feature::RecordDetails)
             }
             Self::Signal(_) | Self::StartChildren(_) => Some(Feature::Records),
             Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
@@ -167,8 +198,28 @@ impl Command {
     }
 }
 
+fn highest(features: impl IntoIterator<Item = Option<Feature>>) -> Option<Feature> {
+    features.into_iter().flatten().max_by_key(|feature| feature.level())
+}
+
+fn of_imported(imported: &ImportedTask) -> Option<Feature> {
+    let failed = imported.failed.as_ref().map(|failed| match failed.cancelled {
+        true => Feature::CancelHandlers,
+        false => Feature::FailureTasks,
+    });
+    let records = imported.records.iter().any(has_details).then_some(Feature::RecordDetails);
+    highest([of_task(&imported.task.task), failed, records])
+}
+
+const fn has_details(record: &Record) -> bool {
+    record.is_note || !record.digest.is_empty()
+}
+
 fn of_task(NewTask { options, .. }: &NewTask) -> Option<Feature> {
     let ends = options.unique.as_ref().is_some_and(|unique| unique.ends() != UniqueEnd::Unset);
+    if options.on_cancel {
+        return Some(Feature::CancelHandlers);
+    }
     options.on_failure.then_some(Feature::FailureTasks).or(ends.then_some(Feature::UniqueEnds))
 }
 

@@ -165,12 +165,14 @@ impl Machine {
             return Ok(());
         };
         let children = self.tasks.children_of(id).count();
+        let awaited = self.tasks.children_of(id).filter(|it| task.takes_outcome_of(*it)).count();
         let is_abandoned =
             matches!(task.state(), TaskState::Cancelled { .. } | TaskState::Expired { .. });
         let is_valid = durable.fits()
+            && (task.life().ignored..=durable.records).contains(&task.life().inherited)
             && !task.is_woken()
             && (task.is_unfinished() || !durable.owes_outcome)
-            && (!task.takes_records() || children == durable.unfinished_children() as usize)
+            && (!task.takes_records() || awaited == durable.unfinished_children() as usize)
             && (!is_abandoned || children == 0 || self.leftovers.contains_key(&(false, id.get())));
         if is_valid { Ok(()) } else { Err("does not match its records".into()) }
     }

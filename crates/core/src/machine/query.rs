@@ -1,5 +1,6 @@
 //! Read-only queries for other crates.
 
+mod records;
 mod schedules;
 mod workflows;
 
@@ -36,11 +37,6 @@ impl Machine {
     /// Returns the place of a task's last error, if that is spilled.
     pub fn error_key(&self, id: TaskId) -> Option<ErrorKey> {
         Some(self.known_task(id)?.spilled_error()?.key(id.get()))
-    }
-
-    /// Returns the number of records of a task.
-    pub fn records_of_task(&self, id: TaskId) -> Option<u32> {
-        Some(self.known_task(id)?.durable().map_or(0, |durable| durable.records))
     }
 
     /// Checks that a lease is the current one of its task.
@@ -187,7 +183,7 @@ impl Machine {
             paused: queue.paused,
             counts: queue.counts(),
             bytes: self.bytes(queue.size()),
-            oldest_ready_at: oldest_ready.map(|task| self.aged(task.enqueued_at)),
+            oldest_ready_at: oldest_ready.map(|task| self.aged(task.began_at())),
             enqueued_recently,
             acked_recently,
             totals: stats.map(|stats| stats.totals).unwrap_or_default(),
@@ -212,7 +208,7 @@ impl Machine {
                 number,
                 totals: self.stats.get(&number).map(|stats| stats.totals).unwrap_or_default(),
                 counts: queue.counts(),
-                oldest_ready_at: oldest_ready.map(|task| self.aged(task.enqueued_at)),
+                oldest_ready_at: oldest_ready.map(|task| self.aged(task.began_at())),
             }
         };
         self.queues.active_after(after).take(limit).map(load).collect()

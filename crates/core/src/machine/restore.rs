@@ -207,7 +207,7 @@ impl RestoreBuilder {
         self.api_keys.into_iter().try_for_each(|row| machine.restore_api_key(row))?;
         self.audits.iter().for_each(|(number, name)| machine.audit_log.restore(name, *number));
         self.failures.into_iter().try_for_each(|row| machine.restore_failure(row))?;
-        machine.leftovers = self.leftovers.into_iter().map(|row| (row.key(), row)).collect();
+        self.leftovers.into_iter().for_each(|row| machine.add_leftover(row));
         machine.leaders = Leaders::from_row(&leaders);
         Ok(machine)
     }

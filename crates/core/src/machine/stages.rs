@@ -62,7 +62,9 @@ impl Machine {
         // No task borrows at the depth of another in its batch, which would use up the room of that depth.
         let stages = transact.acked().filter_map(|id| self.stage(TaskId::new(id)));
         let stage = stages.min_by_key(|it| it.depth)?;
-        let weight = |it: &NewTask| weight(it.options.on_failure, it.options.locks.len());
+        let weight = |it: &NewTask| {
+            weight(it.options.on_failure || it.options.on_cancel, it.options.locks.len())
+        };
         let tasks = transact.enqueues().flat_map(|it| &it.tasks).map(weight).sum();
         (tasks > self.acked_weight(transact)).then_some(Loan { stage, tasks })
     }

@@ -38,6 +38,7 @@ impl fmt::Display for Rejection {
             Self::KeyNotOwned(KeyNotOwned { unique }) => {
                 write!(out, "no task of the queue has the unique key {unique}")
             }
+            Self::TaskBusy(busy) => write!(out, "another worker has taken the task t{}", busy.task),
             Self::Deferred(Deferred {}) => write!(out, "the entry has no room for the command"),
             Self::TableFull(TableFull { table, limit }) => {
                 write!(out, "the {table} of the cluster already use the maximum of {limit} bytes")

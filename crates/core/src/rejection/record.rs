@@ -18,3 +18,11 @@ pub struct KeyNotOwned {
     #[prost(string, tag = "1")]
     pub unique: String,
 }
+
+/// A dead letter is leased, or a dead task has run since its records were read.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct TaskBusy {
+    /// Id of the task.
+    #[prost(uint64, tag = "1")]
+    pub task: u64,
+}

@@ -1,6 +1,6 @@
 //! The parts of a task row that describe its earlier queues and leases.
 
-use super::SpilledError;
+use super::{Life, SpilledError};
 use crate::command::OnLoss;
 
 /// The past of a task in other queues.
@@ -78,4 +78,10 @@ pub struct PastLeases {
     /// Set if the task has yielded: an id that no task has, and that orders it in place of its own.
     #[prost(uint64, optional, tag = "7")]
     pub place: Option<u64>,
+    /// Number of failed attempts before the last recorded step. The backoff ignores them.
+    #[prost(uint32, tag = "8")]
+    pub overcome_failures: u32,
+    /// Set if the task has started over.
+    #[prost(message, optional, tag = "9")]
+    pub life: Option<Life>,
 }

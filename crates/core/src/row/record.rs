@@ -1,7 +1,10 @@
 //! The records of tasks.
 
-use ferry_types::limits::{RECORD_BASE_BYTES, RECORDS_BYTES_MAX, RECORDS_MAX, SIGNALS_PART};
+use ferry_types::limits::{
+    NOTES_BYTES_MAX, NOTES_MAX, RECORD_BASE_BYTES, RECORDS_BYTES_MAX, RECORDS_MAX, SIGNALS_PART,
+};
 
+use super::TaskRow;
 use crate::command::{Pipeline, Record, RecordKind, RoomWait, Stage, Wake};
 
 /// A record of a task. Only on disk.
@@ -10,7 +13,7 @@ pub struct RecordRow {
     /// Id of the task.
     #[prost(uint64, tag = "1")]
     pub task: u64,
-    /// Position in its list, from 0.
+    /// Counts from 0, also across new beginnings of the task, and wraps around.
     #[prost(uint32, tag = "2")]
     pub number: u32,
     /// The record.
@@ -51,7 +54,7 @@ pub struct Durable {
     /// Number among the children of the parent.
     #[prost(uint32, tag = "10")]
     pub child: u32,
-    /// True until the task first ends, if it has a parent.
+    /// True from the start or revival of a child until it ends.
     #[prost(bool, tag = "11")]
     pub owes_outcome: bool,
     /// Set if its last wait was for room.
@@ -66,6 +69,12 @@ pub struct Durable {
     /// The pipeline of that loan. Without a debtor, the task has one of its places.
     #[prost(message, optional, tag = "15")]
     pub pipeline: Option<Pipeline>,
+    /// Number of notes among the records.
+    #[prost(uint32, tag = "16")]
+    pub notes: u32,
+    /// Size of these.
+    #[prost(uint32, tag = "17")]
+    pub note_bytes: u32,
 }
 
 impl Durable {
@@ -81,7 +90,26 @@ impl Durable {
             self.signals += 1;
             self.signal_bytes += bytes;
         }
+        if record.is_note {
+            self.notes += 1;
+            self.note_bytes += bytes;
+        }
         self
+    }
+
+    /// Returns the counts without children, and without the first records, which `dropped` counts.
+    pub(crate) fn without(self, dropped: &Self) -> Option<Self> {
+        Some(Self {
+            records: self.records.checked_sub(dropped.records)?,
+            bytes: self.bytes.checked_sub(dropped.bytes)?,
+            signals: self.signals.checked_sub(dropped.signals)?,
+            signal_bytes: self.signal_bytes.checked_sub(dropped.signal_bytes)?,
+            notes: self.notes.checked_sub(dropped.notes)?,
+            note_bytes: self.note_bytes.checked_sub(dropped.note_bytes)?,
+            children: 0,
+            outcomes: 0,
+            ..self
+        })
     }
 
     pub const fn unfinished_children(&self) -> u32 {
@@ -89,10 +117,11 @@ impl Durable {
     }
 
     /// Returns true if the records are within their limits, with room for each missing outcome.
-    pub const fn fits(&self) -> bool {
+    pub fn fits(&self) -> bool {
         let reserved = self.unfinished_children();
-        self.records + reserved <= RECORDS_MAX
-            && self.bytes + reserved * RECORD_BASE_BYTES <= RECORDS_BYTES_MAX
+        self.records + reserved <= RECORDS_MAX + self.notes.min(NOTES_MAX)
+            && self.bytes + reserved * RECORD_BASE_BYTES
+                <= RECORDS_BYTES_MAX + self.note_bytes.min(NOTES_BYTES_MAX)
             && self.signals_fit()
     }
 
@@ -107,7 +136,77 @@ impl Durable {
     }
 }
 
-/// Work that the end of a task has left to later entries.
+/// The time since a task last started over.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Life {
+    /// Replicated time of its beginning. It is later than that of the previous life.
+    #[prost(uint64, tag = "1")]
+    pub began_at_ms: u64,
+    /// Children with lower ids belong to earlier lives.
+    #[prost(uint64, tag = "2")]
+    pub first_child: u64,
+    /// Number of the first record.
+    #[prost(uint32, tag = "3")]
+    pub first_record: u32,
+    /// Number of records that were left at its beginning. Only the signals among them count.
+    #[prost(uint32, tag = "4")]
+    pub inherited: u32,
+    /// Number of the others, which arrived while the task was starting over.
+    #[prost(uint32, tag = "5")]
+    pub ignored: u32,
+}
+
+/// Consecutive records of a task.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct RecordSpan {
+    /// Number of the first one.
+    #[prost(uint32, tag = "1")]
+    pub first: u32,
+    /// Number of records.
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+    /// Number of first records among which only the signals count.
+    #[prost(uint32, tag = "3")]
+    pub inherited: u32,
+}
+
+impl RecordSpan {
+    pub(crate) fn new(durable: Option<&Durable>, life: Life) -> Self {
+        let count = durable.map_or(0, |it| it.records);
+        Self { first: life.first_record, count, inherited: life.inherited }
+    }
+
+    pub const fn number(self, position: u32) -> u32 {
+        self.first.wrapping_add(position)
+    }
+
+    pub fn numbers(self) -> impl ExactSizeIterator<Item = u32> + Clone {
+        (0..self.count).map(move |position| self.number(position))
+    }
+
+    /// Returns those of its records that count.
+    pub fn select(self, records: Vec<Record>) -> Vec<Record> {
+        let counts =
+            |at, record: &Record| at >= self.inherited || record.kind() == RecordKind::Signal;
+        (0..)
+            .zip(records)
+            .filter_map(|(at, record)| counts(at, &record).then_some(record))
+            .collect()
+    }
+}
+
+impl TaskRow {
+    /// Returns the default unless the task has started over.
+    pub fn life(&self) -> Life {
+        self.past_leases.as_ref().and_then(|past| past.life).unwrap_or_default()
+    }
+
+    pub fn record_span(&self) -> RecordSpan {
+        RecordSpan::new(self.durable.as_deref(), self.life())
+    }
+}
+
+/// Work that the end of a task has left to later entries. Records wait for the failure tasks that read them.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LeftoverRow {
     /// Id of the task, which may be removed.
@@ -116,6 +215,9 @@ pub struct LeftoverRow {
     /// Number of its records that are not deleted yet, or 0 if its children must be cancelled.
     #[prost(uint32, tag = "2")]
     pub records: u32,
+    /// Number of the first of these records.
+    #[prost(uint32, tag = "3")]
+    pub first: u32,
 }
 
 impl LeftoverRow {

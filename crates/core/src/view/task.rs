@@ -22,6 +22,7 @@ pub struct TaskView {
     pub payload_bytes: u64,
     pub payload_is_bytes: bool,
     pub has_report: bool,
+    /// The enqueue, or the time at which the task last started over.
     pub enqueued_at: Timestamp,
     pub run_at: Option<Timestamp>,
     pub started_at: Option<Timestamp>,
@@ -29,6 +30,8 @@ pub struct TaskView {
     pub first_started_at: Option<Timestamp>,
     pub moved: Option<Box<Moved>>,
     pub failed: Option<Box<FailedTask>>,
+    /// Number of the records that count.
+    pub records: u32,
     pub durable: Option<Box<Durable>>,
     /// True if the task is leased, and dead if this attempt fails.
     pub is_last_attempt: bool,
@@ -61,6 +64,7 @@ impl TaskView {
     pub fn new(queue: QueueName, row: TaskRow) -> Self {
         let id = TaskId::new(row.id);
         let state = row.state();
+        let life = row.life();
         let priority = u8::try_from(row.priority).ok().and_then(Priority::new);
         // Its time is only a last resort, which an export must not take to another cluster.
         let waits_for_room = matches!(state, StateName::Scheduled | StateName::Retrying)
@@ -77,12 +81,13 @@ impl TaskView {
             payload_bytes: row.payload_bytes,
             payload_is_bytes: row.payload_is_bytes,
             has_report: row.has_report,
-            enqueued_at: Timestamp::from_millis(row.enqueued_at_ms),
+            enqueued_at: Timestamp::from_millis(row.enqueued_at_ms.max(life.began_at_ms)),
             run_at: row.run_at_ms.filter(|_| !waits_for_room).map(Timestamp::from_millis),
             started_at: row.started_at_ms.map(Timestamp::from_millis),
             first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),
             moved: row.moved,
             failed: row.failed,
+            records: row.durable.as_ref().map_or(0, |it| it.records - life.ignored),
             durable: row.durable,
             is_last_attempt: false,
             payload_token: row.past_leases.map_or(0, |past| past.payload_token),

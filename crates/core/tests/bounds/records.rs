@@ -11,7 +11,7 @@ use crate::Node;
 use crate::commands::{append, batch, children, enqueue, settle, task, transact, unique, wait};
 
 /// Leases a task that fills its queue, which keeps no finished tasks.
-fn parent() -> (Node, Lease) {
+pub(crate) fn parent() -> (Node, Lease) {
     let mut node = Node::new();
     let settings = QueueSettings {
         max_tasks: Some(1),
@@ -34,11 +34,11 @@ fn replace() -> Command {
     enqueue("q", [task(|it| it.unique = unique(1, OnConflict::Replace))])
 }
 
-fn start(lease: Lease, count: usize) -> Command {
+pub(crate) fn start(lease: Lease, count: usize) -> Command {
     children(lease, batch("q", vec![NewTask::default(); count]))
 }
 
-fn signal(bytes: usize) -> Command {
+pub(crate) fn signal(bytes: usize) -> Command {
     Command::Signal(Box::new(Signal {
         task: 1,
         value: vec![b'1'; bytes].into(),
@@ -46,7 +46,7 @@ fn signal(bytes: usize) -> Command {
     }))
 }
 
-fn ack(leases: &[Lease], bytes: usize) -> Command {
+pub(crate) fn ack(leases: &[Lease], bytes: usize) -> Command {
     settle(leases, &Action::Ack(Ack { result: vec![b'1'; bytes].into(), late: false }))
 }
 
@@ -116,7 +116,7 @@ fn full_records_stay_and_have_room_for_each_outcome() {
     assert!(matches!(node.run(start(lease, 1)), Err(Rejection::RecordsFull(it)) if !it.signals));
     let leases = node.lease("q");
     node.accept(ack(&leases, PAYLOAD_BYTES_MAX));
-    let last = node.checked.records(1)[RECORDS_MAX as usize - 2..].iter();
+    let last = node.checked.records(1).into_iter().skip(RECORDS_MAX as usize - 2);
     assert!(
         last.map(|it| (it.value.len(), it.omitted)).eq([(PAYLOAD_BYTES_MAX, false), (0, true)])
     );

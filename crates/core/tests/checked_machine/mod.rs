@@ -2,12 +2,14 @@
 //! effects, and that the stored rows restore the same state.
 
 mod events;
+mod records;
 mod spilled;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ferry_core::command::{Record, RecordKind, StartOver};
 use ferry_core::row::{AuditRow, ReportRow};
 use ferry_core::{Applied, Availability, Change, Effect, Entry, Machine, WorkerView};
 use ferry_types::{LogIndex, TaskId};
@@ -80,8 +82,32 @@ impl CheckedMachine {
     }
 
     #[allow(dead_code, reason = "only some of the tests that include this module use it")]
-    pub(crate) fn records(&self, task: u64) -> &[ferry_core::command::Record] {
-        self.stored.records.get(&task).map_or(&[], Vec::as_slice)
+    pub(crate) fn records(&self, task: u64) -> Vec<Record> {
+        match self.stored.tasks.get(&TaskId::new(task)).map(|row| row.record_span()) {
+            Some(span) => span.select(self.stored.read_records(task, span)),
+            None => self
+                .stored
+                .records
+                .get(&task)
+                .into_iter()
+                .flat_map(|it| it.values().cloned())
+                .collect(),
+        }
+    }
+
+    /// Returns the command that a leader would propose now. It drops the first `taken` signals.
+    #[allow(dead_code, reason = "only some of the tests that include this module use it")]
+    pub(crate) fn start_over(&self, task: u64, taken: usize) -> StartOver {
+        let row = &self.stored.tasks[&TaskId::new(task)];
+        let signals = self.records(task).into_iter().filter(|it| it.kind() == RecordKind::Signal);
+        StartOver {
+            task,
+            token: row.token.unwrap_or(0),
+            payload: "[2]".into(),
+            taken: Vec::new(),
+            read: Some(row.durable.as_deref().copied().unwrap_or_default()),
+            signals: signals.skip(taken).collect(),
+        }
     }
 
     /// Returns the number of rows that belong to queues and tasks.

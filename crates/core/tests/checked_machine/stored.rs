@@ -3,9 +3,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ferry_core::command::{Record, RecordKind};
 use ferry_core::row::{
-    ApiKeyRow, AuditRow, CountersRow, Durable, EndedRow, EventRow, FailureRow, IdempotencyRow,
-    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, ReleasedLockRow,
-    ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyBucketRow,
+    KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, ReleasedLockRow, ReportRow,
+    ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 use ferry_core::{Change, Machine, RestoreBuilder, StateName};
 use ferry_types::TaskId;
@@ -22,8 +22,8 @@ pub(super) struct Stored {
     pub(super) reports: BTreeMap<TaskId, ReportRow>,
     cached_replies: BTreeMap<u64, IdempotencyRow>,
     ended: BTreeMap<TaskId, EndedRow>,
-    pub(super) records: BTreeMap<u64, Vec<Record>>,
-    leftovers: BTreeMap<(bool, u64), LeftoverRow>,
+    pub(super) records: BTreeMap<u64, BTreeMap<u32, Record>>,
+    pub(super) leftovers: BTreeMap<(bool, u64), LeftoverRow>,
     pub(super) events: BTreeMap<u64, EventRow>,
     leaders: Option<LeadersRow>,
     /// The tasks whose payloads were deleted after them, with a failure task.
@@ -84,6 +84,10 @@ impl Stored {
                     (old.options.ttl_ms, old.ttl_ends_at_ms) =
                         (row.options.ttl_ms, row.ttl_ends_at_ms);
                     old.durable.clone_from(&row.durable);
+                    if let Some(new) = &row.past_leases {
+                        old.past_leases.get_or_insert_default().overcome_failures =
+                            new.overcome_failures;
+                    }
                     let death = |it: &TaskRow| it.moved.as_ref().map(|it| it.death.is_some());
                     let spills = |it: &TaskRow| (it.error_slots, it.spilled_histories, death(it));
                     self.retimed.extend((old == *row || spills(&old) != spills(row)).then_some(id));
@@ -99,6 +103,9 @@ impl Stored {
                 id.to_string()
             }
             Change::DeleteTaskButPayload(id) => {
+                // One of its several failure tasks was removed.
+                let is_left = !self.tasks.contains_key(id) && self.payloads.contains_key(id);
+                self.freed_payloads.extend(is_left.then_some(*id));
                 self.tasks.remove(id);
                 self.results.remove(id);
                 id.to_string()
@@ -139,15 +146,18 @@ impl Stored {
             Change::PutRecords(rows) => {
                 for row in rows {
                     let list = self.records.entry(row.task).or_default();
-                    assert_eq!(row.number as usize, list.len(), "a record is not appended");
-                    list.push(reencoded(row).record);
+                    let old = list.insert(row.number, reencoded(row).record);
+                    // A task that starts over moves its unused signals.
+                    assert!(
+                        old.is_none() || row.record.kind() == RecordKind::Signal,
+                        "{old:?} changes"
+                    );
                 }
                 "records".into()
             }
             Change::DeleteRecords(id, numbers) => {
                 let list = self.records.entry(id.get()).or_default();
-                assert!(list.len() <= numbers.end as usize, "records of {id} are skipped");
-                list.truncate(numbers.start as usize);
+                numbers.numbers().for_each(|number| _ = list.remove(&number));
                 format!("records {numbers:?} of {id}")
             }
             Change::PutLeftover(row) => {
@@ -328,33 +338,6 @@ impl Stored {
         let reported = self.tasks.iter().filter(|(_, row)| row.has_report).map(|(id, _)| id);
         assert!(self.reports.keys().eq(reported), "the reports do not match the tasks");
         self.check_records();
-    }
-
-    /// Checks that records match the counts of their task, or are about to be deleted.
-    fn check_records(&self) {
-        let counts = |it: Durable| {
-            (it.records, it.bytes, it.signals, it.signal_bytes, it.children, it.outcomes)
-        };
-        for (id, task) in &self.tasks {
-            let list = self.records.get(&id.get()).into_iter().flatten();
-            let durable = task.durable.as_deref().copied().unwrap_or_default();
-            assert_eq!(
-                counts(list.clone().fold(Durable::default(), Durable::with)),
-                counts(durable)
-            );
-            let ended = list.filter(|it| it.kind() == RecordKind::Outcome).map(|it| it.child);
-            assert_eq!(
-                ended.collect::<BTreeSet<_>>().len(),
-                durable.outcomes as usize,
-                "a child of {id} ends twice"
-            );
-        }
-        for (id, list) in
-            self.records.iter().filter(|(id, _)| !self.tasks.contains_key(&TaskId::new(**id)))
-        {
-            let left = self.leftovers.get(&(true, *id)).map_or(0, |row| row.records);
-            assert!(list.len() <= left as usize, "the records of t{id} stay");
-        }
     }
 }
 

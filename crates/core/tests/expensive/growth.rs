@@ -70,6 +70,7 @@ impl History {
         let job = |number| NewTask {
             delay_ms: is_delayed.into(),
             ..task(|it| {
+                it.on_cancel = on_failure != has_label;
                 (it.task_type, it.on_failure) = (Some("mail.send_welcome".into()), on_failure);
                 it.key = has_key.then(|| text(number, 16));
                 it.unique = unique(number as u64, OnConflict::Reject).filter(|_| has_key);

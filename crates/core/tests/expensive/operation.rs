@@ -3,7 +3,7 @@
 use ferry_core::Command;
 use ferry_core::command::{
     Ack, Action, Cancel, CancelWorkflow, DeleteQueue, Dequeue, Enqueue, Extend, LeaseAck, Nack,
-    OnConflict, Release, Retry, Step, TaskAction,
+    OnConflict, Release, Retry, StartOver, Step, TaskAction,
 };
 use ferry_core::reply::Lease;
 use ferry_types::limits::{DEQUEUE_QUEUES_MAX, ERROR_BYTES_MAX, OPERATIONS_MAX};
@@ -51,7 +51,8 @@ pub(crate) enum Ending {
     RolledBackAck,
     DieAndRetry,
     DieAndRedrive,
-    /// Each task appends records and waits for a child. All children end together.
+    StartOver,
+    /// Each task appends records and waits for a child. All children die, return and end together.
     Children,
 }
 
@@ -78,6 +79,7 @@ impl Operation {
             DieAndRetry,
             DieAndRedrive,
             Ending::Children,
+            Ending::StartOver,
         ]));
         let conflicts = Self::Conflicts {
             on_conflict: random.pick(&[OnConflict::Return, OnConflict::Replace]),
@@ -170,6 +172,7 @@ impl Ending {
         let commands = match self {
             Self::Ack => vec![settle(&held, &Action::Ack(Ack::default()))],
             Self::Children => return with_children(&held, driver),
+            Self::StartOver => held.iter().map(|it| start_over(it, driver)).collect(),
             Self::Nack => vec![nack(false)],
             Self::Release => vec![settle(&held, &Action::Release(Release::default()))],
             Self::Extend => vec![settle(&held, &Action::Extend(Extend::default()))],
@@ -181,15 +184,27 @@ impl Ending {
     }
 }
 
+fn start_over(&Lease { task, token, .. }: &Lease, driver: &Driver<'_>) -> Command {
+    let row = driver.machine.task_row(ferry_types::TaskId::new(task));
+    let read = row.map(|row| *row.durable.unwrap_or_default());
+    Command::StartOver(Box::new(StartOver { task, token, read, ..StartOver::default() }))
+}
+
 fn with_children(parents: &[Lease], driver: &mut Driver<'_>) {
     let start =
         |it: &Lease| [append(*it, 20, 100), children(*it, batch("children", [task(|_| {})]))];
     driver.run(parents.iter().flat_map(start).chain([wait(parents, 0, 1)]));
-    let held = leases(&driver.run([Command::Dequeue(dequeue(&["children"], None))])[0]);
+    let lease = |driver: &mut Driver<'_>| {
+        leases(&driver.run([Command::Dequeue(dequeue(&["children"], None))])[0])
+    };
+    let held = lease(driver);
     // The end of a child names its parent.
     for (child, parent) in held.iter().zip(parents) {
         let size = driver.sizes.tasks.get(&parent.task).copied().unwrap_or_default();
         driver.sizes.tasks.insert(child.task, size);
     }
+    driver.run([settle(&held, &Action::Nack(Nack { dead: true, ..Nack::default() }))]);
+    driver.run(held.iter().map(|child| Command::Retry(Retry { task: child.task })));
+    let held = lease(driver);
     driver.run([settle(&held, &Action::Ack(Ack::default()))]);
 }

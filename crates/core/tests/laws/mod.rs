@@ -55,7 +55,7 @@ fn run(history: &[Step], upgrade_at: usize, seed: u64) -> Machine {
         } else {
             options.add_to(&mut entry);
             timing.add_to(&mut entry);
-            records::add_to(&mut entry, &checked.machine, &mut random);
+            records::add_to(&mut entry, &checked, &mut random);
         }
         // A leader refuses the commands of a higher level.
         let level = |command: &Command| command.feature().map(|feature| feature.level());

@@ -70,6 +70,7 @@ impl Options {
 
     fn add_to_task(&mut self, task: &mut NewTask) {
         task.options.on_failure = self.random.bool();
+        task.options.on_cancel = self.random.bool();
         task.options.unique.iter_mut().for_each(|unique| unique.ends = self.random.i32(0..3));
     }
 
@@ -134,7 +135,10 @@ fn check_unique_key(task: &TaskView) {
 
 fn check_failure_task(task: &TaskView, all: &[TaskView], applied: &Applied) {
     let has_failed = matches!(task.state, StateName::Dead | StateName::Expired);
-    if !(has_failed && task.options.on_failure && task.moved.is_none()) {
+    let is_cancelled = task.state == StateName::Cancelled && task.lease.is_none();
+    let is_handled =
+        has_failed && task.options.on_failure || is_cancelled && task.options.on_cancel;
+    if !is_handled || task.moved.is_some() {
         return;
     }
     let handles = |it: &TaskView| {

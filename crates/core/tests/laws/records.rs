@@ -1,7 +1,7 @@
 //! Adds records and waits to entries, and checks outcomes. The checked machine has the other laws of I14.
 
 use ferry_core::command::{Action, Dequeue, Record, RecordKind, RoomWait, Settle, Wake};
-use ferry_core::{Applied, Change, Command, Entry, EventName, Machine, StateName};
+use ferry_core::{Applied, Change, Command, Entry, EventName, StateName};
 use ferry_types::TaskId;
 
 use crate::checked_machine::CheckedMachine;
@@ -9,13 +9,18 @@ use crate::checked_machine::CheckedMachine;
 static VALUE: [u8; 2 << 20] = [b'1'; 2 << 20];
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "few commands have records")]
-pub(super) fn add_to(entry: &mut Entry, machine: &Machine, random: &mut fastrand::Rng) {
+pub(super) fn add_to(entry: &mut Entry, checked: &CheckedMachine, random: &mut fastrand::Rng) {
+    let machine = &checked.machine;
     let rows = (1..machine.next_task().get()).filter_map(|id| machine.task_row(TaskId::new(id)));
     let started: Vec<_> = rows.filter(|row| row.started_at_ms.is_some()).collect();
     let leased: Vec<_> = started.iter().filter(|row| row.state() == StateName::Leased).collect();
     for command in entry.proposals.iter_mut().filter_map(|it| it.command.as_mut()) {
         let bytes = random.choice([0, 1, 1, 1, 600_000, VALUE.len() - 400]).unwrap_or_default();
-        let record = Record { value: VALUE[..bytes].into(), ..Record::default() };
+        let record = Record {
+            value: VALUE[..bytes].into(),
+            is_note: random.u8(..4) == 0,
+            ..Record::default()
+        };
         let wake =
             random.bool().then(|| Wake { signals: random.u32(0..3), outcomes: random.u32(0..3) });
         match command {
@@ -33,6 +38,26 @@ pub(super) fn add_to(entry: &mut Entry, machine: &Machine, random: &mut fastrand
                 let Some(parent) = random.choice(&leased) else { continue };
                 (start.task, start.token, start.record) =
                     (parent.id, parent.token.unwrap_or(0), record);
+            }
+            Command::RetryChildren(retry) => {
+                let failed = |id| machine.former_parent(TaskId::new(id)).map(TaskId::get);
+                let parent = leased
+                    .iter()
+                    .max_by_key(|it| started.iter().any(|row| failed(row.id) == Some(it.id)));
+                let Some(parent) = parent else { continue };
+                (retry.task, retry.token) = (parent.id, parent.token.unwrap_or(0));
+                retry.children = started.iter().map(|row| row.id).collect();
+            }
+            Command::RetryFrom(retry) => {
+                let Some(dead) = started.iter().find(|row| row.state() == StateName::Dead) else {
+                    continue;
+                };
+                (retry.task, retry.index) = (dead.id, dead.index);
+                retry.descendants = children(checked, dead.id);
+            }
+            Command::StartOver(start) => {
+                let Some(row) = random.choice(&leased) else { continue };
+                **start = checked.start_over(row.id, random.usize(..2));
             }
             Command::Import(import) => {
                 for task in import.tasks.iter_mut().take(2) {
@@ -59,6 +84,11 @@ pub(super) fn add_to(entry: &mut Entry, machine: &Machine, random: &mut fastrand
     }
 }
 
+/// Returns the ids of a task's children by their numbers.
+fn children(checked: &CheckedMachine, task: u64) -> Vec<u64> {
+    checked.records(task).iter().flat_map(|it| (it.task..).take(it.count as usize)).collect()
+}
+
 /// An outcome names its child, and has the first end and the result of that.
 pub(super) fn check(checked: &CheckedMachine, applied: &Applied) {
     let (mut rows, mut events) = (&[][..], &[][..]);
@@ -71,9 +101,22 @@ pub(super) fn check(checked: &CheckedMachine, applied: &Applied) {
     }
     for row in rows.iter().filter(|row| row.record.kind() == RecordKind::Outcome) {
         let (outcome, id) = (&row.record, TaskId::new(row.record.task));
-        let mut children =
-            checked.records(row.task).iter().flat_map(|it| (it.task..).take(it.count as usize));
-        assert_eq!(children.nth(outcome.child as usize), Some(outcome.task));
+        // The parent may have started over after that.
+        if checked
+            .machine
+            .task_row(TaskId::new(row.task))
+            .is_none_or(|it| it.life().first_child > outcome.task)
+        {
+            continue;
+        }
+        assert_eq!(children(checked, row.task).get(outcome.child as usize), Some(&outcome.task));
+        // A revived child can end twice in an entry.
+        if rows
+            .iter()
+            .any(|it| it.record.count > 0 && it.record.is_note && it.record.task == outcome.task)
+        {
+            continue;
+        }
         let mut own = events.iter().filter(|event| event.task == outcome.task);
         match own.clone().find(|event| event.state().is_finished()) {
             Some(end) => assert_eq!(outcome.state(), end.state()),

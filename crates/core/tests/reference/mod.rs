@@ -346,6 +346,9 @@ impl Reference {
             | Command::RecordBackup(_)
             | Command::RecordBorrowing(_)
             | Command::Signal(_)
+            | Command::RetryChildren(_)
+            | Command::RetryFrom(_)
+            | Command::StartOver(_)
             | Command::StartChildren(_) => {
                 unreachable!("only the histories of the laws have such steps")
             }

@@ -43,6 +43,7 @@ pub(crate) fn task() -> TaskRow {
         error_key: None,
         task_type: Some("t".into()),
         shares_payload: true,
+        ..FailedTask::default()
     };
     TaskRow { failed: Some(Box::new(failed)), ..TaskRow::default() }
 }

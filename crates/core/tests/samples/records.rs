@@ -1,18 +1,22 @@
 //! Records, signals and children.
 
 use ferry_core::command::{
-    Action, Enqueue, Extend, Import, ImportedTask, Pipeline, Record, Release, RoomWait, Settle,
-    Settlement, Signal, Stage, StartChildren, Wake,
+    Action, Enqueue, Extend, FailedTask, Import, ImportedTask, NewTask, Pipeline, Record, Release,
+    RetryChildren, RetryFrom, RoomWait, Settle, Settlement, Signal, Stage, StartChildren,
+    StartOver, Wake,
 };
-use ferry_core::rejection::{KeyNotOwned, RecordsFull};
+use ferry_core::rejection::{KeyNotOwned, RecordsFull, TaskBusy};
 use ferry_core::reply::{Accepted, Refused};
-use ferry_core::row::{Durable, LeftoverRow, QueueRow, RecordRow, StoredReply, TaskRow};
+use ferry_core::row::{
+    Durable, LeftoverRow, Life, PastLeases, QueueRow, RecordRow, RecordSpan, StoredReply, TaskRow,
+};
 use ferry_core::{Command, Rejection, Reply};
 
 const WAKE: Wake = Wake { signals: 11, outcomes: 12 };
 
 pub(crate) fn check(golden: &mut crate::Golden) {
     check_commands(golden);
+    check_lives(golden);
     let durable = Durable {
         generation: 0,
         debtor: None,
@@ -29,6 +33,8 @@ pub(crate) fn check(golden: &mut crate::Golden) {
         child: 8,
         owes_outcome: true,
         room: None,
+        notes: 0,
+        note_bytes: 0,
     };
     golden.check((
         "row-durable-room",
@@ -48,13 +54,14 @@ pub(crate) fn check(golden: &mut crate::Golden) {
         TaskRow { durable: Some(Box::new(durable)), ..TaskRow::default() },
     ));
     golden.check(("row-record", RecordRow { task: 21, number: 22, record: record() }));
-    golden.check(("row-leftover", LeftoverRow { task: 23, records: 24 }));
+    golden.check(("row-leftover", LeftoverRow { task: 23, records: 24, first: 0 }));
     golden.check((
         "reply-signalled",
         StoredReply { reply: Some(Reply::Signalled(Accepted::default())) },
     ));
     for (name, rejection) in [
         ("rejection-records-full", Rejection::RecordsFull(RecordsFull { task: 25, signals: true })),
+        ("rejection-task-busy", Rejection::TaskBusy(TaskBusy { task: 26 })),
         ("rejection-key-not-owned", Rejection::KeyNotOwned(KeyNotOwned { unique: "u".into() })),
     ] {
         golden.check((name, Refused { rejection: Some(rejection) }));
@@ -91,10 +98,66 @@ fn check_commands(golden: &mut crate::Golden) {
             "command-wait",
             settle(Action::Release(Release { wake: Some(WAKE), ..Release::default() })),
         ),
+        (
+            "command-append-digest",
+            settle(Action::Extend(Extend {
+                records: vec![Record { digest: "d".into(), ..record() }],
+                ..Extend::default()
+            })),
+        ),
+        ("command-import-note", import(vec![Record { is_note: true, ..record() }], None)),
         ("command-signal", Command::Signal(Box::new(signal))),
         ("command-start-children", Command::StartChildren(Box::new(start))),
         ("command-import-records", import(vec![record()], None)),
         ("command-import-wait", import(Vec::new(), Some(WAKE))),
+    ] {
+        golden.check((name, super::entry(command)));
+    }
+}
+
+/// Retries, new beginnings and cancellations.
+fn check_lives(golden: &mut crate::Golden) {
+    let counts = Durable { notes: 1, note_bytes: 2, ..Durable::default() };
+    let life = Life { began_at_ms: 3, first_child: 4, first_record: 5, inherited: 6, ignored: 7 };
+    let records = Some(RecordSpan { first: 8, count: 9, inherited: 10 });
+    let failed = FailedTask { cancelled: true, ..FailedTask::default() };
+    golden.check(("row-durable-notes", counts));
+    golden.check((
+        "row-past-life",
+        PastLeases { overcome_failures: 11, life: Some(life), ..PastLeases::default() },
+    ));
+    golden.check(("row-failed-records", FailedTask { records, ..failed.clone() }));
+    golden.check(("row-leftover-first", LeftoverRow { task: 12, records: 13, first: 14 }));
+
+    let mut task = NewTask::default();
+    task.options.on_cancel = true;
+    let enqueue = Enqueue { tasks: vec![task], ..Enqueue::default() };
+    let children = StartChildren { enqueue: enqueue.clone(), ..StartChildren::default() };
+    let tasks = vec![ImportedTask { failed: Some(Box::new(failed)), ..ImportedTask::default() }];
+    let retry = RetryChildren { task: 15, token: 16, children: vec![17] };
+    let from = RetryFrom {
+        task: 18,
+        step: "s".into(),
+        occurrence: 19,
+        index: 20,
+        first: 21,
+        descendants: vec![22],
+    };
+    let start = StartOver {
+        task: 23,
+        token: 24,
+        payload: "1".into(),
+        taken: vec![25],
+        read: Some(counts),
+        signals: vec![record()],
+    };
+    for (name, command) in [
+        ("command-on-cancel", Command::Enqueue(enqueue)),
+        ("command-children-on-cancel", Command::StartChildren(Box::new(children))),
+        ("command-import-cancelled", Command::Import(Import { tasks, ..Import::default() })),
+        ("command-retry-children", Command::RetryChildren(retry)),
+        ("command-retry-from", Command::RetryFrom(Box::new(from))),
+        ("command-start-over", Command::StartOver(Box::new(start))),
     ] {
         golden.check((name, super::entry(command)));
     }
@@ -114,5 +177,6 @@ fn record() -> Record {
         state: 6,
         error: "e".into(),
         omitted: true,
+        ..Record::default()
     }
 }

@@ -176,6 +176,7 @@ fn rejected(rejection: &Rejection) -> String {
         | Rejection::TableFull(_)
         | Rejection::RecordsFull(_)
         | Rejection::KeyNotOwned(_)
+        | Rejection::TaskBusy(_)
         | Rejection::TooManyLimits(_)
         | Rejection::ScheduleNotFound(_)
         | Rejection::TooManySchedules(_)

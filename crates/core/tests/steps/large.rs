@@ -3,8 +3,8 @@
 
 use ferry_core::Command;
 use ferry_core::command::{
-    DeadLetter, DeadTask, Import, ImportedTask, Load, RecordBackup, RecordBorrowing, StartChildren,
-    SubmitWorkflow, TaskIdentity, WorkflowTask,
+    DeadLetter, DeadTask, Import, ImportedTask, Load, RecordBackup, RecordBorrowing, RetryChildren,
+    StartChildren, SubmitWorkflow, TaskIdentity, WorkflowTask,
 };
 use ferry_types::limits::{
     DEPENDENCIES_MAX, DUE_PER_ENTRY_MAX, LARGE_ROW_BYTES, LOCK_CLASSES_MAX,
@@ -28,6 +28,9 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         1 => crowd(),
         20 => Just(RandomCommand::Plain(Command::Signal(Box::default()))),
         40 => children(),
+        10 => Just(RandomCommand::Plain(Command::RetryChildren(RetryChildren::default()))),
+        10 => Just(RandomCommand::Plain(Command::RetryFrom(Box::default()))),
+        10 => Just(RandomCommand::Plain(Command::StartOver(Box::default()))),
         2 => Just(RandomCommand::Plain(backup)),
         2 => option::of(0..3_u64).prop_map(|tasks| {
             let since = tasks.map(|tasks| Load { tasks, growth_bytes: 1 });

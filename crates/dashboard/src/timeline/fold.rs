@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use ferry_api::{RecordDocument, RecordKind, TaskDocument, TaskState};
 use ferry_types::limits::{DELAY_MAX, RECORD_NAME_BYTES_MAX};
-use ferry_types::{TaskId, Timestamp};
-use serde::de::DeserializeOwned;
+use ferry_types::{TaskId, Timestamp, record_names};
 use serde_json::value::RawValue;
 
 use super::{FAILED, LISTED_MAX, Row, WAITING, listed, millis};
@@ -19,10 +18,12 @@ pub(super) struct Records<'a> {
     /// The present, or the end of the task.
     now: Timestamp,
     /// By method, name and occurrence.
-    groups: BTreeMap<(Method, &'a str, u32), Vec<usize>>,
+    groups: BTreeMap<(Method, String, u32), Vec<usize>>,
     signals: Vec<usize>,
     /// By the number of the child.
     outcomes: BTreeMap<u32, usize>,
+    /// The next number of each child that was revived.
+    revivals: BTreeMap<u32, u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,17 +45,20 @@ enum Child {
 
 impl<'a> Records<'a> {
     pub(super) fn new(all: &'a [RecordDocument], task: &'a TaskDocument, now: Timestamp) -> Self {
-        let (groups, signals, outcomes) = Default::default();
-        let mut records = Self { all, task, now, groups, signals, outcomes };
+        let (groups, signals, outcomes, revivals) = Default::default();
+        let mut records = Self { all, task, now, groups, signals, outcomes, revivals };
         for (at, record) in all.iter().enumerate() {
             let mut add = |method| {
-                records
-                    .groups
-                    .entry((method, &record.name, record.occurrence))
-                    .or_default()
-                    .push(at);
+                if let Some((name, occurrence)) = record.step() {
+                    records.groups.entry((method, name, occurrence)).or_default().push(at);
+                }
             };
             match record.kind {
+                RecordKind::Children if record.name == record_names::REVIVED => {
+                    let numbers = record.field("child").zip(record.child);
+                    records.revivals.extend(numbers.filter(|(old, new)| old < new));
+                }
+                RecordKind::Sleep if record.name == record_names::RETRY => add(Method::Run),
                 RecordKind::Result | RecordKind::Failure => add(Method::Run),
                 RecordKind::Sleep => add(Method::Sleep),
                 RecordKind::Wait | RecordKind::Decision => add(Method::Wait),
@@ -71,23 +75,51 @@ impl<'a> Records<'a> {
         let (mut rows, mut taken) = (BTreeMap::new(), BTreeSet::new());
         for ((method, ..), group) in &self.groups {
             let row = match method {
-                Method::Run => {
-                    // A failure overrides a result, as it does for the function.
-                    let failure = self.of_kind(group, RecordKind::Failure).last();
-                    run(&self.all[failure.unwrap_or(group[0])])
-                }
+                Method::Run => self.run(group),
                 Method::Sleep => self.sleep(&self.all[group[0]]),
                 Method::Wait => self.wait(group, &mut taken),
                 Method::Call => self.call(group),
             };
             rows.insert(group[0], row);
         }
-        for at in self.signals.iter().filter(|at| !taken.contains(*at)) {
+        for at in self
+            .signals
+            .iter()
+            .filter(|at| !taken.contains(*at) && self.all[**at].name != record_names::LATE)
+        {
             let signal = &self.all[*at];
             let row = row("signal", signal, "unused", signal.at);
             rows.insert(*at, Row { detail: value(signal), duration: String::new(), ..row });
         }
         rows.into_values().collect()
+    }
+
+    fn run(&self, group: &[usize]) -> Row {
+        // A failure overrides a result, and a later result shows that the step has run again.
+        let (first, last) = (&self.all[group[0]], &self.all[group[group.len() - 1]]);
+        let tries = match self.of_kind(group, RecordKind::Sleep).count() {
+            0 => return run(last),
+            1 => "1 failed try".to_owned(),
+            count => format!("{count} failed tries"),
+        };
+        if last.kind != RecordKind::Sleep {
+            let Row { state, detail, .. } = run(last);
+            let detail = if detail.is_empty() {
+                format!("after {tries}")
+            } else {
+                format!("after {tries}: {detail}")
+            };
+            return Row { detail, ..row("run", first, state, last.at) };
+        }
+        let row = self.open("run", first);
+        let next = deadline(last).filter(|end| *end > self.now);
+        let awaited =
+            next.map(|end| format!("the next try of “{}” in {}", row.name, between(self.now, end)));
+        Row {
+            detail: format!("{tries}: {}", error(last).unwrap_or_else(|| value(last))),
+            awaited,
+            ..row
+        }
     }
 
     fn sleep(&self, record: &RecordDocument) -> Row {
@@ -109,7 +141,7 @@ impl<'a> Records<'a> {
             return self.open_wait(first);
         };
         let decision = &self.all[decision];
-        let signal = field(decision, "signal").and_then(|number: usize| self.signals.get(number));
+        let signal = decision.field("signal").and_then(|number: usize| self.signals.get(number));
         let (state, detail) = match (signal, value(decision)) {
             // Only the first use shows the value, which may be large.
             (Some(at), _) if taken.insert(*at) => {
@@ -123,7 +155,7 @@ impl<'a> Records<'a> {
     }
 
     fn open_wait(&self, record: &RecordDocument) -> Row {
-        let mut signals: Vec<String> = field(record, "signals").unwrap_or_default();
+        let mut signals: Vec<String> = record.field("signals").unwrap_or_default();
         signals.retain(|name| (1..=RECORD_NAME_BYTES_MAX).contains(&name.len()));
         let names: Vec<_> = signals.iter().map(|name| format!("“{name}”")).collect();
         let mut awaited = match names.is_empty() {
@@ -186,7 +218,11 @@ impl<'a> Records<'a> {
         let mut children = Vec::new();
         for record in self.of_kind(group, RecordKind::Children).map(|at| &self.all[at]) {
             for offset in 0..record.count.unwrap_or(0) {
-                let at = self.outcomes.get(&(record.child.unwrap_or(0) + offset)).copied();
+                let mut number = record.child.unwrap_or(0) + offset;
+                while let Some(next) = self.revivals.get(&number) {
+                    number = *next;
+                }
+                let at = self.outcomes.get(&number).copied();
                 let outcome = at.map(|at| &self.all[at]);
                 let state = match outcome {
                     None => Child::Unfinished,
@@ -228,22 +264,24 @@ fn run(record: &RecordDocument) -> Row {
 }
 
 fn row(method: &'static str, first: &RecordDocument, state: &'static str, end: Timestamp) -> Row {
-    let name = match first.occurrence {
-        0 => first.name.clone(),
-        earlier => format!("{} #{}", first.name, u64::from(earlier) + 1),
+    let step = first.step();
+    let name = match &step {
+        None => first.name.clone(),
+        Some((name, 0)) => name.clone(),
+        Some((name, earlier)) => format!("{name} #{}", u64::from(*earlier) + 1),
     };
     let (duration, times) = (between(first.at, end), [first.at, end.max(first.at)]);
-    Row { method, name, state, duration, times, ..Row::default() }
+    Row { method, name, step, state, duration, times, ..Row::default() }
 }
 
 fn error(record: &RecordDocument) -> Option<String> {
-    let (kind, message): (String, String) = (field(record, "type")?, field(record, "message")?);
+    let (kind, message): (String, String) = (record.field("type")?, record.field("message")?);
     Some(format::error_line(&format!("{kind}: {message}")))
 }
 
 /// Returns the end of a sleep, or the timeout of a wait.
 fn deadline(record: &RecordDocument) -> Option<Timestamp> {
-    Some(record.at + Duration::from_millis(field(record, "ms")?).min(DELAY_MAX))
+    Some(record.at + Duration::from_millis(record.field("ms")?).min(DELAY_MAX))
 }
 
 fn between(start: Timestamp, end: Timestamp) -> String {
@@ -254,11 +292,4 @@ fn between(start: Timestamp, end: Timestamp) -> String {
 fn value(record: &RecordDocument) -> String {
     let value = record.value.as_deref().map(RawValue::get).filter(|json| *json != "null");
     value.map(json::beginning).unwrap_or_default()
-}
-
-/// Returns a field of the value, if it has the expected type.
-fn field<T: DeserializeOwned>(record: &RecordDocument, name: &str) -> Option<T> {
-    let fields: BTreeMap<String, &RawValue> =
-        serde_json::from_str(record.value.as_ref()?.get()).ok()?;
-    serde_json::from_str(fields.get(name)?.get()).ok()
 }

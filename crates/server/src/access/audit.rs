@@ -50,6 +50,7 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
         | Command::ChangeTasks(_)
         | Command::Cancel(_)
         | Command::Retry(_)
+        | Command::RetryFrom(_)
         | Command::RunNow(_)
         | Command::CancelWorkflow(_)
         | Command::DeleteSchedule(_)
@@ -96,6 +97,8 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
         | Command::Settle(_)
         | Command::Signal(_)
         | Command::StartChildren(_)
+        | Command::RetryChildren(_)
+        | Command::StartOver(_)
         | Command::EndSessions(_)
         | Command::Assign(_)
         | Command::Fire(_) => None,

@@ -157,6 +157,9 @@ impl CommandCheck<'_> {
                 self.confine_records(start.task, std::slice::from_mut(&mut start.record));
                 self.enqueue(&start.enqueue)
             }
+            Command::RetryChildren(retry) => self.retry_children(retry),
+            Command::RetryFrom(retry) => self.retry_from(retry.task),
+            Command::StartOver(start) => self.start_over(start),
             Command::DeleteQueue(delete) => self.queue(Permission::Manage, &delete.queue),
             Command::PauseQueue(pause) => self.queue(Permission::Manage, &pause.queue),
             Command::ChangeTasks(change) => self.change_tasks(change),

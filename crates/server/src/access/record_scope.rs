@@ -4,8 +4,8 @@
 //! The stored name begins with a list of these queues, so it outlasts moves, exports and imports.
 //! In place of a long list, `!QUEUE` stands for all but that queue.
 
-use ferry_api::RecordDocument;
-use ferry_core::command::{Record, RecordKind};
+use ferry_api::{RecordDocument, RecordKind};
+use ferry_core::command::Record;
 use ferry_types::limits::{RECORD_NAME_BYTES_MAX, RECORD_SCOPE_PREFIX};
 
 /// `queues` are possible origins of a task that is now in `current`.
@@ -21,18 +21,23 @@ pub(super) fn exclude(records: &mut [Record], queues: &[&str], current: &str) {
     }
 }
 
-/// Changes the records to those that the workers of a queue see.
-pub(crate) fn filter_records(records: &mut Vec<Record>, queue: &str) {
+/// Returns the records that the workers of a queue see, with their positions.
+pub(crate) fn filter_records(
+    records: Vec<RecordDocument>,
+    queue: &str,
+) -> Vec<(usize, RecordDocument)> {
+    let mut records = RecordDocument::without_void(records);
     let means_queue =
         |item: &str| item.strip_prefix('!').map_or(item == queue, |only| only != queue);
-    records.retain_mut(|record| {
+    records.retain_mut(|(_, record)| {
         let (excluded, name) = RecordDocument::split_name(&record.name);
         // Waits count the signals, so none may be missing.
-        if excluded.is_empty() || record.kind() == RecordKind::Signal {
+        if excluded.is_empty() || record.kind == RecordKind::Signal {
             return true;
         }
         let counts = !excluded.into_iter().any(means_queue);
         record.name = name.into();
         counts
     });
+    records
 }

@@ -219,6 +219,7 @@ impl Target {
             routes::START_CHILDREN => {
                 json!({ "name": "a", "queue": queue, "tasks": [{ "payload": 1 }] })
             }
+            routes::RETRY_CHILDREN => json!({ "tasks": ["t1"] }),
             routes::RECORD_BACKUP => json!({ "taken_at": "2020-01-01T00:00:00Z" }),
             routes::PUT_WORKER => json!({ "queues": [queue] }),
             routes::PUT_SCHEDULE => {

@@ -37,8 +37,9 @@ pub(super) fn is_enqueue(request: &ApiRequest) -> bool {
 }
 
 /// Takes the space for an authorized command from the budget. Drops reports that do not fit, so that
-/// they cost no lease.
+/// they cost no lease, and the details of records that the format level lacks.
 pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Result<(), ApiError> {
+    command.fit_records_to(|| services.replica.format_level());
     check_brake(services, command)?;
     let is_release = |it: &&mut Settlement| matches!(it.action, Some(Action::Release(_)));
     for release in settlements(command).iter_mut().filter(is_release) {
@@ -147,7 +148,8 @@ pub(super) fn demand(command: &Command) -> Demand {
     };
     match command {
         Command::Enqueue(_) | Command::SubmitWorkflow(_) | Command::Import(_) => Demand::Tasks,
-        Command::StartChildren(_) => Demand::FollowUp,
+        Command::StartChildren(_) | Command::RetryChildren(_) => Demand::FollowUp,
+        Command::StartOver(_) => Demand::Results,
         Command::Signal(_) if command.encoded_len() as u64 >= 4 * LARGE_ROW_BYTES => {
             Demand::LargeSignal
         }
@@ -188,6 +190,7 @@ pub(super) fn demand(command: &Command) -> Demand {
         | Command::DeleteQueue(_)
         | Command::Cancel(_)
         | Command::Retry(_)
+        | Command::RetryFrom(_)
         | Command::RunNow(_)
         | Command::PauseQueue(_)
         | Command::ChangeTasks(_)

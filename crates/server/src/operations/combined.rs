@@ -8,7 +8,7 @@ use ferry_types::IdempotencyKey;
 use ferry_types::limits::BODY_BYTES_MAX;
 
 use super::write::{Announcements, Applied};
-use super::{admission, idempotency};
+use super::{admission, idempotency, records};
 use crate::access;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
@@ -54,13 +54,13 @@ impl<'a> CombinedProposals<'a> {
                 return Ok(Some((Applied { index, is_replayed: true }, reply)));
             }
         }
-
+        if records::are_needed_by(&command) {
+            self.catch_up().await?;
+            Box::pin(records::complete(services, request, &mut command)).await?;
+        }
         if let Err(refusal) = admission::reserve_space(services, &mut command) {
             // A stored reply is returned even if there is no space for new tasks (G5).
-            if !self.is_current {
-                let confirmed = Box::pin(services.replica.linearize(request.remaining())).await;
-                self.is_current = confirmed.map(|_| true).map_err(|_| ApiError::no_leader())?;
-            }
+            self.catch_up().await?;
             let key = &idempotency.key;
             if !services.replica.view(|_, machine| machine.has_cached_reply(key, false)) {
                 return Err(refusal);
@@ -69,6 +69,15 @@ impl<'a> CombinedProposals<'a> {
         let (command, idempotency) = (Some(command), Some(idempotency));
         self.prepared.push(Proposal { command, idempotency, audit: None });
         Ok(None)
+    }
+
+    async fn catch_up(&mut self) -> Result<(), ApiError> {
+        if !self.is_current {
+            let confirmed =
+                Box::pin(self.services.replica.linearize(self.request.remaining())).await;
+            self.is_current = confirmed.map(|_| true).map_err(|_| ApiError::no_leader())?;
+        }
+        Ok(())
     }
 
     /// Proposes the prepared writes, and returns their results in order. Large lists are dropped as

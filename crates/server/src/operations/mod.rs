@@ -14,8 +14,8 @@ mod find_tasks;
 mod idempotency;
 mod leader_router;
 mod lease_holders;
-
 mod read;
+mod records;
 mod sweep;
 mod task_documents;
 mod typed_command;
@@ -31,6 +31,7 @@ pub(crate) use find_tasks::find_tasks;
 pub(crate) use leader_router::{LeaderRouter, RequestKind};
 pub(crate) use lease_holders::LeaseHolders;
 pub(crate) use read::{prepare_local_read, prepare_read, read_disk, respond, respond_with_page};
+pub(crate) use records::read_records;
 pub(crate) use sweep::{change_tasks, count_tasks, frees_unique_keys, run_in_steps};
 pub(crate) use task_documents::{existing_task_document, task_document, task_documents};
 pub(crate) use typed_command::TypedCommand;

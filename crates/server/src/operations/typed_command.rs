@@ -52,6 +52,8 @@ typed_commands! {
     Import => Enqueued(reply::Enqueued),
     StartChildren => Enqueued(reply::Enqueued),
     Signal => Signalled(reply::Accepted),
+    RetryChildren => Signalled(reply::Accepted),
+    RetryFrom => TaskChanged(Box<reply::TaskChanged>),
     RecordBackup => ChangeRecorded(reply::ChangeRecorded),
     Dequeue => Dequeued(reply::Dequeued),
     Settle => Settled(reply::Settled),

@@ -10,10 +10,10 @@ use ferry_types::{LogIndex, QueueName};
 use hyper::StatusCode;
 use serde::Serialize;
 
-use super::admission;
 use super::idempotency::{self, ProposalStep};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::typed_command::TypedCommand;
+use super::{admission, records};
 use crate::access;
 use crate::budget::Demand;
 use crate::request::ApiRequest;
@@ -115,6 +115,17 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
             let (index, reply) = stored.map_err(|error| router.final_error(error))?;
             return Ok((Applied { index, is_replayed: true }, C::unpack(reply)?, context));
         }
+        if records::are_needed_by(&command) {
+            if let Err(error) = Box::pin(services.replica.linearize(router.remaining())).await {
+                router.retry_read(error).await?;
+                continue;
+            }
+            if let Err(error) = Box::pin(records::complete(services, request, &mut command)).await
+                && !idempotency::has_stored_reply(services, request, step)
+            {
+                return Err(router.final_error(error).into());
+            }
+        }
         if let Err(refusal) = admission::reserve_space(services, &mut command) {
             match Box::pin(find_stored_reply(services, request, router, step)).await? {
                 StoredReply::Found => {}
@@ -198,8 +209,11 @@ pub(crate) async fn explain_rejection(
 ) -> Result<(), ApiError> {
     let is_unknown = matches!(status.as_u16(), 400 | 404 | 405);
     let is_upgrading = || replica.format_level() < *FORMAT_LEVELS.end();
-    let feature = (is_unknown && is_upgrading()).then(|| command()?.feature()).flatten();
-    let Some(feature) = feature else { return Ok(()) };
+    let Some(mut command) = (is_unknown && is_upgrading()).then(command).flatten() else {
+        return Ok(());
+    };
+    command.fit_records_to(|| replica.format_level());
+    let Some(feature) = command.feature() else { return Ok(()) };
     Box::pin(replica.check_feature(feature)).await.map_err(|unavailable| (&unavailable).into())
 }
 

@@ -299,7 +299,7 @@ fn change_task(body: &str) -> Read {
 }
 
 fn release(body: &str) -> Read {
-    debug_text(parse::<api::ReleaseRequest>(body)?.check())
+    debug_text(parse::<api::ReleaseBody>(body)?.check())
 }
 
 fn settlements(body: &str) -> Read {

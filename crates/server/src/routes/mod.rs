@@ -72,6 +72,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::SIGNAL_TASK, records::signal_task)
         .on(routes::SIGNAL_BY_KEY, records::signal_by_key)
         .on(routes::START_CHILDREN, records::start_children)
+        .on(routes::RETRY_CHILDREN, records::retry_children)
         .on(routes::FOLLOW_EVENTS, events::get)
         .on(routes::TRANSACT, transactions::post)
         .on(routes::WRITES, writes::post)

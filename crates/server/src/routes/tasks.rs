@@ -9,9 +9,10 @@ use axum::response::Response;
 use bytes::Bytes;
 use ferry_api::headers::TRACEPARENT;
 use ferry_api::{
-    ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, Code, FailureList, TaskDocument,
+    ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, Code, FailureList, RetryRequest,
+    TaskDocument,
 };
-use ferry_core::command::{Cancel, ChangeTasks, Retry, RunNow};
+use ferry_core::command::{Cancel, ChangeTasks, Retry, RetryFrom, RunNow};
 use ferry_core::rejection::QueueNotFound;
 use ferry_core::reply::TaskChanged;
 use ferry_core::{Machine, Rejection, TaskView};
@@ -174,7 +175,14 @@ pub(super) async fn retry(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    act(&services, &request, Retry { task: id.get() }).await
+    let retry: RetryRequest = request.json_or_default()?;
+    retry.check()?;
+    let Some(step) = retry.from else {
+        return propose_change(&services, &request, || Ok((Retry { task: id.get() }, None))).await;
+    };
+    let command =
+        RetryFrom { task: id.get(), step, occurrence: retry.occurrence, ..RetryFrom::default() };
+    propose_change(&services, &request, || Ok((command.clone(), None))).await
 }
 
 /// `POST /v1/tasks/{task}/run-now`: ends the delay or backoff of a task.

@@ -81,6 +81,10 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
                 with(Code::PreconditionFailed, "store smaller values, or continue in a new task");
             Problem { task: Some(TaskId::new(full.task)), ..problem }
         }
+        Rejection::TaskBusy(busy) => {
+            let problem = with(Code::QueueFull, "try again");
+            Problem { task: Some(TaskId::new(busy.task)), retry_after_ms: Some(1_000), ..problem }
+        }
         Rejection::KeyNotOwned(_) => {
             with(Code::TaskNotFound, "it has ended, or was not enqueued yet")
         }

@@ -4,7 +4,7 @@ use ferry_api as api;
 use ferry_core::StateName;
 use ferry_core::command::{Record, RecordKind, Wake};
 use ferry_core::row::TimeOffset;
-use ferry_types::TaskId;
+use ferry_types::{TaskId, record_names};
 
 use super::task::{json_bytes, raw_json};
 use super::{state_name, task_state};
@@ -25,15 +25,31 @@ fn stored_kind(kind: api::RecordKind) -> i32 {
     KINDS.iter().find(|it| it.0 == kind).expect("the kind was checked").1.into()
 }
 
+fn is_note(kind: api::RecordKind, name: &str) -> bool {
+    kind < api::RecordKind::Outcome
+        && record_names::NOTES.contains(&api::RecordDocument::split_name(name).1)
+}
+
 pub(super) fn new_record(record: api::NewRecord) -> Record {
-    let api::NewRecord { kind, name, occurrence, value, duration_ms, .. } = record;
+    let api::NewRecord { kind, name, occurrence, value, duration_ms, digest, .. } = record;
     let value = value.map(json_bytes).unwrap_or_default();
-    Record { kind: stored_kind(kind), name, occurrence, value, duration_ms, ..Record::default() }
+    Record {
+        kind: stored_kind(kind),
+        is_note: is_note(kind, &name),
+        digest: digest.unwrap_or_default(),
+        name,
+        occurrence,
+        value,
+        duration_ms,
+        ..Record::default()
+    }
 }
 
 pub(crate) fn imported_record(record: api::RecordDocument, offset: TimeOffset) -> Record {
     Record {
         kind: stored_kind(record.kind),
+        is_note: is_note(record.kind, &record.name),
+        digest: record.digest.unwrap_or_default(),
         name: record.name,
         occurrence: record.occurrence,
         value: record.value.map(json_bytes).unwrap_or_default(),
@@ -59,6 +75,7 @@ pub(crate) fn record_document(record: Record, offset: TimeOffset) -> api::Record
     document.count = (record.count > 0).then_some(record.count);
     document.state = Some(record.state()).filter(|it| *it != StateName::Unknown).map(task_state);
     document.error = Some(record.error).filter(|error| !error.is_empty());
+    document.digest = Some(record.digest).filter(|digest| !digest.is_empty());
     (document.name, document.occurrence) = (record.name, record.occurrence);
     (document.duration_ms, document.omitted) = (record.duration_ms, record.omitted);
     document

@@ -45,6 +45,7 @@ pub(crate) fn new_task(
         locks: request.locks,
         unique: request.unique.map(|key| Box::new(unique(key, request.unique_ends))),
         on_failure: request.on_failure,
+        on_cancel: request.on_cancel,
         depends_on: request.depends_on.into_iter().map(TaskId::get).collect(),
         run_on_dependency_failure: request.on_dependency_failure == OnDependencyFailure::Run,
         firing: None,
@@ -121,6 +122,7 @@ pub(super) fn task_definition(task: command::NewTask) -> api::NewTask {
         key: options.key,
         locks: options.locks,
         on_failure: options.on_failure,
+        on_cancel: options.on_cancel,
         unique_ends: options.unique.as_deref().and_then(unique_end),
         unique: options.unique.map(|unique| unique_document(*unique)),
         depends_on: Vec::new(),
@@ -162,6 +164,7 @@ fn failed_document(failed: command::FailedTask) -> api::FailedTask {
     document.id = (failed.task > 0).then(|| TaskId::new(failed.task));
     (document.task_type, document.last_error) = (failed.task_type, failed.error);
     (document.expired, document.attempt) = (failed.expired, failed.attempt);
+    document.cancelled = failed.cancelled;
     document
 }
 
@@ -228,6 +231,7 @@ pub(crate) fn task_document(
         key: options.key,
         locks: options.locks,
         on_failure: options.on_failure,
+        on_cancel: options.on_cancel,
         unique_ends: options.unique.as_deref().and_then(unique_end),
         unique: options.unique.map(|unique| unique_document(*unique)),
         depends_on: options.depends_on.into_iter().map(TaskId::new).collect(),
@@ -244,7 +248,7 @@ pub(crate) fn task_document(
         index: view.index,
         existed: false,
         failed: view.failed.map(|failed| failed_document(*failed)),
-        records: durable.records,
+        records: view.records,
         parent: (durable.parent > 0).then(|| TaskId::new(durable.parent)),
         wake: waits.then(|| wake_document(durable.wake)),
         last_attempt: view.is_last_attempt,

@@ -61,7 +61,7 @@ fn add(table: &mut Memtable, change: &Change) {
             }
         }
         Change::DeleteRecords(id, numbers) => {
-            numbers.clone().for_each(|number| table.delete(&record_key(*id, number)))
+            numbers.numbers().for_each(|number| table.delete(&record_key(*id, number)))
         }
         Change::PutLeftover(row) => table.put(&leftover_key(row.key()), encoded(row)),
         Change::DeleteLeftover(key) => table.delete(&leftover_key(*key)),

@@ -68,6 +68,8 @@ async fn rejections_are_documented() {
         ("GET", "/v1/leases/{lease}/records", "", Value::Null, 409),
         ("POST", "/v1/leases/{lease}/children", "l99.1", children.clone(), 404),
         ("POST", "/v1/leases/{lease}/children", "", children, 409),
+        ("POST", "/v1/leases/{lease}/retry-children", "l99.1", json!({"tasks": []}), 404),
+        ("POST", "/v1/leases/{lease}/retry-children", "", json!({"tasks": []}), 409),
         ("POST", "/v1/tasks/{task}/signals", "t99", signal.clone(), 404),
         ("POST", "/v1/tasks/{task}/signals", "", signal, 409),
         ("POST", "/v1/queues/{queue}/signals", "none", by_key.clone(), 404),

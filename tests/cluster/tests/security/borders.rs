@@ -118,3 +118,45 @@ async fn the_reason_why_a_task_waits_names_only_readable_tasks_and_limits() {
     put_key(&client, json!({"read": ["*"]})).await;
     assert_eq!(waits_for(&client, &path).await["name"], "customer-7");
 }
+
+#[tokio::test]
+async fn retries_and_new_payloads_need_the_permissions_of_the_queues_that_they_reach() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.wait_for_level(ferry_tests::FORMAT_LEVEL).await;
+    let post = async |path: &str, body: Value| {
+        let request = client.request("POST", &format!("/v1/{path}")).json(&body);
+        request.header("authorization", &format!("Bearer {SECRET}")).send().await
+    };
+    let take = async |queue| client.dequeue_one(queue, 600_000).await.id;
+    client.put_queue("failed", json!({})).await;
+    client.put_queue("own", json!({})).await;
+    client.put_queue("parts", json!({"dead_letter_queue": "failed"})).await;
+    client.enqueue("jobs", json!({"payload": 1})).await;
+    let parent = take("jobs").await;
+    let call = json!({"name": "a", "queue": "parts", "tasks": [{"payload": 1}]});
+    client.settle(&parent, "children", call).await.expect(201);
+    client.settle(&take("parts").await, "nack", json!({"dead": true})).await.expect(200);
+
+    put_key(
+        &client,
+        json!({"consume": ["jobs", "failed", "own"], "produce": ["own"], "manage": ["failed"]}),
+    )
+    .await;
+    post("queues/failed/move", json!({"to": "own"})).await;
+    let letter = take("failed").await;
+    let start_over = async |lease| {
+        post(&format!("leases/{lease}/release"), json!({"start_over": {"payload": 2}})).await
+    };
+    let retry =
+        async || post(&format!("leases/{parent}/retry-children"), json!({"tasks": ["t2"]})).await;
+    start_over(&parent).await.expect(403);
+    start_over(&letter).await.expect(403);
+    client.settle(&letter, "nack", json!({"dead": true})).await.expect(200);
+    post("tasks/t2/retry", json!({"from": "a"})).await.expect(403);
+    retry().await.expect(403);
+
+    put_key(&client, json!({"consume": ["jobs"], "produce": ["jobs", "parts"]})).await;
+    retry().await.expect(200);
+    start_over(&parent).await.expect(200);
+}

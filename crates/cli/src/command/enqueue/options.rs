@@ -77,6 +77,9 @@ pub(super) struct TaskOptions {
     /// If the task dies or expires, enqueue one with the same payload and the type TYPE:failed
     #[arg(long)]
     on_failure: bool,
+    /// If the task is cancelled, enqueue one with the same payload and the type TYPE:failed
+    #[arg(long)]
+    on_cancel: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -123,6 +126,7 @@ impl TaskOptions {
                 UniqueEndChoice::Death => UniqueEnd::Death,
             }),
             on_failure: self.on_failure,
+            on_cancel: self.on_cancel,
             depends_on: self.depends_on.clone(),
             on_dependency_failure: match self.run_on_dependency_failure {
                 true => OnDependencyFailure::Run,

@@ -1,11 +1,12 @@
 //! The durable steps of a task, and signals.
 
 use clap::Args;
-use ferry_api::{SignalRequest, TaskDocument};
+use ferry_api::{SignalRequest, TaskAction, TaskDocument};
 use ferry_client::Client;
 use ferry_dashboard::timeline::{Row, Timeline};
 use ferry_types::{QueueName, TaskId};
 
+use super::OneOrMany;
 use crate::arguments::Global;
 use crate::document::fetch;
 use crate::failure::Failure;
@@ -29,6 +30,28 @@ pub(super) struct Signal {
     /// Find the task by its unique key in this queue
     #[arg(long)]
     queue: Option<QueueName>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Retry {
+    #[command(flatten)]
+    tasks: OneOrMany,
+    /// Run this durable step and all later ones again, and cancel their children
+    #[arg(long, value_name = "STEP", conflicts_with = "filter")]
+    from: Option<String>,
+    /// Number of earlier steps with that name: 1 for the step that is listed with #2 [default: 0]
+    #[arg(long, value_name = "N", requires = "from", conflicts_with = "filter")]
+    occurrence: Option<u32>,
+}
+
+impl Retry {
+    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let one = |task| match &self.from {
+            Some(step) => client.retry_from(task, step, self.occurrence.unwrap_or(0)),
+            None => client.retry(task),
+        };
+        self.tasks.run(global, one, TaskAction::Retry).await
+    }
 }
 
 impl Signal {

@@ -1,8 +1,13 @@
 use bytes::Bytes;
-use ferry_types::limits::RECORD_BASE_BYTES;
+use ferry_types::limits::{RECORD_BASE_BYTES, RECORD_SCOPE_PREFIX};
+use ferry_types::record_names;
 
 use crate::StateName;
 use crate::command::Enqueue;
+use crate::row::Durable;
+
+/// The name and the value of a revival fit into [`RECORD_BASE_BYTES`].
+const REVIVAL_TEXT_BYTES: u32 = 44;
 
 /// An item of the append-only list of a task.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -43,9 +48,15 @@ pub struct Record {
     /// True if the result or the error of the child did not fit.
     #[prost(bool, tag = "12")]
     pub omitted: bool,
+    /// Digest of the arguments of the step, or empty.
+    #[prost(string, tag = "13")]
+    pub digest: String,
+    /// True if it counts towards the limits for notes.
+    #[prost(bool, tag = "14")]
+    pub is_note: bool,
 }
 
-/// The meanings of records. The state machine tells only the last three apart.
+/// The meanings of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub enum RecordKind {
@@ -77,9 +88,20 @@ impl Record {
             ..b' ' => 6,
             _ => 1,
         };
-        let texts: usize = self.name.bytes().chain(self.error.bytes()).map(escaped).sum();
+        let texts = self.name.bytes().chain(self.error.bytes()).chain(self.digest.bytes());
+        // The base has room for a digest.
+        let texts = texts.map(escaped).sum::<usize>() - self.digest.len();
         let bytes = u32::try_from(texts + self.value.len()).expect("entries are small");
-        RECORD_BASE_BYTES + bytes
+        let is_revival = self.is_note && self.kind() == RecordKind::Children;
+        RECORD_BASE_BYTES + bytes.saturating_sub(if is_revival { REVIVAL_TEXT_BYTES } else { 0 })
+    }
+
+    /// Returns true if it shows that the function of its task has got further.
+    pub(crate) fn is_progress(&self) -> bool {
+        let scoped = self.name.strip_prefix(RECORD_SCOPE_PREFIX).and_then(|it| it.split_once(' '));
+        let name = scoped.map_or(self.name.as_str(), |(_, name)| name);
+        matches!(self.kind(), RecordKind::Result | RecordKind::Decision | RecordKind::Children)
+            && !name.starts_with(record_names::PREFIX)
     }
 }
 
@@ -129,4 +151,66 @@ pub struct StartChildren {
     /// The children. Their dependencies are ignored, and a taken unique key rejects the command.
     #[prost(message, required, tag = "4")]
     pub enqueue: Enqueue,
+}
+
+/// Retries failed children of a leased task. Those before a rejected one stay retried.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RetryChildren {
+    /// Id of the parent.
+    #[prost(uint64, tag = "1")]
+    pub task: u64,
+    /// Fencing token of its lease.
+    #[prost(uint64, tag = "2")]
+    pub token: u64,
+    /// Up to 1,000 ids. Tasks that are not such children are skipped.
+    #[prost(uint64, repeated, tag = "3")]
+    pub children: Vec<u64>,
+}
+
+/// Retries a dead task, and appends a record that makes those from a step on void. The leader reads
+/// the records to set `index`, `first` and `descendants`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RetryFrom {
+    /// Id of the task.
+    #[prost(uint64, tag = "1")]
+    pub task: u64,
+    /// Name of the step.
+    #[prost(string, tag = "2")]
+    pub step: String,
+    /// Number of earlier steps with this name.
+    #[prost(uint32, tag = "3")]
+    pub occurrence: u32,
+    /// Log index of the last change of the task. The command is rejected after a later one.
+    #[prost(uint64, tag = "4")]
+    pub index: u64,
+    /// Position of the first void record in the list of the task.
+    #[prost(uint32, tag = "5")]
+    pub first: u32,
+    /// The children in void records and their descendants, which are cancelled.
+    #[prost(uint64, repeated, tag = "6")]
+    pub descendants: Vec<u64>,
+}
+
+/// Releases a task with a new payload. The leader reads the records to set `read` and `signals`, and
+/// records that arrive after that do not disturb the command.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct StartOver {
+    /// Id of the task.
+    #[prost(uint64, tag = "1")]
+    pub task: u64,
+    /// Fencing token of its lease.
+    #[prost(uint64, tag = "2")]
+    pub token: u64,
+    /// JSON text.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub payload: Bytes,
+    /// Numbers of the signals to drop. The leader empties this list.
+    #[prost(uint32, repeated, tag = "4")]
+    pub taken: Vec<u32>,
+    /// The counts of the records that were read. Not set if the lease had ended.
+    #[prost(message, optional, tag = "5")]
+    pub read: Option<Durable>,
+    /// The signals that replace these records.
+    #[prost(message, repeated, tag = "6")]
+    pub signals: Vec<Record>,
 }

@@ -34,7 +34,7 @@ pub(crate) struct ApplyContext<'a> {
     pub(super) numbered: NewNumberedReplies,
     /// True while an import with [`Feature::WholeImports`] adds its tasks.
     pub(crate) is_importing: bool,
-    /// True while a task adds children to its own queue.
+    /// True while a task adds children to its own queue, or retries them there.
     pub(crate) ignores_bounds: bool,
     has_new_leader: bool,
 }
@@ -215,6 +215,9 @@ impl<'a> ApplyContext<'a> {
         self.changes
             .tasks
             .extend(task.payload_owner().filter(|owner| self.machine.tasks.get(*owner).is_none()));
+        if let Some(owner) = task.records_owner() {
+            self.note_removed_reader(owner);
+        }
         self.remove_spilled_rows(id, &task);
         if task.has_report {
             self.changes.reports.push((id, None));

@@ -1,4 +1,4 @@
-//! Enqueues failure tasks, in the entry in which a task dies or expires.
+//! Enqueues failure tasks, in the entry in which a task dies, expires or is cancelled.
 //!
 //! The failure task of a task reads that task's payload row, which stays until both are removed.
 //! A copy would let small entries fill the disk, and `apply` cannot read payloads anyway.
@@ -11,12 +11,12 @@ use ferry_types::limits::FAILURE_SUFFIX;
 
 use super::context::ApplyContext;
 use super::events::task_event;
-use crate::Feature;
 use crate::command::{AttemptLimits, FailedTask, NewTask, QueueSettings, TaskOptions};
 use crate::event::EventName;
 use crate::machine::stats::Count;
 use crate::machine::task::Task;
 use crate::rejection::{Rejection, WrongState};
+use crate::{Feature, StateName};
 
 impl ApplyContext<'_> {
     /// Enqueues the failure tasks of a task that has just died or expired, and of its workflow.
@@ -24,8 +24,7 @@ impl ApplyContext<'_> {
         let Some(task) = self.machine.known_task(id) else { return };
         // A dead letter has had its failure task in its old queue.
         let has_own = task.rules().is_some_and(|it| it.on_failure) && task.died_in().is_none();
-        let own =
-            has_own.then(|| format!("{}{FAILURE_SUFFIX}", task.task_type().unwrap_or_default()));
+        let own = has_own.then(|| failure_type(task));
         let workflows = &self.machine.tasks.workflows;
         let of_workflow =
             task.workflow().and_then(|first| workflows.due_failure_task(first)).cloned();
@@ -34,6 +33,15 @@ impl ApplyContext<'_> {
         }
         if let Some(task) = of_workflow {
             self.enqueue_failure_task(id, task.task_type, Some(task.payload.into()));
+        }
+    }
+
+    /// Enqueues the failure task of a cancelled task that has no lease. An import enqueues none,
+    /// because its ids must be consecutive.
+    pub(super) fn handle_cancellation(&mut self, id: TaskId) {
+        let task = self.machine.known_task(id).filter(|it| it.handles_cancellation());
+        if let Some(task) = task.filter(|_| !self.is_importing) {
+            self.enqueue_failure_task(id, failure_type(task), None);
         }
     }
 
@@ -79,10 +87,13 @@ impl ApplyContext<'_> {
         let mut task = Task::new(queue, new, BTreeSet::new(), self.machine.now(), self.index);
         task.set_failed(FailedTask {
             task: failed_id.get(),
-            expired: !failed.is_dead(),
+            expired: failed.state().name() == StateName::Expired,
+            cancelled: failed.state().name() == StateName::Cancelled,
+            records: Some(failed.record_span())
+                .filter(|it| it.count > 0 && self.machine.has(Feature::CancelHandlers)),
             attempt: failed.attempt,
             error: failed.last_error().map(Into::into),
-            // Only an expired task has spilled its error by now, and it gets no other.
+            // Only an expired or cancelled task has spilled its error by now, and it gets no other.
             error_key: failed.spilled_error().map(|error| error.key(failed_id.get())),
             task_type: failed.task_type().map(Into::into),
             shares_payload: payload.is_none(),
@@ -103,4 +114,8 @@ impl ApplyContext<'_> {
         self.insert_task(id, task);
         self.count(queue, Count::Enqueued { tasks: 1, ready: 1 });
     }
+}
+
+fn failure_type(task: &Task) -> String {
+    format!("{}{FAILURE_SUFFIX}", task.task_type().unwrap_or_default())
 }

@@ -93,9 +93,14 @@ impl ApplyContext<'_> {
         state: impl FnOnce(Timestamp, Timestamp) -> TaskState,
     ) {
         let (finished_at, kept_until) = (self.machine.now(), self.kept_until(id));
+        // A dead task has had its failure task.
+        let is_interrupted = event == EventName::Cancelled
+            && self.machine.tasks.get(id).is_some_and(Task::is_unfinished);
         self.change_task(id, event, |task| task.set_state(state(finished_at, kept_until)));
         if event == EventName::Expired {
             self.enqueue_failure_tasks(id);
+        } else if is_interrupted {
+            self.handle_cancellation(id);
         }
         let is_kept = || self.machine.tasks.get(id).is_some_and(Task::is_kept_for_workflow);
         if kept_until <= finished_at && !is_kept() {
@@ -201,6 +206,7 @@ impl ApplyContext<'_> {
     /// Ends the lease of a cancelled task. After that, the task counts as finished.
     pub(crate) fn end_cancelled_lease(&mut self, id: TaskId) {
         self.change_task(id, EventName::Released, Task::end_cancelled_lease);
+        self.handle_cancellation(id);
         self.evict_oldest_tasks();
     }
 }

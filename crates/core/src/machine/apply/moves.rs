@@ -61,6 +61,9 @@ impl ApplyContext<'_> {
     ) -> Result<(), Rejection> {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         self.require_room_to_return(target, 1, Size::of(task))?;
+        if from.is_none() {
+            self.revive(id);
+        }
         self.save_task(id);
         let (mut task, transition, _) = self.machine.tasks.remove(id, &mut self.machine.queues);
         self.record_event(task_event(id, EventName::Removed, &task));

@@ -68,7 +68,9 @@ impl ApplyContext<'_> {
                     continue;
                 }
             }
-            if command.leaves_records && self.machine.brings_records(id, command.to.as_deref()) {
+            if command.leaves_records && self.machine.brings_records(id, command.to.as_deref())
+                || self.machine.diverts_child(id, command)
+            {
                 denied = true;
                 continue;
             }
@@ -199,6 +201,15 @@ impl Machine {
     /// Returns true if a move would bring the records of a task into a queue that has not had them.
     fn brings_records(&self, id: TaskId, to: Option<&str>) -> bool {
         self.records_of_task(id) > Some(0) && to.is_some() && self.died_in(id) != to
+    }
+
+    /// Returns true if a move would let a dead letter report to its parent from another queue, although
+    /// the API key may not return it to its own.
+    fn diverts_child(&self, id: TaskId, command: &ChangeTasks) -> bool {
+        !command.api_key.is_empty()
+            && self.has(Feature::Revivals)
+            && self.former_parent(id).is_some()
+            && self.died_in(id).is_some_and(|queue| !self.may_return_to(&command.api_key, queue))
     }
 
     const fn begin_sweep(&self) -> Sweep {

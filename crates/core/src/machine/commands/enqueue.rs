@@ -121,6 +121,9 @@ impl ApplyContext<'_> {
         tasks: u64,
         size: Size,
     ) -> Result<(), Rejection> {
+        if self.ignores_bounds {
+            return Ok(());
+        }
         let records = self.machine.queues.any(queue).size().records + size.records;
         let ignored = if self.machine.has(Feature::DurableReturns) { records } else { 0 };
         self.require_bounds(queue, Some(tasks), self.machine.bytes(size), ignored)

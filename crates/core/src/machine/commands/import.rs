@@ -169,8 +169,9 @@ impl ApplyContext<'_> {
 
     fn identified(&self, identity: TaskIdentity) -> Option<(TaskId, &Task)> {
         let (id, task) = self.uncancelled(TaskId::new(identity.task))?;
-        let enqueued_at = self.machine.time_offset().real(task.enqueued_at);
-        (enqueued_at.as_millis() == identity.enqueued_at_ms).then_some((id, task))
+        let times = [task.enqueued_at, task.began_at()]
+            .map(|at| self.machine.time_offset().real(at).as_millis());
+        times.contains(&identity.enqueued_at_ms).then_some((id, task))
     }
 
     /// Returns a task unless it was cancelled. A purge cancels the tasks that depend on the removed
@@ -202,8 +203,14 @@ impl ApplyContext<'_> {
         if self.machine.tasks.get(id).is_some_and(Task::is_unfinished) {
             let error =
                 failed.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX).into());
-            let failed =
-                FailedTask { task: 0, error, error_key: None, shares_payload: false, ..failed };
+            let failed = FailedTask {
+                task: 0,
+                error,
+                error_key: None,
+                shares_payload: false,
+                records: None,
+                ..failed
+            };
             self.machine.tasks.change(id, &mut self.machine.queues, |task| task.set_failed(failed));
         }
     }

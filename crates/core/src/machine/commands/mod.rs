@@ -162,6 +162,9 @@ impl ApplyContext<'_> {
             Command::RecordChange(RecordChange {}) => Ok(Reply::ChangeRecorded(ChangeRecorded {})),
             Command::Signal(signal) => self.signal(*signal).map(Reply::Signalled),
             Command::StartChildren(start) => self.start_children(*start).map(Reply::Enqueued),
+            Command::RetryChildren(retry) => self.retry_children(&retry).map(Reply::Signalled),
+            Command::RetryFrom(retry) => self.retry_from(&retry).map(task_changed),
+            Command::StartOver(start) => self.start_over(*start).map(Reply::Settled),
             Command::Import(import) => self.import(import).map(Reply::Enqueued),
             Command::RecordBackup(backup) => Ok(Reply::ChangeRecorded(self.record_backup(backup))),
             Command::RecordBorrowing(record) => {

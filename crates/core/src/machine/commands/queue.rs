@@ -136,7 +136,7 @@ impl ApplyContext<'_> {
         let queue = self.machine.queues.get(number)?;
         let oldest_ready = queue.oldest_ready().and_then(|id| self.machine.tasks.get(id));
         let age = |task: &Task| {
-            self.machine.now().saturating_since(self.machine.aged(task.enqueued_at)).as_millis()
+            self.machine.now().saturating_since(self.machine.aged(task.began_at())).as_millis()
         };
         Some(Box::new(QueueStatus {
             settings: queue.settings.clone(),

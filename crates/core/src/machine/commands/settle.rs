@@ -1,5 +1,6 @@
 mod decline;
 mod late;
+mod start_over;
 mod wait;
 
 use std::time::Duration;
@@ -53,7 +54,7 @@ impl ApplyContext<'_> {
             && !records.is_empty()
         {
             require_room_for(lease.task, self.machine.leased_task(lease)?, records)?;
-            self.append_records(lease.task, std::mem::take(records));
+            self.append_steps(lease.task, std::mem::take(records));
         }
         if let Some(report) = report {
             self.store_report(lease, &action, *report);
@@ -80,8 +81,8 @@ impl ApplyContext<'_> {
     }
 
     /// Ends the lease of a cancelled task when its worker next uses the lease. The rejection, or
-    /// the state in the reply to an extension, notifies the worker. Returns `None` for all other
-    /// leases.
+    /// the state in the reply to an extension, notifies the worker. With `on_cancel`, an extension
+    /// keeps the lease. Returns `None` for all other leases.
     pub(crate) fn settle_cancelled(
         &mut self,
         lease: LeaseId,
@@ -99,6 +100,19 @@ impl ApplyContext<'_> {
             return None;
         }
         let (attempt, expires_at, is_live) = (task.attempt, current.expires_at, *is_live);
+        if let Some(Action::Extend(extend)) = action
+            && is_live
+            && expires_at > self.machine.now()
+            && task.handles_cancellation()
+        {
+            // The failure task must see the step that is still running.
+            return Some(require_room_for(id, task, &extend.records).map(|()| {
+                if !extend.records.is_empty() {
+                    self.append_records(id, extend.records.iter().cloned());
+                }
+                self.move_deadline(id, extend.lease_ms)
+            }));
+        }
         if is_live {
             self.end_cancelled_lease(id);
         }
@@ -163,7 +177,7 @@ impl ApplyContext<'_> {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let settings = self.settings(task.queue);
         let is_dead = nack.dead || task.is_out_of_attempts(settings);
-        let backoff_ms = || backoff_ms(&task.retry(settings), id, task.failures());
+        let backoff_ms = || backoff_ms(&task.retry(settings), id, task.failures_without_progress());
         let delay = Duration::from_millis(nack.delay_ms.unwrap_or_else(backoff_ms));
 
         let (queue, started_at) = (task.queue, task.last_lease().map(|lease| lease.started_at()));
@@ -207,22 +221,26 @@ impl ApplyContext<'_> {
     /// Moves the deadline of a lease, at most to the time limit of the attempt. The new duration
     /// starts now. Token and attempt stay the same.
     pub(crate) fn extend(&mut self, lease: LeaseId, extend: Extend) -> Result<Accepted, Rejection> {
-        let id = lease.task;
-        let task = self.machine.leased_task(lease)?;
-        let attempt = task.attempt;
+        self.machine.leased_task(lease)?;
+        Ok(self.move_deadline(lease.task, extend.lease_ms))
+    }
+
+    fn move_deadline(&mut self, id: TaskId, lease_ms: Option<u64>) -> Accepted {
+        let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
+        let reply = accepted(id, task.state().name(), task.attempt);
         let limit = self.time_limit_end(task);
         let now = self.machine.now();
         let mut deadline = now;
         self.change_task(id, EventName::Extended, |task| {
             if let Some(lease) = task.lease_mut() {
-                lease.length_ms = extend.lease_ms.unwrap_or(lease.length_ms);
+                lease.length_ms = lease_ms.unwrap_or(lease.length_ms);
                 let expires_at = now + Duration::from_millis(lease.length_ms);
                 lease.expires_at = limit.map_or(expires_at, |limit| limit.min(expires_at));
                 deadline = lease.expires_at;
             }
         });
         let expires_at_ms = Some(deadline.as_millis());
-        Ok(Accepted { expires_at_ms, ..accepted(id, StateName::Leased, attempt) })
+        Accepted { expires_at_ms, ..reply }
     }
 
     /// Returns a task to its old position without counting the attempt. With a delay, it is

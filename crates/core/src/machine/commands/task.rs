@@ -1,4 +1,5 @@
 mod record;
+mod retries;
 
 use std::time::Duration;
 
@@ -80,6 +81,9 @@ impl ApplyContext<'_> {
     }
 
     pub(crate) fn reset_attempts(&mut self, id: TaskId, event: EventName) {
+        if self.machine.died_in(id).is_none() {
+            self.revive(id);
+        }
         let now = self.machine.now();
         self.change_task(id, event, |task| {
             task.reset_attempts();

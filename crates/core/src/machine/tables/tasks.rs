@@ -26,6 +26,8 @@ pub(crate) struct Tasks {
     shared_payloads: BTreeSet<(TaskId, TaskId)>,
     /// Pairs of a task, which may have been removed, and a child that owes it an outcome.
     children: BTreeSet<(TaskId, TaskId)>,
+    /// Pairs of a task, which may have been removed, and a failure task that reads its records.
+    shared_records: BTreeSet<(TaskId, TaskId)>,
     /// Pairs of an expired task's error, and a failure task that reads it.
     shared_errors: BTreeSet<(ErrorKey, TaskId)>,
     requirements: RequirementsPool,
@@ -82,6 +84,12 @@ impl Tasks {
                 || self.get(id).and_then(Task::payload_owner).is_some())
     }
 
+    /// Returns the failure tasks that read the records of a task.
+    pub(crate) fn record_readers(&self, id: TaskId) -> impl Iterator<Item = TaskId> {
+        let pairs = (id, TaskId::new(0))..=(id, TaskId::new(u64::MAX));
+        self.shared_records.range(pairs).map(|(_, reader)| *reader)
+    }
+
     pub(crate) fn shares_error(&self, key: ErrorKey) -> bool {
         self.shared_errors.range((key, TaskId::new(0))..).next().is_some_and(|pair| pair.0 == key)
     }
@@ -121,6 +129,9 @@ impl Tasks {
         self.copies.insert(id, &task);
         if let Some(owner) = task.payload_owner() {
             self.shared_payloads.insert((owner, id));
+        }
+        if let Some(owner) = task.records_owner() {
+            self.shared_records.insert((owner, id));
         }
         if let Some(key) = task.shared_error() {
             self.shared_errors.insert((key, id));
@@ -206,6 +217,9 @@ impl Tasks {
         if let Some(owner) = task.payload_owner() {
             self.shared_payloads.remove(&(owner, id));
         }
+        if let Some(owner) = task.records_owner() {
+            self.shared_records.remove(&(owner, id));
+        }
         if let Some(key) = task.shared_error() {
             self.shared_errors.remove(&(key, id));
         }
@@ -241,9 +255,9 @@ impl Tasks {
         self.children.range(pairs).map(|(_, child)| *child)
     }
 
-    /// Makes a new task the child with this number.
+    /// Makes a task the child with this number.
     pub(crate) fn link(&mut self, parent: TaskId, id: TaskId, number: u32) {
-        let mut task = self.table.get_mut(id).expect("the caller has just added the task");
+        let mut task = self.table.get_mut(id).expect("the caller has checked that the task exists");
         self.indexes.remove(id, &task);
         let durable = task.durable_mut();
         (durable.parent, durable.child, durable.owes_outcome) = (parent.get(), number, true);

@@ -4,7 +4,7 @@ use ferry_types::{TaskId, Timestamp};
 
 use super::{ShortTime, Task, TaskState};
 use crate::command::{Stage, Wake};
-use crate::row::Durable;
+use crate::row::{Durable, Life, RecordSpan};
 
 impl Task {
     pub(crate) fn durable(&self) -> Option<&Durable> {
@@ -15,6 +15,25 @@ impl Task {
         self.details_mut().extras.get_or_insert_default().durable.get_or_insert_default()
     }
 
+    /// Returns the default unless the task has started over.
+    pub(crate) fn life(&self) -> Life {
+        self.durable().and_then(|_| self.past_leases()?.life).unwrap_or_default()
+    }
+
+    /// Returns the time that clients see as that of the enqueue.
+    pub(crate) fn began_at(&self) -> Timestamp {
+        self.enqueued_at.max(Timestamp::from_millis(self.life().began_at_ms))
+    }
+
+    pub(crate) fn record_span(&self) -> RecordSpan {
+        RecordSpan::new(self.durable(), self.life())
+    }
+
+    /// Returns false if the task has ended for good, or has started over since it started the child.
+    pub(crate) fn takes_outcome_of(&self, child: TaskId) -> bool {
+        self.takes_records() && child.get() >= self.life().first_child
+    }
+
     /// Returns true if the task may run again.
     pub(crate) fn takes_records(&self) -> bool {
         self.is_unfinished() || self.is_dead()
@@ -22,7 +41,9 @@ impl Task {
 
     /// Returns false if recorded steps or a parent rely on its payload.
     pub(crate) fn is_replaceable(&self) -> bool {
-        self.durable().is_none_or(|it| it.records == it.signals && !it.owes_outcome)
+        self.durable().is_none_or(|it| {
+            it.records == it.signals && !it.owes_outcome && self.life() == Life::default()
+        })
     }
 
     /// Returns the parent, unless that has got the outcome.

@@ -31,13 +31,18 @@ impl Task {
     /// Returns the part of the weight that the counts of its queue lack.
     pub(crate) fn extra_weight(&self) -> u64 {
         let options = self.options.as_ref().filter(|_| self.takes_records());
-        options
-            .map_or(0, |it| weight(it.rules.on_failure && !self.is_dead(), self.locks().len()) - 1)
+        options.map_or(0, |it| {
+            weight(
+                (it.rules.on_failure || it.rules.on_cancel) && !self.is_dead(),
+                self.locks().len(),
+            ) - 1
+        })
     }
 
     /// Returns the bytes that the rest of its life can add, without those that depend on its queue.
     pub(crate) fn growth(&self) -> u64 {
-        if !self.is_unfinished() {
+        let may_grow = self.is_unfinished() || self.has_lease() && self.handles_cancellation();
+        if !may_grow {
             return 0;
         }
         let mut bytes = match (&self.details, self.past()) {
@@ -46,7 +51,7 @@ impl Task {
             (Some(_), Some(_)) => REST,
         };
         let Some(options) = &self.options else { return bytes };
-        if options.rules.on_failure {
+        if options.rules.on_failure || options.rules.on_cancel {
             bytes += FAILURE_TASK + PAST + REST + 2 * options.text_bytes() as u64;
         }
         // The indexes of keys and locks have only tasks that were ready.

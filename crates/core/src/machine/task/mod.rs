@@ -220,9 +220,12 @@ impl Task {
             Some(LastLease::next(details.last_lease.take(), started_at, keeps_first));
     }
 
-    /// Returns the current lease, unless the task was cancelled.
+    /// Returns the current lease, or the last one of a task that was cancelled while leased.
     pub(crate) fn lease_mut(&mut self) -> Option<&mut Lease> {
         let state = &mut self.details.as_mut()?.state;
+        if let TaskState::Cancelled { lease: Some(cancelled), .. } = state {
+            return Some(&mut cancelled.lease);
+        }
         if let TaskState::Leased(lease) = state { Some(lease) } else { None }
     }
 
@@ -265,6 +268,7 @@ impl Task {
     pub(crate) fn reset_attempts(&mut self) {
         self.attempt = 0;
         self.forget_declines();
+        self.set_overcome_failures(0);
         self.change_past(|past| past.lost = 0);
     }
 

@@ -37,6 +37,7 @@ pub(crate) struct Rules {
     pub(crate) follows_moves: bool,
     pub(crate) has_moved: bool,
     pub(crate) on_failure: bool,
+    pub(crate) on_cancel: bool,
 }
 
 /// The options that refer to other things. Few tasks have them.
@@ -74,6 +75,7 @@ impl PackedOptions {
             follows_moves,
             has_moved,
             on_failure,
+            on_cancel,
         } = options;
         let unique_key = unique.as_mut().map(|unique| std::mem::take(&mut unique.key));
         let first = [&key, &unique_key, &traceparent].map(Option::as_deref);
@@ -90,6 +92,7 @@ impl PackedOptions {
             follows_moves,
             has_moved,
             on_failure,
+            on_cancel,
         };
         let links = Links { locks, depends_on, firing, imported_from };
         Some(Arc::new(Self {
@@ -122,6 +125,7 @@ impl PackedOptions {
             follows_moves: rules.follows_moves,
             has_moved: rules.has_moved,
             on_failure: rules.on_failure,
+            on_cancel: rules.on_cancel,
         };
         options.labels.extend(self.labels().map(|(name, value)| (name.into(), value.into())));
         options

@@ -49,6 +49,17 @@ impl Task {
         self.lease().filter(|_| self.lost_leases() > 0).map(|lease| lease.token.get())
     }
 
+    /// Returns the number of failures from which the backoff follows, including the current attempt.
+    pub(crate) fn failures_without_progress(&self) -> u32 {
+        self.failures().saturating_sub(self.past_leases().map_or(0, |past| past.overcome_failures))
+    }
+
+    pub(crate) fn set_overcome_failures(&mut self, failures: u32) {
+        if self.past_leases().map_or(0, |past| past.overcome_failures) != failures {
+            self.change_past_leases(|past| past.overcome_failures = failures);
+        }
+    }
+
     /// Makes the next decline the first one.
     pub(crate) fn forget_declines(&mut self) {
         if self.past_leases().is_some_and(|past| past.declined_at_ms.is_some()) {

@@ -150,6 +150,18 @@ impl Task {
         self.failed().filter(|failed| failed.shares_payload).map(|failed| TaskId::new(failed.task))
     }
 
+    /// Returns the task whose records stay on disk for this failure task.
+    pub(crate) fn records_owner(&self) -> Option<TaskId> {
+        self.failed()
+            .filter(|failed| failed.records.is_some())
+            .map(|failed| TaskId::new(failed.task))
+    }
+
+    /// Returns true if its cancellation enqueues a failure task. A dead letter has ended already.
+    pub(crate) fn handles_cancellation(&self) -> bool {
+        self.rules().is_some_and(|rules| rules.on_cancel) && self.died_in().is_none()
+    }
+
     /// Gives up the unique key if it ends at this event.
     pub(crate) fn end_unique_key_at(&mut self, event: UniqueEnd) {
         if self.unique_end() == Some(event) {

@@ -1,7 +1,7 @@
 //! Records reach a queue only from API keys that could write them there.
 
 use ferry_core::Feature;
-use ferry_core::command::{Record, Signal};
+use ferry_core::command::{Record, RetryChildren, Signal, StartOver};
 use ferry_types::{Permission, TaskId};
 
 use super::{CommandCheck, Denied};
@@ -28,6 +28,42 @@ impl CommandCheck<'_> {
         let current = self.machine.queue_of_task(TaskId::new(task)).map_or("", |it| it.as_str());
         record_scope::exclude(records, origins, current);
         records.len()
+    }
+
+    /// A retried child needs the same permission as a new one.
+    pub(super) fn retry_children(&self, retry: &RetryChildren) -> Result<(), Denied> {
+        self.lease(retry.task, retry.token)?;
+        for id in retry.children.iter().copied().map(TaskId::new) {
+            let queue =
+                self.machine.died_in(id).or(self.machine.queue_of_task(id).map(|it| it.as_str()));
+            if let Some(queue) = queue.filter(|_| self.machine.is_child_of(id, retry.task)) {
+                self.queue(Permission::Produce, queue)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn retry_from(&self, task: u64) -> Result<(), Denied> {
+        self.task(Permission::Manage, task)?;
+        self.origins(task).into_iter().try_for_each(|queue| self.records_for(queue))
+    }
+
+    /// Choosing a payload is the right of a producer.
+    pub(super) fn start_over(&self, start: &StartOver) -> Result<(), Denied> {
+        self.lease(start.task, start.token)?;
+        let id = TaskId::new(start.task);
+        if self.machine.is_lease_of_other_queue(id, start.token) {
+            return Ok(());
+        }
+        self.machine.queue_of_task(id).map_or(Ok(()), |queue| self.payload_for(queue.as_str()))?;
+        let check = |queue| self.payload_for(queue).and_then(|()| self.records_for(queue));
+        self.origins(start.task).into_iter().try_for_each(check)
+    }
+
+    /// Returns the queues to which a dead letter may return.
+    fn origins(&self, task: u64) -> Vec<&str> {
+        let last = self.machine.died_in(TaskId::new(task));
+        last.map(|last| self.machine.possible_origins(last)).unwrap_or_default()
     }
 
     pub(super) fn moves_records_to(&self, queue: &str) -> Result<(), Denied> {

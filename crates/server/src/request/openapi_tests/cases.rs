@@ -41,6 +41,11 @@ pub(super) fn cases() -> Vec<Case> {
         case("ExtendRequest", "{FIELDS}", "", "", extend),
         case("ChangeTaskRequest", "{FIELDS}", "", "", change_task),
         case("ReleaseRequest", "{FIELDS}", "", "", release),
+        case("StartOver", r#"{"start_over": {FIELDS}}"#, payload, "start_over.", release),
+        case("RetryRequest", "{FIELDS}", r#""from": "a""#, "", |body| {
+            let retry: api::RetryRequest = parse(body)?;
+            debug_text(retry.check().map(|()| retry))
+        }),
         case("Wake", r#"{"wake": {FIELDS}}"#, "", "wake.", release),
         case("NewRecord", r#"{"records": [{FIELDS}]}"#, NAME, "records[0].", extend),
         case("RecordDocument", RECORDS, RECORD, "tasks[0].records[0].", import),

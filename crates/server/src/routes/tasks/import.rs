@@ -76,6 +76,7 @@ fn imported(
         failed: imported.failed.map(|failed| {
             Box::new(FailedTask {
                 expired: failed.expired,
+                cancelled: failed.cancelled,
                 attempt: failed.attempt,
                 error: failed.last_error,
                 error_key: None,

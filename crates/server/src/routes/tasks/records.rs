@@ -2,31 +2,43 @@
 
 use axum::response::Response;
 use ferry_api::{
-    ChildrenRequest, EnqueuedTask, EnqueuedTasks, RecordList, SignalRequest, TaskBatch,
+    ChildrenRequest, Code, EnqueuedTask, EnqueuedTasks, RecordList, RetryChildrenRequest,
+    SignalRequest, TaskBatch,
 };
-use ferry_core::command::{Enqueue, Record, Signal, StartChildren};
-use ferry_core::rejection::{LeaseNotFound, TaskNotFound};
+use ferry_core::command::{Enqueue, Record, RetryChildren, Signal, StartChildren};
+use ferry_core::rejection::LeaseNotFound;
+use ferry_core::row::RecordSpan;
 use ferry_core::{Machine, Rejection};
 use ferry_types::{LeaseId, LogIndex, Permission, QueueName, TaskId};
 use hyper::StatusCode;
 
 use super::traceparent;
 use crate::access::{self, Grants};
-use crate::operations::{prepare_read, propose};
+use crate::operations::{prepare_read, propose, read_records};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
 
+/// The records that a request asks for.
+#[derive(PartialEq)]
+struct Selection {
+    task: TaskId,
+    span: RecordSpan,
+    /// The queue of the worker. Operators get all records.
+    scope: Option<QueueName>,
+}
+
 /// `GET /v1/tasks/{task}/records`.
 pub(in crate::routes) async fn of_task(
-    PathParam(id): PathParam<TaskId>,
+    PathParam(task): PathParam<TaskId>,
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    let missing = Rejection::TaskNotFound(TaskNotFound { task: id.get(), item: None });
-    list(&services, &request, id, missing, |_, machine, grants| {
-        Ok(grants.visible_task(machine, id)?.is_some())
+    list(&services, &request, |index, machine, grants| {
+        let span = grants.visible_task(machine, task)?.and_then(|id| machine.record_span(id));
+        let span = span.ok_or_else(|| ApiError::task_not_found(task).at(index))?;
+        Ok(Selection { task, span, scope: None })
     })
     .await
 }
@@ -37,17 +49,26 @@ pub(in crate::routes) async fn of_lease(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    let missing = Rejection::LeaseNotFound(LeaseNotFound {
-        task: lease.task.get(),
-        token: lease.token.get(),
-    });
-    list(&services, &request, lease.task, missing, |index, machine, grants| {
-        if let Some(queue) = machine.queue_of_task(lease.task)
+    let of = request.query.get("of");
+    if of.is_some_and(|of| of != "failed") {
+        return Err(ApiError::invalid("of", "must be failed").into());
+    }
+    list(&services, &request, |index, machine, grants| {
+        let scope = machine.queue_of_task(lease.task).cloned();
+        if let Some(queue) = &scope
             && !grants.sees(Permission::Consume, queue.as_str())?
         {
-            return Ok(false);
+            let missing = LeaseNotFound { task: lease.task.get(), token: lease.token.get() };
+            return Err(ApiError::rejected(&Rejection::LeaseNotFound(missing), index));
         }
-        machine.check_lease(lease).map(|()| true).map_err(|lost| ApiError::rejected(&lost, index))
+        machine.check_lease(lease).map_err(|lost| ApiError::rejected(&lost, index))?;
+        let (task, span) = match of {
+            Some(_) => {
+                machine.records_of_failed(lease.task).ok_or_else(|| no_failed_records(index))?
+            }
+            None => (lease.task, machine.record_span(lease.task).unwrap_or_default()),
+        };
+        Ok(Selection { task, span, scope })
     })
     .await
 }
@@ -56,37 +77,41 @@ pub(in crate::routes) async fn of_lease(
 async fn list(
     services: &Services,
     request: &ApiRequest,
-    id: TaskId,
-    missing: Rejection,
-    is_visible: impl FnOnce(LogIndex, &Machine, &Grants<'_>) -> Result<bool, ApiError>,
+    select: impl Fn(LogIndex, &Machine, &Grants<'_>) -> Result<Selection, ApiError>,
 ) -> Result<Response, Exit> {
     let freshness = prepare_read(services, request).await?;
-    let is_for_worker = matches!(missing, Rejection::LeaseNotFound(_));
-    let (index, count, scope, now, offset) =
-        access::view(services, request, |index, machine, grants| {
-            let count =
-                is_visible(index, machine, grants)?.then(|| machine.records_of_task(id)).flatten();
-            let count = count.ok_or_else(|| ApiError::rejected(&missing, index))?;
-            let scope = machine.queue_of_task(id).filter(|_| is_for_worker).cloned();
-            Ok((index, count, scope, machine.now(), machine.time_offset()))
-        })?;
-    let reader = services.replica.clone();
-    // The state in memory can be slightly ahead of the disk.
-    reader.applied(index, request.timeout).await?;
-    let read = move || {
-        // If the disk fails, the node stops anyway.
-        let records = reader.records(id, count).map_err(|_| ApiError::shutting_down())?;
-        let mut records = records.ok_or_else(|| ApiError::rejected(&missing, index))?;
-        if let Some(scope) = &scope {
-            access::filter_records(&mut records, scope.as_str());
+    let mut missing = None;
+    loop {
+        let (index, selection, now, offset) =
+            access::view(services, request, |index, machine, grants| {
+                Ok((index, select(index, machine, grants)?, machine.now(), machine.time_offset()))
+            })?;
+        if missing.as_ref() == Some(&selection) {
+            return Err(no_failed_records(index).into());
         }
+        let Some(records) =
+            read_records(services, request, index, selection.task, selection.span).await?
+        else {
+            // The task was removed or has started over meanwhile.
+            missing = Some(selection);
+            continue;
+        };
+        let all = records.into_iter().map(|it| translate::record_document(it, offset)).collect();
         let mut list = RecordList::default();
-        list.records =
-            records.into_iter().map(|it| translate::record_document(it, offset)).collect();
+        list.records = match selection.scope {
+            Some(queue) => {
+                access::filter_records(all, queue.as_str()).into_iter().map(|it| it.1).collect()
+            }
+            None => all,
+        };
         list.now = offset.real(now);
-        Ok::<_, ApiError>(freshness.json(index, &list))
-    };
-    Ok(tokio::task::spawn_blocking(read).await.map_err(|_| ApiError::shutting_down())??)
+        return Ok(freshness.json(index, &list));
+    }
+}
+
+fn no_failed_records(index: LogIndex) -> ApiError {
+    let detail = "this task is no failure task, or an import or a salvage has left out the records of its failed task";
+    ApiError::new(Code::TaskNotFound, detail).at(index)
 }
 
 /// `POST /v1/tasks/{task}/signals`.
@@ -159,4 +184,20 @@ pub(in crate::routes) async fn start_children(
     let (applied, enqueued) = propose(&services, &request, build).await?;
     let tasks = enqueued.ids().map(|(id, existed)| EnqueuedTask { id, existed }).collect();
     Ok(applied.json(StatusCode::CREATED, &EnqueuedTasks { tasks }))
+}
+
+/// `POST /v1/leases/{lease}/retry-children`.
+pub(in crate::routes) async fn retry_children(
+    PathParam(lease): PathParam<LeaseId>,
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    let build = || {
+        let retry: RetryChildrenRequest = request.json()?;
+        retry.check()?;
+        let children = retry.tasks.into_iter().map(TaskId::get).collect();
+        Ok(RetryChildren { task: lease.task.get(), token: lease.token.get(), children })
+    };
+    let (applied, accepted) = propose(&services, &request, build).await?;
+    Ok(applied.json(StatusCode::OK, &translate::settled(&accepted)))
 }

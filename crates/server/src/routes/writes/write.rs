@@ -5,9 +5,9 @@ use bytes::Bytes;
 use ferry_api::routes::{self, Route};
 use ferry_api::{
     AckRequest, Action, EnqueueRequest, EnqueuedTask, EnqueuedTasks, ExtendRequest, NackRequest,
-    ReleaseRequest, SettleRequest, SettleResponse, Settlement, TaskDocument,
+    ReleaseBody, SettleRequest, SettleResponse, Settlement, TaskDocument,
 };
-use ferry_core::command::{Enqueue, NewTask, OnConflict, Settle, Unique};
+use ferry_core::command::{Enqueue, NewTask, OnConflict, Settle, StartOver, Unique};
 use ferry_core::{Command, Reply, TaskView};
 use ferry_types::{LeaseId, LogIndex, QueueName};
 use hyper::StatusCode;
@@ -110,9 +110,10 @@ impl Write {
             Self::Extend(lease) => {
                 (*lease, Action::Extend(parse_body_or_default::<ExtendRequest>(body)?.check()?))
             }
-            Self::Release(lease) => {
-                (*lease, Action::Release(parse_body_or_default::<ReleaseRequest>(body)?.check()?))
-            }
+            Self::Release(lease) => match parse_body_or_default::<ReleaseBody>(body)?.check()? {
+                (release, None) => (*lease, Action::Release(release)),
+                (_, Some(start)) => return Ok(start_over(services, *lease, start)),
+            },
         };
         let holders = LeaseHolders::find(services, [lease].into_iter());
         let pending =
@@ -149,6 +150,22 @@ fn enqueue(
         }),
         pending,
     ))
+}
+
+fn start_over(
+    services: &Services,
+    lease: LeaseId,
+    start: ferry_api::StartOver,
+) -> (Command, Pending) {
+    let command = StartOver {
+        task: lease.task.get(),
+        token: lease.token.get(),
+        payload: translate::json_bytes(start.payload),
+        taken: start.taken,
+        ..StartOver::default()
+    };
+    let holders = LeaseHolders::find(services, [lease].into_iter());
+    (Command::StartOver(Box::new(command)), Pending::Lease { lease, holders, is_extension: false })
 }
 
 fn settle(services: &Services, body: &[u8]) -> Result<(Command, Pending), ApiError> {

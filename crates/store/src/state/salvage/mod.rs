@@ -90,9 +90,8 @@ pub(crate) fn copy(from_group: &Path, to_group: &Path) -> Result<Unreadable, Sto
     }
     copy.to.flush()?;
     if unreadable.types.contains(&Keyspace::Record) {
-        for (id, durable) in records::durable_tasks(&copy.to)? {
-            (0..durable.records)
-                .try_for_each(|number| copy.row_if_readable(&record_key(id, number)))?;
+        for (id, span) in records::needed_records(&copy.to)? {
+            span.numbers().try_for_each(|number| copy.row_if_readable(&record_key(id, number)))?;
         }
         copy.to.flush()?;
     }

@@ -3,13 +3,30 @@
 use ferry_types::TaskId;
 use ferry_types::limits::DUE_PER_ENTRY_MAX;
 
+use crate::Machine;
 use crate::machine::apply::{ApplyContext, TASK_STEPS};
-use crate::row::LeftoverRow;
+use crate::row::{LeftoverRow, RecordSpan};
 
 /// Number of records that are deleted at a time.
 const DELETED_MAX: u32 = 500;
 
+impl Machine {
+    /// Adds work for the next entries, or keeps records while a failure task reads them.
+    pub(crate) fn add_leftover(&mut self, row: LeftoverRow) {
+        let is_read =
+            row.records > 0 && self.tasks.record_readers(TaskId::new(row.task)).next().is_some();
+        let rows = if is_read { &mut self.kept_records } else { &mut self.leftovers };
+        rows.insert(row.key(), row);
+    }
+}
+
 impl ApplyContext<'_> {
+    /// Notes the removal of a failure task that could read the records of `owner`.
+    pub(in crate::machine::apply) fn note_removed_reader(&mut self, owner: TaskId) {
+        self.work.add(TASK_STEPS);
+        self.record_changes().unread.push(owner);
+    }
+
     pub(super) fn leave(&mut self, leftover: LeftoverRow) {
         self.work.add(TASK_STEPS);
         self.record_changes().new_leftovers.push(leftover);
@@ -27,7 +44,12 @@ impl ApplyContext<'_> {
         let changes = self.changes.records.get_or_insert_default();
         for row in changes.new_leftovers.drain(..) {
             changes.changed_leftovers.insert(row.key());
-            self.machine.leftovers.insert(row.key(), row);
+            self.machine.add_leftover(row);
+        }
+        for id in changes.unread.drain(..) {
+            if let Some(row) = self.machine.kept_records.remove(&(true, id.get())) {
+                self.machine.add_leftover(row);
+            }
         }
     }
 
@@ -38,9 +60,11 @@ impl ApplyContext<'_> {
         let has_more = if row.records == 0 {
             self.cancel_next_child(id)
         } else {
-            let numbers = row.records.saturating_sub(DELETED_MAX)..row.records;
-            row.records = numbers.start;
-            self.work.add(TASK_STEPS * numbers.len() as u64);
+            let count = row.records.min(DELETED_MAX);
+            row.records -= count;
+            let numbers =
+                RecordSpan { first: row.first.wrapping_add(row.records), count, inherited: 0 };
+            self.work.add(TASK_STEPS * u64::from(count));
             self.record_changes().deleted.push((id, numbers));
             row.records > 0
         };

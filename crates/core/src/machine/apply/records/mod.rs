@@ -2,9 +2,9 @@
 
 mod leftovers;
 mod outcomes;
+mod revivals;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use ferry_types::TaskId;
 
@@ -13,8 +13,8 @@ use super::work::TASK_STEPS;
 use crate::command::Record;
 use crate::machine::task::{Task, TaskState};
 use crate::rejection::RecordsFull;
-use crate::row::{Durable, LeftoverRow, RecordRow};
-use crate::{Change, EventName, Machine, Rejection};
+use crate::row::{Durable, LeftoverRow, RecordRow, RecordSpan};
+use crate::{Change, EventName, Feature, Machine, Rejection};
 
 pub(super) use outcomes::Ending;
 
@@ -27,7 +27,9 @@ pub(super) struct RecordChanges {
     /// These become a part of the state at the end of the entry.
     new_leftovers: Vec<LeftoverRow>,
     changed_leftovers: BTreeSet<(bool, u64)>,
-    deleted: Vec<(TaskId, Range<u32>)>,
+    /// Tasks whose records have lost a reader, even if a transaction has undone that.
+    unread: Vec<TaskId>,
+    deleted: Vec<(TaskId, RecordSpan)>,
 }
 
 impl RecordChanges {
@@ -43,7 +45,10 @@ impl RecordChanges {
     }
 
     pub(super) fn store(mut self, machine: &Machine, changes: &mut Vec<Change>) {
-        self.appended.retain(|row| machine.tasks.get(TaskId::new(row.task)).is_some());
+        self.appended.retain(|row| {
+            machine.tasks.get(TaskId::new(row.task)).is_some()
+                || machine.kept_records.contains_key(&(true, row.task))
+        });
         changes.extend((!self.appended.is_empty()).then_some(Change::PutRecords(self.appended)));
         changes.extend(
             self.deleted.into_iter().map(|(id, numbers)| Change::DeleteRecords(id, numbers)),
@@ -52,6 +57,7 @@ impl RecordChanges {
             machine
                 .leftovers
                 .get(&key)
+                .or(machine.kept_records.get(&key))
                 .map_or(Change::DeleteLeftover(key), |row| Change::PutLeftover(*row))
         }));
     }
@@ -78,6 +84,7 @@ impl ApplyContext<'_> {
             (&mut self.changes.records.get_or_insert_default().appended, &mut self.work);
         let (is_woken, ..) = self.machine.tasks.change(id, &mut self.machine.queues, |task| {
             work.add_task(id, task.footprint());
+            let span = task.record_span();
             let durable = task.durable_mut();
             for mut record in records {
                 work.add(TASK_STEPS);
@@ -85,7 +92,7 @@ impl ApplyContext<'_> {
                 if !(1..=now.as_millis()).contains(&record.at_ms) {
                     record.at_ms = now.as_millis();
                 }
-                let number = durable.records;
+                let number = span.number(durable.records);
                 *durable = durable.with(&record);
                 rows.push(RecordRow { task: id.get(), number, record });
             }
@@ -94,6 +101,32 @@ impl ApplyContext<'_> {
         self.changes.tasks.push(id);
         if is_woken {
             self.change_task(id, EventName::Due, |task| task.reschedule(TaskState::Ready, now));
+        }
+    }
+
+    /// Appends records from the worker of a task. If they show progress, its backoff starts again.
+    pub(crate) fn append_steps(&mut self, id: TaskId, records: Vec<Record>) {
+        let failures = self.machine.tasks.get(id).map_or(0, Task::failures).saturating_sub(1);
+        if failures > 0
+            && self.machine.has(Feature::BackoffResets)
+            && records.iter().any(Record::is_progress)
+        {
+            self.machine
+                .tasks
+                .change(id, &mut self.machine.queues, |it| it.set_overcome_failures(failures));
+        }
+        self.append_records(id, records);
+    }
+
+    /// Deletes records, and writes `kept` over those that follow them.
+    pub(crate) fn replace_records(&mut self, id: TaskId, deleted: RecordSpan, kept: Vec<Record>) {
+        self.work.add(TASK_STEPS / 2 * u64::from(deleted.count));
+        self.record_changes().deleted.extend((deleted.count > 0).then_some((id, deleted)));
+        for (position, record) in (deleted.count..).zip(kept) {
+            self.work.add(TASK_STEPS);
+            self.work.add_payload(record.value.len() as u64);
+            let row = RecordRow { task: id.get(), number: deleted.number(position), record };
+            self.record_changes().appended.push(row);
         }
     }
 

@@ -11,12 +11,13 @@ use crate::StateName;
 use crate::command::{Record, RecordKind};
 use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::machine::task::{Task, error_line};
-use crate::row::{Durable, LeftoverRow};
+use crate::row::{Durable, LeftoverRow, Life};
 
 /// A task that has ended or was removed.
 pub(in crate::machine::apply) struct Ending {
     id: TaskId,
     durable: Durable,
+    life: Life,
     /// `Unknown` if it was removed before its end.
     state: StateName,
     error: String,
@@ -30,6 +31,7 @@ impl Ending {
         Self {
             id,
             durable: task.durable().copied().unwrap_or_default(),
+            life: task.life(),
             state: if task.is_unfinished() { StateName::Unknown } else { task.state().name() },
             error: error_line(error, true).into(),
             is_dead_letter: task.died_in().is_some(),
@@ -41,22 +43,25 @@ impl ApplyContext<'_> {
     /// Notes what follows for the parent and the children. Neither changes yet.
     pub(in crate::machine::apply) fn note_ending(
         &mut self,
-        Ending { id, durable, state, error, is_dead_letter }: Ending,
+        Ending { id, durable, life, state, error, is_dead_letter }: Ending,
     ) {
         let is_deleted_letter = is_dead_letter
             && state == StateName::Unknown
             && self.machine.has(Feature::DurableReturns);
         let is_abandoned =
             !is_deleted_letter && !matches!(state, StateName::Succeeded | StateName::Dead);
-        if is_abandoned && durable.unfinished_children() > 0 {
-            self.leave(LeftoverRow { task: id.get(), records: 0 });
+        let has_earlier_children =
+            || life.first_child > 0 && self.machine.tasks.children_of(id).next().is_some();
+        if is_abandoned && (durable.unfinished_children() > 0 || has_earlier_children()) {
+            self.leave(LeftoverRow { task: id.get(), records: 0, first: 0 });
         }
         if !durable.owes_outcome {
             return;
         }
         let parent = TaskId::new(durable.parent);
         self.machine.tasks.unlink(parent, id);
-        let Some(task) = self.machine.known_task(parent).filter(|it| it.takes_records()) else {
+        let Some(task) = self.machine.known_task(parent).filter(|it| it.takes_outcome_of(id))
+        else {
             return;
         };
         // The delivery cannot be left to a later entry, so it counts now.
@@ -76,7 +81,11 @@ impl ApplyContext<'_> {
 
     pub(in crate::machine::apply) fn note_removal(&mut self, ending: Ending) {
         if ending.durable.records > 0 {
-            self.leave(LeftoverRow { task: ending.id.get(), records: ending.durable.records });
+            self.leave(LeftoverRow {
+                task: ending.id.get(),
+                records: ending.durable.records,
+                first: ending.life.first_record,
+            });
         }
         self.note_ending(ending);
     }
@@ -89,11 +98,13 @@ impl ApplyContext<'_> {
         }
         let mut results: BTreeMap<_, _> = self.changes.results.iter().cloned().collect();
         for (id, mut outcome) in outcomes {
-            let Some(parent) = self.machine.known_task(id).filter(|it| it.takes_records()) else {
+            let child = TaskId::new(outcome.task);
+            let Some(parent) = self.machine.known_task(id).filter(|it| it.takes_outcome_of(child))
+            else {
                 continue;
             };
             if outcome.state() == StateName::Succeeded {
-                outcome.value = results.remove(&TaskId::new(outcome.task)).unwrap_or_default();
+                outcome.value = results.remove(&child).unwrap_or_default();
             }
             if require_room_for(id, parent, std::slice::from_ref(&outcome)).is_err() {
                 (outcome.value, outcome.error, outcome.omitted) =

@@ -45,7 +45,7 @@ impl ApplyContext<'_> {
             options.depends_on.clear();
             let Some(unique) = &mut options.unique else { continue };
             unique.set_on_conflict(OnConflict::Reject);
-            // The retry of the parent starts a new child in place of a dead one.
+            // The retry of the parent may start a new child in place of a dead one.
             if unique.ends() == UniqueEnd::Unset {
                 unique.set_ends(UniqueEnd::Death);
             }
@@ -57,7 +57,7 @@ impl ApplyContext<'_> {
         for (number, (new, _)) in (child..).zip(enqueued.ids()) {
             self.machine.tasks.link(id, new, number);
         }
-        self.append_records(id, records);
+        self.append_steps(id, records.into());
         Ok(enqueued)
     }
 }

@@ -1,0 +1,50 @@
+//! Links a child to its parent again when it is retried, under a new number (I14).
+
+use ferry_types::{TaskId, record_names};
+
+use super::require_room_for;
+use crate::command::{Record, RecordKind};
+use crate::machine::apply::{ApplyContext, ITEM_STEPS};
+use crate::{Feature, Rejection};
+
+impl ApplyContext<'_> {
+    /// Makes a child that is about to run again report to its parent. Transactions never do this.
+    ///
+    /// No record of children is smaller than a revival. A parent without room for one therefore
+    /// cannot replace the child either, which may then run on its own.
+    pub(crate) fn revive(&mut self, id: TaskId) {
+        if let Ok(Some((parent, record))) = self.revival(id) {
+            self.machine.tasks.link(parent, id, record.child);
+            self.changes.tasks.push(id);
+            self.append_records(parent, [record]);
+        }
+    }
+
+    /// Returns the parent to which a task would report again, and the record that says so.
+    ///
+    /// # Errors
+    /// The parent has no room for it.
+    pub(crate) fn revival(&mut self, id: TaskId) -> Result<Option<(TaskId, Record)>, Rejection> {
+        let parent = self.machine.former_parent(id).filter(|_| self.machine.has(Feature::Revivals));
+        let Some(parent_id) = parent else { return Ok(None) };
+        // The outcome of a child that has died in this entry must precede its revival.
+        if self.find_task(id)?.index == self.index && !self.record_changes().outcomes.is_empty() {
+            self.work.add(ITEM_STEPS * self.changes.results.len() as u64);
+            self.deliver_outcomes();
+        }
+        let previous = self.find_task(id)?.durable().map_or(0, |it| it.child);
+        let parent = self.find_task(parent_id)?;
+        let record = Record {
+            kind: RecordKind::Children.into(),
+            name: record_names::REVIVED.into(),
+            value: format!(r#"{{"positions":[],"child":{previous}}}"#).into(),
+            child: parent.durable().map_or(0, |it| it.children),
+            task: id.get(),
+            count: 1,
+            is_note: true,
+            ..Record::default()
+        };
+        require_room_for(parent_id, parent, std::slice::from_ref(&record))?;
+        Ok(Some((parent_id, record)))
+    }
+}

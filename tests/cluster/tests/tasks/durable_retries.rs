@@ -1,0 +1,93 @@
+//! Retries of children, and of a task from one of its steps.
+
+use ferry_tests::ferry;
+use serde_json::json;
+
+use super::durable::{append, call, kill, seen, signal, start, take};
+
+#[tokio::test]
+async fn a_child_reports_again_after_each_kind_of_retry() {
+    let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+    call(&client, &lease, "parts").await;
+    let by_parent = format!("/v1/leases/{lease}/retry-children");
+    let retries = [
+        ("/v1/tasks/t2/retry", json!({})),
+        ("/v1/queues/parts/redrive", json!({})),
+        ("/v1/tasks/change", json!({"action": "retry", "filter": {"queue": "parts"}})),
+        (&by_parent, json!({"tasks": ["t1", "t2", "t2", "t9"]})),
+    ];
+    for (previous, (path, body)) in retries.into_iter().enumerate() {
+        kill(&client, &take(&client, "parts").await).await;
+        client.post(path, body).await.expect(200);
+        let values = seen(&client, &lease, "value").await;
+        assert_eq!(values[2 * previous + 2], json!({"positions": [], "child": previous}));
+    }
+    client.settle(&take(&client, "parts").await, "ack", json!({})).await.expect(200);
+    assert_eq!(seen(&client, &lease, "child").await, json!([0, 0, 1, 1, 2, 2, 3, 3, 4, 4]));
+    let steps = ferry(client.base(), &["tasks", "steps", "t1"], "").ok().stdout;
+    assert!(steps.contains("1 of 1 succeeded\n") && !steps.contains("$ferry"), "{steps}");
+}
+
+#[tokio::test]
+async fn a_dead_letter_reports_again_only_when_it_returns() {
+    let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+    client.put_queue("failed", json!({})).await;
+    client.put_queue("parts", json!({"dead_letter_queue": "failed", "max_tasks": 1})).await;
+    let retry = async || client.settle(&lease, "retry-children", json!({"tasks": ["t2"]})).await;
+    call(&client, &lease, "parts").await;
+    kill(&client, &take(&client, "parts").await).await;
+    let letter = take(&client, "failed").await;
+    retry().await.expect(429);
+    kill(&client, &letter).await;
+    client.post("/v1/tasks/t2/retry", json!({})).await.expect(200);
+    client.enqueue("parts", json!({"payload": 1})).await;
+    retry().await.expect(429);
+    assert_eq!(seen(&client, &lease, "child").await, json!([0, 0]));
+
+    client.delete("/v1/tasks/t3").await.expect(200);
+    retry().await.expect(200);
+    kill(&client, &take(&client, "parts").await).await;
+    client.post("/v1/queues/failed/move", json!({})).await.expect(200);
+    kill(&client, &take(&client, "parts").await).await;
+    client.delete("/v1/queues/parts?force=true").await.expect(204);
+    retry().await.expect(200);
+    assert_eq!(client.state("t2").await, "cancelled");
+    assert_eq!(seen(&client, &lease, "child").await, json!([0, 0, 1, 1, 2, 2]));
+}
+
+#[tokio::test]
+async fn a_retry_from_a_step_voids_later_records_and_cancels_their_descendants() {
+    let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+    append(&client, &lease, json!({"name": "pay"})).await;
+    let value = json!({"ms": 1, "name": "pay", "occurrence": 1, "type": "Bad", "message": "card"});
+    append(&client, &lease, json!({"kind": "sleep", "name": "$ferry:retry", "value": value})).await;
+    signal(&client, "$ferry:late").await;
+    append(&client, &lease, json!({"name": "$ferry:order"})).await;
+    call(&client, &lease, "parts").await;
+    let child = take(&client, "parts").await;
+    call(&client, &child, "parts").await;
+    call(&client, &child, "parts").await;
+    for lease in [take(&client, "parts").await, child, lease] {
+        kill(&client, &lease).await;
+    }
+    let tasks = |line: &str| ferry(client.base(), &Vec::from_iter(line.split(' ')), "");
+    let steps = tasks("tasks steps t1").ok().stdout;
+    assert!(steps.contains("1 failed try: Bad: card") && !steps.contains("$ferry"), "{steps}");
+    assert!(client.get("/tasks/t1").await.text.contains("Run again from here"));
+    let unknown = tasks("tasks retry t1 --from ship").stderr;
+    assert!(unknown.contains(r#"such as "call", "pay""#), "{unknown}");
+
+    tasks("tasks retry t1 --from pay --occurrence 1").ok();
+    assert_eq!(client.count("parts", "cancelled").await, 3);
+    assert_eq!(tasks("tasks steps t1").ok().stdout.lines().count(), 2);
+    let file = tasks("export jobs").ok().stdout;
+    ferry(client.base(), &["import", "-", "--into", "copy"], &file).ok();
+    for queue in ["jobs", "copy"] {
+        let lease = take(&client, queue).await;
+        append(&client, &lease, json!({"name": "ship"})).await;
+        assert_eq!(
+            seen(&client, &lease, "name").await,
+            json!(["pay", "$ferry:late", null, "ship"])
+        );
+    }
+}
