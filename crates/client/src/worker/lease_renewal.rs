@@ -22,17 +22,16 @@ pub(super) async fn run(
     work: impl Future<Output = Outcome>,
 ) -> Option<Outcome> {
     let lease = task.lease.as_ref()?;
-    let work = std::pin::pin!(work);
-    let work = async { work.await.with_report(task.whole_report(client).await) };
-    tokio::select! {
+    let outcome = tokio::select! {
         // Handlers that finish at once need no timers.
         biased;
-        outcome = work => Some(outcome),
+        outcome = work => outcome,
         () = renew_until_lost(client, task, lease) => {
             // The handler of the cancellation starts once the lease is settled.
-            (task.on_cancel && task.was_cancelled()).then_some(Outcome::Released)
+            return (task.on_cancel && task.was_cancelled()).then_some(Outcome::Released);
         }
-    }
+    };
+    Some(outcome.with_report(task.whole_report(client).await))
 }
 
 async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocument) {

@@ -87,14 +87,23 @@ async fn drive(pass: Arc<Pass>, function: Run, stop: oneshot::Sender<TaskError>)
 
 impl Driver<'_> {
     async fn run(&mut self, mut ended: Option<Ending>) -> Result<Ending, TaskError> {
-        let pass = self.pass;
+        let (pass, mut has_waited) = (self.pass, false);
         loop {
             if let Some(ending) = ended {
                 return self.finish().await.map(|()| ending);
             }
+            let has_new_budget = std::mem::take(&mut has_waited);
+            // The driver is awake, so the steps that the scheduler wakes need not wake it.
+            drop(pass.scheduler().alarm.driver.take());
             let action = pass.scheduler().next(pass)?;
             match action {
-                Action::Turn => ended = self.turn().await,
+                Action::Turn => {
+                    // Each turn needs a new budget of the runtime, to go alike in all passes.
+                    if !has_new_budget {
+                        yield_now().await;
+                    }
+                    ended = self.turn().await;
+                }
                 Action::Send(request) => {
                     pass.scheduler().is_sending = true;
                     self.request = Some(pass.send(request).boxed());
@@ -103,6 +112,7 @@ impl Driver<'_> {
                     biased;
                     Some(reply) = OptionFuture::from(self.request.as_mut()) => {
                         self.request = None;
+                        has_waited = pass.app.records.is_none() && matches!(reply, Ok(Reply::Appended(_)));
                         pass.scheduler().apply(reply?);
                     }
                     () = rung(pass) => ended = self.poll_until_quiet().await,
@@ -113,8 +123,6 @@ impl Driver<'_> {
     }
 
     async fn turn(&mut self) -> Option<Ending> {
-        // Each turn gets the whole budget of the runtime, so that it goes alike in all passes.
-        yield_now().await;
         self.pass.scheduler().postponed = Some(Vec::new());
         let ended = self.poll_until_quiet().await;
         let mut scheduler = self.pass.scheduler();

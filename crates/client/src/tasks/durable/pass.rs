@@ -132,6 +132,7 @@ impl Scheduler {
             self.alarm.wake_by_ref();
         } else if step.is_parked() {
             step.polling = Polling::Awaited;
+            self.awaited.push(ticket);
         }
     }
 }

@@ -45,6 +45,11 @@ pub(super) struct Scheduler {
     pub(super) maps: Maps,
     /// By their tickets.
     pub(super) open: BTreeMap<u64, OpenStep>,
+    /// Indexes of `open`, so that a replay need not look at all steps in each turn: those that are
+    /// unknown or on trial, that can end, and that are awaited. Entries can be outdated.
+    unassessed: BTreeSet<u64>,
+    endings: BTreeSet<(Place, u64)>,
+    pub(super) awaited: Vec<u64>,
     pub(super) uses: BTreeMap<(Method, String), Uses>,
     /// The names and digests of recorded children that this pass has given to other steps,
     /// with the occurrences of their calls.
@@ -212,6 +217,10 @@ impl Scheduler {
     }
 
     pub(super) fn set_phase(&mut self, ticket: u64, phase: Phase) {
+        if matches!(phase, Phase::Unknown) {
+            self.unassessed.insert(ticket);
+        }
+        self.endings.extend(phase.place().map(|it| (it, ticket)));
         self.open.entry(ticket).and_modify(|it| it.phase = phase);
     }
 
@@ -229,18 +238,26 @@ impl Scheduler {
     }
 
     fn doubt_polling(&mut self) {
-        let awaited = self.open.values_mut().filter(|it| it.polling == Polling::Awaited);
-        awaited.for_each(|it| it.polling = Polling::Unchecked);
+        for ticket in take(&mut self.awaited) {
+            if let Some(step) =
+                self.open.get_mut(&ticket).filter(|it| it.polling == Polling::Awaited)
+            {
+                step.polling = Polling::Unchecked;
+            }
+        }
     }
 
     fn reassess(&mut self, is_outdated: fn(&Phase) -> bool) {
-        let outdated = self.open.values_mut().filter(|it| is_outdated(&it.phase));
-        outdated.for_each(|it| it.phase = Phase::Unknown);
+        for (ticket, step) in self.open.iter_mut().filter(|it| is_outdated(&it.1.phase)) {
+            step.phase = Phase::Unknown;
+            self.unassessed.insert(*ticket);
+        }
     }
 
     fn assess(&mut self) -> Result<(), TaskError> {
         let Self { history, uses, maps, .. } = self;
-        for step in self.open.values_mut() {
+        for ticket in take(&mut self.unassessed) {
+            let Some(step) = self.open.get_mut(&ticket) else { continue };
             if matches!(step.phase, Phase::Unknown)
                 && let Some(trial) = history.steps.get(&step.id).and_then(|it| it.trial.as_ref())
             {
@@ -257,10 +274,13 @@ impl Scheduler {
                 {}
                 if later.is_empty() {
                     step.phase = Phase::Unknown;
+                } else {
+                    self.unassessed.insert(ticket);
                 }
             }
             if matches!(step.phase, Phase::Unknown) {
                 step.phase = step.assess(history)?;
+                self.endings.extend(step.phase.place().map(|it| (it, ticket)));
                 if let Demand::Call(call) = &mut step.demand {
                     call.check_replaced(&step.id, &mut self.replaced)?;
                 }
@@ -271,19 +291,11 @@ impl Scheduler {
 
     /// Hands over the first ending. Effects begin only when there is none.
     fn advance(&mut self, pass: &Pass) -> Result<Option<Action>, TaskError> {
-        let is_trial = self.open.values().any(|it| matches!(it.phase, Phase::OnTrial(_)));
-        let endings = self.open.iter_mut().filter_map(|(ticket, step)| {
-            match (&step.phase, step.is_parked()) {
-                (&Phase::Ended(place, ..), false) => Some((place, *ticket, step)),
-                (&Phase::Decidable(at, _), false) if !is_trial => {
-                    Some((Place::Fresh(at), *ticket, step))
-                }
-                _ => None,
-            }
-        });
-        let Some((_, ticket, step)) = endings.min_by_key(|it| it.0) else {
+        let is_trial = !self.unassessed.is_empty();
+        let Some(ticket) = self.first_ending(is_trial) else {
             return if is_trial { Ok(None) } else { self.admit(pass) };
         };
+        let step = self.open.get_mut(&ticket).expect("only an open step can end");
         let Phase::Decidable(_, signal) = step.phase else {
             self.offered = Some(ticket);
             step.wake();
@@ -305,6 +317,19 @@ impl Scheduler {
             self.deciding = Some(ticket);
         }
         Ok(None)
+    }
+
+    fn first_ending(&mut self, is_trial: bool) -> Option<u64> {
+        let step_of = |&(place, ticket): &(Place, u64)| {
+            self.open.get(&ticket).filter(|it| it.phase.place() == Some(place))
+        };
+        while self.endings.first().is_some_and(|it| step_of(it).is_none()) {
+            self.endings.pop_first();
+        }
+        // A decision is an effect.
+        let can_end =
+            |it: &OpenStep| !it.is_parked() && (!is_trial || matches!(it.phase, Phase::Ended(..)));
+        self.endings.iter().find(|it| step_of(it).is_some_and(can_end)).map(|it| it.1)
     }
 
     fn admit(&mut self, pass: &Pass) -> Result<Option<Action>, TaskError> {

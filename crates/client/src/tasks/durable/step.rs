@@ -85,6 +85,22 @@ impl Demand {
     }
 }
 
+impl Phase {
+    pub(super) const fn place(&self) -> Option<Place> {
+        match *self {
+            Self::Ended(place, ..) => Some(place),
+            Self::Decidable(at, _) => Some(Place::Fresh(at)),
+            Self::Begun
+            | Self::Unknown
+            | Self::OnTrial(_)
+            | Self::Due
+            | Self::Running
+            | Self::Storing
+            | Self::Waiting(_) => None,
+        }
+    }
+}
+
 impl Pause {
     pub(super) const fn until(time: Timestamp) -> Self {
         Self { due_at: Some(time), signals: None, outcomes: None }

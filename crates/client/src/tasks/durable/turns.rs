@@ -1,6 +1,6 @@
 //! Turns: the function gets one ending, runs until it is quiet, and has then begun or dropped steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(super) struct Turn {
 #[derive(Debug, Default)]
 pub(super) struct Uses {
     pub(super) count: u32,
-    /// The number of those that began loosely while the function awaited something else too.
+    /// The number of loose ones, from the first that began beside another step or await.
     doubtful: u32,
 }
 
@@ -83,8 +83,9 @@ impl Scheduler {
             for ticket in &begun {
                 let step = self.open.get_mut(ticket).expect("steps are closed below");
                 let uses = self.uses.entry((step.id.method, step.id.name.clone())).or_default();
-                (step.id.occurrence, step.phase) = (uses.count, Phase::Unknown);
+                step.id.occurrence = uses.count;
                 uses.count += 1;
+                self.set_phase(*ticket, Phase::Unknown);
             }
             for ticket in take(&mut self.dropped) {
                 begun.remove(&ticket);
@@ -95,7 +96,7 @@ impl Scheduler {
                     self.failures.add(failure, self.turn, Vec::new());
                 }
             }
-            if let Err(error) = self.check_begun(begun) {
+            if let Err(error) = self.check_begun(&begun) {
                 self.halt.get_or_insert(error);
             }
         }
@@ -104,40 +105,56 @@ impl Scheduler {
     }
 
     /// Rejects a step whose number could differ in another pass.
-    fn check_begun(&mut self, begun: impl IntoIterator<Item = u64>) -> Result<(), TaskError> {
-        if self.open.len() > 1 {
-            self.open.values_mut().for_each(|it| it.has_overlapped = true);
+    fn check_begun(&mut self, begun: &BTreeSet<u64>) -> Result<(), TaskError> {
+        let has_overlap = self.open.len() > 1;
+        // Several earlier steps have overlapped already.
+        if let Some((_, earlier)) = self.open.iter_mut().find(|it| !begun.contains(it.0)) {
+            earlier.has_overlapped |= has_overlap;
         }
         let is_doubtful = self.turn.is_loose && self.awaits_something_else();
-        let mut doubtful = BTreeMap::new();
+        let mut checked = BTreeMap::new();
         for ticket in begun {
-            let step = &self.open[&ticket];
-            let (method, name) = (step.id.method, &step.id.name);
-            self.failures.follow(&step.id, step.turn, &self.maps);
-            let earlier = || self.open.values().filter(|it| it.turn != step.turn);
-            let is_unordered =
-                step.turn.is_loose && earlier().any(|it| !self.maps.separate(name, &it.id.name));
-            let mut twins = earlier().filter(|it| it.id.method == method && it.id.name == *name);
-            if step.id.occurrence > 0
-                && twins.any(|it| method == Method::Wait || is_unordered || it.is_unordered)
-            {
-                return Err(repeated_name(name));
-            }
-            if step.turn.is_loose {
-                doubtful.insert((method, name.clone()), is_doubtful || is_unordered);
-            }
-            self.open.entry(ticket).and_modify(|it| it.is_unordered = is_unordered);
-        }
-        // Without an overlap, branches that share a name look like a loop, which is right.
-        for (key, is_doubtful) in doubtful {
-            let uses = self.uses.get_mut(&key).expect("the step has a number");
-            if uses.doubtful == 1 {
-                let step = key.1;
-                tracing::warn!(step, "if branches share this name after other awaits, {ADVICE}");
-            }
-            uses.doubtful += u32::from(is_doubtful || uses.doubtful > 0);
+            let OpenStep { id, turn, .. } = &self.open[ticket];
+            self.failures.follow(id, *turn, &self.maps);
+            let key = (id.method, id.name.clone(), turn.number);
+            let is_unordered = match checked.get(&key) {
+                Some(known) => *known,
+                None => self.check_name(*ticket, is_doubtful)?,
+            };
+            checked.insert(key, is_unordered);
+            self.open.entry(*ticket).and_modify(|it| {
+                (it.is_unordered, it.has_overlapped) = (is_unordered, has_overlap)
+            });
         }
         Ok(())
+    }
+
+    /// Returns true if the step is unordered.
+    fn check_name(&mut self, ticket: u64, is_doubtful: bool) -> Result<bool, TaskError> {
+        let OpenStep { id, turn, .. } = &self.open[&ticket];
+        let uses = self.uses.entry((id.method, id.name.clone())).or_default();
+        let earlier = || self.open.values().filter(|it| it.turn != *turn);
+        let is_unordered =
+            turn.is_loose && earlier().any(|it| !self.maps.separate(&id.name, &it.id.name));
+        let must_be_alone = id.method == Method::Wait || is_unordered;
+        let mut twins = earlier().filter(|it| it.id.method == id.method && it.id.name == id.name);
+        if id.occurrence > 0
+            && (must_be_alone || uses.doubtful > 0)
+            && twins.any(|it| must_be_alone || it.is_unordered)
+        {
+            return Err(repeated_name(&id.name));
+        }
+        // Without an overlap, branches that share a name look like a loop, which is right.
+        if turn.is_loose && (is_doubtful || is_unordered || uses.doubtful > 0) {
+            uses.doubtful += 1;
+            if uses.doubtful == 2 {
+                tracing::warn!(
+                    step = id.name,
+                    "if branches share this name after other awaits, {ADVICE}"
+                );
+            }
+        }
+        Ok(is_unordered)
     }
 }
 
