@@ -121,7 +121,7 @@ export class History {
     } else if (name === REVIVED) {
       this.revived.set(details.child ?? 0, record.child ?? 0);
     } else if (name === AGAIN) {
-      for (const id of details.steps ?? []) this.#void(this.#factsOf(id), details.trial === true);
+      for (const id of details.steps ?? []) this.#void(this.steps.get(keyOf(id)) ?? {}, details.trial === true);
     } else if (name === ORDER) {
       for (const [of, step, occurrence, after] of record.value as Note[])
         this.#progress([of, step, occurrence]).noted = after * RANK + ++this.#notes;

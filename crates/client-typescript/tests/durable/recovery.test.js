@@ -64,7 +64,13 @@ describe("recovery", { concurrency: true }, () => {
     const [ferry, charge, ship] = [cluster.app(), flaky(0), flaky(2)];
     const run = async (_, task) => [...(await task.run("charge", charge)), ...(await task.run("ship", ship))];
     const child = ferry.task({ name: "child", retry: { attempts: 1 }, run });
-    const { job } = await start(context, (_, { call }) => call("a", child.step()), {}, ferry);
+    // Like a limiter, the failure lets a call begin that never starts its child.
+    const parent = (_, { call }) =>
+      call("a", child.step()).catch((error) => {
+        call("b", child.step());
+        throw error;
+      });
+    const { job } = await start(context, parent, {}, ferry);
     await assert.rejects(job.result());
     await job.retry();
     await assert.rejects(job.result());
