@@ -34,6 +34,8 @@ PATIENCE_UNAWAITED = 60.0
 # Seconds between two looks at these awaits, and between two reads of the records.
 LOOK_INTERVAL = 0.02
 READ_INTERVAL = 1.0
+# The cost of a read for each waiting step, which looks at the records again.
+WAKE_SECONDS = 0.001
 
 
 class Scheduler:
@@ -55,6 +57,9 @@ class Scheduler:
     _checks_on: asyncio.AbstractEventLoop | None = None
     _alarm: asyncio.TimerHandle | threading.Timer | None = None
     _alarm_at = _resting_since = math.inf
+    # The first end of a wait since the last read, by the clock of the store.
+    _due = math.inf
+    _has_tasks = False
     _iterations = _pushed = 0
     _read_seconds = 0.0
 
@@ -79,6 +84,7 @@ class Scheduler:
         """Opens a step."""
         namesakes = self._namesakes.setdefault(step.id[:2], {})
         if task := step.caller.task:
+            self._has_tasks = True
             self.turn = self.turn or Turn(is_loose=True)
             self.turn.begun.append(step.id)
             is_unverified = namesakes and step.id.method == "run" and not step.digest
@@ -132,7 +138,7 @@ class Scheduler:
 
     async def until_news(self, step: Step, wake: Wake) -> None:
         """Waits until the records were read again or the step is the `reader`, or unwinds."""
-        self._waiting[step] = wake
+        self._waiting[step], self._due = wake, min(self._due, wake.at)
         if not step.caller.task and (not step.scope.lane or step.caller.blocks_loop):
             self._suspend()
         await self._park(step)
@@ -140,6 +146,8 @@ class Scheduler:
     def has_read(self, seconds: float) -> None:
         """Has the waiting steps look at the records."""
         self.reader, self._read_at, self._read_seconds = None, time.monotonic(), seconds
+        self._read_seconds += len(self._waiting) * WAKE_SECONDS
+        self._due = math.inf
         for step in list(self._waiting):
             self._wake(step)
 
@@ -170,7 +178,7 @@ class Scheduler:
         """Decides again as soon as the function is quiet."""
         self._iterations = 0
         task = step.caller.task if step else None
-        if task is None:
+        if task is None and self._has_tasks:
             task = next((it.caller.task for it in reversed(self.open) if it.caller.task), None)
         if task is None:
             self._advance(None)
@@ -283,7 +291,7 @@ class Scheduler:
 
     def _poll(self, loop: asyncio.AbstractEventLoop | None) -> None:
         age = time.monotonic() - self._read_at
-        due = (min(it.at for it in self._waiting.values()) - self._clock()) / 1000
+        due = (self._due - self._clock()) / 1000
         interval = max(READ_INTERVAL, 10 * self._read_seconds)
         if (delay := min(max(due, self._read_seconds - age), interval - age)) > 0:
             self._set_alarm(loop, delay)
