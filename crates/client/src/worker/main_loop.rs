@@ -229,7 +229,8 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
             let started_at = Instant::now();
             let settlement = match async { admission.as_ref()?.wait().await }.await {
                 Some(action) => Some(Settlement { lease, action }),
-                None => worker.handle(task, &*handler).await,
+                // Spawning copies a future many times, and this one is large.
+                None => Box::pin(worker.handle(task, &*handler)).await,
             };
             Handled { lease, started_at, keeps_slot, admission, settlement }
         });
