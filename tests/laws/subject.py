@@ -23,6 +23,10 @@ class Answer:
     is_replayed: bool = False
 
 
+def created_at(task):
+    return task.get("first_enqueued_at", task["enqueued_at"])
+
+
 def millis(text):
     return round(datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp() * 1000)
 

@@ -4,12 +4,12 @@ import json
 
 from generator import Request
 from history import Law
-from subject import UNFINISHED, millis, number, without
+from subject import UNFINISHED, created_at, millis, number, without
 
 IMPORT = Request("ferry import", "")
 # The fields that an import changes or loses. docs/reference/export.md has the same list.
 NEW = {"id", "index", "enqueued_at", "started_at", "first_started_at", "finished_at"}
-LOST = {"lease", "last_attempt", "report", "lost_leases", "parent"}
+LOST = {"first_enqueued_at", "lease", "last_attempt", "report", "lost_leases", "parent"}
 
 
 class Reloads(Law):
@@ -186,7 +186,7 @@ def may_differ(task, others, now):
     if (until := task.get("unique", {}).get("until", "done")) != "done":
         rivals = [it for it in others if it.get("unique", {}).get("key") == task["unique"]["key"]]
         last = [it for it in rivals if it["queue"] == task["queue"]][-1]
-        if millis(task["enqueued_at"]) + until <= now or last is not task:
+        if millis(created_at(task)) + until <= now or last is not task:
             names |= {"unique", "unique_ends"}
     return names
 

@@ -8,7 +8,7 @@ import hashlib
 import itertools
 import re
 
-from subject import HOUR
+from subject import HOUR, created_at
 
 QUEUES = ["a", "b", "failed"]
 DURATIONS = [HOUR // 2, 3 * HOUR // 2, 11 * HOUR // 2]
@@ -137,7 +137,7 @@ class Values:
         if self.random.random() < 0.7:
             return self.foreign_identity()
         task = self.task()
-        return {"id": task["id"], "enqueued_at": task["enqueued_at"]}
+        return {"id": task["id"], "enqueued_at": created_at(task)}
 
     def foreign_identity(self):
         return {"id": self.serial("t9"), "enqueued_at": "2020-01-01T00:00:00Z"}

@@ -44,6 +44,9 @@ pub struct TaskDocument {
     /// The time of the enqueue, or at which the task last started over.
     #[serde(with = "Rfc3339")]
     pub enqueued_at: Timestamp,
+    /// The time of the enqueue; left out unless the task has started over.
+    #[serde(default, with = "OptionalRfc3339")]
+    pub first_enqueued_at: Option<Timestamp>,
     /// The time from which the task may run, including its backoff; left out if it is
     /// `enqueued_at`.
     #[serde(default, with = "OptionalRfc3339")]
@@ -163,6 +166,11 @@ pub struct TaskDocument {
 }
 
 impl TaskDocument {
+    /// Returns the time of the enqueue, even if the task has started over.
+    pub fn created_at(&self) -> Timestamp {
+        self.first_enqueued_at.unwrap_or(self.enqueued_at)
+    }
+
     /// Decodes the payload, or returns `None` if it is JSON or malformed.
     pub fn payload_bytes(&self) -> Option<Vec<u8>> {
         BASE64_STANDARD.decode(self.payload_base64.as_ref()?).ok()

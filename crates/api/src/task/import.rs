@@ -119,7 +119,7 @@ pub struct ImportedFiring {
 pub struct TaskIdentity {
     /// The id of the task.
     pub id: TaskId,
-    /// The time of its enqueue.
+    /// The time of its enqueue: its `first_enqueued_at`, if it has that.
     #[serde(with = "Rfc3339")]
     pub enqueued_at: Timestamp,
 }

@@ -24,6 +24,8 @@ pub struct TaskView {
     pub has_report: bool,
     /// The enqueue, or the time at which the task last started over.
     pub enqueued_at: Timestamp,
+    /// Set if it has started over.
+    pub first_enqueued_at: Option<Timestamp>,
     pub run_at: Option<Timestamp>,
     pub started_at: Option<Timestamp>,
     /// Start of the first lease, if there was a later one.
@@ -82,6 +84,8 @@ impl TaskView {
             payload_is_bytes: row.payload_is_bytes,
             has_report: row.has_report,
             enqueued_at: Timestamp::from_millis(row.enqueued_at_ms.max(life.began_at_ms)),
+            first_enqueued_at: (life.began_at_ms > 0)
+                .then(|| Timestamp::from_millis(row.enqueued_at_ms)),
             run_at: row.run_at_ms.filter(|_| !waits_for_room).map(Timestamp::from_millis),
             started_at: row.started_at_ms.map(Timestamp::from_millis),
             first_started_at: row.first_started_at_ms.map(Timestamp::from_millis),

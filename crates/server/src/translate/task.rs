@@ -211,6 +211,7 @@ pub(crate) fn task_document(
         max_lost_leases: attempt_limits.max_lost_leases,
         time_limit_ms: attempt_limits.time_limit_ms,
         enqueued_at: offset.real(view.enqueued_at),
+        first_enqueued_at: view.first_enqueued_at.map(|at| offset.real(at)),
         run_at: view.run_at.map(|at| offset.real(at)),
         started_at: view.started_at.map(|at| offset.real(at)),
         first_started_at: view.first_started_at.map(|at| offset.real(at)),

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::{Client, repository, wait};
+use crate::{Client, Lease, repository, wait};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -134,6 +134,15 @@ impl Example<'_> {
                 self.post("queues/*/move", json!({"to": "LossRules", "per_second": 1})).await;
             }
             "Records" => self.wait_for_children().await,
+            "Revivals" => self.revive_child().await,
+            "RetriesFromSteps" => self.retry_from_step().await,
+            "StartOver" => _ = self.attempt("release", json!({"start_over": {"payload": 2}})).await,
+            "BackoffResets" => {
+                self.attempt("nack", json!({"delay_ms": 0})).await;
+                self.record_step().await;
+            }
+            "RecordDetails" => _ = self.record_step().await,
+            "CancelHandlers" => self.cancel_with_handler().await,
             "ScheduleRuns" => self.run_schedule().await,
             "WorkflowOptions" => self.stall_workflow().await,
             _ => panic!("add an example of the feature {name} to {}", file!()),
@@ -203,6 +212,37 @@ impl Example<'_> {
         self.attempt("release", json!({"wake": {}, "delay_ms": HOUR_MS})).await;
         let task = self.attempt("release", json!({"wake": {"signals": 1}})).await;
         self.post(&format!("tasks/{task}/signals"), json!({"name": "approved", "value": 1})).await;
+    }
+
+    async fn revive_child(&self) {
+        let parent = self.record_step().await.id;
+        let call = json!({"name": "render", "queue": self.name, "tasks": [{"payload": 1}]});
+        self.post(&format!("leases/{parent}/children"), call).await;
+        let child = self.attempt("nack", json!({"dead": true})).await;
+        self.post(&format!("leases/{parent}/retry-children"), json!({"tasks": [child]})).await;
+    }
+
+    async fn retry_from_step(&self) {
+        let Lease { id, task, .. } = self.record_step().await;
+        self.post(&format!("leases/{id}/nack"), json!({"dead": true})).await;
+        self.post(&format!("tasks/{task}/retry"), json!({"from": "charge"})).await;
+    }
+
+    async fn cancel_with_handler(&self) {
+        self.post("queues/*/tasks", json!({"payload": 1, "on_cancel": true})).await;
+        let Lease { id, task, .. } = self.record_step().await;
+        self.post(&format!("leases/{id}/release"), json!({})).await;
+        self.send("DELETE", &format!("tasks/{task}"), json!({})).await;
+    }
+
+    /// Enqueues a task, and records a step of the first one of the queue.
+    async fn record_step(&self) -> Lease {
+        self.client.enqueue_many(self.name, 1).await;
+        let lease = self.client.dequeue_one(self.name, HOUR_MS).await;
+        let records =
+            json!([{"name": "charge", "digest": "0a1b"}, {"name": "$ferry:order", "value": []}]);
+        self.post(&format!("leases/{}/extend", lease.id), json!({"records": records})).await;
+        lease
     }
 
     /// Enqueues a task, and settles the first one of the queue. Returns the id of that one.

@@ -64,6 +64,7 @@ async fn a_task_starts_over_with_its_key_and_its_unused_signals() {
     let lease = take(&client, "jobs").await;
     let task = client.task("t1").await;
     assert_eq!([&task["payload"], &task["attempt"], &task["records"]], [2, 1, 2]);
+    assert_eq!(task["first_enqueued_at"], before["enqueued_at"]);
     assert_eq!(task["unique"], before["unique"]);
     assert!(millis(&task["enqueued_at"]) > millis(&before["enqueued_at"]));
     client.settle(&old, "ack", json!({"late": true})).await.expect(409);

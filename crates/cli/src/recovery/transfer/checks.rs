@@ -15,7 +15,7 @@ const EXAMPLES_MAX: usize = 5;
 pub(super) async fn check_dependencies(client: &Client, plan: &Plan) -> Result<(), Failure> {
     for (id, dependent, found) in plan.outside_dependencies() {
         let present = find(client, id).await?;
-        let enqueued_at = present.as_ref().map(|it| it.enqueued_at);
+        let enqueued_at = present.as_ref().map(|it| it.created_at());
         if found.is_none_or(|found| enqueued_at != Some(found.enqueued_at)) {
             let queue = found.map(|found| format!(" of queue {}", found.queue)).unwrap_or_default();
             return Err(Failure::new(format!(
@@ -39,7 +39,7 @@ pub(super) async fn check_parents(
             && plan.has_queue(&parent.queue)
             && parent.moved_from.as_ref() != Some(&parent.queue);
         let is_skipped = |task: TaskDocument| {
-            task.enqueued_at == parent.enqueued_at
+            task.created_at() == parent.enqueued_at
                 && (task.queue == *into.unwrap_or(&parent.queue)
                     || follows_moves && task.moved_from != parent.moved_from)
         };
@@ -70,7 +70,7 @@ pub(super) async fn warn_of_failures(
             Err(Error::Refused(_)) => continue,
             task => task?,
         };
-        let is_same = task.enqueued_at == enqueued_at && queue.is_none_or(|it| *it == task.queue);
+        let is_same = task.created_at() == enqueued_at && queue.is_none_or(|it| *it == task.queue);
         let has_failed = task.moved_from.is_some() && task.state != TaskState::Cancelled
             || matches!(task.state, TaskState::Dead | TaskState::Expired);
         if is_same && has_failed {

@@ -109,7 +109,7 @@ impl Dependency {
         let found = |task: &TaskDocument| Found {
             queue: task.queue.clone(),
             state: task.state,
-            enqueued_at: task.enqueued_at,
+            enqueued_at: task.created_at(),
             moved_from: task.moved_from.clone(),
         };
         Self { id, found: task.map(found) }

@@ -157,7 +157,8 @@ impl Plan {
     }
 
     fn add_task(&mut self, (task, mut records): Exported) -> Result<(), String> {
-        let TaskDocument { id, state, workflow, enqueued_at, .. } = task;
+        let TaskDocument { id, state, workflow, .. } = task;
+        let enqueued_at = task.created_at();
         if !lines::is_imported(state) {
             self.finished += 1;
             self.others.insert(

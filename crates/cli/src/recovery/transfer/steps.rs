@@ -143,7 +143,7 @@ impl<'a> Steps<'a> {
     /// Converts a task of the request whose tasks have the old ids `ids`.
     fn imported(&self, (mut task, records): Exported, ids: &[TaskId]) -> ImportedTask {
         let queue = self.into.clone().unwrap_or_else(|| task.queue.clone());
-        let original = TaskIdentity::new(task.id, task.enqueued_at);
+        let original = TaskIdentity::new(task.id, task.created_at());
         let mut imported = ImportedTask::new(queue, original, NewTask::default());
         imported.task_ref = task.task_ref.take();
         imported.traceparent = task.traceparent.take();
@@ -182,7 +182,7 @@ impl<'a> Steps<'a> {
 /// Returns the payload and the options of a task that was exported at `time`, without its
 /// dependencies.
 pub(super) fn new_task(task: TaskDocument, time: Timestamp) -> NewTask {
-    let age = time.saturating_since(task.enqueued_at);
+    let age = time.saturating_since(task.created_at());
     // A later task may own a key whose time had ended.
     let is_owned = |unique: &Unique| match unique.until {
         UniqueUntil::Done => true,

@@ -9,8 +9,8 @@ const DETAILS: u64 = 112;
 const PAST: u64 = 96;
 /// A lease, a short history and error, and the counters of records.
 const REST: u64 = 272;
-/// A failure task at its enqueue, without its labels.
-const FAILURE_TASK: u64 = 450;
+/// A failure task at its enqueue, with the place of the records but without its labels.
+const FAILURE_TASK: u64 = 510;
 /// The stored death of a dead letter.
 pub(crate) const DEATH_BYTES: u64 = 160;
 /// The group of a key, or its bucket.
