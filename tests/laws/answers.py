@@ -169,7 +169,7 @@ class Acks(Law):
 
 
 class Records(Law):
-    """Confirmed records stay for a life, each start of a child gives an outcome, and totals wake."""
+    """Confirmed records stay for a life, each run of a child reports once, and totals wake."""
 
     def __init__(self, history):
         super().__init__(history)

@@ -20,7 +20,9 @@ FREQUENCIES = {
     **dict.fromkeys(["dead_letter_queue", "overlap", "payload", "queue", "until"], (0.6, 0.9)),
     **dict.fromkeys(["error", "force", "max", "max_attempts", "on_conflict"], (0.1, 0.5)),
     **dict.fromkeys(["after", "decline_ms", "depends_on", "max_lost_leases"], (0.1, 0.4)),
-    **dict.fromkeys(["key", "key_rate", "from", "on_cancel", "on_failure", "unique_ends"], (0.05, 0.4)),
+    **dict.fromkeys(
+        ["key", "key_rate", "from", "on_cancel", "on_failure", "unique_ends"], (0.05, 0.4)
+    ),
     **dict.fromkeys(["on_loss", "retroactive_ttl", "stay", "yield_after"], (0.1, 0.6)),
     **dict.fromkeys(["outcomes", "records", "signals", "value", "wake"], (0.4, 0.8)),
     **dict.fromkeys(["free_unique_keys", "start_over"], (0.1, 0.6)),
@@ -144,7 +146,7 @@ class Values:
 
     def lease(self):
         """Returns a current lease, a recent one, or one whose token belongs to another task."""
-        recent = self.random.choice(list(self.history.leases)[-12:] or ["l2.2"])
+        recent = self.random.choice(list(self.history.leases)[-12:] or ["l2.9999"])
         current = self.task("lease").get("lease", {}).get("id", recent)
         mixed = f"{current.split('.')[0]}.{recent.split('.')[1]}"
         return self.random.choices([current, recent, mixed], [10, 6, 1])[0]

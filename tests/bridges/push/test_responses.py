@@ -84,6 +84,19 @@ def test_an_action_settles_the_task(action, body, state, fields, queue, target, 
         assert task["report"]["log"] == ["halfway"]
 
 
+def test_a_release_starts_the_task_over(target, outcome):
+    target.always(200, {"start_over": {"payload": "next"}}, {"Ferry-Action": "release"})
+    release = target.answer
+
+    def once(request):
+        target.always(200, b"")
+        return release(request)
+
+    target.answer = once
+    task = outcome()
+    assert (task["state"], task["payload"], task["attempt"]) == ("succeeded", "next", 1)
+
+
 @pytest.mark.parametrize(
     ("status", "action", "body"),
     [
