@@ -7,7 +7,15 @@ from collections.abc import Iterable, Iterator
 from typing import Any, TypeVar
 
 import pytest
-from pydantic import AliasChoices, AliasPath, BaseModel, Field, create_model, field_serializer, model_validator
+from pydantic import (
+    AliasChoices,
+    AliasPath,
+    BaseModel,
+    Field,
+    create_model,
+    field_serializer,
+    model_validator,
+)
 from typing_extensions import TypeAliasType
 
 from ferry_queue import App
