@@ -313,3 +313,31 @@ def test_a_loop_can_repeat_steps_that_begin_together(queue):
     queue.start_worker()
     steps = {"together": [run("a"), {"together": [{"sleep": "nap", "ms": 1}, run("b")]}, run("c")]}
     assert result(queue, follow(queue, *[steps] * 3)) == [["a", [None, "b"], "c"]] * 3
+
+
+@only_pull
+def test_five_runs_write_five_records_and_an_error_names_its_step(queue):
+    queue.start_worker()
+    task = follow(queue, *map(run, "abcde"), run("pay-out", "fail"), max_attempts=1)
+    dead = queue.until(task, "dead")
+    assert dead["records"] == 5
+    assert "pay-out" in dead["last_error"]
+
+
+@only_pull
+def test_a_stopping_worker_hands_a_job_over_between_two_steps(queue):
+    def is_draining():
+        workers = queue.cluster.get("/v1/workers?limit=1000")["workers"]
+        return any(it.get("draining") and it["worker"].startswith(queue.name) for it in workers)
+
+    worker = queue.start_worker(NAME=queue.name)
+    task = follow(queue, run("a", "wait", queue.gate), run("b"), max_attempts=1)
+    queue.until_reported("ran", task)
+    worker.terminate()
+    wait_until(is_draining, "the worker stops")
+    queue.gate.touch()
+    worker.wait(30)
+    assert ran(queue) == ["a"]
+    queue.start_worker()
+    result(queue, task)
+    assert ran(queue) == ["a", "b"]
