@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{self, Poll, Wake, Waker};
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, OptionFuture};
+use futures::future::OptionFuture;
 use futures::task::AtomicWaker;
 use tokio::sync::{oneshot, watch};
 use tokio::task::coop::has_budget_remaining;
@@ -15,10 +15,10 @@ use tokio::task::{try_id, yield_now};
 use tokio::time::sleep_until;
 
 use super::pass::Pass;
-use super::recorder::Reply;
+use super::recorder::{InFlight, Reply};
 use super::scheduler::Action;
 use crate::tasks::context::Ending;
-use crate::tasks::{Context, Run, TaskError, worker};
+use crate::tasks::{Context, Run, TaskError, lock, worker};
 
 /// Ends the turn of a function that keeps waking itself without beginning a step.
 const IDLE_POLLS_MAX: u32 = 64;
@@ -31,10 +31,9 @@ pub(super) struct Alarm {
 }
 
 struct Driver<'a> {
-    pass: &'a Pass,
+    pass: &'a Arc<Pass>,
     function: Run,
     waker: Waker,
-    request: Option<BoxFuture<'a, Result<Reply, TaskError>>>,
 }
 
 /// Closes a pass, also if the worker drops it.
@@ -71,7 +70,7 @@ async fn drive(pass: Arc<Pass>, function: Run, stop: oneshot::Sender<TaskError>)
         Waker::from(scheduler.alarm.clone())
     };
     let _closing = Closing(&pass);
-    let mut driver = Driver { pass: &pass, function, waker, request: None };
+    let mut driver = Driver { pass: &pass, function, waker };
     let ended = match driver.poll_until_quiet().await {
         Some(ending) if pass.scheduler().is_unused() => return ending,
         ended => Box::pin(driver.run(ended)).await,
@@ -106,12 +105,11 @@ impl Driver<'_> {
                 }
                 Action::Send(request) => {
                     pass.scheduler().is_sending = true;
-                    self.request = Some(pass.send(request).boxed());
+                    lock(&pass.request).start(pass.clone(), request);
                 }
                 Action::Idle(until) => tokio::select! {
                     biased;
-                    Some(reply) = OptionFuture::from(self.request.as_mut()) => {
-                        self.request = None;
+                    reply = pass.reply() => {
                         has_waited = pass.app.records.is_none() && matches!(reply, Ok(Reply::Appended(_)));
                         pass.scheduler().apply(reply?);
                     }
@@ -138,12 +136,15 @@ impl Driver<'_> {
         let (mut idle_polls, mut begun) = (0, 0);
         let ended = loop {
             self.pass.scheduler().alarm.has_rung.store(false, Ordering::SeqCst);
-            let polled = self.function.as_mut().poll(&mut task::Context::from_waker(&self.waker));
+            let polled = self.pass.poll_function(&mut self.function, &self.waker);
             if let Poll::Ready(ending) = polled {
                 break Some(ending);
             }
             let (has_rung, is_turn) = {
                 let scheduler = self.pass.scheduler();
+                if scheduler.is_closed {
+                    break None;
+                }
                 idle_polls = if scheduler.begun.len() > begun { 0 } else { idle_polls + 1 };
                 begun = scheduler.begun.len();
                 (scheduler.alarm.has_rung(), scheduler.postponed.is_some() || begun > 0)
@@ -180,8 +181,8 @@ impl Driver<'_> {
     /// Stores the results of the runs that have completed before the end of the function.
     async fn finish(&mut self) -> Result<(), TaskError> {
         self.pass.scheduler().halt.take().map_or(Ok(()), Err)?;
-        if let Some(request) = self.request.take() {
-            let reply = request.await?;
+        if self.pass.scheduler().is_sending {
+            let reply = self.pass.reply().await?;
             self.pass.scheduler().apply(reply);
         }
         self.pass.append_all().await
@@ -189,6 +190,10 @@ impl Driver<'_> {
 }
 
 impl Pass {
+    async fn reply(&self) -> Result<Reply, TaskError> {
+        poll_fn(|context| lock(&self.request).poll(context)).await
+    }
+
     async fn conclude(&self, error: &mut TaskError) -> Result<(), TaskError> {
         self.prepare_start_over(error);
         let Some(name) =
@@ -217,13 +222,17 @@ impl Pass {
 async fn rung(pass: &Pass) {
     poll_fn(|context| {
         let alarm = &pass.scheduler().alarm;
-        alarm.driver.register(context.waker());
+        alarm.register(context.waker());
         if alarm.has_rung() { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
 }
 
 impl Alarm {
+    pub(super) fn register(&self, driver: &Waker) {
+        self.driver.register(driver);
+    }
+
     pub(super) fn has_rung(&self) -> bool {
         self.has_rung.load(Ordering::SeqCst)
     }
@@ -246,8 +255,9 @@ impl Wake for Alarm {
 
 impl Drop for Closing<'_> {
     fn drop(&mut self) {
+        *lock(&self.0.request) = InFlight::default();
         let mut scheduler = self.0.scheduler();
         scheduler.is_closed = true;
-        scheduler.open.values().for_each(|it| it.waker.wake_by_ref());
+        scheduler.wake_all();
     }
 }

@@ -6,6 +6,7 @@
 //! one ending, admits effects, or lets the job `rest`. The `driver` polls the function and sends the
 //! requests. `failures` decides which failures are final.
 
+mod blocking;
 mod children;
 mod driver;
 mod errors;

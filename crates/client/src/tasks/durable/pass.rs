@@ -3,7 +3,7 @@
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Wake, Waker};
 
 use ferry_api::{RecordKind, SignalRequest};
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::try_id;
 
 use super::history::StepId;
-use super::recorder::unrecordable;
+use super::recorder::{InFlight, unrecordable};
 use super::scheduler::Scheduler;
 use super::step::{Demand, OpenStep, Phase, Polling};
 use super::turns::{Handed, Turn};
@@ -29,12 +29,15 @@ pub(in crate::tasks) struct Pass {
     pub(super) is_last_attempt: bool,
     worker: Option<watch::Receiver<worker::Phase>>,
     tickets: AtomicU64,
+    pub(super) runtime: Option<tokio::runtime::Handle>,
+    /// Locked before the scheduler.
+    pub(super) request: Mutex<InFlight>,
     scheduler: Mutex<Scheduler>,
 }
 
 /// An open step. Dropping it closes the step.
 pub(super) struct Handle<'a> {
-    pub(super) pass: &'a Pass,
+    pub(super) pass: &'a Arc<Pass>,
     pub(super) ticket: u64,
 }
 
@@ -44,8 +47,8 @@ pub(super) enum Event {
 }
 
 impl<S> Context<S> {
-    pub(super) fn pass(&self) -> &Pass {
-        self.pass.as_deref().expect("hooks and the functions of batches cannot have durable steps")
+    pub(super) fn pass(&self) -> &Arc<Pass> {
+        self.pass.as_ref().expect("hooks and the functions of batches cannot have durable steps")
     }
 
     /// Numbers the calls of step methods, which come before the first polls of their futures.
@@ -87,6 +90,8 @@ impl Pass {
             is_last_attempt: task.is_last_attempt(),
             worker,
             tickets: AtomicU64::new(0),
+            runtime: tokio::runtime::Handle::try_current().ok(),
+            request: Mutex::default(),
             scheduler: Mutex::default(),
         }
     }
@@ -117,10 +122,16 @@ impl Pass {
 
 impl Scheduler {
     fn is_polling(&self) -> bool {
-        self.poller == try_id()
+        self.poller == try_id() && !self.is_blocked()
     }
 
-    fn note_poll(&mut self, ticket: u64, waker: &Waker) {
+    pub(super) fn wake_all(&self) {
+        self.open.values().for_each(|it| it.waker.wake_by_ref());
+    }
+
+    fn note_poll(&mut self, pass: &Arc<Pass>, ticket: u64, waker: &Waker) {
+        self.detect_blocking(pass, ticket, waker);
+        self.spawned = self.spawned.or_else(|| try_id().filter(|it| Some(*it) != self.poller));
         if let Some(shuffle) = &mut self.shuffle {
             shuffle.note_poll(ticket);
         }
@@ -152,7 +163,7 @@ impl Handle<'_> {
                 }
                 return Poll::Pending;
             }
-            scheduler.note_poll(self.ticket, context.waker());
+            scheduler.note_poll(self.pass, self.ticket, context.waker());
             if scheduler.offered == Some(self.ticket) {
                 return Poll::Ready(Event::Ended(scheduler.hand_over(self.ticket)));
             }
@@ -176,7 +187,7 @@ impl Handle<'_> {
     pub(super) async fn work<F: Future>(&self, mut work: Pin<Box<F>>) -> F::Output {
         poll_fn(|context| {
             let mut scheduler = self.pass.scheduler();
-            scheduler.note_poll(self.ticket, context.waker());
+            scheduler.note_poll(self.pass, self.ticket, context.waker());
             if scheduler.is_polling()
                 && let Some(postponed) = &mut scheduler.postponed
             {
@@ -192,7 +203,10 @@ impl Handle<'_> {
 
 impl Drop for Handle<'_> {
     fn drop(&mut self) {
-        self.pass.change(|it| it.dropped.extend(it.open.get(&self.ticket).map(|_| self.ticket)));
+        self.pass.change(|it| {
+            it.blocking.steps.remove(&self.ticket);
+            it.dropped.extend(it.open.get(&self.ticket).map(|_| self.ticket));
+        });
     }
 }
 

@@ -73,7 +73,7 @@ impl Scheduler {
         }
         let is_distracted = self.awaits_something_else();
         let may_be_distracted = is_distracted || self.has_inner_wakers();
-        if self.alarm.has_rung() {
+        if self.alarm.has_rung() && !self.is_blocked() {
             return Ok(self.stay(None));
         }
         let since = *self.resting_since.get_or_insert_with(Instant::now);
@@ -93,7 +93,9 @@ impl Scheduler {
         let could_stall =
             is_distracted && self.open.values().any(|it| it.id.method == Method::Wait);
         let could_clean_up = may_be_distracted && self.failures.have_unhandled();
-        if (could_stall || could_clean_up) && since.elapsed() < PATIENCE {
+        // A spawned task has no turns, so it may be between two steps.
+        let could_continue = may_be_distracted && self.spawned.is_some();
+        if (could_stall || could_clean_up || could_continue) && since.elapsed() < PATIENCE {
             return Ok(self.stay(Some(since + PATIENCE)));
         }
         if self.failures.settle_before_wait(pass.is_last_attempt)? {

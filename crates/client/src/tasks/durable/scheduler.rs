@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::blocking::Blocking;
 use super::driver::Alarm;
 use super::failures::Failures;
 use super::history::{History, Method, ORDER, Place, new_record, stored};
@@ -58,6 +59,9 @@ pub(super) struct Scheduler {
     pub(super) alarm: Arc<Alarm>,
     /// The task of the runtime that polls the function.
     pub(super) poller: Option<tokio::task::Id>,
+    /// The first other task that has polled a step.
+    pub(super) spawned: Option<tokio::task::Id>,
+    pub(super) blocking: Blocking,
     pub(super) turn: Turn,
     pub(super) begun: BTreeSet<u64>,
     pub(super) dropped: Vec<u64>,
@@ -337,7 +341,7 @@ impl Scheduler {
             return Ok(None);
         }
         self.store_seen();
-        if self.has_recorded && pass.is_stopping() {
+        if self.has_recorded && pass.is_stopping() && !self.is_blocked() {
             self.exit = Some(TaskError::release());
             return Ok(None);
         }

@@ -52,7 +52,7 @@ impl Scheduler {
         match place {
             Place::Recorded(rank, Tie::Ranked | Tie::Noted(_)) => self.rank = self.rank.max(rank),
             _ if self.open.is_empty() => {}
-            _ => self.notes.push(step.id.note(self.rank)),
+            Place::Recorded(..) | Place::Fresh(_) => self.notes.push(step.id.note(self.rank)),
         }
         let tries = self.history.steps.get(&step.id).map_or(0, |it| it.failed_tries as usize);
         let count = match step.id.method {
@@ -123,7 +123,7 @@ impl Scheduler {
             };
             checked.insert(key, is_unordered);
             self.open.entry(*ticket).and_modify(|it| {
-                (it.is_unordered, it.has_overlapped) = (is_unordered, has_overlap)
+                (it.is_unordered, it.has_overlapped) = (is_unordered, has_overlap);
             });
         }
         Ok(())

@@ -43,9 +43,9 @@ async fn a_step_that_was_compensated_does_not_run_again() -> Outcome<()> {
 async fn the_failed_branches_of_a_map_run_again_after_the_others() -> Outcome<()> {
     let test = Test::new(|job| async move {
         let options = MapOptions::by_item().limit(1);
-        let done = job.map_with("upload", ["a?", "b?", "c"], options, |branch, file| async move {
-            branch.sleep("queue", DAY).await;
-            run(&branch, file).await
+        let done = job.map_with("upload", ["a?", "b?", "c"], options, |job, file| async move {
+            job.sleep("queue", DAY).await;
+            run(&job, file).await
         });
         Ok(done.await?.concat())
     })

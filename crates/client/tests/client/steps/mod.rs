@@ -1,6 +1,7 @@
 //! Durable functions in a capture do what the plain functions would.
 
 mod children;
+mod executors;
 mod failures;
 mod lives;
 mod order;

@@ -216,10 +216,10 @@ async fn the_branches_of_a_map_can_await_anything_and_change_places() -> Outcome
     let test = Test::new(|job| async move {
         let outer = &job;
         let people = if job.state().is_first_pass() { ["a/b", "cy"] } else { ["cy", "a/b"] };
-        let paid = job.map("pay", people, |branch, who| async move {
+        let paid = job.map("pay", people, |job, who| async move {
             read(20 * who.len()).await;
             let paid = shared(outer, who).await?;
-            branch.sleep("replay", DAY).await;
+            job.sleep("replay", DAY).await;
             Outcome::Ok(paid)
         });
         let paid = paid.await?;
