@@ -822,6 +822,11 @@ export interface Api {
         firing?: Api["FiringDocument"];
         /**
          * Format: date-time
+         * @description The time of the enqueue; left out unless the task has started over.
+         */
+        first_enqueued_at?: string;
+        /**
+         * Format: date-time
          * @description The start of the first attempt; left out until there is a later one.
          */
         first_started_at?: string;
