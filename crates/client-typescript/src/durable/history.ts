@@ -48,7 +48,7 @@ export interface Facts {
   /** By position: the number that each child had at its start. */
   children?: Map<number, { child: number; digest: string | undefined }>;
   /** Set after a void failure: the function must ask for the `later` steps before this one runs again. */
-  trial?: { later: StepId[]; reason: string } | undefined;
+  trial?: { later: StepId[]; reason: string; after: number } | undefined;
 }
 
 /** The values that libraries write for themselves. */
@@ -65,6 +65,8 @@ interface Details {
   occurrence?: number;
   steps?: StepId[];
   trial?: boolean;
+  /** The highest rank that the function had seen when it ended. */
+  after?: number;
 }
 
 export class History {
@@ -121,7 +123,7 @@ export class History {
     } else if (name === REVIVED) {
       this.revived.set(details.child ?? 0, record.child ?? 0);
     } else if (name === AGAIN) {
-      for (const id of details.steps ?? []) this.#void(this.steps.get(keyOf(id)) ?? {}, details.trial === true);
+      for (const id of details.steps ?? []) this.#void(this.steps.get(keyOf(id)) ?? {}, details);
     } else if (name === ORDER) {
       for (const [of, step, occurrence, after] of record.value as Note[])
         this.#progress([of, step, occurrence]).noted = after * RANK + ++this.#notes;
@@ -162,13 +164,13 @@ export class History {
     facts.noted = undefined;
   }
 
-  #void(facts: Facts, isTrial: boolean): void {
+  #void(facts: Facts, { trial, after = 0 }: Details): void {
     const children = this.#childrenOf(facts);
     const failed = facts.failure ?? children.map((child) => this.outcomes.get(child)).find(hasFailed);
-    if (isTrial && failed) {
+    if (trial && failed) {
       const { type, message } = detailsOf(failed.record);
       const reason = facts.failure ? `${type}: ${message}` : (failed.record.error ?? "a child has no result");
-      facts.trial = { later: this.#owners.slice(failed.index).filter((id) => id !== undefined), reason };
+      facts.trial = { later: this.#owners.slice(failed.index).filter((id) => id !== undefined), reason, after };
       this.endsWithTrial = true;
     }
     for (const child of children) this.retried.add(child);

@@ -26,8 +26,9 @@ export class Ledger {
   readonly failures: Map<unknown, SeenFailure> = new Map();
   /** The errors of all branches, by the one that their map has thrown. */
   readonly siblings: Map<unknown, unknown[]> = new Map();
+  /** The highest rank that was handed over. */
+  rank = 0;
   #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
-  #rank = 0;
   #records = 0;
   #bytes = 0;
 
@@ -43,9 +44,9 @@ export class Ledger {
     const failure = this.addFailure(step, ending, turn);
     this.#records += ending.records;
     if (!this.isLong) this.#bytes += sizeOf(ending.value);
-    if (ending.place !== undefined) this.#rank = Math.max(this.#rank, Math.floor(ending.place / RANK));
+    if (ending.place !== undefined) this.rank = Math.max(this.rank, Math.floor(ending.place / RANK));
     else if (failure || (isConcurrent && !ending.thrown))
-      this.#pending.push({ step, failure, note: isConcurrent ? [...step.id, this.#rank] : undefined });
+      this.#pending.push({ step, failure, note: isConcurrent ? [...step.id, this.rank] : undefined });
   }
 
   addFailure(step: OpenStep, { failure, place }: Ending, turn: number): SeenFailure | undefined {

@@ -20,7 +20,7 @@ import { type Owner, Scheduler } from "./scheduler.js";
 import { current, invalidName, isName, Scope } from "./scope.js";
 import { keyOf, type Method, type OpenStep, type State, type StepId, titleOf, Watched } from "./step.js";
 import { rejectQuietly } from "./turns.js";
-import { failedTrial, failureIn, verdictOn } from "./verdict.js";
+import { failedTrial, failureIn, mayBeDisplaced, verdictOn } from "./verdict.js";
 
 const NO_FACTS: Facts = {};
 
@@ -113,6 +113,8 @@ export class Pass implements Owner {
     if (!isName(name)) scheduler.halt ??= unrecordable(invalidName(name));
     if (method === "wait" && uses.open > 0 && uses.turn < turn)
       scheduler.halt ??= sharedName(id, "begins while an earlier one is open, which would take its signal");
+    if (mayBeDisplaced(step, this.ledger, this.recorder.history, scheduler.open))
+      scheduler.halt ??= sharedName(id, "shares its name with a step whose order may have depended on a failure");
     if (!scope.enter(step, scheduler.turnKind === "loose"))
       scheduler.halt ??= sharedName(id, "shares its name with concurrent steps, whose branches await other things");
     this.ledger.steps.push(step);

@@ -40,7 +40,7 @@ export function verdictOn(failure: SeenFailure, ledger: Ledger, history: History
     for (const step of open) if (step.id[0] === "call" && !history.steps.get(step.key)?.noted) again.push(step);
   }
   const tried = [...onTrial, ...witnesses].map(({ step }) => step);
-  records.push(...markers(tried, true), ...markers(again));
+  records.push(...markers(tried, { trial: true, after: ledger.rank }), ...markers(again));
 
   if (failure.isRevived || (failure.isReplayed && (failure.isRetryable || history.endsWithTrial)))
     return { records, action: "release" };
@@ -55,6 +55,18 @@ export function failedTrial(step: OpenStep, missing: StepId, history: History): 
   );
 }
 
+/**
+ * In a trial, the loser of a failed race wins, and its next step can take the number of another branch's step. That
+ * step then has no record, although it begins in a turn that the failed pass had, beside a namesake with a result.
+ */
+export function mayBeDisplaced(begun: OpenStep, { rank }: Ledger, history: History, open: Set<OpenStep>): boolean {
+  const { key, uses, turn } = begun;
+  if (!history.endsWithTrial || uses.open === 0 || history.steps.has(key)) return false;
+  const others = Array.from(open, (step) => ({ step, ...history.steps.get(step.key) }));
+  const later = new Set(others.flatMap(({ trial }) => (trial && rank <= trial.after ? trial.later.map(keyOf) : [])));
+  return others.some(({ step, ended }) => ended && step.uses === uses && step.turn < turn && later.has(step.key));
+}
+
 /** Without the failure, the steps of its turn would begin later, and those that share a name could swap numbers. */
 function allowsTrial(failure: SeenFailure, ledger: Ledger, history: History): boolean {
   const sharesName = ({ id: [method, name, occurrence] }: OpenStep): boolean =>
@@ -64,8 +76,8 @@ function allowsTrial(failure: SeenFailure, ledger: Ledger, history: History): bo
   return (failure.step.hasOverlapped || failure.step.scope.fork !== undefined) && !mayShift;
 }
 
-function markers(steps: OpenStep[], trial?: true): NewRecord[] {
-  return listRecords(AGAIN, steps, (part) => ({ steps: part.map(({ id }) => id), trial }));
+function markers(steps: OpenStep[], details?: { trial: true; after: number }): NewRecord[] {
+  return listRecords(AGAIN, steps, (part) => ({ steps: part.map(({ id }) => id), ...details }));
 }
 
 function isCall({ error }: SeenFailure): boolean {
