@@ -217,3 +217,20 @@ def test_a_long_timeout_of_asyncio_and_a_renamed_wait_are_reported(caplog):
         enqueued.run()
     assert "cannot end the step deploy" in caplog.text
     assert 'pass name="yes"' in caplog.text
+
+
+def test_a_dropped_wait_is_noted_under_a_name_with_room_of_its_own(monkeypatch):
+    names, append = set(), memory.Memory.append
+
+    def spy(self, job, /, **record):
+        names.add(record["name"])
+        append(self, job, **record)
+
+    async def impatient(task: Context):
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(task.asleep("nap", 5), 0.01)
+        await task.asleep("replay", 10)
+
+    monkeypatch.setattr(memory.Memory, "append", spy)
+    outcome(impatient)
+    assert names == {"nap", "replay", "$ferry:again"}

@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 from ferry_queue.durable.records import (
     AGAIN,
-    DROPPED,
     ORDER,
     RESERVED,
     RETRY,
@@ -127,9 +126,8 @@ class History:
             for at, (*parts, after) in enumerate(record["value"]):
                 self.notes.setdefault(StepId(*parts), (after, NOTED, record["index"], at))
                 self.trials.pop(StepId(*parts), None)
-        elif name == DROPPED:
-            self.dropped.update(StepId(*it) for it in record["value"])
         elif name == AGAIN:
+            self.dropped.update(StepId(*it) for it in record["value"].get("dropped", ()))
             steps = {StepId(*it) for it in record["value"]["steps"]}
             for step in steps:
                 if record["value"].get("trial"):

@@ -13,7 +13,6 @@ Record = dict[str, Any]
 
 RESERVED = "$ferry:"
 AGAIN = "$ferry:again"
-DROPPED = "$ferry:dropped"
 ORDER = "$ferry:order"
 RETRY = "$ferry:retry"
 REVIVED = "$ferry:revived"

@@ -18,7 +18,7 @@ from ferry_queue.durable.callers import Caller
 from ferry_queue.durable.coroutines import Coroutines
 from ferry_queue.durable.history import RANKED, History, Order
 from ferry_queue.durable.identity import ADVICE, NAME_BYTES_MAX, Diverged, Identities, is_name
-from ferry_queue.durable.records import DROPPED, ORDER, NewRecord, StepId
+from ferry_queue.durable.records import AGAIN, ORDER, NewRecord, StepId
 from ferry_queue.durable.scheduler import Scheduler
 from ferry_queue.durable.step import Scope, Step, Unwind, Wake
 from ferry_queue.durable.store import Declared, Store, is_too_old
@@ -190,7 +190,7 @@ class Replay:
         if notes:
             self._require(NewRecord.of("result", ORDER, notes))
         if self._dropped:
-            self._require(NewRecord.of("result", DROPPED, self._dropped))
+            self._require(NewRecord.of("result", AGAIN, {"steps": [], "dropped": self._dropped}))
             self._dropped = []
 
     async def write(self, caller: Caller, *records: NewRecord) -> None:
