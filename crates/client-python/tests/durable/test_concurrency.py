@@ -129,10 +129,24 @@ def test_a_map_keeps_the_keys_of_a_list_that_changes(blocks):
     assert sorted(keys) == ["m/5041bf1f713d/r", "m/7#1/r", "m/7/r", "m/a%2Fb/r"]
 
 
-def test_a_loop_in_another_order_stops_before_it_repeats_an_effect():
+def test_a_loop_may_choose_an_argument_anew_in_each_pass(caplog):
+    mirrors, answers = ["ab", "ba", "ab"], [2, 1]
+
+    def poll(task: Context):
+        return [
+            (task.run("poll", lambda _: answers.pop(), it), task.sleep("pause", 1))[0]
+            for it in mirrors.pop()
+        ]
+
+    assert outcome(poll) == [1, 2]
+    assert "other arguments" in caplog.text
+
+
+def test_after_branches_a_loop_in_another_order_stops_before_it_repeats_an_effect():
     orders, sent = ["ba", "ab"], []
 
     def mail(task: Context):
+        task.map("m", "ab", lambda own, it: own.run("r", str, it))
         for user in orders.pop():
             task.run("mail", sent.append, user)
             task.sleep("pause", 1)

@@ -40,6 +40,8 @@ class Identities:
 
     def __init__(self, history: History, job: str) -> None:
         self.claimed: set[StepId] = set()
+        # Until then, steps are only counted: a loop may choose an argument anew in each pass.
+        self.has_branches = False
         self._history = history
         self._job = job
         self._lowest: dict[tuple[str, str], int] = {}
@@ -59,7 +61,7 @@ class Identities:
     def claim(self, method: str, name: str, digest: str | None = None) -> StepId:
         """Returns the free id that has a record with the digest, or else the lowest."""
         history = self._history
-        step = history.by_digest.get((name, digest)) if digest else None
+        step = history.by_digest.get((name, digest)) if digest and self.has_branches else None
         if step is None or step in self.claimed:
             step = self._lowest_free(method, name)
             if digest and step in history.digests:
@@ -73,7 +75,7 @@ class Identities:
         """Returns the lowest free id, unless it has another child, and a later one has this."""
         step = self._lowest_free("call", name)
         first = self._history.children[step].get(0)
-        if digest and first and first[1] not in (None, digest):
+        if self.has_branches and digest and first and first[1] not in (None, digest):
             calls = self._history.by_child[name, digest]
             step = min((it for it in calls if it not in self.claimed), default=step)
         self.claimed.add(step)
@@ -124,7 +126,8 @@ class Identities:
         return StepId(method, name, occurrence)
 
     def _give_away(self, step: StepId, digest: str) -> None:
-        self._given_away[step.method, step.name, digest] = step
+        if self.has_branches:
+            self._given_away[step.method, step.name, digest] = step
         self.warn(
             f"the step {step.name} gets a record that was made for other arguments; "
             f"if they stand for another item, {ADVICE}"

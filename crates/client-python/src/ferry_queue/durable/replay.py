@@ -273,6 +273,8 @@ class Replay:
         self.check_step(name)
         if scope.path:
             self.check_name(name := scope.prefix + name, "; give the map a shorter key")
+        is_branch = caller.owner not in (self.coroutines.root, self.coroutines.thread)
+        self.identities.has_branches |= is_branch
         if method == "call":
             step = Step(self.identities.claim_call(name, text), None, scope, caller)
         else:
@@ -280,7 +282,7 @@ class Replay:
             step = Step(self.identities.claim(method, name, digest), digest, scope, caller)
         self.scheduler.begin(step)
         self.steps.append(step)
-        if caller.owner not in (self.coroutines.root, self.coroutines.thread):
+        if is_branch:
             step.is_concurrent = True
             self._warn_of_namesake(step)
         step.expects_drop = bool(caller.task) and step.id in self.history.dropped
