@@ -65,8 +65,7 @@ class Repetitions(Law):
             self.is_repeating = False
 
     def repeat(self, request, first):
-        tasks = self.history.tasks
-        if not request.key and first.body["task"] not in tasks:
+        if not request.key and first.body["task"] not in self.history.tasks:
             return
         again = self.history.send(request)
         what = f"{request} got {first.status} {first.body}, and then {again.status} {again.body}"
@@ -78,7 +77,7 @@ class Repetitions(Law):
             return
         # A dequeue leaves out the tasks that have gone, or got another payload.
         old, new = ([delivery(it) for it in answer.body["tasks"]] for answer in (first, again))
-        kept = [it for it in old if delivery(tasks.get(it[0], {}))[:3] == it[:3]]
+        kept = [it for it in old if delivery(self.history.tasks.get(it[0], {}))[:3] == it[:3]]
         self.require(all(it[:2] + it[3:] in [o[:2] + o[3:] for o in old] for it in new), what)
         self.require(all(it in new for it in kept), what)
         self.require(again.body.get("settled") == first.body.get("settled"), what)

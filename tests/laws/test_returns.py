@@ -124,3 +124,14 @@ def test_an_import_keeps_a_retrying_task_before_the_next_of_its_key(ferry):
     ferry.run("import", ferry.export_and_purge("q"))
     tasks = ferry.must("POST", "queues/q/dequeue", {"max": 2})["tasks"]
     assert [it["payload"] for it in tasks] == ["create"]
+
+
+def test_an_imported_wait_goes_on_after_a_dependency_that_was_retried(ferry):
+    first = ferry.must("POST", "queues/first/tasks", {"payload": 0})["id"]
+    ferry.enqueue("second", depends_on=[first], on_dependency_failure="run")
+    ferry.end("first")
+    ferry.must("POST", f"leases/{ferry.lease('second')[0]}/release", {"wake": {"signals": 1}})
+    ferry.must("POST", "queues/first/redrive")
+    ferry.run("import", ferry.export_and_purge("second"))
+    ferry.end("first")
+    assert ferry.lease("second")

@@ -72,8 +72,17 @@ impl ApplyContext<'_> {
             let is_durable = !records.is_empty() || wake.is_some();
             let Some(task) = self.machine.tasks.get(id).filter(|_| is_durable) else { continue };
             require_room_for(id, task, &records)?;
-            let wake = wake.filter(|_| task.state().name() == StateName::Scheduled);
-            self.machine.tasks.change(id, &mut self.machine.queues, |task| task.set_wake(wake));
+            let (state, now) = (task.state().name(), self.machine.now());
+            // Nothing wakes a blocked task, so it runs after its dependencies, and then waits again.
+            let is_due = wake.is_some()
+                && state == StateName::Blocked
+                && self.machine.has(Feature::DurableReturns);
+            self.machine.tasks.change(id, &mut self.machine.queues, |task| {
+                task.set_wake(wake.filter(|_| state == StateName::Scheduled));
+                if is_due {
+                    task.set_due(now);
+                }
+            });
             self.append_records(id, records);
         }
         Ok(())
