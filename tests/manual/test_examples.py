@@ -104,10 +104,12 @@ def test_every_block_is_run_or_says_why_not(page):
 
 
 def test_the_python_files_pass_ruff(tmp_path):
-    files = [block for page in GUIDES for block in blocks_of(page) if block.file_name]
-    assert "worker.py" in [block.file_name for block in files]
-    for block in files:
-        (tmp_path / block.file_name).write_text(block.text)
+    for page in GUIDES:
+        blocks = blocks_of(page)
+        for name in {block.file_name for block in blocks if block.file_name}:
+            parts = [block.text for block in blocks if block.file_name == name]
+            (tmp_path / name).write_text("\n\n".join(parts))
+    assert (tmp_path / "worker.py").exists()
     options = ["--no-cache", "--config", ROOT / ".ruff.toml", tmp_path]
     for command in (["check", "--extend-select", "ANN"], ["format", "--diff"]):
         subprocess.run([sys.executable, "-m", "ruff", *command, *options], check=True)
