@@ -64,7 +64,7 @@ class Identities:
         step = history.by_digest.get((name, digest)) if digest and self.has_branches else None
         if step is None or step in self.claimed:
             step = self._lowest_free(method, name)
-            if digest and step in history.digests:
+            if digest and history.digests.get(step, digest) != digest:
                 self._give_away(step, history.digests[step])
             if step not in history.results and step not in history.failures:
                 self._check_is_new(step, digest)
