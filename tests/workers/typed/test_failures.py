@@ -34,6 +34,7 @@ def test_the_failure_handler_runs_only_after_the_last_attempt(queue):
     (failure,) = queue.reports("failure")
     assert "no stock" in failure.pop("error")
     assert failure.pop("input") == {"do": "fail", "text": "no stock"}
+    assert not failure.pop("cancelled", False)
     assert failure == {"id": task, "name": "obey", "expired": False, "attempt": 3}
     assert [it["last"] for it in queue.reports("before", task)] == [False, False, True]
 
