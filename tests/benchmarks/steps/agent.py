@@ -29,7 +29,7 @@ def agent(task: Context, first: int, lives: int, marks: list[list[float]]):
         *times, _ = task.options(retry=Retry(delay=0.001)).run("ask", ask, number)
         if number in (0, 99, CALLS - 100, CALLS - 1):
             marks.append(times)
-    return lives, marks
+    return [lives, marks]
 
 
 def main(options):
