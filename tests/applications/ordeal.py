@@ -126,7 +126,8 @@ class Ordeal:
     def revive(self):
         """Retries parents, children or both."""
         dead = self.tasks("dead")
-        errors = {it["id"]: it["last_error"] for it in dead}
+        # The error of a parent can lose its end. Its child has the whole reason.
+        errors = {it["id"]: it["last_error"] for it in dead if " is dead: " not in it["last_error"]}
         self.deaths |= {job: error for job, error in errors.items() if "planned" not in error}
         if self.rng.randrange(3) == 0:
             self.request("POST", f"{self.path}/redrive", {})
