@@ -40,7 +40,7 @@ class Identities:
 
     def __init__(self, history: History, job: str) -> None:
         self.claimed: set[StepId] = set()
-        # Until then, steps are only counted: a loop may choose an argument anew in each pass.
+        # Until then, steps are only counted: a loop may choose a different argument in each pass.
         self.has_branches = False
         self._history = history
         self._job = job
