@@ -129,20 +129,40 @@ def test_a_map_keeps_the_keys_of_a_list_that_changes(blocks):
     assert sorted(keys) == ["m/5041bf1f713d/r", "m/7#1/r", "m/7/r", "m/a%2Fb/r"]
 
 
-def test_a_loop_may_choose_an_argument_anew_in_each_pass(caplog):
+@pytest.mark.parametrize("in_tasks", [False, True])
+def test_a_loop_may_choose_an_argument_in_each_pass(in_tasks, caplog):
     mirrors, answers = ["ab", "ba", "ab"], [2, 1]
 
-    def poll(task: Context):
-        return [
-            (task.run("poll", lambda _: answers.pop(), it), task.sleep("pause", 1))[0]
-            for it in mirrors.pop()
-        ]
+    async def poll(task: Context):
+        await asyncio.gather(task.arun("a", int), task.arun("b", int))
+        seen = []
+        for mirror in mirrors.pop():
+            step = task.arun("poll", lambda _: answers.pop(), mirror)
+            seen.append(await (asyncio.create_task(step) if in_tasks else step))
+            await task.asleep("pause", 1)
+        return seen
 
     assert outcome(poll) == [1, 2]
     assert "other arguments" in caplog.text
 
 
-def test_after_branches_a_loop_in_another_order_stops_before_it_repeats_an_effect():
+def test_branches_in_another_order_stop_before_they_repeat_an_effect():
+    orders, sent = ["ba", "ab"], []
+
+    async def mail(task: Context):
+        async def branch(user, lock):
+            async with lock:
+                await task.arun("mail", sent.append, user)
+                await task.asleep("pause", 1)
+
+        await asyncio.gather(*map(branch, orders.pop(), [asyncio.Lock()] * 2))
+
+    with pytest.raises(NonRetryableError, match="mail would run twice"):
+        outcome(mail)
+    assert sent == ["a"]
+
+
+def test_after_a_map_a_loop_in_another_order_stops_before_it_repeats_an_effect():
     orders, sent = ["ba", "ab"], []
 
     def mail(task: Context):

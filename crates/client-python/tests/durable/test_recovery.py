@@ -65,6 +65,36 @@ def test_only_a_step_that_depends_on_a_failure_makes_it_final(ferry_node, app):
     job.result(30)
 
 
+def test_the_loser_of_a_failed_race_takes_no_record_of_another_branch(ferry_node, app):
+    service, mailed = Service(), []
+
+    @app.task
+    async def race(task: Context):
+        async def mail(user):
+            await task.arun("mail", lambda: mailed.append(user))
+
+        async def other():
+            await slow
+            await task.arun("look", int)
+            await mail("bob")
+
+        failed = asyncio.Event()
+        fast = asyncio.create_task(task.arun("fast", service, 0))
+        slow = asyncio.create_task(task.arun("slow", lambda: failed.wait()))
+        beside = asyncio.create_task(other())
+        try:
+            await next(asyncio.as_completed([fast, slow]))
+            await mail("ada")
+        finally:
+            failed.set()
+            await beside
+
+    ferry_node.serve(app)
+    with pytest.raises(NonRetryableError, match="repeat the name mail"):
+        race.enqueue().result(30)
+    assert mailed == ["bob"]
+
+
 def test_a_retry_continues_the_same_child_and_the_error_names_the_step(ferry_node, app):
     ship, charged = Service(), []
 

@@ -52,6 +52,7 @@ class Call {
     readonly children: Child[],
     readonly isGroup: boolean,
   ) {
+    pass.checksChildren ||= step.uses.open > 1;
     this.#match();
   }
 
@@ -86,6 +87,7 @@ class Call {
       for (const [offset, child] of unmatched.entries()) child.position = end + offset;
       return;
     }
+    this.#checkNotDisplaced(unmatched);
     // An input may hold a timestamp.
     for (const digest of unmatched.flatMap(({ position }) => recorded.get(position)?.digest ?? [])) {
       this.pass.displaced.add(digest + this.step.name);
@@ -94,6 +96,11 @@ class Call {
         `${titleOf(this.step.id)} returns the result of a child with another input`,
       );
     }
+  }
+
+  #checkNotDisplaced(children: Child[]): void {
+    const { checksChildren, displaced } = this.pass;
+    if (checksChildren && children.some(({ digest }) => displaced.has(digest + this.step.name))) throw this.#changed();
   }
 
   #numberOf({ position }: Child): number {
@@ -115,11 +122,11 @@ class Call {
   }
 
   async #supply(): Promise<void> {
-    const { recorder, displaced } = this.pass;
+    const { recorder } = this.pass;
     const wanted = this.#missing();
     if (recorder.history.length + wanted.length >= RECORDS_MAX)
       throw unrecordable(`the ${wanted.length} children of ${titleOf(this.step.id)} exceed ${RECORDS_MAX} records`);
-    if (wanted.some(({ digest }) => displaced.has(digest + this.step.name))) throw this.#changed();
+    this.#checkNotDisplaced(wanted);
     const failed = new Map(wanted.map((child) => [child, this.#numberOf(child)]));
     const hadRoom = await recorder.revive(wanted.flatMap((child) => this.#outcomeOf(child)?.record.task ?? []));
     const lost = wanted.filter((child) => this.#numberOf(child) === failed.get(child));

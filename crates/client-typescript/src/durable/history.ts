@@ -15,6 +15,8 @@ const REVIVED = "$ferry:revived";
 
 /** A place is a rank times this, plus the number of a note. */
 export const RANK: number = 2 ** 24;
+// A failure without a note has ended the last open step, so it follows all notes of its rank.
+const UNNOTED = RANK / 2;
 
 const METHODS: Partial<Record<string, Method>> = {
   result: "run",
@@ -48,7 +50,7 @@ export interface Facts {
   /** By position: the number that each child had at its start. */
   children?: Map<number, { child: number; digest: string | undefined }>;
   /** Set after a void failure: the function must ask for the `later` steps before this one runs again. */
-  trial?: { later: StepId[]; reason: string; after: number } | undefined;
+  trial?: { later: StepId[]; reason: string } | undefined;
 }
 
 /** The values that libraries write for themselves. */
@@ -65,8 +67,7 @@ interface Details {
   occurrence?: number;
   steps?: StepId[];
   trial?: boolean;
-  /** The highest rank that the function had seen when it ended. */
-  after?: number;
+  begun?: Note[];
 }
 
 export class History {
@@ -85,6 +86,8 @@ export class History {
   readonly readAt: number = performance.now();
   /** True if no step has made progress since a trial was asked for. */
   endsWithTrial = false;
+  /** Until then: the rank at which each step after the failure began. */
+  readonly begun: Map<string, number> = new Map();
   /** The number of records that count for the limit. */
   length = 0;
   /** The step of each record. */
@@ -124,6 +127,7 @@ export class History {
       this.revived.set(details.child ?? 0, record.child ?? 0);
     } else if (name === AGAIN) {
       for (const id of details.steps ?? []) this.#void(this.steps.get(keyOf(id)) ?? {}, details);
+      for (const [of, step, at, rank] of details.begun ?? []) this.begun.set(keyOf([of, step, at]), rank);
     } else if (name === ORDER) {
       for (const [of, step, occurrence, after] of record.value as Note[])
         this.#progress([of, step, occurrence]).noted = after * RANK + ++this.#notes;
@@ -146,7 +150,7 @@ export class History {
       if (kind === "decision" && !facts.ended && details.signal != null) this.taken.add(details.signal);
       facts.ended ??= { value, place: this.#ranks * RANK };
     } else if (kind === "failure") {
-      facts.failure = { ...entry, place: this.#ranks * RANK + ++this.#notes };
+      facts.failure = { ...entry, place: this.#ranks * RANK + UNNOTED + ++this.#notes };
     } else if (kind === "children") {
       facts.children ??= new Map();
       for (const [offset, position] of (details.positions ?? []).entries()) {
@@ -164,13 +168,13 @@ export class History {
     facts.noted = undefined;
   }
 
-  #void(facts: Facts, { trial, after = 0 }: Details): void {
+  #void(facts: Facts, { trial }: Details): void {
     const children = this.#childrenOf(facts);
     const failed = facts.failure ?? children.map((child) => this.outcomes.get(child)).find(hasFailed);
     if (trial && failed) {
       const { type, message } = detailsOf(failed.record);
       const reason = facts.failure ? `${type}: ${message}` : (failed.record.error ?? "a child has no result");
-      facts.trial = { later: this.#owners.slice(failed.index).filter((id) => id !== undefined), reason, after };
+      facts.trial = { later: this.#owners.slice(failed.index).filter((id) => id !== undefined), reason };
       this.endsWithTrial = true;
     }
     for (const child of children) this.retried.add(child);
@@ -186,6 +190,7 @@ export class History {
     const facts = this.#factsOf(id);
     if (entry) this.#owners[entry.index] = id;
     facts.trial = undefined;
+    if (this.endsWithTrial) this.begun.clear();
     this.endsWithTrial = false;
     return facts;
   }

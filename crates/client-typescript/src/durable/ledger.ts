@@ -28,6 +28,8 @@ export class Ledger {
   readonly siblings: Map<unknown, unknown[]> = new Map();
   /** The highest rank that was handed over. */
   rank = 0;
+  /** The rank of the last ending, if it had a recorded place. */
+  lastRank: number | undefined;
   #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
   #records = 0;
   #bytes = 0;
@@ -44,7 +46,8 @@ export class Ledger {
     const failure = this.addFailure(step, ending, turn);
     this.#records += ending.records;
     if (!this.isLong) this.#bytes += sizeOf(ending.value);
-    if (ending.place !== undefined) this.rank = Math.max(this.rank, Math.floor(ending.place / RANK));
+    this.lastRank = ending.place && Math.floor(ending.place / RANK);
+    if (this.lastRank !== undefined) this.rank = Math.max(this.rank, this.lastRank);
     else if (failure || (isConcurrent && !ending.thrown))
       this.#pending.push({ step, failure, note: isConcurrent ? [...step.id, this.rank] : undefined });
   }

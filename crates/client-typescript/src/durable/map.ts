@@ -22,6 +22,7 @@ export function map<Item>(
   const { key = (item: Item): unknown => item, limit = Infinity } = options;
   checkInteger("limit", limit, 1, Infinity);
   if (!isName(name)) throw new TypeError(invalidName(name));
+  pass.checksChildren = true;
   const all = [...items];
   const keys = distinct(all.map((item) => textOf(name, key(item))));
   const prefix = `${numbered(outer.prefix + name, outer.usesOf("map", outer.prefix + name).count++)}/`;

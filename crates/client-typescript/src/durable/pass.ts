@@ -6,7 +6,7 @@
 
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
-import { ChildFailed, NonRetryableError, RunFailed } from "../errors.js";
+import { ChildFailed, hasCode, NonRetryableError, RunFailed } from "../errors.js";
 import { warnOnce } from "../tasks/losses.js";
 import { describe, type Outcome, ofError, RELEASED } from "../tasks/outcome.js";
 import { TIMER_MAX_MS } from "../time.js";
@@ -20,7 +20,7 @@ import { type Owner, Scheduler } from "./scheduler.js";
 import { current, invalidName, isName, Scope } from "./scope.js";
 import { keyOf, type Method, type OpenStep, type State, type StepId, titleOf, Watched } from "./step.js";
 import { rejectQuietly } from "./turns.js";
-import { failedTrial, failureIn, mayBeDisplaced, verdictOn } from "./verdict.js";
+import { failedTrial, failureIn, isDisplaced, verdictOn } from "./verdict.js";
 
 const NO_FACTS: Facts = {};
 
@@ -43,6 +43,8 @@ export class Pass implements Owner {
   readonly branchErrors: Set<unknown> = new Set();
   /** The digests and names of recorded children whose results have gone to other children. */
   readonly displaced: Set<string> = new Set();
+  /** True after a map or concurrent calls of one name. Other functions may choose their inputs in each pass. */
+  checksChildren = false;
   /** Replaces whatever the function and the hooks return. */
   outcome: Outcome | undefined;
   /** The name of the step whose failure has ended the function. */
@@ -94,6 +96,7 @@ export class Pass implements Owner {
     scheduler.notice();
     promise.onAwait = scheduler.notice;
     const { turn } = scheduler;
+    const isLoose = scheduler.turnKind === "loose";
     const key = keyOf(id);
     const step = {
       id,
@@ -103,6 +106,7 @@ export class Pass implements Owner {
       scope,
       uses,
       turn,
+      cause: isLoose ? 0 : (this.ledger.lastRank ?? this.ledger.rank),
       promise,
       resolve,
       reject,
@@ -113,9 +117,9 @@ export class Pass implements Owner {
     if (!isName(name)) scheduler.halt ??= unrecordable(invalidName(name));
     if (method === "wait" && uses.open > 0 && uses.turn < turn)
       scheduler.halt ??= sharedName(id, "begins while an earlier one is open, which would take its signal");
-    if (mayBeDisplaced(step, this.ledger, this.recorder.history, scheduler.open))
+    if (!isLoose && isDisplaced(step, this.ledger, this.recorder.history))
       scheduler.halt ??= sharedName(id, "shares its name with a step whose order may have depended on a failure");
-    if (!scope.enter(step, scheduler.turnKind === "loose"))
+    if (!scope.enter(step, isLoose))
       scheduler.halt ??= sharedName(id, "shares its name with concurrent steps, whose branches await other things");
     this.ledger.steps.push(step);
     if (!scheduler.halt) scheduler.add(step);
@@ -135,7 +139,11 @@ export class Pass implements Owner {
     const ms = Math.ceil(performance.now() - this.scheduler.activeAt);
     const event = id ? `${titleOf(id)} began` : "the function ended";
     this.warn("FERRY_LATE_STEP", `${event} after the job was released to wait; await other things in a run or a map`);
-    if (ms <= Math.min(LATE_MS_MAX, this.attempt.limitMs / 4)) this.recorder.signal(LATE, { step: id, ms });
+    if (ms > Math.min(LATE_MS_MAX, this.attempt.limitMs / 4)) return;
+    this.recorder.signal(LATE, { step: id, ms }).catch((error) => {
+      if (!hasCode(error, "wrong_state", "task_not_found"))
+        this.warn("FERRY_LATE_STEP", `the job ${this.attempt.task.id} cannot be woken for it: ${error.message}`);
+    });
   }
 
   warn(code: string, message: string): void {

@@ -119,10 +119,10 @@ export class Recorder {
     return hadRoom;
   }
 
-  /** Tries to signal the task itself, which needs no lease. */
-  signal(name: string, value: unknown): void {
+  /** Signals the task itself, which needs no lease. */
+  signal(name: string, value: unknown): Promise<unknown> {
     const path = pathOf("tasks", this.#attempt.task.id, "signals");
-    this.#sender.send({ method: "POST", path, body: JSON.stringify({ name, value }) }).catch(() => {});
+    return this.#sender.send({ method: "POST", path, body: JSON.stringify({ name, value }) });
   }
 
   /** Tries to store the progress and the log, which a release cannot carry. */

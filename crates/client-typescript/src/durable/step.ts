@@ -22,6 +22,8 @@ export interface OpenStep {
   readonly uses: Uses;
   /** The turn in which it began. */
   readonly turn: number;
+  /** The rank of the ending of that turn, or 0 for a loose one. */
+  readonly cause: number;
   readonly promise: Watched<unknown>;
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: unknown) => void;

@@ -40,7 +40,7 @@ export function verdictOn(failure: SeenFailure, ledger: Ledger, history: History
     for (const step of open) if (step.id[0] === "call" && !history.steps.get(step.key)?.noted) again.push(step);
   }
   const tried = [...onTrial, ...witnesses].map(({ step }) => step);
-  records.push(...markers(tried, { trial: true, after: ledger.rank }), ...markers(again));
+  records.push(...beginnings(onTrial, ledger), ...markers(tried, { trial: true }), ...markers(again));
 
   if (failure.isRevived || (failure.isReplayed && (failure.isRetryable || history.endsWithTrial)))
     return { records, action: "release" };
@@ -56,15 +56,20 @@ export function failedTrial(step: OpenStep, missing: StepId, history: History): 
 }
 
 /**
- * In a trial, the loser of a failed race wins, and its next step can take the number of another branch's step. That
- * step then has no record, although it begins in a turn that the failed pass had, beside a namesake with a result.
+ * In a trial, the loser of a failed race wins, and its next step can take the number of another branch's step. A higher
+ * number is then used earlier than in the failed pass.
  */
-export function mayBeDisplaced(begun: OpenStep, { rank }: Ledger, history: History, open: Set<OpenStep>): boolean {
-  const { key, uses, turn } = begun;
-  if (!history.endsWithTrial || uses.open === 0 || history.steps.has(key)) return false;
-  const others = Array.from(open, (step) => ({ step, ...history.steps.get(step.key) }));
-  const later = new Set(others.flatMap(({ trial }) => (trial && rank <= trial.after ? trial.later.map(keyOf) : [])));
-  return others.some(({ step, ended }) => ended && step.uses === uses && step.turn < turn && later.has(step.key));
+export function isDisplaced({ id, key }: OpenStep, { rank, lastRank }: Ledger, { begun, steps }: History): boolean {
+  const previous = begun.size > 0 ? begun.get(keyOf([id[0], id[1], id[2] - 1])) : undefined;
+  if (previous === undefined || lastRank === undefined) return false;
+  return rank < (begun.get(key) ?? (steps.has(key) ? 0 : previous + 1));
+}
+
+/** Returns the records from which a trial learns when the steps after some failures began. */
+function beginnings(failures: SeenFailure[], { steps }: Ledger): NewRecord[] {
+  const scopes = new Set(failures.flatMap(({ step }) => step.scope.path));
+  const later = steps.slice(Math.min(...failures.map(({ begun }) => begun))).filter(({ scope }) => scopes.has(scope));
+  return listRecords(AGAIN, later, (part) => ({ steps: [], begun: part.map(({ id, cause }) => [...id, cause]) }));
 }
 
 /** Without the failure, the steps of its turn would begin later, and those that share a name could swap numbers. */
@@ -76,7 +81,7 @@ function allowsTrial(failure: SeenFailure, ledger: Ledger, history: History): bo
   return (failure.step.hasOverlapped || failure.step.scope.fork !== undefined) && !mayShift;
 }
 
-function markers(steps: OpenStep[], details?: { trial: true; after: number }): NewRecord[] {
+function markers(steps: OpenStep[], details?: { trial: true }): NewRecord[] {
   return listRecords(AGAIN, steps, (part) => ({ steps: part.map(({ id }) => id), ...details }));
 }
 

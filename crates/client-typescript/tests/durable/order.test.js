@@ -34,6 +34,20 @@ test("branches can share a name, and each pass sees one order", async () => {
   assert.equal(await resultOf(collect), "1,1 2,2 3,3");
 });
 
+test("a failure that ends the last open step keeps its place after a sleep", async () => {
+  const views = new Set();
+  await resultOf(async ({ run, sleep }) => {
+    const [seen, woken] = [[], gate()];
+    await Promise.all([
+      sleep("nap", 1).then(() => woken.open(seen.push("nap"))),
+      run("a", () => woken.then(fail)).catch(() => seen.push("a")),
+    ]);
+    views.add(seen.join());
+    await sleep("replay", "1d");
+  });
+  assert.deepEqual([...views], ["nap,a"]);
+});
+
 test("a race keeps its winner after a late signal", async () => {
   const { job, finish } = await start(async ({ run, sleep, wait }) => {
     const winner = await Promise.race([wait("paid"), sleep("limit", "1d")]);
@@ -92,6 +106,18 @@ test("a group finds its children by their inputs", async () => {
   const warned = warning("FERRY_CHANGED_CHILD");
   assert.deepEqual(await changing("bc", "bd"), ["b", "c"]);
   await warned;
+});
+
+test("a loop may choose its children in each pass, but concurrent calls must keep their order", async () => {
+  const changing = (all) => {
+    const lists = ["ab"];
+    return resultOf(({ call }, child) => all([...(lists.pop() ?? "ba")], (it) => call("a", child.step(it))));
+  };
+  assert.deepEqual(await changing(async ([one, other], call) => [await call(one), await call(other)]), ["a", "a"]);
+  await assert.rejects(
+    changing((items, call) => Promise.all(items.map(call))),
+    /call 'a' had other children/,
+  );
 });
 
 test("a step has its own tries with one key", async () => {

@@ -44,21 +44,25 @@ describe("recovery", { concurrency: true }, () => {
     assert.deepEqual(await job.result(), [[2, 1], 1]);
   });
 
-  test("the loser of a failed race does not take the record of another branch", async (context) => {
-    const [work, failed, mailed] = [flaky(), gate(), []];
-    const { job } = await start(context, async (_, { run }) => {
-      const mail = (to) => run("mail", () => mailed.push(to));
-      const [fast, slow] = [run("fast", work), run("slow", () => failed)];
-      fast.catch(() => failed.open());
-      const other = slow.then(() => run("look", () => 1)).then(() => mail("bob"));
-      await Promise.race([fast, slow])
-        .then(() => mail("ada"))
-        .finally(() => other);
-    });
-    const ending = await job.result().catch(({ error }) => error);
-    assert.deepEqual(mailed, ["bob"]);
-    assert.match(ending, /run 'mail' shares its name/);
-  });
+  for (const looks of [false, true])
+    for (const others of [["bob"], ["bob", "cy"]])
+      test(`the loser of a failed race takes no record of another branch: ${[looks, others]}`, async (context) => {
+        const [work, failed, mailed] = [flaky(), gate(), []];
+        const { job } = await start(context, async (_, { run }) => {
+          const mail = (to) => run("mail", () => mailed.push(to));
+          const [fast, slow] = [run("fast", work), run("slow", () => failed)];
+          fast.catch(() => failed.open());
+          const race = Promise.race([fast, slow]).then(() => mail("ada"));
+          const other = slow.then(async () => {
+            await (looks && run("look", () => 1));
+            for (const to of others) await mail(to);
+          });
+          await race.finally(() => other);
+        });
+        const ending = await job.result().catch(({ error }) => error);
+        assert.deepEqual(mailed, others);
+        assert.match(ending, /run 'mail' shares its name/);
+      });
 
   test("a branch of a map is retried while another waits", async (context) => {
     const work = flaky();

@@ -21,6 +21,9 @@ from ferry_queue.errors import ChildFailed, NonRetryableError, RetryAfter, RunFa
 from ferry_queue.running.exceptions import members_of, message_of
 from ferry_queue.running.outcome import DECLINE_MS_MAX, Outcome
 
+# Number of notes that certainly fit into one record.
+NOTES_MAX = 1_000
+
 
 class Waiting(Outcome):
     """A release, in place of the result of a function that waits."""
@@ -104,6 +107,7 @@ def void(replay: Replay, error: BaseException, unfinished: list[Step]) -> bool:
         again += [it for it in calls if it is not steps[0] and it.id not in replay.history.notes]
     if on_trial:
         replay.follow()
+        replay.writer.add(*beginnings(replay, on_trial))
         on_trial += [it for it in steps if it not in followed]
         on_trial += [it for it in dropped if it.id.method == "run"]
         value = {"steps": [it.id for it in on_trial], "trial": True}
@@ -113,6 +117,15 @@ def void(replay: Replay, error: BaseException, unfinished: list[Step]) -> bool:
     if ids := [it.id for it in again if it not in on_trial]:
         replay.writer.add(NewRecord.of("result", AGAIN, {"steps": ids}))
     return True
+
+
+def beginnings(replay: Replay, failed: Sequence[Step]) -> list[NewRecord]:
+    """Returns the records from which a trial learns when the steps after some failures began."""
+    prefixes = {"", *(own for it in failed for _, own in it.scope.path)}
+    later = replay.steps[min(it.ended_after for it in failed) :]
+    notes = [[*it.id, it.cause] for it in later if it.caller.task and it.scope.prefix in prefixes]
+    parts = (notes[at : at + NOTES_MAX] for at in range(0, len(notes), NOTES_MAX))
+    return [NewRecord.of("result", AGAIN, {"steps": [], "begun": it}) for it in parts]
 
 
 def is_followed(replay: Replay, step: Step) -> bool:
@@ -132,7 +145,7 @@ def can_have_trial(replay: Replay, step: Step) -> bool:
         return step.is_concurrent
     # Without the steps that began in its turn, the others would get their occurrences.
     return step.is_concurrent and not any(
-        replay.identities.is_shared(it.id) and not (it.digest and replay.store.keeps_digests)
+        replay.identities.is_shared(it.id) and not (it.is_sought and replay.store.keeps_digests)
         for it in replay.steps[step.ended_after :]
         if not step.scope.is_beside(it.id.name)
     )

@@ -53,6 +53,8 @@ class History:
         self.begun: dict[StepId, Record] = {}
         self.tries: dict[StepId, list[Record]] = {}
         self.trials: dict[StepId, Trial] = {}
+        # Until a trial is over: the rank at which each step after the failure began.
+        self.causes: dict[StepId, int] = {}
         self.dropped: set[StepId] = set()
         self.digests: dict[StepId, str] = {}
         self.by_digest: dict[tuple[str, str], StepId] = {}
@@ -123,11 +125,13 @@ class History:
         elif name == REVIVED:
             self._revived[record["value"]["child"]] = record.get("child", 0)
         elif name == ORDER:
+            self.causes.clear()
             for at, (*parts, after) in enumerate(record["value"]):
                 self.notes.setdefault(StepId(*parts), (after, NOTED, record["index"], at))
                 self.trials.pop(StepId(*parts), None)
         elif name == AGAIN:
             self.dropped.update(StepId(*it) for it in record["value"].get("dropped", ()))
+            self.causes.update((StepId(*it[:3]), it[3]) for it in record["value"].get("begun", ()))
             steps = {StepId(*it) for it in record["value"]["steps"]}
             for step in steps:
                 if record["value"].get("trial"):
@@ -170,10 +174,11 @@ class History:
                 self.begun.setdefault(step, record)
 
     def _mention(self, step: StepId, record: Record) -> None:
+        self.causes.clear()
         self.first.setdefault(step, record["index"])
         if digest := record.get("digest"):
             self.digests[step] = digest
-            self.by_digest[step.name, digest] = step
+            self.by_digest.setdefault((step.name, digest), step)
 
     def _numbers(self, call: StepId) -> list[int]:
         return [it for child, _ in self.children[call].values() for it in self.lives(child)]

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import hashlib
 import json
 import logging
 import re
+import threading
 from collections import defaultdict, deque
 from collections.abc import Sequence
 from datetime import date, timedelta
@@ -40,14 +42,15 @@ class Identities:
 
     def __init__(self, history: History, job: str) -> None:
         self.claimed: set[StepId] = set()
-        # Until then, steps are only counted: a loop may choose a different argument in each pass.
-        self.has_branches = False
+        self.has_map = False
         self._history = history
         self._job = job
         self._lowest: dict[tuple[str, str], int] = {}
         self._repeats: dict[tuple[str, bytes], int] = {}
         # The method, name and digest of records that went to other arguments.
         self._given_away: dict[tuple[str, str, str | None], StepId] = {}
+        # By name: the other threads and asyncio tasks at the time of the first of these.
+        self._rivals: dict[str, set[object]] = {}
         self._warnings: set[str] = set()
 
     def digest(self, name: str, arguments: str) -> str:
@@ -58,10 +61,12 @@ class Identities:
         hashed.update(b"%d" % self._repeats[key])
         return hashed.hexdigest()[:12]
 
-    def claim(self, method: str, name: str, digest: str | None = None) -> StepId:
-        """Returns the free id that has a record with the digest, or else the lowest."""
+    def claim(
+        self, method: str, name: str, digest: str | None = None, seeks: bool = False
+    ) -> StepId:
+        """Returns the lowest free id. With `seeks`, prefers one whose record has the digest."""
         history = self._history
-        step = history.by_digest.get((name, digest)) if digest and self.has_branches else None
+        step = history.by_digest.get((name, digest)) if digest and seeks else None
         if step is None or step in self.claimed:
             step = self._lowest_free(method, name)
             if digest and history.digests.get(step, digest) != digest:
@@ -71,11 +76,11 @@ class Identities:
         self.claimed.add(step)
         return step
 
-    def claim_call(self, name: str, digest: str | None) -> StepId:
+    def claim_call(self, name: str, digest: str | None, seeks: bool) -> StepId:
         """Returns the lowest free id, unless it has another child, and a later one has this."""
         step = self._lowest_free("call", name)
         first = self._history.children[step].get(0)
-        if self.has_branches and digest and first and first[1] not in (None, digest):
+        if seeks and digest and first and first[1] not in (None, digest):
             calls = self._history.by_child[name, digest]
             step = min((it for it in calls if it not in self.claimed), default=step)
         self.claimed.add(step)
@@ -85,6 +90,16 @@ class Identities:
         """Returns True if several steps have the method and the name of this one."""
         second = step._replace(occurrence=1)
         return step.occurrence > 0 or second in self.claimed or second in self._history.first
+
+    def is_displaced(self, step: StepId, rank: int) -> bool:
+        """Returns True if a trial uses a number earlier than the failed pass did.
+
+        The loser of a failed race has then won, and has taken the number of another branch's step.
+        """
+        causes = self._history.causes
+        if (previous := causes.get(step._replace(occurrence=step.occurrence - 1))) is None:
+            return False
+        return rank < causes.get(step, 0 if step in self._history.first else previous + 1)
 
     def place(self, call: StepId, digests: Sequence[str]) -> list[int]:
         """Returns the recorded or new position of each child of a call."""
@@ -126,19 +141,28 @@ class Identities:
         return StepId(method, name, occurrence)
 
     def _give_away(self, step: StepId, digest: str) -> None:
-        if self.has_branches:
-            self._given_away[step.method, step.name, digest] = step
+        self._given_away[step.method, step.name, digest] = step
+        if step.name not in self._rivals and not self.has_map:
+            others = asyncio.all_tasks() if asyncio._get_running_loop() else threading.enumerate()
+            self._rivals[step.name] = {*others} - {current_branch()}
         self.warn(
             f"the step {step.name} gets a record that was made for other arguments; "
             f"if they stand for another item, {ADVICE}"
         )
 
     def _check_is_new(self, step: StepId, digest: str | None) -> None:
-        if self._given_away.get((step.method, step.name, digest), step) != step:
+        """A plain loop may choose another argument in each pass, so it is never stopped."""
+        is_repeated = self._given_away.get((step.method, step.name, digest), step) != step
+        if is_repeated and (self.has_map or current_branch() in self._rivals[step.name]):
             raise Diverged(
                 f"the step {step.name} would run twice with the same arguments, "
                 f"because its uses come in another order than before: {ADVICE}"
             )
+
+
+def current_branch() -> object:
+    """Returns the asyncio task of the caller, or else its thread."""
+    return asyncio.current_task() if asyncio._get_running_loop() else threading.current_thread()
 
 
 def is_name(name: object) -> bool:

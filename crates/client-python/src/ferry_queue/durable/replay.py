@@ -19,7 +19,7 @@ from ferry_queue.durable.coroutines import Coroutines
 from ferry_queue.durable.history import RANKED, History, Order
 from ferry_queue.durable.identity import ADVICE, NAME_BYTES_MAX, Diverged, Identities, is_name
 from ferry_queue.durable.records import AGAIN, ORDER, NewRecord, StepId
-from ferry_queue.durable.scheduler import Scheduler
+from ferry_queue.durable.scheduler import Scheduler, shared_name
 from ferry_queue.durable.step import Scope, Step, Unwind, Wake
 from ferry_queue.durable.store import Declared, Store, is_too_old
 from ferry_queue.durable.writer import Writer
@@ -56,6 +56,8 @@ class Replay:
     is_trial = False
     # The rank of the last record that was added, and the highest that was handed over.
     _ranks = _handed = 0
+    # The rank of the last ending, if it had a recorded place.
+    _last_rank: int | None = None
     # The number of records that the writer must have stored before an effect.
     _barrier = 0
 
@@ -206,14 +208,15 @@ class Replay:
         self.scheduler.expect(step, (rank, RANKED))
         await self.write(step.caller, record)
         await self.scheduler.until_next(step)
-        self._handed = max(self._handed, rank)
+        self._handed, self._last_rank = max(self._handed, rank), rank
 
     async def end(self, step: Step, order: Order | None, at: float = math.inf) -> None:
         """Waits until an ending is handed over: by its recorded order, or else by its time."""
         self.scheduler.expect(step, order or (math.inf, at))
         await self.scheduler.until_next(step)
-        if order:
-            self._handed = max(self._handed, int(order[0]))
+        self._last_rank = int(order[0]) if order else None
+        if self._last_rank is not None:
+            self._handed = max(self._handed, self._last_rank)
         else:
             self._note(step)
 
@@ -274,12 +277,15 @@ class Replay:
         if scope.path:
             self.check_name(name := scope.prefix + name, "; give the map a shorter key")
         is_branch = caller.owner not in (self.coroutines.root, self.coroutines.thread)
-        self.identities.has_branches |= is_branch
+        seeks = is_branch or self.identities.has_map
         if method == "call":
-            step = Step(self.identities.claim_call(name, text), None, scope, caller)
+            step = Step(self.identities.claim_call(name, text, seeks), None, scope, caller)
         else:
             digest = text and self.identities.digest(name, text)
-            step = Step(self.identities.claim(method, name, digest), digest, scope, caller)
+            step = Step(self.identities.claim(method, name, digest, seeks), digest, scope, caller)
+            step.is_sought = seeks and bool(digest)
+        if self.failures or self.history.causes:
+            self._check_cause(step)
         self.scheduler.begin(step)
         self.steps.append(step)
         if is_branch:
@@ -290,6 +296,16 @@ class Replay:
             later = [it for it in reversed(trial.later) if not scope.is_beside(it.name)]
             self.scheduler.trials[step], self.is_trial = trial._replace(later=later), True
         return step
+
+    def _check_cause(self, step: Step) -> None:
+        turn, rank = self.scheduler.turn, self._last_rank
+        if not step.caller.task or (turn and turn.is_loose):
+            return
+        step.cause = self._handed if rank is None else rank
+        is_verified = step.digest and self.history.digests.get(step.id) == step.digest
+        is_replayed = rank is not None and not is_verified
+        if is_replayed and self.identities.is_displaced(step.id, self._handed):
+            self.scheduler.stop(shared_name(step.id.name))
 
     def _warn_of_namesake(self, step: Step) -> None:
         """Two branches may also take turns in a fixed order, so this is no error."""

@@ -69,6 +69,10 @@ class Step:
 
     # True if other code of the function may have run while it was open.
     is_concurrent = False
+    # True if it is found by its arguments, and not only counted.
+    is_sought = False
+    # The rank of the ending in whose turn it began, or 0.
+    cause = 0
     # True while it is parked until its ending is next.
     is_ready = False
     # True while it waits to be dropped, as in an earlier pass.

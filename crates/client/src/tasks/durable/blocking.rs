@@ -2,6 +2,7 @@
 //!
 //! The driver is then stuck in its poll, so a spawned substitute runs the scheduler. It first wakes
 //! the step: only a nested executor polls a step again and again within one poll of the function.
+//! The steps of spawned tasks have no turns, so it serves those during any long poll.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -19,11 +20,14 @@ use tokio::time::timeout;
 use super::driver::Alarm;
 use super::pass::Pass;
 use super::scheduler::{Action, Scheduler};
+use super::step::Polling;
 use crate::tasks::context::Ending;
 use crate::tasks::{Run, lock};
 
 /// Time between the checks of the substitute.
 const INTERVAL: Duration = Duration::from_millis(2);
+/// Number of checks after which a poll is long.
+const CHECKS_MIN: u64 = 50;
 /// Number of polls of one step that show a nested executor.
 const POLLS_MIN: u32 = 256;
 
@@ -40,6 +44,14 @@ pub(super) struct Blocking {
     pub(super) steps: BTreeSet<u64>,
 }
 
+impl Blocking {
+    fn watch(&mut self, pass: &Arc<Pass>) {
+        if let Some(runtime) = &pass.runtime {
+            self.substitute.get_or_insert_with(|| runtime.spawn(substitute(pass.clone())));
+        }
+    }
+}
+
 impl Scheduler {
     pub(super) fn is_blocked(&self) -> bool {
         !self.blocking.steps.is_empty()
@@ -49,11 +61,13 @@ impl Scheduler {
         let blocking = &mut self.blocking;
         // A thread outside the runtime counts as nested, because the function may be joining it.
         let is_other_task = try_id().is_some_and(|it| Some(it) != self.poller);
-        if self.alarm.is_behind(waker) || !blocking.is_in_poll || is_other_task {
+        if self.alarm.is_behind(waker) || !blocking.is_in_poll {
             return;
         }
         if !blocking.steps.is_empty() {
             blocking.steps.insert(ticket);
+        } else if is_other_task {
+            blocking.watch(pass);
         } else if let Some((_, polls)) = blocking.tested.as_mut().filter(|it| it.0 == ticket) {
             *polls += 1;
             waker.wake_by_ref();
@@ -63,9 +77,21 @@ impl Scheduler {
                 self.end_turn();
                 self.wake_all();
             }
-        } else if let Some(runtime) = pass.runtime.as_ref().filter(|it| may_block(it)) {
+        } else if pass.runtime.as_ref().is_some_and(may_block) {
             blocking.suspect = Some(ticket);
-            blocking.substitute.get_or_insert_with(|| runtime.spawn(substitute(pass.clone())));
+            blocking.watch(pass);
+        }
+    }
+
+    fn adopt_spawned_steps(&mut self) {
+        if self.is_blocked() || self.blocking.substitute.as_ref().map(JoinHandle::id) != try_id() {
+            return;
+        }
+        let spawned = self.open.iter().filter(|it| it.1.polling == Polling::Spawned);
+        self.blocking.steps.extend(spawned.map(|it| *it.0).filter(|it| !self.dropped.contains(it)));
+        if self.is_blocked() {
+            self.end_turn();
+            self.wake_all();
         }
     }
 
@@ -85,8 +111,17 @@ impl Scheduler {
 
 impl Pass {
     /// Polls the function, and takes the scheduler back from a substitute.
-    pub(super) fn poll_function(&self, function: &mut Run, waker: &Waker) -> Poll<Ending> {
-        self.scheduler().blocking.is_in_poll = true;
+    pub(super) fn poll_function(
+        self: &Arc<Self>,
+        function: &mut Run,
+        waker: &Waker,
+    ) -> Poll<Ending> {
+        let mut scheduler = self.scheduler();
+        scheduler.blocking.is_in_poll = true;
+        if scheduler.spawned.is_some() {
+            scheduler.blocking.watch(self);
+        }
+        drop(scheduler);
         let poll = || function.as_mut().poll(&mut task::Context::from_waker(waker));
         let polled = catch_unwind(AssertUnwindSafe(poll));
         let request = lock(&self.request);
@@ -140,8 +175,11 @@ impl Pass {
 
 async fn substitute(pass: Arc<Pass>) {
     let mut suspect = None;
-    loop {
+    for checks in 0.. {
         pass.scheduler().test_suspect(&mut suspect);
+        if checks >= CHECKS_MIN {
+            pass.scheduler().adopt_spawned_steps();
+        }
         let serving = poll_fn(|context| {
             pass.serve(context);
             Poll::<()>::Pending

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::errors::Mark;
 use super::history::{AGAIN, Details, History, Method, Record, StepId, new_record};
 use super::map::Maps;
-use super::scheduler::Scheduler;
+use super::scheduler::{NOTES_MAX, Scheduler};
 use super::step::OpenStep;
 use super::turns::Turn;
 use crate::tasks::TaskError;
@@ -66,6 +66,8 @@ pub(super) struct Failure {
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     list: Vec<Failure>,
+    /// The steps after the first, each with the number of failures before it, and the rank of its turn.
+    later: Vec<(StepId, usize, usize)>,
     pub(super) has_trial: bool,
 }
 
@@ -167,8 +169,11 @@ impl Failures {
         }
     }
 
-    /// Notes that a step has begun.
-    pub(super) fn follow(&mut self, id: &StepId, turn: Turn, maps: &Maps) {
+    /// Notes that a step has begun after an ending with a rank.
+    pub(super) fn follow(&mut self, id: &StepId, turn: Turn, rank: usize, maps: &Maps) {
+        if !self.list.is_empty() {
+            self.later.push((id.clone(), self.list.len(), if turn.is_loose { 0 } else { rank }));
+        }
         for failure in self.list.iter_mut().filter(|it| !maps.separate(&it.id.name, &id.name)) {
             let own = if failure.turn == turn { Followers::InItsTurn } else { Followers::Later };
             failure.followers = failure.followers.max(own);
@@ -245,6 +250,16 @@ impl Failures {
         Some(&self.list.get(error.failure?)?.id.name)
     }
 
+    /// Returns the records from which a trial learns when the steps after a group of failures began.
+    fn beginnings(&self, group: usize, failed: &str, maps: &Maps) -> Vec<NewRecord> {
+        let later = self.later.iter().filter(|(id, failures, _)| {
+            *failures > group && failed.starts_with(maps.branch_of(&id.name))
+        });
+        let notes: Vec<_> = later.map(|(id, _, rank)| id.note(*rank)).collect();
+        let values = notes.chunks(NOTES_MAX).map(|it| json!({"steps": [], "begun": it}));
+        values.map(|it| new_record(RecordKind::Result, AGAIN, Some(&it))).collect()
+    }
+
     fn marker(&self, has_trial: bool, lists: impl Fn(&Failure) -> bool) -> Option<NewRecord> {
         let ids = self
             .list
@@ -297,6 +312,9 @@ impl Scheduler {
                 it.id.method == Method::Call && it.id != id && (is_call || !it.is_drop());
             !it.is_final() && (is_other_call || it.origin == Origin::LastTry)
         });
-        self.store_first([restart, again, trial].into_iter().flatten().collect());
+        let begun = trial.as_ref().map(|_| self.failures.beginnings(group, &id.name, &self.maps));
+        let records =
+            restart.into_iter().chain(again).chain(begun.into_iter().flatten()).chain(trial);
+        self.store_first(records.collect());
     }
 }

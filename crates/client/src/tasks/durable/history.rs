@@ -7,16 +7,12 @@ use std::time::Duration;
 
 use ferry_api::{NewRecord, RecordDocument, RecordKind, RecordList, TaskState};
 use ferry_types::Timestamp;
+pub(super) use ferry_types::record_names::{AGAIN, ORDER, RETRY, REVIVED};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::decode;
 use crate::client;
-
-pub(super) const ORDER: &str = "$ferry:order";
-pub(super) const AGAIN: &str = "$ferry:again";
-pub(super) const RETRY: &str = "$ferry:retry";
-pub(super) const REVIVED: &str = "$ferry:revived";
 
 pub(super) type Record = Arc<RecordDocument>;
 
@@ -64,6 +60,7 @@ pub(super) struct Details {
     occurrence: u32,
     steps: Vec<StepId>,
     trial: bool,
+    begun: Vec<(Method, String, u32, usize)>,
     pub(super) signal: Option<usize>,
     pub(super) message: String,
     pub(super) retryable: Option<bool>,
@@ -121,6 +118,8 @@ pub(super) struct History {
     notes: usize,
     /// The notes of runs whose failure is not stored yet.
     early_notes: BTreeMap<StepId, Place>,
+    /// Until a trial is over: the rank at which each step after the failure began.
+    causes: BTreeMap<StepId, usize>,
 }
 
 impl StepId {
@@ -169,6 +168,18 @@ impl History {
         self.steps.iter().filter(|it| trial.indexes.contains(&it.1.first_index)).map(|it| it.0)
     }
 
+    /// Returns true if a trial uses a number earlier than the failed pass did. The loser of a failed
+    /// race has then won, and has taken the number of another branch's step.
+    pub(super) fn is_displaced(&self, id: &StepId, rank: usize) -> bool {
+        let before = id.occurrence.checked_sub(1).filter(|_| !self.causes.is_empty());
+        let previous =
+            before.and_then(|occurrence| self.causes.get(&StepId { occurrence, ..id.clone() }));
+        previous.is_some_and(|previous| match self.causes.get(id) {
+            Some(own) => rank < *own,
+            None => rank <= *previous && !self.steps.contains_key(id),
+        })
+    }
+
     pub(super) fn add(&mut self, record: RecordDocument) {
         self.length += 1;
         let id =
@@ -177,7 +188,10 @@ impl History {
         match (record.kind, record.name.as_str()) {
             (RecordKind::Result, ORDER) => return self.add_notes(&record),
             (RecordKind::Result, AGAIN) => {
-                let Details { steps, trial, .. } = Details::of(&record);
+                let Details { steps, trial, begun, .. } = Details::of(&record);
+                for (method, name, occurrence, rank) in begun {
+                    self.causes.insert(StepId { method, name, occurrence }, rank);
+                }
                 return steps.iter().for_each(|id| self.void(id, trial));
             }
             (RecordKind::Outcome, _) => {
@@ -223,6 +237,7 @@ impl History {
 
     /// A further record of a step shows that it has passed its trial.
     fn past(&mut self, id: StepId) -> &mut Past {
+        self.causes.clear();
         let new = Past { first_index: self.length, ..Past::default() };
         let past = self.steps.entry(id).or_insert(new);
         past.trial = None;

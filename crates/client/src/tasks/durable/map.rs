@@ -176,6 +176,11 @@ impl Maps {
         self.open.keys().any(|it| step.starts_with(it))
     }
 
+    /// Returns the start of a step's name that may belong to its branch.
+    pub(super) fn branch_of<'a>(&self, step: &'a str) -> &'a str {
+        step.rfind('/').filter(|_| !self.uses.is_empty()).map_or("", |at| &step[..=at])
+    }
+
     /// Returns true if two steps are in different branches of an open map.
     pub(super) fn separate(&self, one: &str, other: &str) -> bool {
         let common = one.bytes().zip(other.bytes()).take_while(|it| it.0 == it.1).count();
@@ -196,6 +201,7 @@ impl<'a> OpenMap<'a> {
     fn new(pass: &'a Pass, name: String) -> Result<Self, TaskError> {
         check_outside_run(&name)?;
         pass.change(|scheduler| {
+            scheduler.replaced.is_checked = true;
             let (maps, turn) = (&mut scheduler.maps, scheduler.turn);
             if turn.is_loose && maps.open.values().any(|it| it.0 == name && it.1 != turn) {
                 return Err(repeated_name(&name));

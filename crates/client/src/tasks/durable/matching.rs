@@ -32,7 +32,19 @@ pub(super) struct Call {
     asked: BTreeSet<u32>,
     /// The digests of the children that go to other members by their positions.
     replaced: Vec<String>,
+    /// The digests of the members that have no child of their own.
+    unmatched: Vec<String>,
     pause: Pause,
+}
+
+/// The recorded children that a pass has given to other members.
+#[derive(Debug, Default)]
+pub(super) struct Replaced {
+    /// The occurrences of their calls, by name and digest.
+    owners: BTreeMap<(String, String), u32>,
+    /// True after a map or concurrent calls of one name. Other functions may choose their inputs in
+    /// each pass.
+    pub(super) is_checked: bool,
 }
 
 /// The effect of a call.
@@ -89,22 +101,21 @@ impl Call {
         Ok(Phase::Ended(past.and_then(|it| it.note).unwrap_or(fresh), outcomes, failure))
     }
 
-    /// Stops a loop whose items have shifted, before it starts one of its children a second time.
+    /// Stops calls whose items have shifted, before they swap results or start a child a second time.
     pub(super) fn check_replaced(
         &mut self,
         id: &StepId,
-        replaced: &mut BTreeMap<(String, String), u32>,
+        Replaced { owners, is_checked }: &mut Replaced,
     ) -> Result<(), TaskError> {
-        let known = replaced.len();
-        replaced.extend(self.replaced.drain(..).map(|it| ((id.name.clone(), it), id.occurrence)));
-        if replaced.len() > known {
+        let known = owners.len();
+        owners.extend(self.replaced.drain(..).map(|it| ((id.name.clone(), it), id.occurrence)));
+        if owners.len() > known {
             tracing::warn!(step = id.name, "a child has another input than in an earlier pass");
         }
-        let mut owners = self
-            .missing
-            .iter()
-            .filter_map(|it| replaced.get(&(id.name.clone(), it.digest.clone())));
-        if owners.any(|it| *it != id.occurrence) { Err(changed(&id.name)) } else { Ok(()) }
+        let mut takers =
+            self.unmatched.drain(..).filter_map(|it| owners.get(&(id.name.clone(), it)));
+        let has_shifted = *is_checked && takers.any(|it| *it != id.occurrence);
+        if has_shifted { Err(changed(&id.name)) } else { Ok(()) }
     }
 
     pub(super) fn start(&mut self, id: &StepId, history: &mut History) -> Result<Start, TaskError> {
@@ -153,6 +164,7 @@ impl Call {
                 }
             }
         }
+        self.unmatched = unmatched.iter().map(|it| it.digest.clone()).collect();
         if !has_moved {
             self.replaced =
                 unmatched.iter().filter_map(|it| digest_at(it.position)).cloned().collect();

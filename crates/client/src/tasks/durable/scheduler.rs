@@ -16,6 +16,7 @@ use super::driver::Alarm;
 use super::failures::Failures;
 use super::history::{History, Method, ORDER, Place, new_record, stored};
 use super::map::Maps;
+use super::matching::Replaced;
 use super::pass::Pass;
 use super::recorder::{Reply, Request};
 use super::rest::Clock;
@@ -27,7 +28,7 @@ use crate::tasks::TaskError;
 /// Time after which children are offered to a full queue again.
 const FULL_DELAY: Duration = Duration::from_secs(1);
 /// Number of notes that certainly fit into one record.
-const NOTES_MAX: usize = 1_000;
+pub(super) const NOTES_MAX: usize = 1_000;
 
 pub(super) enum Action {
     /// Poll the function until it is quiet.
@@ -52,9 +53,7 @@ pub(super) struct Scheduler {
     endings: BTreeSet<(Place, u64)>,
     pub(super) awaited: Vec<u64>,
     pub(super) uses: BTreeMap<(Method, String), Uses>,
-    /// The names and digests of recorded children that this pass has given to other steps,
-    /// with the occurrences of their calls.
-    replaced: BTreeMap<(String, String), u32>,
+    pub(super) replaced: Replaced,
 
     pub(super) alarm: Arc<Alarm>,
     /// The task of the runtime that polls the function.
@@ -74,6 +73,8 @@ pub(super) struct Scheduler {
     pub(super) postponed: Option<Vec<u64>>,
     /// The highest rank that was handed over.
     pub(super) rank: usize,
+    /// The rank of the last ending, if it had a recorded place.
+    pub(super) last_rank: Option<usize>,
     pub(super) notes: Vec<Value>,
     pub(super) handed_records: usize,
     pub(super) handed_bytes: usize,

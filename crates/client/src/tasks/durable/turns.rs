@@ -49,6 +49,7 @@ impl Scheduler {
         self.offered = None;
         self.turn.is_loose &= step.polling == Polling::Spawned;
         self.note_progress();
+        self.last_rank = if let Place::Recorded(rank, _) = place { Some(rank) } else { None };
         match place {
             Place::Recorded(rank, Tie::Ranked | Tie::Noted(_)) => self.rank = self.rank.max(rank),
             _ if self.open.is_empty() => {}
@@ -115,7 +116,21 @@ impl Scheduler {
         let mut checked = BTreeMap::new();
         for ticket in begun {
             let OpenStep { id, turn, .. } = &self.open[ticket];
-            self.failures.follow(id, *turn, &self.maps);
+            if !turn.is_loose
+                && self.last_rank.is_some()
+                && self.history.is_displaced(id, self.rank)
+            {
+                return Err(repeated_name(&id.name));
+            }
+            let cause = self.last_rank.map_or(self.rank, |it| it.min(self.rank));
+            self.failures.follow(id, *turn, cause, &self.maps);
+            if id.method == Method::Call && id.occurrence > 0 && !self.replaced.is_checked {
+                let mut twins = self
+                    .open
+                    .values()
+                    .filter(|it| it.id.method == id.method && it.id.name == id.name);
+                self.replaced.is_checked = twins.nth(1).is_some();
+            }
             let key = (id.method, id.name.clone(), turn.number);
             let is_unordered = match checked.get(&key) {
                 Some(known) => *known,

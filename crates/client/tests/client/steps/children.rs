@@ -1,6 +1,7 @@
 //! A child keeps its identity.
 
 use ferry_client::tasks::group;
+use futures::future::try_join_all;
 
 use super::{CHILD, Outcome, Steps, Test};
 
@@ -54,16 +55,32 @@ async fn a_group_finds_its_children_by_their_inputs() -> Outcome<()> {
 }
 
 #[tokio::test]
-async fn a_loop_whose_items_have_shifted_starts_no_child_twice() -> Outcome<()> {
-    let test = Test::new(|job| async move {
-        for item in changing(&job, "ab", "ba") {
+async fn a_loop_may_choose_its_children_in_each_pass_unless_it_follows_a_map() -> Outcome<()> {
+    async fn shifting(job: Steps) -> Outcome {
+        for item in changing(&job, "12", "21") {
             job.call("one", CHILD.step(item)).await?;
         }
-        Ok(String::new())
+        Ok("done".into())
+    }
+    assert_eq!(Test::new(shifting).await?.end().await, "done");
+    let test = Test::new(|job| async move {
+        job.map("all", [1], |_, _| async { Outcome::Ok(()) }).await?;
+        shifting(job).await
     })
     .await?;
     assert!(test.end().await.contains(r#"the children of the step "one" differ"#));
-    assert_eq!(test.effects(), "a");
+    assert_eq!(test.capture.jobs().len(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn concurrent_calls_in_another_order_do_not_swap_their_results() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        let items = changing(&job, "ab", "ba").into_iter();
+        Ok(try_join_all(items.map(|it| job.call("one", CHILD.step(it)))).await?.concat())
+    })
+    .await?;
+    assert!(test.end().await.contains(r#"the children of the step "one" differ"#));
     Ok(())
 }
 

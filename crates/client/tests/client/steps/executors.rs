@@ -74,6 +74,19 @@ async fn a_function_can_join_threads_that_block_on_steps() -> Outcome<()> {
     check(main, "abc", 3).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_function_can_block_on_a_spawned_task_with_steps() -> Outcome<()> {
+    let main = |job: Steps| async move {
+        let spawned = tokio::spawn(async move {
+            let first = shared(&job, "a").await?;
+            job.sleep("replay", DAY).await;
+            Outcome::Ok(first + &shared(&job, "b").await?)
+        });
+        block_on(spawned)?
+    };
+    check(main, "ab", 2).await
+}
+
 #[tokio::test]
 async fn a_sleep_does_not_delay_the_steps_of_another_spawned_task() -> Outcome<()> {
     let test = Test::new(|job| async move {

@@ -1,8 +1,10 @@
 //! A failure is final only if a later step has depended on it.
 
 use ferry_client::tasks::{MapOptions, StepRetry};
+use futures::FutureExt;
+use futures::future::select_all;
 
-use super::{DAY, Outcome, Test, run};
+use super::{DAY, Outcome, Test, run, shared};
 
 #[tokio::test]
 async fn a_step_of_another_branch_does_not_make_a_failure_final() -> Outcome<()> {
@@ -16,6 +18,30 @@ async fn a_step_of_another_branch_does_not_make_a_failure_final() -> Outcome<()>
     .await?;
     assert!(test.end().await.contains("outage"));
     assert_eq!([test.retry().await?, test.effects()], ["a?", "a? b c a?"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_loser_of_a_failed_race_takes_no_record_of_another_branch() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        let race = async {
+            let (first, _, losers) = select_all(["a?", "b"].map(|it| run(&job, it).boxed())).await;
+            if first.is_err() {
+                select_all(losers).await.0?;
+                return first;
+            }
+            tokio::join!(shared(&job, "ada"), select_all(losers)).0
+        };
+        let other = async {
+            run(&job, "c").await?;
+            shared(&job, "bob").await
+        };
+        Ok(tokio::join!(biased; race, other).0?)
+    })
+    .await?;
+    assert!(test.end().await.contains("outage"));
+    assert!(test.retry().await?.contains(r#"repeat the name "step""#));
+    assert_eq!(test.effects(), "a? b c bob");
     Ok(())
 }
 

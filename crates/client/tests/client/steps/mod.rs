@@ -15,7 +15,7 @@ type Outcome<T = String> = Result<T, BoxError>;
 type Steps = Context<World>;
 
 const MAIN: Task<u32, String> = Task::new("main");
-/// Has an effect for each word of its input.
+/// Has an effect for each word of its input, other than a number.
 const CHILD: Task<String, String> = Task::new("child");
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -59,7 +59,7 @@ impl Test {
             main(job)
         });
         let child = CHILD.run(|job, effects| async move {
-            for effect in effects.split(' ') {
+            for effect in effects.split(' ').filter(|it| it.parse::<u8>().is_err()) {
                 run(&job, effect).await?;
             }
             Outcome::Ok(effects)
