@@ -38,7 +38,7 @@ export class Capture {
   readonly #ferry: Ferry;
   readonly #tasks = new Map<string, LeasedTask>();
   readonly #memory = new Memory((task) => this.#addFailureTasks(task));
-  readonly #signalKeys = new Set<string>();
+  readonly #signalKeys = new Map<string, LeasedTask>();
   readonly #workflowHandlers = new Map<unknown, Api["FailureTask"]>();
 
   /** @internal */
@@ -175,12 +175,15 @@ export class Capture {
   }
 
   #signal(task: LeasedTask | undefined, { name, value }: TaskRecord, key: string | undefined): object {
-    if (key && this.#signalKeys.has(key)) return {};
+    if (key && this.#signalKeys.has(key)) {
+      if (this.#signalKeys.get(key) === task) return {};
+      throw new RequestRejected({ status: 422, code: "idempotency_mismatch", detail: "another job has had this key" });
+    }
     if (task === undefined) throw new RequestRejected({ status: 404, code: "task_not_found", detail: "no such job" });
     if (task.state === "succeeded" || task.state === "cancelled")
       throw new RequestRejected({ status: 409, code: "wrong_state" });
     this.#memory.append(task, { kind: "signal", name, value });
-    if (key) this.#signalKeys.add(key);
+    if (key) this.#signalKeys.set(key, task);
     return {};
   }
 

@@ -1,6 +1,6 @@
 //! Retries of children, and of a task from one of its steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::limits::{RECORD_NAME_BYTES_MAX, TASKS_PER_REQUEST_MAX};
 use ferry_types::{TaskId, record_names};
@@ -19,8 +19,8 @@ use crate::{InvalidField, RecordDocument, RecordKind, json};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RetryRequest {
-    /// The name of a recorded step. It runs again, and so do all that were recorded later. Their
-    /// unfinished and dead children are cancelled. Needs format level 4.
+    /// The name of a recorded step. It runs again, and so do all that were recorded later. Calls
+    /// among them start new children, and cancel their unfinished and dead ones. Needs format level 4.
     #[schemars(length(min = 1, max = RECORD_NAME_BYTES_MAX))]
     pub from: Option<String>,
     /// The number of earlier steps with this name. Needs `from`.
@@ -75,11 +75,24 @@ impl RetryChildrenRequest {
 impl RecordDocument {
     /// Returns the records of a task that no retry from a step has made void, with their positions.
     pub fn without_void(records: Vec<Self>) -> Vec<(usize, Self)> {
+        Self::select(records, |_| false)
+    }
+
+    /// Also keeps the last result of each void run, whose effect a failure task may have to undo.
+    pub fn with_void_results(records: Vec<Self>) -> Vec<(usize, Self)> {
+        let mut later = BTreeSet::new();
+        Self::select(records, |it| {
+            it.kind == RecordKind::Result && it.step().is_some_and(|it| later.insert(it))
+        })
+    }
+
+    /// `keeps` sees the last record first.
+    fn select(records: Vec<Self>, mut keeps: impl FnMut(&Self) -> bool) -> Vec<(usize, Self)> {
         let (mut valid, mut first_void) = (Vec::with_capacity(records.len()), usize::MAX);
         for (at, record) in records.into_iter().enumerate().rev() {
             if record.kind == RecordKind::Restart && record.name == record_names::VOID {
                 first_void = first_void.min(record.field("first").unwrap_or(at));
-            } else if at < first_void || record.is_from_outside() {
+            } else if keeps(&record) || at < first_void || record.is_from_outside() {
                 valid.push((at, record));
             }
         }

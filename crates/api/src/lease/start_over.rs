@@ -96,9 +96,10 @@ impl JsonSchema for ReleaseBody {
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         let mut field = generator.subschema_for::<Option<StartOver>>().to_value();
-        field["description"] = "Makes the task ready with a new payload. Excludes the other fields. \
-            Needs format level 4, and the permission `produce` or `manage`. Fails with `wrong_state` \
-            while a failure task needs the payload or the records."
+        field["description"] = "Puts the task at the back of its queue with a new payload. Excludes the other \
+            fields. Needs format level 4, and the permission `produce` or `manage`. While a failure \
+            task needs the payload or the records, the task stays as it is, and is `retrying` \
+            without using an attempt."
             .into();
         let mut schema = ReleaseRequest::json_schema(generator);
         schema.ensure_object()["properties"]["start_over"] = field;

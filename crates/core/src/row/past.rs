@@ -1,7 +1,7 @@
 //! The parts of a task row that describe its earlier queues and leases.
 
 use super::{Life, SpilledError};
-use crate::command::OnLoss;
+use crate::command::{OnLoss, Unique};
 
 /// The past of a task in other queues.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -84,4 +84,7 @@ pub struct PastLeases {
     /// Set if the task has started over.
     #[prost(message, optional, tag = "9")]
     pub life: Option<Life>,
+    /// The unique key that a child has given up at its death. Its revival takes it back.
+    #[prost(message, optional, boxed, tag = "10")]
+    pub unique: Option<Box<Unique>>,
 }

@@ -125,7 +125,7 @@ fn a_retry_from_a_step_cancels_many_children_over_several_entries() {
         Command::RetryFrom(Box::new(RetryFrom {
             task: 1,
             index,
-            descendants: (2..=5_001).collect(),
+            children: (2..=5_001).collect(),
             ..RetryFrom::default()
         }))
     };

@@ -1,7 +1,7 @@
 //! Adds records and waits to entries, and checks outcomes. The checked machine has the other laws of I14.
 
 use ferry_core::command::{Action, Dequeue, Record, RecordKind, RoomWait, Settle, Wake};
-use ferry_core::{Applied, Change, Command, Entry, EventName, StateName};
+use ferry_core::{Applied, Change, Command, Entry, EventName, Feature, StateName};
 use ferry_types::TaskId;
 
 use crate::checked_machine::CheckedMachine;
@@ -48,12 +48,17 @@ pub(super) fn add_to(entry: &mut Entry, checked: &CheckedMachine, random: &mut f
                 (retry.task, retry.token) = (parent.id, parent.token.unwrap_or(0));
                 retry.children = started.iter().map(|row| row.id).collect();
             }
+            Command::Cancel(cancel) => {
+                let parent =
+                    started.iter().find_map(|it| machine.former_parent(TaskId::new(it.id)));
+                cancel.task = parent.map_or(cancel.task, TaskId::get);
+            }
             Command::RetryFrom(retry) => {
                 let Some(dead) = started.iter().find(|row| row.state() == StateName::Dead) else {
                     continue;
                 };
                 (retry.task, retry.index) = (dead.id, dead.index);
-                retry.descendants = children(checked, dead.id);
+                retry.children = children(checked, dead.id);
             }
             Command::StartOver(start) => {
                 let Some(row) = random.choice(&leased) else { continue };
@@ -89,6 +94,23 @@ fn children(checked: &CheckedMachine, task: u64) -> Vec<u64> {
     checked.records(task).iter().flat_map(|it| (it.task..).take(it.count as usize)).collect()
 }
 
+/// No retry can run a child of a cancelled task.
+fn check_orphans(checked: &CheckedMachine, cancelled: impl Iterator<Item = u64>) {
+    let machine = &checked.machine;
+    if !machine.has(Feature::Revivals)
+        || machine.next_deadline().is_some_and(|at| at <= machine.now())
+    {
+        return;
+    }
+    for parent in cancelled {
+        let ids = (parent..machine.next_task().get()).map(TaskId::new);
+        for child in ids.filter(|id| machine.is_child_of(*id, parent)) {
+            let state = machine.task(child).expect("it is known").state;
+            assert!(state.is_finished() && state != StateName::Dead, "{child} is {state:?}");
+        }
+    }
+}
+
 /// An outcome names its child, and has the first end and the result of that.
 pub(super) fn check(checked: &CheckedMachine, applied: &Applied) {
     let (mut rows, mut events) = (&[][..], &[][..]);
@@ -99,6 +121,8 @@ pub(super) fn check(checked: &CheckedMachine, applied: &Applied) {
             events = &all.events;
         }
     }
+    let cancelled = events.iter().filter(|it| it.event() == EventName::Cancelled);
+    check_orphans(checked, cancelled.map(|it| it.task));
     for row in rows.iter().filter(|row| row.record.kind() == RecordKind::Outcome) {
         let (outcome, id) = (&row.record, TaskId::new(row.record.task));
         // The parent may have started over after that.

@@ -126,6 +126,9 @@ fn check_lives(golden: &mut crate::Golden) {
         "row-past-life",
         PastLeases { overcome_failures: 11, life: Some(life), ..PastLeases::default() },
     ));
+    let unique =
+        Some(Box::new(ferry_core::command::Unique { key: "k".into(), ..Default::default() }));
+    golden.check(("row-former-unique-key", PastLeases { unique, ..PastLeases::default() }));
     golden.check(("row-failed-records", FailedTask { records, ..failed.clone() }));
     golden.check(("row-leftover-first", LeftoverRow { task: 12, records: 13, first: 14 }));
 
@@ -141,7 +144,7 @@ fn check_lives(golden: &mut crate::Golden) {
         occurrence: 19,
         index: 20,
         first: 21,
-        descendants: vec![22],
+        children: vec![22],
     };
     let start = StartOver {
         task: 23,

@@ -47,6 +47,11 @@ impl<'a> Records<'a> {
     pub(super) fn new(all: &'a [RecordDocument], task: &'a TaskDocument, now: Timestamp) -> Self {
         let (groups, signals, outcomes, revivals) = Default::default();
         let mut records = Self { all, task, now, groups, signals, outcomes, revivals };
+        // A task that has succeeded without asking for a restart has handled the failures of its children.
+        let uses_revivals = task.state != TaskState::Succeeded
+            || all
+                .iter()
+                .any(|it| it.kind == RecordKind::Restart || it.name == record_names::AGAIN);
         for (at, record) in all.iter().enumerate() {
             let mut add = |method| {
                 if let Some((name, occurrence)) = record.step() {
@@ -56,7 +61,9 @@ impl<'a> Records<'a> {
             match record.kind {
                 RecordKind::Children if record.name == record_names::REVIVED => {
                     let numbers = record.field("child").zip(record.child);
-                    records.revivals.extend(numbers.filter(|(old, new)| old < new));
+                    records
+                        .revivals
+                        .extend(numbers.filter(|(old, new)| uses_revivals && old < new));
                 }
                 RecordKind::Sleep if record.name == record_names::RETRY => add(Method::Run),
                 RecordKind::Result | RecordKind::Failure => add(Method::Run),

@@ -23,10 +23,9 @@ pub(super) fn exclude(records: &mut [Record], queues: &[&str], current: &str) {
 
 /// Returns the records that the workers of a queue see, with their positions.
 pub(crate) fn filter_records(
-    records: Vec<RecordDocument>,
+    mut records: Vec<(usize, RecordDocument)>,
     queue: &str,
 ) -> Vec<(usize, RecordDocument)> {
-    let mut records = RecordDocument::without_void(records);
     let means_queue =
         |item: &str| item.strip_prefix('!').map_or(item == queue, |only| only != queue);
     records.retain_mut(|(_, record)| {

@@ -6,7 +6,6 @@ use ferry_api::{RecordDocument, RecordKind};
 use ferry_core::command::{self, Record, RetryFrom, StartOver};
 use ferry_core::row::RecordSpan;
 use ferry_core::{Command, StateName};
-use ferry_types::limits::RECORDS_MAX;
 use ferry_types::{LeaseId, LeaseToken, LogIndex, TaskId, record_names};
 
 use super::read_disk;
@@ -15,8 +14,6 @@ use crate::response::ApiError;
 use crate::state::Services;
 use crate::{access, translate};
 
-/// Maximum number of tasks that a retry from a step cancels.
-const DESCENDANTS_MAX: usize = 4 * RECORDS_MAX as usize;
 /// Number of steps that the error for an unknown one names.
 const NAMED_STEPS_MAX: usize = 8;
 
@@ -94,29 +91,15 @@ async fn find_step(
     let task = services.replica.view(|_, machine| machine.task(id));
     let Some(task) = task.filter(|it| it.state == StateName::Dead) else { return Ok(()) };
     let all = documents(services, request, id).await?;
-    let visible = access::filter_records(all.clone(), task.queue.as_str());
+    let visible =
+        access::filter_records(RecordDocument::without_void(all.clone()), task.queue.as_str());
     let steps: Vec<_> =
         visible.iter().filter_map(|(at, record)| Some((*at, record.step()?))).collect();
     let wanted = (retry.step.clone(), retry.occurrence);
     let (first, _) =
         *steps.iter().find(|it| it.1 == wanted).ok_or_else(|| unknown_step(retry, &steps))?;
 
-    let mut next: Vec<_> = children(&all[first..]).collect();
-    while let Some(child) = next.pop() {
-        let Some(count) = services.replica.view(|_, it| it.children_of_open_task(child)) else {
-            continue;
-        };
-        if retry.descendants.len() == DESCENDANTS_MAX {
-            let rule = format!(
-                "would cancel more than {DESCENDANTS_MAX} descendants; delete some of them first"
-            );
-            return Err(ApiError::invalid("from", rule));
-        }
-        retry.descendants.push(child.get());
-        if count > 0 {
-            next.extend(children(&documents(services, request, child).await?));
-        }
-    }
+    retry.children = children(&all[first..]).collect();
     retry.first = u32::try_from(first).expect("a task has few records");
     retry.index = task.index.get();
     Ok(())
@@ -134,14 +117,11 @@ async fn documents(
 }
 
 /// Returns the children that were started with these records.
-fn children(records: &[RecordDocument]) -> impl Iterator<Item = TaskId> {
+fn children(records: &[RecordDocument]) -> impl Iterator<Item = u64> {
     let starts = records
         .iter()
         .filter(|it| it.kind == RecordKind::Children && it.name != record_names::REVIVED);
-    starts
-        .filter_map(|it| Some((it.task?.get()..).take(it.count? as usize)))
-        .flatten()
-        .map(TaskId::new)
+    starts.filter_map(|it| Some((it.task?.get()..).take(it.count? as usize))).flatten()
 }
 
 fn unknown_step(retry: &RetryFrom, steps: &[(usize, (String, u32))]) -> ApiError {

@@ -41,7 +41,7 @@ pub(super) async fn seen(client: &Client, lease: &str, field: &str) -> Value {
     column(client, &format!("/v1/leases/{lease}/records"), field).await
 }
 
-async fn column(client: &Client, path: &str, field: &str) -> Value {
+pub(super) async fn column(client: &Client, path: &str, field: &str) -> Value {
     let list = client.get(path).await.expect(200);
     list["records"].as_array().expect("a list").iter().map(|it| it[field].clone()).collect()
 }
@@ -116,9 +116,27 @@ async fn a_task_starts_over_only_after_its_failure_task() {
     client.post("/v1/tasks/t1/retry", json!({})).await.expect(200);
     let lease = take(&client, "jobs").await;
     let body = json!({"start_over": {"payload": 2}});
-    assert_eq!(client.settle(&lease, "release", body.clone()).await.code(), "wrong_state");
+    assert_eq!(client.settle(&handler, "release", body.clone()).await.code(), "wrong_state");
+    client.settle(&lease, "release", body.clone()).await.expect(200);
+    let task = client.task("t1").await;
+    assert_eq!([&task["payload"], &task["attempt"]], [1, 0]);
+    assert!(task["last_error"].to_string().contains("failure task t2"), "{task}");
     client.settle(&handler, "ack", json!({})).await.expect(200);
-    client.settle(&lease, "release", body).await.expect(200);
+    client.post("/v1/tasks/t1/run-now", json!({})).await.expect(200);
+    client.settle(&take(&client, "jobs").await, "release", body).await.expect(200);
+    assert_eq!(client.task("t1").await["payload"], 2);
+}
+
+#[tokio::test]
+async fn a_task_that_starts_over_lets_waiting_tasks_go_first() {
+    let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+    client.enqueue("jobs", json!({"payload": 2})).await;
+    client.settle(&lease, "release", json!({"start_over": {"payload": 3}})).await.expect(200);
+    client.enqueue("jobs", json!({"payload": 4})).await;
+    for next in ["t2", "t1"] {
+        take(&client, "jobs").await;
+        assert_eq!(client.state(next).await, "leased");
+    }
 }
 
 #[tokio::test]

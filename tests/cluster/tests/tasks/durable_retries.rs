@@ -3,7 +3,7 @@
 use ferry_tests::ferry;
 use serde_json::json;
 
-use super::durable::{append, call, kill, seen, signal, start, take};
+use super::durable::{append, call, column, kill, seen, signal, start, take};
 
 #[tokio::test]
 async fn a_child_reports_again_after_each_kind_of_retry() {
@@ -90,4 +90,81 @@ async fn a_retry_from_a_step_voids_later_records_and_cancels_their_descendants()
             json!(["pay", "$ferry:late", null, "ship"])
         );
     }
+}
+
+#[tokio::test]
+async fn a_revived_child_gets_its_unique_key_back() {
+    for settings in [json!({}), json!({"dead_letter_queue": "failed"})] {
+        let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+        client.put_queue("failed", json!({})).await;
+        client.put_queue("parts", settings).await;
+        let task = json!({"payload": 1, "unique": {"key": "k"}});
+        let child = json!({"name": "call", "queue": "parts", "tasks": [task]});
+        client.settle(&lease, "children", child).await.expect(201);
+        kill(&client, &take(&client, "parts").await).await;
+        let retry =
+            async || client.settle(&lease, "retry-children", json!({"tasks": ["t2"]})).await;
+        client.enqueue("parts", task).await;
+        assert_eq!(retry().await.code(), "already_exists");
+        client.delete("/v1/tasks/t3").await.expect(200);
+        retry().await.expect(200);
+        client
+            .post("/v1/queues/parts/signals", json!({"name": "go", "unique": "k"}))
+            .await
+            .expect(200);
+        assert_eq!(client.task("t2").await["records"], 1);
+    }
+}
+
+#[tokio::test]
+async fn a_parent_replaces_a_child_whose_failure_task_may_have_undone_it() {
+    let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+    let task = json!({"payload": 1, "on_failure": true, "on_cancel": true});
+    let child = json!({"name": "call", "queue": "parts", "tasks": [task]});
+    client.settle(&lease, "children", child).await.expect(201);
+    kill(&client, &take(&client, "parts").await).await;
+    client.settle(&lease, "retry-children", json!({"tasks": ["t2"]})).await.expect(200);
+    assert_eq!(client.state("t2").await, "cancelled");
+    assert_eq!(client.count("parts", "ready").await, 1);
+}
+
+#[tokio::test]
+async fn a_cancellation_reaches_a_dead_child_with_its_void_results_and_its_children() {
+    let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+    let child =
+        json!({"name": "call", "queue": "parts", "tasks": [{"payload": 1, "on_cancel": true}]});
+    client.settle(&lease, "children", child).await.expect(201);
+    let child = take(&client, "parts").await;
+    for name in ["quote", "charge"] {
+        append(&client, &child, json!({"name": name})).await;
+    }
+    kill(&client, &child).await;
+    client.post("/v1/tasks/t2/retry", json!({"from": "quote"})).await.expect(200);
+    let child = take(&client, "parts").await;
+    append(&client, &child, json!({"name": "quote"})).await;
+    call(&client, &child, "others").await;
+    kill(&client, &child).await;
+
+    client.delete("/v1/tasks/t1").await.expect(200);
+    assert_eq!([client.state("t2").await, client.state("t3").await], ["cancelled"; 2]);
+    let path = format!("/v1/leases/{}/records?of=failed", take(&client, "parts").await);
+    assert_eq!(column(&client, &path, "name").await, json!(["charge", "quote", "call"]));
+}
+
+#[tokio::test]
+async fn an_import_warns_of_a_dead_child_and_a_time_line_keeps_a_handled_failure() {
+    let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+    client.put_queue("jobs", json!({"result_retention_ms": 600_000})).await;
+    call(&client, &lease, "jobs").await;
+    kill(&client, &take(&client, "jobs").await).await;
+    let file = ferry(client.base(), &["export", "jobs"], "").ok().stdout;
+    let warnings = ferry(client.base(), &["import", "-", "--into", "copy"], &file).ok().stderr;
+    assert!(warnings.contains("failed children such as t2"), "{warnings}");
+
+    client.post("/v1/tasks/t2/retry", json!({})).await.expect(200);
+    for lease in [take(&client, "jobs").await, lease] {
+        client.settle(&lease, "ack", json!({})).await.expect(200);
+    }
+    let steps = ferry(client.base(), &["tasks", "steps", "t1"], "").ok().stdout;
+    assert!(steps.contains("0 of 1 succeeded"), "{steps}");
 }

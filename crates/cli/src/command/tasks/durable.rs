@@ -36,7 +36,7 @@ pub(super) struct Signal {
 pub(super) struct Retry {
     #[command(flatten)]
     tasks: OneOrMany,
-    /// Run this durable step and all later ones again, and cancel their children
+    /// Run this durable step and all later ones again; their calls start new children, with new keys
     #[arg(long, value_name = "STEP", conflicts_with = "filter")]
     from: Option<String>,
     /// Number of earlier steps with that name: 1 for the step that is listed with #2 [default: 0]

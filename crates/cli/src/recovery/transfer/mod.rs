@@ -87,6 +87,7 @@ impl Import {
         steps.check_workflows()?;
         let queues = plan_queues(&client, &plan, self.into.as_ref(), self.settings).await?;
         warn_of_failures(&client, &plan, self.into.as_ref()).await?;
+        records::warn_of_relations(&plan);
         warn_of_workflows(&client, &plan).await?;
         let mut totals = Totals { finished: plan.finished, ..Totals::default() };
         if self.dry_run {

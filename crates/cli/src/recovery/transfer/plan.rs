@@ -46,6 +46,10 @@ pub(super) struct Plan {
     pub(super) has_workflow_records: bool,
     /// Tasks with unfinished children.
     pub(super) parents: Vec<(TaskId, Found)>,
+    /// A child that has failed, and whose parent is imported too.
+    pub(super) failed_child: Option<TaskId>,
+    /// The failure task of a cancelled task.
+    pub(super) cancel_handler: Option<TaskId>,
     queue_names: BTreeSet<QueueName>,
     /// The last task with each unique key, if it has the key only for a time.
     timed_keys: BTreeMap<(QueueName, String), TaskId>,
@@ -178,6 +182,15 @@ impl Plan {
         if records::complete(&task, &mut records, self.time)? > 0 {
             let (queue, moved_from) = (task.queue.clone(), task.moved_from.clone());
             self.parents.push((id, Found { queue, state, enqueued_at, moved_from }));
+        }
+        let is_imported = |parent| self.imported.binary_search_by_key(&parent, |it| it.id).is_ok();
+        if (state == TaskState::Dead || task.moved_from.is_some())
+            && task.parent.is_some_and(is_imported)
+        {
+            self.failed_child = Some(id);
+        }
+        if task.failed.as_ref().is_some_and(|it| it.cancelled) {
+            self.cancel_handler = Some(id);
         }
         self.is_durable |= !records.is_empty() || task.wake.is_some();
         self.has_workflow_records |= !records.is_empty() && workflow.is_some();

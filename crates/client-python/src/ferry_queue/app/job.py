@@ -136,7 +136,7 @@ class Job(Enqueued, Generic[R]):
         """Sends a JSON value to a present or later `wait` of the job.
 
         Returns False if the job has ended. A dead job keeps the signal for its retry.
-        Signals with the same `idempotency_key` count once.
+        Repeats with an `idempotency_key` count once, by default for ten minutes.
         """
         return self._producer.run(self._producer.signal(self.id, name, value, idempotency_key))
 

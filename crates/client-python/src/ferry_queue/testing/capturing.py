@@ -21,7 +21,7 @@ from ferry_queue.app.context import FAILED
 from ferry_queue.app.handler import AppHandler
 from ferry_queue.app.producer import Producer
 from ferry_queue.app.steps import Plan
-from ferry_queue.errors import JobNotFound
+from ferry_queue.errors import JobNotFound, RequestRejected
 from ferry_queue.options import Duration
 from ferry_queue.relay.rows import OutboxRow
 from ferry_queue.running.attempt import Attempt
@@ -68,7 +68,7 @@ class Captured(list[Step[Any]]):
         self._held: dict[str, list[dict[str, Any]]] = {}
         # The ids of the steps of workflows.
         self._refs: dict[tuple[str | None, str], str] = {}
-        self._signal_keys: set[str] = set()
+        self._signal_keys: dict[str, str] = {}
 
     def run(self, *, timeouts: bool = True) -> None:
         """Runs the jobs that have not run yet, and those that they enqueue, in order.
@@ -265,11 +265,14 @@ class Recorder(Producer):
         """Records a signal, which the next `run` delivers."""
         task, value = (yield from self.document(task_id)), json.loads(encode_strictly(value))
         if key in self._captured._signal_keys:
+            if self._captured._signal_keys[key] != task_id:
+                detail = "the key was used for another job"
+                raise RequestRejected({"status": 422, "code": "idempotency_mismatch", "detail": detail})
             return True
         if task["state"] in ("succeeded", "cancelled"):
             return False
         if key is not None:
-            self._captured._signal_keys.add(key)
+            self._captured._signal_keys[key] = task_id
         self._captured._memory.append(task, kind="signal", name=name, value=value)
         return True
 

@@ -1,6 +1,6 @@
 //! Keeps records and waits as a cluster does, for a capture. Its clock moves only by skipping ahead.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferry_api::{
@@ -23,7 +23,7 @@ pub(in crate::tasks) struct Memory {
     records: BTreeMap<TaskId, Vec<RecordDocument>>,
     /// The number of each child among those of its parent.
     numbers: BTreeMap<TaskId, u32>,
-    signal_keys: BTreeSet<String>,
+    signal_keys: BTreeMap<String, TaskId>,
     pub(in crate::tasks) now: Timestamp,
 }
 
@@ -109,6 +109,17 @@ impl Records {
         true
     }
 
+    /// Retries a child for its parent, which replaces one with a failure task.
+    pub(super) fn revive(&self, child: TaskId) {
+        if let Some(job) = lock(&self.tasks)
+            .get_mut(&child)
+            .filter(|it| it.on_failure && it.state == TaskState::Dead)
+        {
+            job.state = TaskState::Cancelled;
+        }
+        self.retry(child);
+    }
+
     pub(super) fn skip(&self, time: Duration) {
         let mut memory = lock(&self.memory);
         memory.now = memory.now + time;
@@ -143,27 +154,27 @@ impl Records {
         Ok(())
     }
 
-    /// Returns false if no job that can get a signal matches.
+    /// Returns false if no job that can get a signal matches, and `None` if another has had the key.
     pub(super) fn signal(
         &self,
         signal: SignalRequest,
         key: Option<&IdempotencyKey>,
         matches: impl Fn(&TaskDocument) -> bool,
-    ) -> bool {
+    ) -> Option<bool> {
         let tasks = lock(&self.tasks);
         let mut memory = lock(&self.memory);
-        if key.is_some_and(|it| memory.signal_keys.contains(it.as_str())) {
-            return true;
+        if let Some(first) = key.and_then(|it| memory.signal_keys.get(it.as_str())) {
+            return tasks.get(first).is_none_or(matches).then_some(true);
         }
         let found = tasks.values().find(|job| {
             !matches!(job.state, TaskState::Succeeded | TaskState::Cancelled) && matches(job)
         });
-        let Some(job) = found else { return false };
-        memory.signal_keys.extend(key.map(|it| it.as_str().into()));
+        let Some(job) = found else { return Some(false) };
+        memory.signal_keys.extend(key.map(|it| (it.as_str().into(), job.id)));
         memory.push(job.id, RecordKind::Signal, |it| {
             (it.name, it.value) = (signal.name, signal.value)
         });
-        true
+        Some(true)
     }
 
     pub(in crate::tasks) fn suspend(&self, task: TaskId, timeout: Option<Duration>, wake: Wake) {

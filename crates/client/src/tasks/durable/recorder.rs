@@ -150,7 +150,7 @@ impl Pass {
     async fn revive(&self, children: &[TaskId]) -> Result<bool, TaskError> {
         if let Some(captured) = &self.app.records {
             for child in children {
-                captured.retry(*child);
+                captured.revive(*child);
             }
             return Ok(true);
         }

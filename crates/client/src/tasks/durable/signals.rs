@@ -48,7 +48,9 @@ impl<O> Job<O> {
         key: Option<&IdempotencyKey>,
     ) -> Result<bool, Error> {
         match &self.app.records {
-            Some(captured) => Ok(captured.signal(signal, key, |job| job.id == self.id())),
+            Some(captured) => {
+                captured.signal(signal, key, |job| job.id == self.id()).ok_or_else(reused_key)
+            }
             None => {
                 has_arrived(self.app.client.signal(self.id(), &signal), key, &[Code::WrongState])
                     .await
@@ -92,9 +94,11 @@ impl App {
         let (queue, unique) =
             (self.declared.queue_of(task), signal.unique.clone().unwrap_or_default());
         match &self.records {
-            Some(captured) => Ok(captured.signal(signal, key, |job| {
-                job.queue == queue && job.unique.as_ref().is_some_and(|it| it.key == unique)
-            })),
+            Some(captured) => captured
+                .signal(signal, key, |job| {
+                    job.queue == queue && job.unique.as_ref().is_some_and(|it| it.key == unique)
+                })
+                .ok_or_else(reused_key),
             None => has_arrived(self.client.signal_by_key(&queue, &signal), key, &ABSENT).await,
         }
     }
@@ -110,6 +114,10 @@ fn request(
     signal.unique = unique.map(Into::into);
     signal.check().map_err(|field| invalid("the signal", field))?;
     Ok(signal)
+}
+
+fn reused_key() -> Error {
+    invalid("the signal", "its idempotency key was used for another job")
 }
 
 async fn has_arrived(

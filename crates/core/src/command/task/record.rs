@@ -168,7 +168,7 @@ pub struct RetryChildren {
 }
 
 /// Retries a dead task, and appends a record that makes those from a step on void. The leader reads
-/// the records to set `index`, `first` and `descendants`.
+/// the records to set `index`, `first` and `children`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RetryFrom {
     /// Id of the task.
@@ -186,9 +186,9 @@ pub struct RetryFrom {
     /// Position of the first void record in the list of the task.
     #[prost(uint32, tag = "5")]
     pub first: u32,
-    /// The children in void records and their descendants, which are cancelled.
+    /// The children in void records, which are cancelled.
     #[prost(uint64, repeated, tag = "6")]
-    pub descendants: Vec<u64>,
+    pub children: Vec<u64>,
 }
 
 /// Releases a task with a new payload. The leader reads the records to set `read` and `signals`, and

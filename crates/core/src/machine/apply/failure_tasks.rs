@@ -23,7 +23,7 @@ impl ApplyContext<'_> {
     pub(super) fn enqueue_failure_tasks(&mut self, id: TaskId) {
         let Some(task) = self.machine.known_task(id) else { return };
         // A dead letter has had its failure task in its old queue.
-        let has_own = task.rules().is_some_and(|it| it.on_failure) && task.died_in().is_none();
+        let has_own = task.handles_failure() && task.died_in().is_none();
         let own = has_own.then(|| failure_type(task));
         let workflows = &self.machine.tasks.workflows;
         let of_workflow =

@@ -93,9 +93,13 @@ impl ApplyContext<'_> {
         state: impl FnOnce(Timestamp, Timestamp) -> TaskState,
     ) {
         let (finished_at, kept_until) = (self.machine.now(), self.kept_until(id));
-        // A dead task has had its failure task.
+        // A dead task gets no second failure task.
         let is_interrupted = event == EventName::Cancelled
-            && self.machine.tasks.get(id).is_some_and(Task::is_unfinished);
+            && self
+                .machine
+                .tasks
+                .get(id)
+                .is_some_and(|it| it.is_unfinished() || !it.handles_failure());
         self.change_task(id, event, |task| task.set_state(state(finished_at, kept_until)));
         if event == EventName::Expired {
             self.enqueue_failure_tasks(id);
@@ -195,8 +199,12 @@ impl ApplyContext<'_> {
                 task.active_unique_key().filter(|_| task.unique_end() != Some(UniqueEnd::Death));
             unique.and(task.unique_until()).map_or(kept_until, |until| until.max(kept_until))
         });
+        let has_revivals = self.machine.has(Feature::Revivals);
         self.change_task(id, event, |task| {
             note(task);
+            if has_revivals {
+                task.remember_unique_key();
+            }
             task.end_unique_key_at(UniqueEnd::Death);
             task.set_state(TaskState::Dead { finished_at, kept_until });
         });

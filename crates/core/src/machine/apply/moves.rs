@@ -61,9 +61,7 @@ impl ApplyContext<'_> {
     ) -> Result<(), Rejection> {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         self.require_room_to_return(target, 1, Size::of(task))?;
-        if from.is_none() {
-            self.revive(id);
-        }
+        let is_revived = from.is_none() && self.revive(id);
         self.save_task(id);
         let (mut task, transition, _) = self.machine.tasks.remove(id, &mut self.machine.queues);
         self.record_event(task_event(id, EventName::Removed, &task));
@@ -103,6 +101,9 @@ impl ApplyContext<'_> {
             task.set_due(due);
             task.set_state(state);
         });
+        if is_revived {
+            self.restore_unique_key(id);
+        }
         self.count(target, Count::Enqueued { tasks: 1, ready: 0 });
         Ok(())
     }

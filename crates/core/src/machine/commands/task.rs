@@ -81,8 +81,8 @@ impl ApplyContext<'_> {
     }
 
     pub(crate) fn reset_attempts(&mut self, id: TaskId, event: EventName) {
-        if self.machine.died_in(id).is_none() {
-            self.revive(id);
+        if self.machine.died_in(id).is_none() && self.revive(id) {
+            self.restore_unique_key(id);
         }
         let now = self.machine.now();
         self.change_task(id, event, |task| {

@@ -2,8 +2,8 @@
 
 use ferry_types::TaskId;
 
-use crate::Machine;
 use crate::row::RecordSpan;
+use crate::{Feature, Machine};
 
 impl Machine {
     /// Returns the number of stored records of a task.
@@ -33,14 +33,14 @@ impl Machine {
 
     /// Returns the parent of a child that has reported a failure, if it would report there again.
     pub fn former_parent(&self, id: TaskId) -> Option<TaskId> {
-        let task = self.known_task(id).filter(|it| it.takes_records())?;
-        let parent = TaskId::new(task.durable().filter(|it| !it.owes_outcome)?.parent);
+        let parent = self.known_task(id)?.former_parent()?;
         self.known_task(parent)?.takes_outcome_of(id).then_some(parent)
     }
 
-    /// Returns the number of children of a task that is unfinished or dead.
-    pub fn children_of_open_task(&self, id: TaskId) -> Option<u32> {
-        let task = self.known_task(id).filter(|it| it.takes_records())?;
-        Some(task.durable().map_or(0, |it| it.children))
+    /// Returns a child that the cancellation of a task has yet to reach.
+    pub(crate) fn next_open_child(&self, parent: TaskId) -> Option<TaskId> {
+        let failed =
+            || self.tasks.first_failed_child(parent).filter(|_| self.has(Feature::Revivals));
+        self.tasks.children_of(parent).next().or_else(failed)
     }
 }

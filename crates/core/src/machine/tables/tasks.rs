@@ -50,6 +50,8 @@ struct TaskIndexes {
     /// Sum of [`Task::extra_weight`].
     extra_weight: u64,
     room: RoomIndex,
+    /// Pairs of a [`Task::former_parent`], which may have been removed, and its child.
+    failed_children: BTreeSet<(TaskId, TaskId)>,
 }
 
 impl Tasks {
@@ -78,16 +80,18 @@ impl Tasks {
 
     /// Returns true if the task is a failure task without a payload of its own, or lends its payload to one.
     pub(crate) fn shares_payload(&self, id: TaskId) -> bool {
-        let readers = (id, TaskId::new(0))..=(id, TaskId::new(u64::MAX));
         !self.shared_payloads.is_empty()
-            && (self.shared_payloads.range(readers).next().is_some()
+            && (self.first_payload_reader(id).is_some()
                 || self.get(id).and_then(Task::payload_owner).is_some())
     }
 
     /// Returns the failure tasks that read the records of a task.
     pub(crate) fn record_readers(&self, id: TaskId) -> impl Iterator<Item = TaskId> {
-        let pairs = (id, TaskId::new(0))..=(id, TaskId::new(u64::MAX));
-        self.shared_records.range(pairs).map(|(_, reader)| *reader)
+        paired_with(&self.shared_records, id)
+    }
+
+    pub(crate) fn first_payload_reader(&self, id: TaskId) -> Option<TaskId> {
+        paired_with(&self.shared_payloads, id).next()
     }
 
     pub(crate) fn shares_error(&self, key: ErrorKey) -> bool {
@@ -251,8 +255,11 @@ impl Tasks {
 
     /// Returns the children that owe a task their outcomes.
     pub(crate) fn children_of(&self, parent: TaskId) -> impl Iterator<Item = TaskId> {
-        let pairs = (parent, TaskId::new(0))..=(parent, TaskId::new(u64::MAX));
-        self.children.range(pairs).map(|(_, child)| *child)
+        paired_with(&self.children, parent)
+    }
+
+    pub(crate) fn first_failed_child(&self, parent: TaskId) -> Option<TaskId> {
+        paired_with(&self.indexes.failed_children, parent).next()
     }
 
     /// Makes a task the child with this number.
@@ -279,6 +286,7 @@ impl Tasks {
     pub(crate) fn unlink(&mut self, parent: TaskId, id: TaskId) {
         if let Some(mut task) = self.table.get_mut(id) {
             task.durable_mut().owes_outcome = false;
+            self.indexes.failed_children.extend(task.former_parent().map(|it| (it, id)));
         }
         self.children.remove(&(parent, id));
     }
@@ -336,6 +344,7 @@ impl TaskIndexes {
         self.extra_weight += task.extra_weight();
         if let Some(durable) = task.durable() {
             self.room.update(id, task, durable, true);
+            self.failed_children.extend(task.former_parent().map(|parent| (parent, id)));
         }
         if let Some(deadline) = task.deadline() {
             self.deadlines.insert((deadline, id));
@@ -353,6 +362,9 @@ impl TaskIndexes {
         self.extra_weight -= task.extra_weight();
         if let Some(durable) = task.durable() {
             self.room.update(id, task, durable, false);
+            if let Some(parent) = task.former_parent() {
+                self.failed_children.remove(&(parent, id));
+            }
         }
         if let Some(deadline) = task.deadline() {
             self.deadlines.remove(&(deadline, id));
@@ -364,4 +376,8 @@ impl TaskIndexes {
             self.kept_for_workflows.remove(&id);
         }
     }
+}
+
+fn paired_with(pairs: &BTreeSet<(TaskId, TaskId)>, first: TaskId) -> impl Iterator<Item = TaskId> {
+    pairs.range((first, TaskId::new(0))..=(first, TaskId::new(u64::MAX))).map(|pair| pair.1)
 }

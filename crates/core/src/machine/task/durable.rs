@@ -51,6 +51,12 @@ impl Task {
         self.durable().filter(|it| it.owes_outcome).map(|it| TaskId::new(it.parent))
     }
 
+    /// Returns the parent of a child that has reported a failure, and may run again.
+    pub(crate) fn former_parent(&self) -> Option<TaskId> {
+        let durable = self.durable().filter(|it| it.parent > 0 && !it.owes_outcome)?;
+        self.takes_records().then(|| TaskId::new(durable.parent))
+    }
+
     pub(crate) fn debtor(&self) -> Option<Stage> {
         self.durable()?.debtor
     }

@@ -112,6 +112,20 @@ impl Task {
         }
     }
 
+    /// Notes the unique key of a child that is about to die.
+    pub(crate) fn remember_unique_key(&mut self) {
+        if self.owed_parent().is_some() && self.unique_end().is_some() {
+            let unique = self.to_options().unique;
+            self.change_past_leases(|past| past.unique = unique);
+        }
+    }
+
+    pub(crate) fn take_back_unique_key(&mut self) {
+        let mut unique = None;
+        self.change_past_leases(|past| unique = past.unique.take());
+        self.change_options(|options| options.unique = unique);
+    }
+
     /// Records a move, which otherwise only the last lease does.
     pub(crate) fn mark_moved(&mut self) {
         if self.last_lease().is_none() {

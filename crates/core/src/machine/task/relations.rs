@@ -157,6 +157,10 @@ impl Task {
             .map(|failed| TaskId::new(failed.task))
     }
 
+    pub(crate) fn handles_failure(&self) -> bool {
+        self.rules().is_some_and(|rules| rules.on_failure)
+    }
+
     /// Returns true if its cancellation enqueues a failure task. A dead letter has ended already.
     pub(crate) fn handles_cancellation(&self) -> bool {
         self.rules().is_some_and(|rules| rules.on_cancel) && self.died_in().is_none()

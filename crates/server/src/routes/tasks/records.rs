@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use ferry_api::{
-    ChildrenRequest, Code, EnqueuedTask, EnqueuedTasks, RecordList, RetryChildrenRequest,
-    SignalRequest, TaskBatch,
+    ChildrenRequest, Code, EnqueuedTask, EnqueuedTasks, RecordDocument, RecordList,
+    RetryChildrenRequest, SignalRequest, TaskBatch,
 };
 use ferry_core::command::{Enqueue, Record, RetryChildren, Signal, StartChildren};
 use ferry_core::rejection::LeaseNotFound;
@@ -100,7 +100,11 @@ async fn list(
         let mut list = RecordList::default();
         list.records = match selection.scope {
             Some(queue) => {
-                access::filter_records(all, queue.as_str()).into_iter().map(|it| it.1).collect()
+                let valid = match request.query.get("of") {
+                    Some(_) => RecordDocument::with_void_results(all),
+                    None => RecordDocument::without_void(all),
+                };
+                access::filter_records(valid, queue.as_str()).into_iter().map(|it| it.1).collect()
             }
             None => all,
         };

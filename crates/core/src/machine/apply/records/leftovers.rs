@@ -75,9 +75,9 @@ impl ApplyContext<'_> {
     }
 
     fn cancel_next_child(&mut self, parent: TaskId) -> bool {
-        let Some(child) = self.machine.tasks.children_of(parent).next() else { return false };
-        // Only the deletion of its queue keeps an unfinished task from being cancelled.
-        if self.cancel_task(child).is_err() {
+        let Some(child) = self.machine.next_open_child(parent) else { return false };
+        // Only the deletion of its queue keeps a child from being cancelled.
+        if self.retire(child).is_err() {
             self.remove_task(child);
         }
         true

@@ -43,16 +43,16 @@ impl ApplyContext<'_> {
     /// Notes what follows for the parent and the children. Neither changes yet.
     pub(in crate::machine::apply) fn note_ending(
         &mut self,
-        Ending { id, durable, life, state, error, is_dead_letter }: Ending,
+        Ending { id, durable, state, error, is_dead_letter, .. }: Ending,
     ) {
         let is_deleted_letter = is_dead_letter
             && state == StateName::Unknown
             && self.machine.has(Feature::DurableReturns);
         let is_abandoned =
             !is_deleted_letter && !matches!(state, StateName::Succeeded | StateName::Dead);
-        let has_earlier_children =
-            || life.first_child > 0 && self.machine.tasks.children_of(id).next().is_some();
-        if is_abandoned && (durable.unfinished_children() > 0 || has_earlier_children()) {
+        let has_open_child =
+            || self.machine.has(Feature::Revivals) && self.machine.next_open_child(id).is_some();
+        if is_abandoned && (durable.unfinished_children() > 0 || has_open_child()) {
             self.leave(LeftoverRow { task: id.get(), records: 0, first: 0 });
         }
         if !durable.owes_outcome {

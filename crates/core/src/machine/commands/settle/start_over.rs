@@ -6,27 +6,35 @@
 use ferry_types::{LeaseId, LeaseToken, TaskId};
 
 use super::accepted;
-use crate::command::StartOver;
+use crate::command::{Nack, StartOver};
 use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::task::{Task, TaskState, payload_bytes};
-use crate::rejection::WrongState;
-use crate::reply::{SettleOutcome, Settled, SettledItem};
+use crate::reply::{Accepted, SettleOutcome, Settled, SettledItem};
 use crate::row::{Durable, Life, RecordSpan};
 use crate::{EventName, Rejection, StateName};
 
 impl ApplyContext<'_> {
-    /// Needs no room in the queue, which the task has never left.
+    /// Needs no room in the queue, which the task has never left. It goes to the back, or an
+    /// endless loop would keep its worker from all later tasks.
     pub(crate) fn start_over(&mut self, command: StartOver) -> Result<Settled, Rejection> {
         let id = TaskId::new(command.task);
         let lease = LeaseId { task: id, token: LeaseToken::new(command.token) };
         self.settle_cancelled(lease, None).transpose()?;
         let next = self.next_life(self.machine.leased_task(lease)?, &command);
         let (life, counts, deleted) = next.ok_or_else(|| self.machine.lease_lost(lease))?;
+        if let Some(reader) = self.failure_task_of(id) {
+            let error = Some(format!(
+                "waits to start over until its failure task {reader} has succeeded or is deleted"
+            ));
+            self.decline(id, &Nack { decline_ms: Some(u64::MAX), error, ..Nack::default() });
+            return Ok(settled(accepted(id, StateName::Retrying, self.find_task(id)?.attempt)));
+        }
         self.require_own_payload(id)?;
-        self.require_unread_records(id)?;
 
         let StartOver { payload, signals, .. } = command;
         let (now, next_token) = (self.machine.now(), self.machine.counters.next_token);
+        let place = self.machine.counters.next_task;
+        self.machine.counters.next_task += 1;
         self.replace_records(id, deleted, signals);
         self.change_task(id, EventName::Released, |task| {
             (task.payload_bytes, task.payload_is_bytes) = (payload_bytes(&payload), false);
@@ -35,7 +43,7 @@ impl ApplyContext<'_> {
             task.set_error(None);
             task.change_past_leases(|past| {
                 past.tokens.clear();
-                (past.payload_token, past.life) = (next_token, Some(life));
+                (past.payload_token, past.life, past.place) = (next_token, Some(life), Some(place));
             });
             task.change_past(|past| {
                 past.death_mut().into_iter().for_each(|it| it.has_payload = false)
@@ -47,8 +55,7 @@ impl ApplyContext<'_> {
         });
         self.work.add_payload(payload.len() as u64);
         self.changes.payloads.push((id, payload));
-        let outcome = Some(SettleOutcome::Accepted(accepted(id, StateName::Ready, 0)));
-        Ok(Settled { items: vec![SettledItem { outcome }] })
+        Ok(settled(accepted(id, StateName::Ready, 0)))
     }
 
     /// Returns the life with its counts, and the records to delete. Returns `None` unless the leader
@@ -69,19 +76,18 @@ impl ApplyContext<'_> {
         Some((life, counts, deleted))
     }
 
-    /// The failure task of a workflow has its own payload, but reads the records.
-    fn require_unread_records(&mut self, id: TaskId) -> Result<(), Rejection> {
-        for reader in self.machine.tasks.record_readers(id) {
-            self.work.add(ITEM_STEPS);
-            if self.machine.known_task(reader).is_some_and(Task::takes_records) {
-                let state = StateName::Leased.into();
-                return Err(Rejection::WrongState(WrongState {
-                    task: id.get(),
-                    state,
-                    shares_payload: true,
-                }));
-            }
-        }
-        Ok(())
+    /// Returns one that needs the payload or the records. That of a workflow has its own payload.
+    fn failure_task_of(&mut self, id: TaskId) -> Option<TaskId> {
+        let tasks = &self.machine.tasks;
+        tasks.first_payload_reader(id).or_else(|| {
+            tasks.record_readers(id).find(|reader| {
+                self.work.add(ITEM_STEPS);
+                self.machine.known_task(*reader).is_some_and(Task::takes_records)
+            })
+        })
     }
+}
+
+fn settled(accepted: Accepted) -> Settled {
+    Settled { items: vec![SettledItem { outcome: Some(SettleOutcome::Accepted(accepted)) }] }
 }

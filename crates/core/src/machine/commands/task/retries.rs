@@ -51,32 +51,35 @@ impl ApplyContext<'_> {
         }];
         require_room_for(id, task, &records)?;
         self.require_room_to_return(task.queue, 1, Size::of(task))?;
-        for descendant in command.descendants.iter().copied().map(TaskId::new) {
+        for child in command.children.iter().copied().map(TaskId::new) {
             self.work.add(ITEM_STEPS);
-            if descendant > id
-                && self.machine.known_task(descendant).is_some_and(Task::takes_records)
-            {
+            if child > id && self.machine.known_task(child).is_some_and(Task::takes_records) {
                 self.require_steps()?;
-                self.retire(descendant)?;
+                self.retire(child)?;
             }
         }
         if !self.resolve_dependents(id, &mut DUE_PER_ENTRY_MAX.clone()) {
             return Err(Rejection::Deferred(Deferred {}));
         }
         self.append_records(id, records);
-        // The failure tasks of the descendants must not take the room that was checked.
+        // The failure tasks of the children must not take the room that was checked.
         self.ignores_bounds = true;
         let retried = self.retry(Retry { task: id.get() });
         self.ignores_bounds = false;
         retried
     }
 
-    /// Like a new child, it needs no room in the queue of its parent.
+    /// Like a new child, it needs no room in the queue of its parent, and its unique key must be free.
+    /// One with a failure task is left to be replaced, because that may have undone its steps.
     fn retry_child(&mut self, id: TaskId, queue_of_parent: u32) -> Result<(), Rejection> {
         self.revival(id)?;
         let task = self.find_task(id)?;
         if task.died_in().is_none() {
+            if task.is_dead() && task.handles_failure() {
+                return self.retire(id);
+            }
             if task.is_dead() {
+                self.has_key_to_restore(id, task.queue)?;
                 self.ignores_bounds = task.queue == queue_of_parent;
                 return self.retry(Retry { task: id.get() }).map(drop);
             }
@@ -87,13 +90,15 @@ impl ApplyContext<'_> {
         if task.has_lease() {
             return Err(Rejection::TaskBusy(TaskBusy { task: id.get() }));
         }
-        let Some(target) = self.machine.destination(id, task, None) else { return self.retire(id) };
+        let target = self.machine.destination(id, task, None).filter(|_| !task.handles_failure());
+        let Some(target) = target else { return self.retire(id) };
+        self.has_key_to_restore(id, target)?;
         self.ignores_bounds = target == queue_of_parent;
         self.move_task(id, target, None)
     }
 
-    /// Cancels an unfinished or dead child that its parent will replace, so that no redrive runs it.
-    fn retire(&mut self, id: TaskId) -> Result<(), Rejection> {
+    /// Cancels an unfinished or dead child, so that no redrive runs it.
+    pub(crate) fn retire(&mut self, id: TaskId) -> Result<(), Rejection> {
         if !self.find_task(id)?.is_dead() {
             return self.cancel_task(id).map(drop);
         }
