@@ -19,6 +19,8 @@ WORKERS = {
 }
 FAULTS = 6
 REVIVALS = 30
+# The retry of a failed race must stop if its new winner goes on with a shared name.
+DISPLACED = "whose order may have depended on a failure"
 
 
 class Ordeal:
@@ -128,7 +130,11 @@ class Ordeal:
         dead = self.tasks("dead")
         # The error of a parent can lose its end. Its child has the whole reason.
         errors = {it["id"]: it["last_error"] for it in dead if " is dead: " not in it["last_error"]}
-        self.deaths |= {job: error for job, error in errors.items() if "planned" not in error}
+        self.deaths |= {
+            job: error
+            for job, error in errors.items()
+            if "planned" not in error and DISPLACED not in error
+        }
         if self.rng.randrange(3) == 0:
             self.request("POST", f"{self.path}/redrive", {})
             return

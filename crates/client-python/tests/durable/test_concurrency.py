@@ -48,14 +48,13 @@ def test_each_pass_sees_the_same_order_under_one_name(is_opaque, monkeypatch):
     assert views == [[1, 2, 3]] * 2
 
 
-def test_as_completed_shuffles_its_coroutines_so_steps_are_found_by_their_arguments():
+def test_as_completed_shuffles_its_coroutines_so_only_calls_can_share_a_name():
     app = App()
     child = app.task(echo)
 
-    async def collect(task: Context, hides: bool):
+    async def collect(task: Context, runs: bool):
         async def branch(item):
-            work = [lambda: echo(item)] if hides else [echo, item]
-            step = task.arun("pay", *work) if item % 2 else task.acall("ship", child.step(item))
+            step = task.arun("pay", echo, item) if runs else task.acall("ship", child.step(item))
             assert await step == item
 
         for ended in asyncio.as_completed([branch(it) for it in range(20)]):
@@ -65,6 +64,50 @@ def test_as_completed_shuffles_its_coroutines_so_steps_are_found_by_their_argume
     outcome(collect, False, app=app)
     with pytest.raises(NonRetryableError, match="repeat the name pay"):
         outcome(collect, True, app=app)
+
+
+@pytest.mark.filterwarnings("error::UserWarning")
+@pytest.mark.parametrize("kind", [set, frozenset])
+def test_a_recorded_set_of_strings_has_one_order_in_all_processes(kind, monkeypatch):
+    monkeypatch.delenv("PYTHONHASHSEED", raising=False)
+
+    def users(task: Context):
+        task = task.options(returns=kind[str])
+        found = task.run("list", lambda: kind("jihgfedcba"))
+        assert task.run("again", lambda: found) == eval(repr(found), {})
+        return "".join(found)
+
+    assert outcome(users) == "abcdefghij"
+
+
+@pytest.mark.parametrize("through", ["queue", "future"])
+def test_a_wait_ends_the_branches_that_depend_on_it(through, monkeypatch):
+    for name in "PATIENCE", "PATIENCE_UNAWAITED":
+        monkeypatch.setattr(scheduler, name, 0)
+
+    async def pipeline(task: Context):
+        queue, future = asyncio.Queue(), asyncio.Future()
+
+        async def produce():
+            await task.asleep("nap", 1)
+            queue.put_nowait(7)
+            future.set_result(7)
+
+        async def consume():
+            return await (queue.get() if through == "queue" else future)
+
+        return await asyncio.gather(produce(), consume(), return_exceptions=True)
+
+    assert outcome(pipeline) == [None, 7]
+
+
+def test_the_error_of_a_branch_waits_for_the_end_of_its_map():
+    def both(task: Context):
+        with contextlib.suppress(ZeroDivisionError):
+            task.map("m", [0, 1], lambda own, it: own.sleep("nap", 1 / it))
+        return "caught"
+
+    assert outcome(both) == "caught"
 
 
 @pytest.mark.parametrize("rival", ["sleep", "timeout"])

@@ -39,6 +39,8 @@ export interface Entry {
 
 /** All that is recorded about one step. */
 export interface Facts {
+  /** The number of its first record. */
+  index?: number | undefined;
   /** The result of a run, or the decision of a wait. */
   ended?: { value: unknown; place: number };
   failure?: (Entry & { place: number }) | undefined;
@@ -68,6 +70,7 @@ interface Details {
   steps?: StepId[];
   trial?: boolean;
   begun?: Note[];
+  long?: StepId;
 }
 
 export class History {
@@ -88,6 +91,8 @@ export class History {
   endsWithTrial = false;
   /** Until then: the rank at which each step after the failure began. */
   readonly begun: Map<string, number> = new Map();
+  /** The step after which the function was advised to start over. */
+  longAfter: StepId | undefined;
   /** The number of records that count for the limit. */
   length = 0;
   /** The step of each record. */
@@ -98,6 +103,12 @@ export class History {
   constructor(list?: Api["RecordList"]) {
     this.now = list ? Date.parse(list.now) : 0;
     for (const record of list?.records ?? []) this.add(record, Date.parse(record.at));
+  }
+
+  /** Returns true if a step that was recorded after some others passes a test. */
+  hasAfter(keys: string[], test: (id: StepId) => boolean): boolean {
+    const since = Math.min(...keys.map((key) => this.steps.get(key)?.index ?? Infinity));
+    return this.#owners.findLastIndex((id, at) => at <= since || (id && test(id))) > since;
   }
 
   /** Converts a time of the cluster to one of `performance.now`. */
@@ -126,6 +137,7 @@ export class History {
     } else if (name === REVIVED) {
       this.revived.set(details.child ?? 0, record.child ?? 0);
     } else if (name === AGAIN) {
+      this.longAfter = details.long ?? this.longAfter;
       for (const id of details.steps ?? []) this.#void(this.steps.get(keyOf(id)) ?? {}, details);
       for (const [of, step, at, rank] of details.begun ?? []) this.begun.set(keyOf([of, step, at]), rank);
     } else if (name === ORDER) {
@@ -189,6 +201,7 @@ export class History {
   #progress(id: StepId, entry?: Entry): Facts {
     const facts = this.#factsOf(id);
     if (entry) this.#owners[entry.index] = id;
+    facts.index ??= entry?.index;
     facts.trial = undefined;
     if (this.endsWithTrial) this.begun.clear();
     this.endsWithTrial = false;

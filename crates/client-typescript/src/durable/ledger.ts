@@ -1,8 +1,8 @@
 /** The endings that a function has seen, and the part of them that is not stored yet. */
 
 import { encode } from "../transport/json.js";
-import { type Note, ORDER, RANK } from "./history.js";
-import type { Ending, NewRecord, OpenStep, StepFailure } from "./step.js";
+import { AGAIN, type History, type Note, ORDER, RANK } from "./history.js";
+import type { Ending, NewRecord, OpenStep, StepFailure, StepId } from "./step.js";
 
 // Records and their size after which a function should start over.
 const RECORDS_ADVISED = 500;
@@ -33,6 +33,10 @@ export class Ledger {
   #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
   #records = 0;
   #bytes = 0;
+  /** The bounds of the steps that have begun between the last two questions about starting over. */
+  #round: [number, number] = [0, 0];
+  #isAdvised = false;
+  readonly #markers: NewRecord[] = [];
 
   get isLong(): boolean {
     return this.#records > RECORDS_ADVISED || this.#bytes > BYTES_ADVISED;
@@ -40,6 +44,21 @@ export class Ledger {
 
   get unstored(): SeenFailure[] {
     return [...this.failures.values()].filter(({ isStored }) => !isStored);
+  }
+
+  /** Says yes only after the last record, and stores that, because a deploy can change the length before it. */
+  advisesStartOver(history: History): boolean {
+    const { steps } = this;
+    const last = steps.at(-1);
+    if (steps.length > this.#round[1]) this.#round = [this.#round[1], steps.length];
+    if (!last || !this.isLong) return false;
+    const isAhead = ([method, name, at]: StepId): boolean => last.scope.usesOf(method, name).count <= at;
+    if (this.#isAdvised || (history.longAfter && !isAhead(history.longAfter))) return true;
+    const keys = steps.slice(...this.#round).map(({ key }) => key);
+    this.#isAdvised = !history.hasAfter(keys, isAhead);
+    if (this.#isAdvised)
+      this.#markers.push({ kind: "result", name: AGAIN, json: encode({ steps: [], long: last.id }) });
+    return this.#isAdvised;
   }
 
   see(step: OpenStep, ending: Ending, turn: number, isConcurrent: boolean): void {
@@ -67,7 +86,7 @@ export class Ledger {
 
   /** Returns the records that must precede the effects of some steps, or else all. They then count as stored. */
   take(steps?: readonly OpenStep[]): NewRecord[] {
-    if (this.#pending.length === 0) return [];
+    if (this.#pending.length === 0) return this.#markers.splice(0);
     const notes: Note[] = [];
     const failures: NewRecord[] = [];
     const keptScopes = new Set<unknown>();
@@ -80,7 +99,7 @@ export class Ledger {
       if (failure?.record) failures.push(failure.record);
       return false;
     });
-    return [...failures, ...listRecords(ORDER, notes, (part) => part)];
+    return [...this.#markers.splice(0), ...failures, ...listRecords(ORDER, notes, (part) => part)];
   }
 }
 

@@ -259,6 +259,8 @@ export class Pass implements Owner {
       if (error instanceof RunFailed || error instanceof ChildFailed) this.outcome = ofError(error, () => false);
       throw error;
     }
+    if (error instanceof AggregateError)
+      this.ledger.siblings.set(failure.error, [...new Set([failure.error, ...error.errors])]);
     const { records, action } = verdictOn(failure, this.ledger, this.recorder.history, this.scheduler.open);
     this.failedStep = failure.step.name;
     const isWrapped = failure.error instanceof RunFailed && failure.error !== error;

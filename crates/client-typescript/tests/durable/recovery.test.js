@@ -31,6 +31,20 @@ describe("recovery", { concurrency: true }, () => {
     assert.deepEqual(await job.result(), [2, 1]);
   });
 
+  test("the failures in an AggregateError are retried", async (context) => {
+    const works = [flaky(), flaky()];
+    const { job } = await start(context, async (_, { run }) => {
+      const all = Promise.allSettled(works.map((work) => run("upload", work)));
+      await run("a", () => all.then(() => 1));
+      const errors = await Promise.all([all, run("b", () => 1)]).then(([ends]) =>
+        ends.flatMap((it) => it.reason ?? []),
+      );
+      if (errors.length > 0) throw new AggregateError(errors);
+      return "uploaded";
+    });
+    assert.equal(await job.result(), "uploaded");
+  });
+
   test("a compensated failure is final until a retry from its step", async (context) => {
     const work = flaky();
     const { job } = await start(context, (_, { run }) =>

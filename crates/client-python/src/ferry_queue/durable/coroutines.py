@@ -98,12 +98,26 @@ class Coroutines:
         """Returns False for an asyncio task whose end nothing waits for."""
         return task is self.root or bool(getattr(task, "_callbacks", True))
 
-    def unblock_after(self, seconds: float) -> None:
-        """Cancels a wait of the function for a queue or an event that unwound tasks were to set."""
-        if self.root is not None and (frame := self._frame_in_asyncio(self.root)):
-            future = getattr(self.root, "_fut_waiter", None)
-            if future and frame.f_globals["__name__"] in ("asyncio.locks", "asyncio.queues"):
-                self.root.get_loop().call_later(seconds, future.cancel)
+    def unblock(self, soon: float, late: float) -> None:
+        """Cancels the awaits of a waiting function that unwound tasks may have had to end.
+
+        The seconds are for queues and events, and for other futures.
+        """
+        todo: list[Any] = [self.root]
+        while todo:
+            future = todo.pop()
+            todo += getattr(future, "_children", ())
+            if (inner := getattr(future, "_fut_waiter", None)) is None or inner.done():
+                continue
+            frame = self._frame_in_asyncio(future)
+            if isinstance(inner, asyncio.Task) or hasattr(inner, "_children"):
+                todo.append(inner)
+            elif frame is None:
+                inner.get_loop().call_later(late, inner.cancel)
+            elif frame.f_globals["__name__"] in ("asyncio.locks", "asyncio.queues"):
+                inner.get_loop().call_later(soon, inner.cancel)
+            else:
+                todo += self._members_of(frame, iter(())) or ()
 
     def _frame_in_asyncio(self, task: asyncio.Task[Any]) -> FrameType | None:
         """Returns the innermost frame of a task, if it belongs to asyncio."""

@@ -14,7 +14,6 @@ from typing import Any
 from ferry_queue.durable.callers import Caller
 from ferry_queue.durable.records import AGAIN, NewRecord
 from ferry_queue.durable.replay import Replay
-from ferry_queue.durable.runs import is_retryable
 from ferry_queue.durable.scheduler import final
 from ferry_queue.durable.step import Step, Unwind, Wake
 from ferry_queue.errors import ChildFailed, NonRetryableError, RetryAfter, RunFailed, Snooze
@@ -59,12 +58,9 @@ def decide(replay: Replay, error: BaseException | None, unfinished: list[Step]) 
         return error
     for failed in replay.branch_errors.values():
         steps = failed_steps(replay, failed)
-        if steps:
-            can_retry = steps[0].is_retryable and not is_followed(replay, steps[0])
-        else:
-            can_retry = is_retryable(replay, failed)
+        can_retry = steps and steps[0].is_retryable and not is_followed(replay, steps[0])
         if can_retry and not replay.attempt.task.get("last_attempt"):
-            return after_failure(replay, failed, []) if steps else failed
+            return after_failure(replay, failed, [])
     if replay.branch_errors:
         replay.follow()
     return release(replay, replay.scheduler.wakes)

@@ -41,6 +41,9 @@ class Trial(NamedTuple):
 class History:
     """Finds the records of each step in constant time. Each gets its `index` in the list."""
 
+    # The step after which the function was advised to start over.
+    long_after: StepId | None = None
+
     def __init__(self) -> None:
         self.count = self.ranks = 0
         # The index of the first record of each step.
@@ -130,6 +133,8 @@ class History:
                 self.notes.setdefault(StepId(*parts), (after, NOTED, record["index"], at))
                 self.trials.pop(StepId(*parts), None)
         elif name == AGAIN:
+            if long := record["value"].get("long"):
+                self.long_after = StepId(*long)
             self.dropped.update(StepId(*it) for it in record["value"].get("dropped", ()))
             self.causes.update((StepId(*it[:3]), it[3]) for it in record["value"].get("begun", ()))
             steps = {StepId(*it) for it in record["value"]["steps"]}

@@ -35,10 +35,6 @@ P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
 
-# A job should start over when its steps have more records or bytes.
-RECORDS_ADVISED = 500
-BYTES_ADVISED = 1 << 20
-
 
 class DurableSteps:
     """The function starts from the top after each wait, and skips the steps that are recorded."""
@@ -65,7 +61,8 @@ class DurableSteps:
         """True once the steps so far have more than 500 records or 1 MiB. See `start_over`."""
         if self._invocation is None or (replay := self._invocation._replay) is None:
             return False
-        return replay.records_used > RECORDS_ADVISED or replay.bytes_used > BYTES_ADVISED
+        with replay.lock:
+            return replay.advises_start_over()
 
     def options(self, *, retry: Retry | None = None, returns: Any = None) -> Self:
         """Returns this context with options for the runs that are taken through the copy.

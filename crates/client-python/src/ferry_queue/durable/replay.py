@@ -18,6 +18,7 @@ from ferry_queue.durable.callers import Caller
 from ferry_queue.durable.coroutines import Coroutines
 from ferry_queue.durable.history import RANKED, History, Order
 from ferry_queue.durable.identity import ADVICE, NAME_BYTES_MAX, Diverged, Identities, is_name
+from ferry_queue.durable.length import Length
 from ferry_queue.durable.records import AGAIN, ORDER, NewRecord, StepId
 from ferry_queue.durable.scheduler import Scheduler, shared_name
 from ferry_queue.durable.step import Scope, Step, Unwind, Wake
@@ -46,8 +47,6 @@ class Replay:
 
     # The time of the cluster at the last read, and that of the store's clock.
     now = read_at = 0.0
-    # The records of the steps that were handed over, and the bytes of their values.
-    records_used = bytes_used = 0
     children_started = 0
     # The payload with which the job starts over.
     next_payload: bytes | None = None
@@ -73,6 +72,7 @@ class Replay:
         self.scheduler = Scheduler(self.identities, coroutines, store.clock)
         self.lock = self.scheduler.lock
         self.writer = Writer(store, partial(refused, self.scheduler, attempt))
+        self.length = Length()
         self.steps: list[Step] = []
         # The steps whose failure or note no effect has followed.
         self.unfollowed: dict[Step, None] = {}
@@ -250,10 +250,14 @@ class Replay:
         if self.finisher:
             self.finisher.wake()
 
-    def use(self, records: int, size: int = 0) -> None:
-        """Counts the records of a step that is handed over."""
-        self.records_used += records
-        self.bytes_used += size
+    def advises_start_over(self) -> bool:
+        """Records the first yes, because a deploy can change the length of the steps before it."""
+        history, asked, length = self.history, self.identities.claimed, self.length
+        is_current = length.has_caught_up(self.steps, history, asked)
+        if is_current and length.is_long and history.long_after not in asked:
+            history.long_after = self.steps[-1].id
+            self._require(NewRecord.of("result", AGAIN, {"steps": [], "long": history.long_after}))
+        return length.is_long and history.long_after in asked
 
     def fail(self, step: Step, failure: Exception) -> Exception:
         """Returns the exception of a step, which the end of the pass can then recognize."""

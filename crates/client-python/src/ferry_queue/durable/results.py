@@ -13,6 +13,7 @@ from typing import Any
 
 from ferry_queue.introspection import return_annotation_of
 from ferry_queue.values.conversion import Converter
+from ferry_queue.values.sets import in_fixed_order
 from ferry_queue.values.unset import without_notes
 
 CACHED_MAX = 4_096
@@ -32,7 +33,9 @@ class Enqueued:
 
 def load(converter: Converter, value: Any) -> Any:
     """Converts the JSON value of a result."""
-    return without_notes(value) if converter.annotation is Any else converter.load(value)
+    if converter.annotation is Any:
+        return without_notes(value)
+    return in_fixed_order(converter.load(value))
 
 
 def converter_for(kind: Any) -> Converter:

@@ -87,8 +87,9 @@ class Scheduler:
             self._has_tasks = True
             self.turn = self.turn or Turn(is_loose=True)
             self.turn.begun.append(step.id)
-            is_unverified = namesakes and step.id.method == "run" and not step.digest
-            if is_unverified and may_be_shuffled(task) and self.turn in namesakes.values():
+            # No digest finds the key of a run that has no record.
+            has_key = namesakes and step.id.method == "run"
+            if has_key and may_be_shuffled(task) and self.turn in namesakes.values():
                 self.stop(shared_name(step.id.name))
         elif namesakes:
             self.stop(shared_name(step.id.name))
@@ -256,7 +257,7 @@ class Scheduler:
     def _rest(self, loop: asyncio.AbstractEventLoop | None, doubt: Exception | None) -> None:
         """Ends a pass whose steps are all parked, unless its function may begin another."""
         if self.is_leaving:
-            return self._suspend()
+            return self._suspend(loop)
         callers, now = [it.caller for it in self.open], time.monotonic()
         if loop:
             awaited = self._coroutines.awaited({it.task for it in callers})
@@ -280,14 +281,14 @@ class Scheduler:
                     "use the timeout of await_signal, or race the step against asleep"
                 )
             self.was_impatient = awaited.has_others
-            if loop:
-                self._coroutines.unblock_after(LOOK_INTERVAL)
-            self._suspend()
+            self._suspend(loop)
 
-    def _suspend(self) -> None:
+    def _suspend(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         if not self.is_over:
             self.wakes = list(self._waiting.values())
             self.end()
+            if loop:
+                self._coroutines.unblock(LOOK_INTERVAL, PATIENCE)
 
     def _poll(self, loop: asyncio.AbstractEventLoop | None) -> None:
         age = time.monotonic() - self._read_at

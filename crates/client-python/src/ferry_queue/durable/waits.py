@@ -20,7 +20,7 @@ async def sleep(replay: Replay, step: Step, ms: int) -> None:
         await replay.write(step.caller, step.id.record("sleep", {"ms": ms}))
     end = await until_over(replay, step, lambda: history.begun.get(step.id), ms)
     await replay.end(step, history.notes.get(step.id), end)
-    replay.use(1)
+    replay.length.add(1)
 
 
 async def until_over(
@@ -47,10 +47,10 @@ async def wait(replay: Replay, step: Step, names: Sequence[str], ms: int | None)
         replay.follow(step.scope)
         await replay.end_with(step, step.id.record("decision", value))
     if number is None:
-        replay.use(2)
+        replay.length.add(2)
         return None
     signal = replay.history.signals[number]
-    replay.use(3, size_of(signal))
+    replay.length.add(3, size_of(signal))
     return Signal(signal["name"], signal.get("value"))
 
 

@@ -267,7 +267,9 @@ class Recorder(Producer):
         if key in self._captured._signal_keys:
             if self._captured._signal_keys[key] != task_id:
                 detail = "the key was used for another job"
-                raise RequestRejected({"status": 422, "code": "idempotency_mismatch", "detail": detail})
+                raise RequestRejected(
+                    {"status": 422, "code": "idempotency_mismatch", "detail": detail}
+                )
             return True
         if task["state"] in ("succeeded", "cancelled"):
             return False

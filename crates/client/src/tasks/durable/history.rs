@@ -60,6 +60,7 @@ pub(super) struct Details {
     occurrence: u32,
     steps: Vec<StepId>,
     trial: bool,
+    long: Option<StepId>,
     begun: Vec<(Method, String, u32, usize)>,
     pub(super) signal: Option<usize>,
     pub(super) message: String,
@@ -81,7 +82,7 @@ pub(super) struct Past {
     pub(super) children: BTreeMap<usize, Child>,
     pub(super) trial: Option<Trial>,
     /// The indexes of its first record, and of the one that has its failure or note.
-    first_index: usize,
+    pub(super) first_index: usize,
     failure_index: Option<usize>,
 }
 
@@ -113,6 +114,8 @@ pub(super) struct History {
     /// The part of the limit of records that is in use.
     pub(super) used: usize,
     pub(super) now: Timestamp,
+    /// The step after which the function was advised to start over.
+    pub(super) long_after: Option<StepId>,
     length: usize,
     ranks: usize,
     notes: usize,
@@ -188,7 +191,8 @@ impl History {
         match (record.kind, record.name.as_str()) {
             (RecordKind::Result, ORDER) => return self.add_notes(&record),
             (RecordKind::Result, AGAIN) => {
-                let Details { steps, trial, begun, .. } = Details::of(&record);
+                let Details { steps, trial, begun, long, .. } = Details::of(&record);
+                self.long_after = long.or(self.long_after.take());
                 for (method, name, occurrence, rank) in begun {
                     self.causes.insert(StepId { method, name, occurrence }, rank);
                 }

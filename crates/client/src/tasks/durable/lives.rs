@@ -2,14 +2,15 @@
 
 use std::future::pending;
 
-use ferry_api::{RecordList, StartOver};
+use ferry_api::{RecordKind, RecordList, StartOver};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::decode;
-use super::history::{History, Method};
+use super::history::{AGAIN, History, Method, StepId, new_record};
 use super::pass::{Pass, check_outside_run};
+use super::scheduler::Scheduler;
 use crate::Error;
 use crate::tasks::errors::{Decision, invalid};
 use crate::tasks::steps::payload_of;
@@ -31,6 +32,44 @@ pub struct RecordedRun {
     pub value: Value,
 }
 
+/// The steps that were handed over.
+#[derive(Debug, Default)]
+pub(super) struct Length {
+    pub(super) records: usize,
+    pub(super) bytes: usize,
+    /// Of those since the last question about starting over: the oldest record, and the last step.
+    round: Option<(usize, StepId)>,
+    is_advised: bool,
+}
+
+impl Length {
+    pub(super) fn add(&mut self, id: StepId, history: &History) {
+        self.is_advised |= history.long_after.as_ref() == Some(&id);
+        let index = history.steps.get(&id).map_or(usize::MAX, |it| it.first_index);
+        self.round = Some((self.round.take().map_or(index, |it| it.0.min(index)), id));
+    }
+}
+
+impl Scheduler {
+    /// Says yes only after the last record, and stores that, because a deploy can change the length
+    /// before it.
+    fn advises_start_over(&mut self) -> bool {
+        let Length { records, bytes, is_advised, .. } = self.length;
+        let is_due = !is_advised && (records > ADVISED_RECORDS_MAX || bytes > ADVISED_BYTES_MAX);
+        let is_asked = |id: &StepId| {
+            self.uses.get(&(id.method, id.name.clone())).is_some_and(|it| it.count > id.occurrence)
+        };
+        if let Some((since, last)) = self.length.round.take().filter(|_| is_due)
+            && self.history.steps.iter().all(|(id, past)| past.first_index <= since || is_asked(id))
+        {
+            let value = json!({"steps": [], "long": [last.method, last.name, last.occurrence]});
+            self.store_first(vec![new_record(RecordKind::Result, AGAIN, Some(&value))]);
+            self.length.is_advised = true;
+        }
+        self.length.is_advised
+    }
+}
+
 impl<S> Context<S> {
     /// Runs the job from the top with another input and without its records, once its running steps
     /// have finished. It keeps its id, its unique key and its unused signals. This never returns.
@@ -50,8 +89,7 @@ impl<S> Context<S> {
 
     /// Returns true once the steps that have ended so far have more than 500 records or 1 MiB.
     pub fn should_start_over(&self) -> bool {
-        let scheduler = self.pass().scheduler();
-        scheduler.handed_records > ADVISED_RECORDS_MAX || scheduler.handed_bytes > ADVISED_BYTES_MAX
+        self.pass().change(Scheduler::advises_start_over)
     }
 
     /// In the handler of a failure or a cancellation, returns the runs that the job has completed,

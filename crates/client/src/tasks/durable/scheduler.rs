@@ -15,6 +15,7 @@ use super::blocking::Blocking;
 use super::driver::Alarm;
 use super::failures::Failures;
 use super::history::{History, Method, ORDER, Place, new_record, stored};
+use super::lives::Length;
 use super::map::Maps;
 use super::matching::Replaced;
 use super::pass::Pass;
@@ -76,8 +77,7 @@ pub(super) struct Scheduler {
     /// The rank of the last ending, if it had a recorded place.
     pub(super) last_rank: Option<usize>,
     pub(super) notes: Vec<Value>,
-    pub(super) handed_records: usize,
-    pub(super) handed_bytes: usize,
+    pub(super) length: Length,
 
     /// Records to append, each with the step that waits for it.
     unsent: VecDeque<(Option<u64>, NewRecord)>,
