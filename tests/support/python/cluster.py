@@ -96,9 +96,13 @@ class Cluster:
     def start(self, node: int) -> None:
         """Restarts a node and waits until it is ready."""
         command = [binary(), "dev", "start", str(node), "--data-dir", str(self.data)]
-        # Fails until `ferry dev` has noticed that the node is dead.
+        # Fails until `ferry dev` has noticed that the node is dead, and after a request that has
+        # timed out but has started the node.
         wait_until(
-            lambda: subprocess.run(command, capture_output=True).returncode == 0,
+            lambda: (
+                subprocess.run(command, stdout=subprocess.DEVNULL).returncode == 0
+                or self.is_ready(node)
+            ),
             f"node {node} starts",
         )
         wait_until(lambda: self.is_ready(node), f"node {node} is ready")

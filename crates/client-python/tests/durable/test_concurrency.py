@@ -66,20 +66,6 @@ def test_as_completed_shuffles_its_coroutines_so_only_calls_can_share_a_name():
         outcome(collect, True, app=app)
 
 
-@pytest.mark.filterwarnings("error::UserWarning")
-@pytest.mark.parametrize("kind", [set, frozenset])
-def test_a_recorded_set_of_strings_has_one_order_in_all_processes(kind, monkeypatch):
-    monkeypatch.delenv("PYTHONHASHSEED", raising=False)
-
-    def users(task: Context):
-        task = task.options(returns=kind[str])
-        found = task.run("list", lambda: kind("jihgfedcba"))
-        assert task.run("again", lambda: found) == eval(repr(found), {})
-        return "".join(found)
-
-    assert outcome(users) == "abcdefghij"
-
-
 @pytest.mark.parametrize("through", ["queue", "future"])
 def test_a_wait_ends_the_branches_that_depend_on_it(through, monkeypatch):
     for name in "PATIENCE", "PATIENCE_UNAWAITED":
@@ -173,8 +159,9 @@ def test_a_map_keeps_the_keys_of_a_list_that_changes(blocks):
 
 
 @pytest.mark.parametrize("in_tasks", [False, True])
-def test_a_loop_may_choose_an_argument_in_each_pass(in_tasks, caplog):
-    mirrors, answers = ["ab", "ba", "ab"], [2, 1]
+@pytest.mark.parametrize("second", ["ab", "ba"])
+def test_a_loop_may_choose_an_argument_in_each_pass(second, in_tasks, caplog):
+    mirrors, answers = ["ba", "ab", second, "ab"], [2, 1]
 
     async def poll(task: Context):
         await asyncio.gather(task.arun("a", int), task.arun("b", int))
@@ -183,6 +170,7 @@ def test_a_loop_may_choose_an_argument_in_each_pass(in_tasks, caplog):
             step = task.arun("poll", lambda _: answers.pop(), mirror)
             seen.append(await (asyncio.create_task(step) if in_tasks else step))
             await task.asleep("pause", 1)
+        await task.asleep("replay", 1)
         return seen
 
     assert outcome(poll) == [1, 2]
@@ -205,11 +193,15 @@ def test_branches_in_another_order_stop_before_they_repeat_an_effect():
     assert sent == ["a"]
 
 
-def test_after_a_map_a_loop_in_another_order_stops_before_it_repeats_an_effect():
+@pytest.mark.parametrize("after", ["map", "set"])
+def test_a_loop_in_another_order_stops_before_it_repeats_an_effect(after):
     orders, sent = ["ba", "ab"], []
 
     def mail(task: Context):
-        task.map("m", "ab", lambda own, it: own.run("r", str, it))
+        if after == "map":
+            task.map("m", "ab", lambda own, it: own.run("r", str, it))
+        else:
+            task.options(returns=set[str]).run("users", set, "ab")
         for user in orders.pop():
             task.run("mail", sent.append, user)
             task.sleep("pause", 1)

@@ -111,6 +111,9 @@ def test_a_deploy_does_not_make_a_loop_start_over_before_its_last_record(seed):
             for _ in range(deployed):
                 task.run("audit", int)
             if task.should_start_over:
+                task.start_over(count)
+            task.run(f"new-{deployed}", lambda: "x" * 3_000)
+            if task.should_start_over:
                 task.sleep("replay", 1)
                 task.start_over(count)
         return count

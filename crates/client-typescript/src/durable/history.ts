@@ -105,9 +105,8 @@ export class History {
     for (const record of list?.records ?? []) this.add(record, Date.parse(record.at));
   }
 
-  /** Returns true if a step that was recorded after some others passes a test. */
-  hasAfter(keys: string[], test: (id: StepId) => boolean): boolean {
-    const since = Math.min(...keys.map((key) => this.steps.get(key)?.index ?? Infinity));
+  /** Returns true if the step of a later record passes a test. */
+  hasAfter(since: number, test: (id: StepId) => boolean): boolean {
     return this.#owners.findLastIndex((id, at) => at <= since || (id && test(id))) > since;
   }
 

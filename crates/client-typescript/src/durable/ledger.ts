@@ -7,6 +7,8 @@ import type { Ending, NewRecord, OpenStep, StepFailure, StepId } from "./step.js
 // Records and their size after which a function should start over.
 const RECORDS_ADVISED = 500;
 const BYTES_ADVISED = 1 << 20;
+// A round ends with a question about starting over. A loop may have several, some with only new steps.
+const ROUNDS = 4;
 // With the longest names, this many ids fit into a record.
 const IDS_MAX = 1_800;
 
@@ -33,8 +35,8 @@ export class Ledger {
   #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
   #records = 0;
   #bytes = 0;
-  /** The bounds of the steps that have begun between the last two questions about starting over. */
-  #round: [number, number] = [0, 0];
+  /** The number of steps at the end of each of the last rounds, newest first. */
+  #rounds: number[] = [0];
   #isAdvised = false;
   readonly #markers: NewRecord[] = [];
 
@@ -50,12 +52,12 @@ export class Ledger {
   advisesStartOver(history: History): boolean {
     const { steps } = this;
     const last = steps.at(-1);
-    if (steps.length > this.#round[1]) this.#round = [this.#round[1], steps.length];
+    if (steps.length !== this.#rounds[0]) this.#rounds = [steps.length, ...this.#rounds.slice(0, ROUNDS)];
     if (!last || !this.isLong) return false;
     const isAhead = ([method, name, at]: StepId): boolean => last.scope.usesOf(method, name).count <= at;
     if (this.#isAdvised || (history.longAfter && !isAhead(history.longAfter))) return true;
-    const keys = steps.slice(...this.#round).map(({ key }) => key);
-    this.#isAdvised = !history.hasAfter(keys, isAhead);
+    const indexes = steps.slice(this.#rounds[ROUNDS]).map(({ key }) => history.steps.get(key)?.index ?? Infinity);
+    this.#isAdvised = !history.hasAfter(this.#rounds.length > ROUNDS ? Math.min(...indexes) : -1, isAhead);
     if (this.#isAdvised)
       this.#markers.push({ kind: "result", name: AGAIN, json: encode({ steps: [], long: last.id }) });
     return this.#isAdvised;

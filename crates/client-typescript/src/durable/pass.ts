@@ -12,7 +12,7 @@ import { describe, type Outcome, ofError, RELEASED } from "../tasks/outcome.js";
 import { TIMER_MAX_MS } from "../time.js";
 import { withField } from "../transport/json.js";
 import type { Sender } from "../transport/request.js";
-import { type Facts, LATE, RECORDS_MAX } from "./history.js";
+import { detailsOf, type Facts, LATE, RECORDS_MAX } from "./history.js";
 import { Ledger } from "./ledger.js";
 import { Halt, type Recorded, Recorder, unrecordable } from "./recorder.js";
 import { awaitsSteps, LATE_MS_MAX, nextReadAt, patienceMs, releaseFor } from "./rest.js";
@@ -247,7 +247,11 @@ export class Pass implements Owner {
   }
 
   #releaseWith(payload: string): Outcome {
-    const { signals, taken } = this.recorder.history;
+    const { signals } = this.recorder.history;
+    const taken = new Set(this.recorder.history.taken);
+    // The function has not seen the decisions of its open waits.
+    for (const step of this.scheduler.open)
+      if (step.id[0] === "wait") taken.delete(detailsOf(this.factsOf(step).ended ?? {}).signal ?? -1);
     const used = [...signals.keys()].filter((number) => taken.has(number) || signals[number]?.record.name === LATE);
     return { action: "release", delayMs: 0, startOver: withField(JSON.stringify({ taken: used }), "payload", payload) };
   }

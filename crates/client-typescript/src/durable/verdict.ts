@@ -1,6 +1,6 @@
 /** Decides what follows when the failure of a step ends the function. It is final only if a later step depended on it. */
 
-import { ChildFailed, NonRetryableError, RetryAfter, RunFailed, Snooze } from "../errors.js";
+import { ChildFailed, NonRetryableError, RetryAfter, Snooze } from "../errors.js";
 import { AGAIN, type History } from "./history.js";
 import { type Ledger, listRecords, type SeenFailure } from "./ledger.js";
 import { keyOf, type NewRecord, type OpenStep, type StepId, titleOf } from "./step.js";
@@ -15,8 +15,7 @@ export interface Verdict {
 /** Returns the failure behind an error. A function may give it as the cause of its own, or among several. */
 export function failureIn(ledger: Ledger, error: unknown): SeenFailure | undefined {
   if (!(error instanceof Error) || error instanceof Snooze || error instanceof RetryAfter) return undefined;
-  const members: unknown[] =
-    error instanceof AggregateError ? error.errors.filter((it) => it instanceof RunFailed) : [];
+  const members: unknown[] = error instanceof AggregateError ? error.errors : [];
   return [error, error.cause, ...members].flatMap((it) => ledger.failures.get(it) ?? [])[0];
 }
 

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { aborted, Cluster, gate, serve } from "../support.js";
 import { fail } from "./captured.js";
 
@@ -43,6 +44,35 @@ describe("recovery", { concurrency: true }, () => {
       return "uploaded";
     });
     assert.equal(await job.result(), "uploaded");
+  });
+
+  test("a branch gets each signal once while another keeps starting over", async (context) => {
+    const [numbers, sent] = [[...Array(40).keys()], gate()];
+    const { job } = await start(context, async (seen = [], { run, wait, startOver }) => {
+      await sent;
+      const read = async () => {
+        while (seen.at(-1) !== numbers.at(-1)) seen.push((await wait("say")).value);
+        return seen;
+      };
+      const work = async () => {
+        for (let left = 3 + (seen.length % 3); left > 0; left--) await run("a", () => setImmediate());
+        return startOver(seen);
+      };
+      return Promise.race([read(), work()]);
+    });
+    for (const number of [...numbers, 39, 39, 39]) await job.signal("say", number);
+    sent.open();
+    assert.deepEqual(await job.result(), numbers);
+  });
+
+  test("a retry revives the children of Promise.any", async (context) => {
+    const [ferry, work] = [cluster.app(), flaky(2)];
+    const child = ferry.task({ name: "child", retry: { attempts: 1 }, run: () => work({}) && "done" });
+    const parent = (_, { call }) => Promise.any([call("a", child.step()), call("b", child.step())]);
+    const { job } = await start(context, parent, { retry: { attempts: 1 } }, ferry);
+    await assert.rejects(job.result());
+    await job.retry();
+    assert.equal(await job.result(), "done");
   });
 
   test("a compensated failure is final until a retry from its step", async (context) => {

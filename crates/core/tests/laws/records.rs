@@ -94,7 +94,7 @@ fn children(checked: &CheckedMachine, task: u64) -> Vec<u64> {
     checked.records(task).iter().flat_map(|it| (it.task..).take(it.count as usize)).collect()
 }
 
-/// No retry can run a child of a cancelled task.
+/// No redrive can run a child of a cancelled task.
 fn check_orphans(checked: &CheckedMachine, cancelled: impl Iterator<Item = u64>) {
     let machine = &checked.machine;
     if !machine.has(Feature::Revivals)
@@ -106,7 +106,10 @@ fn check_orphans(checked: &CheckedMachine, cancelled: impl Iterator<Item = u64>)
         let ids = (parent..machine.next_task().get()).map(TaskId::new);
         for child in ids.filter(|id| machine.is_child_of(*id, parent)) {
             let state = machine.task(child).expect("it is known").state;
-            assert!(state.is_finished() && state != StateName::Dead, "{child} is {state:?}");
+            assert!(
+                state != StateName::Dead || machine.died_in(child).is_some(),
+                "{child} is dead"
+            );
         }
     }
 }

@@ -168,3 +168,14 @@ async fn an_import_warns_of_a_dead_child_and_a_time_line_keeps_a_handled_failure
     let steps = ferry(client.base(), &["tasks", "steps", "t1"], "").ok().stdout;
     assert!(steps.contains("0 of 1 succeeded"), "{steps}");
 }
+
+#[tokio::test]
+async fn a_cancellation_leaves_a_dead_letter_to_its_consumer() {
+    let (_cluster, client, lease) = start(json!({"payload": 1})).await;
+    client.put_queue("failed", json!({})).await;
+    client.put_queue("parts", json!({"dead_letter_queue": "failed"})).await;
+    call(&client, &lease, "parts").await;
+    kill(&client, &take(&client, "parts").await).await;
+    client.delete("/v1/tasks/t1").await.expect(200);
+    assert_eq!(client.state("t2").await, "ready");
+}

@@ -59,6 +59,12 @@ class Coroutines:
         newest = range(min(len(ready), NEWEST))
         return not any([self._owns(ready[~at]._context) for at in newest])
 
+    def has_others(self) -> bool:
+        """Returns True if the function may have an asyncio task beside its root and the caller."""
+        if (loop := asyncio._get_running_loop()) is None:
+            return False
+        return not self.are_quiet(loop) or any(it is not self.root for it in self._tasks())
+
     def awaited(self, parked: Collection[object]) -> Awaited:
         """Follows the awaits of the function, down to the asyncio tasks of its parked steps."""
         if self.root is None:

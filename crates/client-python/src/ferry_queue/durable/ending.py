@@ -50,7 +50,8 @@ async def finish(replay: Replay, blocks: bool, error: BaseException | None) -> A
 def decide(replay: Replay, error: BaseException | None, unfinished: list[Step]) -> Any:
     """Queues the last records, and returns the end of the attempt."""
     if replay.next_payload is not None:
-        fields = {"payload": json.loads(replay.next_payload), "taken": sorted(replay.history.taken)}
+        taken = sorted(replay.history.taken - replay.unseen)
+        fields = {"payload": json.loads(replay.next_payload), "taken": taken}
         return Waiting("release", {"start_over": fields})
     if error is not None and failures_in(error):
         return after_failure(replay, error, unfinished)

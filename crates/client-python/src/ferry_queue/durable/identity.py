@@ -10,7 +10,7 @@ import logging
 import re
 import threading
 from collections import defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import date, timedelta
 from decimal import Decimal
 from itertools import count
@@ -42,7 +42,8 @@ class Identities:
 
     def __init__(self, history: History, job: str) -> None:
         self.claimed: set[StepId] = set()
-        self.has_map = False
+        # True after a map, or a recorded set of strings: each pass can have another order.
+        self.is_unordered = False
         self._history = history
         self._job = job
         self._lowest: dict[tuple[str, str], int] = {}
@@ -62,13 +63,15 @@ class Identities:
         return hashed.hexdigest()[:12]
 
     def claim(
-        self, method: str, name: str, digest: str | None = None, seeks: bool = False
+        self, method: str, name: str, digest: str | None = None, seeks: Callable[[], bool] = bool
     ) -> StepId:
         """Returns the lowest free id. With `seeks`, prefers one whose record has the digest."""
         history = self._history
-        step = history.by_digest.get((name, digest)) if digest and seeks else None
-        if step is None or step in self.claimed:
-            step = self._lowest_free(method, name)
+        step = self._lowest_free(method, name)
+        own = history.by_digest.get((name, digest), step) if digest else step
+        if own != step and own not in self.claimed and seeks():
+            step = own
+        else:
             if digest and history.digests.get(step, digest) != digest:
                 self._give_away(step, history.digests[step])
             if step not in history.results and step not in history.failures:
@@ -76,11 +79,11 @@ class Identities:
         self.claimed.add(step)
         return step
 
-    def claim_call(self, name: str, digest: str | None, seeks: bool) -> StepId:
+    def claim_call(self, name: str, digest: str | None, seeks: Callable[[], bool]) -> StepId:
         """Returns the lowest free id, unless it has another child, and a later one has this."""
         step = self._lowest_free("call", name)
         first = self._history.children[step].get(0)
-        if seeks and digest and first and first[1] not in (None, digest):
+        if digest and first and first[1] not in (None, digest) and seeks():
             calls = self._history.by_child[name, digest]
             step = min((it for it in calls if it not in self.claimed), default=step)
         self.claimed.add(step)
@@ -142,7 +145,7 @@ class Identities:
 
     def _give_away(self, step: StepId, digest: str) -> None:
         self._given_away[step.method, step.name, digest] = step
-        if step.name not in self._rivals and not self.has_map:
+        if step.name not in self._rivals and not self.is_unordered:
             others = asyncio.all_tasks() if asyncio._get_running_loop() else threading.enumerate()
             self._rivals[step.name] = {*others} - {current_branch()}
         self.warn(
@@ -153,7 +156,7 @@ class Identities:
     def _check_is_new(self, step: StepId, digest: str | None) -> None:
         """A plain loop may choose another argument in each pass, so it is never stopped."""
         is_repeated = self._given_away.get((step.method, step.name, digest), step) != step
-        if is_repeated and (self.has_map or current_branch() in self._rivals[step.name]):
+        if is_repeated and (self.is_unordered or current_branch() in self._rivals[step.name]):
             raise Diverged(
                 f"the step {step.name} would run twice with the same arguments, "
                 f"because its uses come in another order than before: {ADVICE}"

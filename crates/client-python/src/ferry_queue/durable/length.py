@@ -13,14 +13,17 @@ from ferry_queue.durable.step import Step
 # A job should start over when its steps have more records or bytes.
 RECORDS_ADVISED = 500
 BYTES_ADVISED = 1 << 20
+# A round ends with a question. A loop may have several, some with only new steps.
+ROUNDS = 4
 
 
 class Length:
     """The records of the steps that were handed over."""
 
     _records = _bytes = 0
-    # The steps that have begun between the last two questions.
-    _round = slice(0, 0)
+    _begun = 0
+    # The oldest record of each of the last rounds.
+    _oldest: tuple[float, ...] = (-1,)
 
     @property
     def is_long(self) -> bool:
@@ -35,9 +38,10 @@ class Length:
     def has_caught_up(
         self, steps: Sequence[Step], history: History, asked: Container[StepId]
     ) -> bool:
-        """Returns True if the function has asked for all that is recorded since its last round."""
-        if len(steps) > self._round.stop:
-            self._round = slice(self._round.stop, len(steps))
+        """Returns True if the function has asked for all records since its last rounds began."""
         first = history.first
-        since = min((first.get(it.id, math.inf) for it in steps[self._round]), default=0)
+        if new := steps[self._begun :]:
+            oldest = min(first.get(it.id, math.inf) for it in new)
+            self._begun, self._oldest = len(steps), (oldest, *self._oldest)[:ROUNDS]
+        since = min(self._oldest)
         return all(it in asked for it in takewhile(lambda it: first[it] > since, reversed(first)))

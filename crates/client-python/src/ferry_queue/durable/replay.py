@@ -80,6 +80,8 @@ class Replay:
         self.failures: dict[BaseException, Step] = {}
         # The errors of the branches of unfinished maps, by their prefix.
         self.branch_errors: dict[str, BaseException] = {}
+        # The signals of the decisions that were not handed over.
+        self.unseen: set[int | None] = set()
         self._dropped: list[StepId] = []
         self._last_use: dict[str, Caller] = {}
 
@@ -268,11 +270,14 @@ class Replay:
     def load(self, load: Callable[[Any], T], value: Any) -> T:
         """Converts a recorded value."""
         try:
-            return load(value)
+            loaded = load(value)
         except TypeError as error:
             # Another release may be able to read it, as with an argument.
             self.attempt.is_declined = True
             self.scheduler.stop(TypeError(f"a record does not fit this code: {error}"))
+        if isinstance(loaded, (set, frozenset)) and any(isinstance(it, str) for it in loaded):
+            self.identities.is_unordered = True
+        return loaded
 
     def _begin(
         self, caller: Caller, scope: Scope, method: str, name: str, text: str | None
@@ -281,13 +286,13 @@ class Replay:
         if scope.path:
             self.check_name(name := scope.prefix + name, "; give the map a shorter key")
         is_branch = caller.owner not in (self.coroutines.root, self.coroutines.thread)
-        seeks = is_branch or self.identities.has_map
+        seeks = self._has_rivals if is_branch else lambda: self.identities.is_unordered
         if method == "call":
             step = Step(self.identities.claim_call(name, text, seeks), None, scope, caller)
         else:
             digest = text and self.identities.digest(name, text)
             step = Step(self.identities.claim(method, name, digest, seeks), digest, scope, caller)
-            step.is_sought = seeks and bool(digest)
+            step.is_sought = bool(digest) and (is_branch or self.identities.is_unordered)
         if self.failures or self.history.causes:
             self._check_cause(step)
         self.scheduler.begin(step)
@@ -300,6 +305,14 @@ class Replay:
             later = [it for it in reversed(trial.later) if not scope.is_beside(it.name)]
             self.scheduler.trials[step], self.is_trial = trial._replace(later=later), True
         return step
+
+    def _has_rivals(self) -> bool:
+        """Returns False in an only branch, whose steps are counted like those of a plain loop."""
+        return (
+            self.identities.is_unordered
+            or bool(self.scheduler.open)
+            or self.coroutines.has_others()
+        )
 
     def _check_cause(self, step: Step) -> None:
         turn, rank = self.scheduler.turn, self._last_rank

@@ -13,7 +13,6 @@ from typing import Any
 
 from ferry_queue.introspection import return_annotation_of
 from ferry_queue.values.conversion import Converter
-from ferry_queue.values.sets import in_fixed_order
 from ferry_queue.values.unset import without_notes
 
 CACHED_MAX = 4_096
@@ -33,9 +32,7 @@ class Enqueued:
 
 def load(converter: Converter, value: Any) -> Any:
     """Converts the JSON value of a result."""
-    if converter.annotation is Any:
-        return without_notes(value)
-    return in_fixed_order(converter.load(value))
+    return without_notes(value) if converter.annotation is Any else converter.load(value)
 
 
 def converter_for(kind: Any) -> Converter:

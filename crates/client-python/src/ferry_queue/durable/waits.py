@@ -39,13 +39,16 @@ async def wait(replay: Replay, step: Step, names: Sequence[str], ms: int | None)
     """Takes a `wait`."""
     if decision := replay.history.results.get(step.id):
         number = decision["value"].get("signal")
+        replay.unseen.add(number)
         await replay.end(step, decision["order"])
     else:
         number = await decide(replay, step, names, ms)
         value = {} if number is None else {"signal": number}
         replay.history.taken.update(value.values())
+        replay.unseen.add(number)
         replay.follow(step.scope)
         await replay.end_with(step, step.id.record("decision", value))
+    replay.unseen.discard(number)
     if number is None:
         replay.length.add(2)
         return None

@@ -14,7 +14,6 @@ from typing import Any
 
 from ferry_queue.errors import LossyConversionWarning
 from ferry_queue.introspection import signature_of
-from ferry_queue.values.sets import PLAIN
 from ferry_queue.values.unset import is_model
 from ferry_queue.warning import warn_caller
 
@@ -82,7 +81,7 @@ def is_json(value: Any) -> bool:
 def between(sent: Any, arrived: Any) -> Loss | None:
     """Returns the first difference that a function could notice."""
     kind = type(sent)
-    if kind is not type(arrived) and PLAIN.get(kind) is not type(arrived):
+    if kind is not type(arrived):
         # An int is a valid float.
         if kind is int and type(arrived) is float and sent == arrived:
             return None

@@ -1,5 +1,6 @@
 //! Jobs that start over, and the results that a job leaves to its handlers.
 
+use std::collections::VecDeque;
 use std::future::pending;
 
 use ferry_api::{RecordKind, RecordList, StartOver};
@@ -8,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::decode;
-use super::history::{AGAIN, History, Method, StepId, new_record};
+use super::history::{AGAIN, Details, History, Method, StepId, new_record};
 use super::pass::{Pass, check_outside_run};
 use super::scheduler::Scheduler;
 use crate::Error;
@@ -19,6 +20,8 @@ use crate::tasks::{Context, TaskError};
 /// The size of the records beyond which a job should start over.
 const ADVISED_RECORDS_MAX: usize = 500;
 const ADVISED_BYTES_MAX: usize = 1 << 20;
+/// A round ends with a question. A loop may have several, some with only new steps.
+const ROUNDS: usize = 4;
 
 /// A run that a job has completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +42,8 @@ pub(super) struct Length {
     pub(super) bytes: usize,
     /// Of those since the last question about starting over: the oldest record, and the last step.
     round: Option<(usize, StepId)>,
+    /// The oldest record of each of the last rounds.
+    oldest: VecDeque<usize>,
     is_advised: bool,
 }
 
@@ -54,12 +59,16 @@ impl Scheduler {
     /// Says yes only after the last record, and stores that, because a deploy can change the length
     /// before it.
     fn advises_start_over(&mut self) -> bool {
+        let Some((index, last)) = self.length.round.take() else { return self.length.is_advised };
+        self.length.oldest.push_front(index);
+        self.length.oldest.resize(ROUNDS, 0);
+        let since = self.length.oldest.iter().copied().min().unwrap_or(0);
         let Length { records, bytes, is_advised, .. } = self.length;
         let is_due = !is_advised && (records > ADVISED_RECORDS_MAX || bytes > ADVISED_BYTES_MAX);
         let is_asked = |id: &StepId| {
             self.uses.get(&(id.method, id.name.clone())).is_some_and(|it| it.count > id.occurrence)
         };
-        if let Some((since, last)) = self.length.round.take().filter(|_| is_due)
+        if is_due
             && self.history.steps.iter().all(|(id, past)| past.first_index <= since || is_asked(id))
         {
             let value = json!({"steps": [], "long": [last.method, last.name, last.occurrence]});
@@ -122,7 +131,12 @@ impl Pass {
         if let Some(payload) =
             scheduler.next_input.take_if(|_| ending.decision == Decision::StartOver)
         {
-            let taken = scheduler.history.taken.iter().map(|it| *it as u32).collect();
+            // The function has not seen the decisions of its open waits.
+            let waits = scheduler.open.values().filter(|it| it.id.method == Method::Wait);
+            let decisions =
+                waits.filter_map(|it| scheduler.history.steps.get(&it.id)?.result.as_ref());
+            let unseen = decisions.filter_map(|it| Details::of(&it.1).signal).collect();
+            let taken = scheduler.history.taken.difference(&unseen).map(|it| *it as u32).collect();
             let _ = self.task.start_over(StartOver::new(payload, taken));
         }
     }

@@ -1,5 +1,8 @@
 //! Jobs with long lives.
 
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::{DAY, Outcome, Test, run, shared};
 
 #[tokio::test]
@@ -16,6 +19,32 @@ async fn a_job_starts_over_with_new_keys_and_its_unused_signals() -> Outcome<()>
         assert!(test.job.signal_once("say", word, &word.parse()?).await?);
     }
     assert_eq!([test.end().await, test.effects()], ["7", "a b"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_branch_gets_each_signal_once_while_another_keeps_starting_over() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        let next = AtomicU32::new(job.input().get().parse()?);
+        let read = async {
+            while job.wait::<u32>(&["say"]).await?.value == next.load(Relaxed) {
+                next.fetch_add(1, Relaxed);
+            }
+            Ok(next.load(Relaxed).to_string())
+        };
+        let work = async {
+            job.wait::<u32>(&["restart"]).await?;
+            job.start_over(next.load(Relaxed)).await
+        };
+        tokio::select! { biased; end = read => end, end = work => end }
+    })
+    .await?;
+    for number in (0..9).chain([0]) {
+        test.job.signal("restart", 0).await?;
+        test.end().await;
+        test.job.signal("say", number).await?;
+    }
+    assert_eq!(test.end().await, "9");
     Ok(())
 }
 

@@ -39,8 +39,7 @@ impl Machine {
 
     /// Returns a child that the cancellation of a task has yet to reach.
     pub(crate) fn next_open_child(&self, parent: TaskId) -> Option<TaskId> {
-        let failed =
-            || self.tasks.first_failed_child(parent).filter(|_| self.has(Feature::Revivals));
-        self.tasks.children_of(parent).next().or_else(failed)
+        let dead = || self.tasks.first_dead_child(parent).filter(|_| self.has(Feature::Revivals));
+        self.tasks.children_of(parent).next().or_else(dead)
     }
 }

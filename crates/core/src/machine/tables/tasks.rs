@@ -50,8 +50,8 @@ struct TaskIndexes {
     /// Sum of [`Task::extra_weight`].
     extra_weight: u64,
     room: RoomIndex,
-    /// Pairs of a [`Task::former_parent`], which may have been removed, and its child.
-    failed_children: BTreeSet<(TaskId, TaskId)>,
+    /// Pairs of a [`Task::parent_if_dead`], which may have been removed, and its child.
+    dead_children: BTreeSet<(TaskId, TaskId)>,
 }
 
 impl Tasks {
@@ -258,8 +258,8 @@ impl Tasks {
         paired_with(&self.children, parent)
     }
 
-    pub(crate) fn first_failed_child(&self, parent: TaskId) -> Option<TaskId> {
-        paired_with(&self.indexes.failed_children, parent).next()
+    pub(crate) fn first_dead_child(&self, parent: TaskId) -> Option<TaskId> {
+        paired_with(&self.indexes.dead_children, parent).next()
     }
 
     /// Makes a task the child with this number.
@@ -286,7 +286,7 @@ impl Tasks {
     pub(crate) fn unlink(&mut self, parent: TaskId, id: TaskId) {
         if let Some(mut task) = self.table.get_mut(id) {
             task.durable_mut().owes_outcome = false;
-            self.indexes.failed_children.extend(task.former_parent().map(|it| (it, id)));
+            self.indexes.dead_children.extend(task.parent_if_dead().map(|it| (it, id)));
         }
         self.children.remove(&(parent, id));
     }
@@ -344,7 +344,7 @@ impl TaskIndexes {
         self.extra_weight += task.extra_weight();
         if let Some(durable) = task.durable() {
             self.room.update(id, task, durable, true);
-            self.failed_children.extend(task.former_parent().map(|parent| (parent, id)));
+            self.dead_children.extend(task.parent_if_dead().map(|parent| (parent, id)));
         }
         if let Some(deadline) = task.deadline() {
             self.deadlines.insert((deadline, id));
@@ -362,8 +362,8 @@ impl TaskIndexes {
         self.extra_weight -= task.extra_weight();
         if let Some(durable) = task.durable() {
             self.room.update(id, task, durable, false);
-            if let Some(parent) = task.former_parent() {
-                self.failed_children.remove(&(parent, id));
+            if let Some(parent) = task.parent_if_dead() {
+                self.dead_children.remove(&(parent, id));
             }
         }
         if let Some(deadline) = task.deadline() {

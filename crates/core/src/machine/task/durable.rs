@@ -57,6 +57,11 @@ impl Task {
         self.takes_records().then(|| TaskId::new(durable.parent))
     }
 
+    /// Leaves out dead letters, which belong to the consumers of their queues.
+    pub(crate) fn parent_if_dead(&self) -> Option<TaskId> {
+        self.former_parent().filter(|_| self.is_dead() && self.died_in().is_none())
+    }
+
     pub(crate) fn debtor(&self) -> Option<Stage> {
         self.durable()?.debtor
     }
