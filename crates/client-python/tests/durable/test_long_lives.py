@@ -109,9 +109,9 @@ def test_a_deploy_does_not_make_a_loop_start_over_before_its_last_record(seed):
         while task.wait("say", "stop").name == "say":
             count = task.run(f"ask-{count}", int, count + 1)
             for _ in range(deployed):
-                task.run("audit", int)
-            if task.should_start_over:
-                task.start_over(count)
+                task.run(f"audit-{deployed}", int)
+                if task.should_start_over:
+                    task.start_over(count)
             task.run(f"new-{deployed}", lambda: "x" * 3_000)
             if task.should_start_over:
                 task.sleep("replay", 1)
@@ -124,7 +124,7 @@ def test_a_deploy_does_not_make_a_loop_start_over_before_its_last_record(seed):
             job.signal("say")
             if rng.randrange(20) == 0:
                 enqueued.run()
-                deployed = rng.randrange(6)
+                deployed = rng.randrange(9)
         job.signal("stop")
         enqueued.run()
         assert job.result() == 190

@@ -105,11 +105,6 @@ export class History {
     for (const record of list?.records ?? []) this.add(record, Date.parse(record.at));
   }
 
-  /** Returns true if the step of a later record passes a test. */
-  hasAfter(since: number, test: (id: StepId) => boolean): boolean {
-    return this.#owners.findLastIndex((id, at) => at <= since || (id && test(id))) > since;
-  }
-
   /** Converts a time of the cluster to one of `performance.now`. */
   localTime(time: number): number {
     return this.readAt + time - this.now;

@@ -1,14 +1,13 @@
 /** The endings that a function has seen, and the part of them that is not stored yet. */
 
 import { encode } from "../transport/json.js";
-import { AGAIN, type History, type Note, ORDER, RANK } from "./history.js";
-import type { Ending, NewRecord, OpenStep, StepFailure, StepId } from "./step.js";
+import { AGAIN, type Note, ORDER, RANK } from "./history.js";
+import type { Recorder } from "./recorder.js";
+import { type Ending, keyOf, type NewRecord, type OpenStep, type StepFailure, type StepId } from "./step.js";
 
 // Records and their size after which a function should start over.
 const RECORDS_ADVISED = 500;
 const BYTES_ADVISED = 1 << 20;
-// A round ends with a question about starting over. A loop may have several, some with only new steps.
-const ROUNDS = 4;
 // With the longest names, this many ids fit into a record.
 const IDS_MAX = 1_800;
 
@@ -35,8 +34,6 @@ export class Ledger {
   #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
   #records = 0;
   #bytes = 0;
-  /** The number of steps at the end of each of the last rounds, newest first. */
-  #rounds: number[] = [0];
   #isAdvised = false;
   readonly #markers: NewRecord[] = [];
 
@@ -49,15 +46,18 @@ export class Ledger {
   }
 
   /** Says yes only after the last record, and stores that, because a deploy can change the length before it. */
-  advisesStartOver(history: History): boolean {
+  advisesStartOver({ history, newest }: Recorder): boolean {
     const { steps } = this;
     const last = steps.at(-1);
-    if (steps.length !== this.#rounds[0]) this.#rounds = [steps.length, ...this.#rounds.slice(0, ROUNDS)];
     if (!last || !this.isLong) return false;
     const isAhead = ([method, name, at]: StepId): boolean => last.scope.usesOf(method, name).count <= at;
     if (this.#isAdvised || (history.longAfter && !isAhead(history.longAfter))) return true;
-    const indexes = steps.slice(this.#rounds[ROUNDS]).map(({ key }) => history.steps.get(key)?.index ?? Infinity);
-    this.#isAdvised = !history.hasAfter(this.#rounds.length > ROUNDS ? Math.min(...indexes) : -1, isAhead);
+    const indexOf = ([method, name]: StepId, at: number): number =>
+      history.steps.get(keyOf([method, name, at]))?.index ?? Infinity;
+    // No name has records ahead, and one has reached the newest step.
+    this.#isAdvised =
+      !steps.findLast(({ id, uses }) => indexOf(id, uses.count) < Infinity) &&
+      (newest < 0 || steps.some(({ id }) => indexOf(id, 0) <= newest && newest <= indexOf(id, id[2])));
     if (this.#isAdvised)
       this.#markers.push({ kind: "result", name: AGAIN, json: encode({ steps: [], long: last.id }) });
     return this.#isAdvised;

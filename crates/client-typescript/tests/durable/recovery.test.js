@@ -75,6 +75,14 @@ describe("recovery", { concurrency: true }, () => {
     assert.equal(await job.result(), "done");
   });
 
+  test("a dead child in Promise.any leaves a run its next attempt", async (context) => {
+    const [ferry, work] = [cluster.app(), flaky()];
+    const child = ferry.task({ name: "child", retry: { attempts: 1 }, run: fail });
+    const parent = (_, { call, run }) => Promise.any([call("a", child.step()), run("b", work)]);
+    const { job } = await start(context, parent, {}, ferry);
+    assert.deepEqual(await job.result(), [2, 1]);
+  });
+
   test("a compensated failure is final until a retry from its step", async (context) => {
     const work = flaky();
     const { job } = await start(context, (_, { run }) =>

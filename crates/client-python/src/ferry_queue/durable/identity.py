@@ -42,8 +42,7 @@ class Identities:
 
     def __init__(self, history: History, job: str) -> None:
         self.claimed: set[StepId] = set()
-        # True after a map, or a recorded set of strings: each pass can have another order.
-        self.is_unordered = False
+        self.has_map = False
         self._history = history
         self._job = job
         self._lowest: dict[tuple[str, str], int] = {}
@@ -145,7 +144,7 @@ class Identities:
 
     def _give_away(self, step: StepId, digest: str) -> None:
         self._given_away[step.method, step.name, digest] = step
-        if step.name not in self._rivals and not self.is_unordered:
+        if step.name not in self._rivals and not self.has_map:
             others = asyncio.all_tasks() if asyncio._get_running_loop() else threading.enumerate()
             self._rivals[step.name] = {*others} - {current_branch()}
         self.warn(
@@ -156,7 +155,7 @@ class Identities:
     def _check_is_new(self, step: StepId, digest: str | None) -> None:
         """A plain loop may choose another argument in each pass, so it is never stopped."""
         is_repeated = self._given_away.get((step.method, step.name, digest), step) != step
-        if is_repeated and (self.is_unordered or current_branch() in self._rivals[step.name]):
+        if is_repeated and (self.has_map or current_branch() in self._rivals[step.name]):
             raise Diverged(
                 f"the step {step.name} would run twice with the same arguments, "
                 f"because its uses come in another order than before: {ADVICE}"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Container, Sequence
-from itertools import takewhile
 
 from ferry_queue.durable.history import History
 from ferry_queue.durable.records import StepId
@@ -13,17 +12,14 @@ from ferry_queue.durable.step import Step
 # A job should start over when its steps have more records or bytes.
 RECORDS_ADVISED = 500
 BYTES_ADVISED = 1 << 20
-# A round ends with a question. A loop may have several, some with only new steps.
-ROUNDS = 4
 
 
 class Length:
     """The records of the steps that were handed over."""
 
     _records = _bytes = 0
-    _begun = 0
-    # The oldest record of each of the last rounds.
-    _oldest: tuple[float, ...] = (-1,)
+    # The index of the last step that earlier passes have recorded.
+    newest: int | None = None
 
     @property
     def is_long(self) -> bool:
@@ -38,10 +34,14 @@ class Length:
     def has_caught_up(
         self, steps: Sequence[Step], history: History, asked: Container[StepId]
     ) -> bool:
-        """Returns True if the function has asked for all records since its last rounds began."""
-        first = history.first
-        if new := steps[self._begun :]:
-            oldest = min(first.get(it.id, math.inf) for it in new)
-            self._begun, self._oldest = len(steps), (oldest, *self._oldest)[:ROUNDS]
-        since = min(self._oldest)
-        return all(it in asked for it in takewhile(lambda it: first[it] > since, reversed(first)))
+        """Returns True if no name has records ahead, and one has reached the newest step."""
+        first, newest = history.first, self.newest
+        following = (it.id._replace(occurrence=it.id.occurrence + 1) for it in reversed(steps))
+        if any(it in first and it not in asked for it in following):
+            return False
+        return newest is None or any(
+            first.get(it.id._replace(occurrence=0), math.inf)
+            <= newest
+            <= first.get(it.id, math.inf)
+            for it in steps
+        )

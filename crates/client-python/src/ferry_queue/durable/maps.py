@@ -42,7 +42,7 @@ class Map:
         self._lanes = {Lane() for _ in keys[:limit]}
         with replay.lock:
             replay.check_step(name)
-            replay.identities.is_unordered = True
+            replay.identities.has_map = True
             _, name, repeat = replay.identities.claim("map", scope.prefix + name)
             replay.scheduler.lanes |= self._lanes
             if scope.lane and keys:

@@ -96,6 +96,7 @@ class Replay:
         with self.lock, contextlib.suppress(Unwind):
             await self.read(Caller(self.lock, self.store, blocks))
             self._ranks = self.history.ranks
+            self.length.newest = max(self.history.first.values(), default=None)
 
     async def take(
         self,
@@ -255,8 +256,8 @@ class Replay:
     def advises_start_over(self) -> bool:
         """Records the first yes, because a deploy can change the length of the steps before it."""
         history, asked, length = self.history, self.identities.claimed, self.length
-        is_current = length.has_caught_up(self.steps, history, asked)
-        if is_current and length.is_long and history.long_after not in asked:
+        is_due = length.is_long and history.long_after not in asked
+        if is_due and length.has_caught_up(self.steps, history, asked):
             history.long_after = self.steps[-1].id
             self._require(NewRecord.of("result", AGAIN, {"steps": [], "long": history.long_after}))
         return length.is_long and history.long_after in asked
@@ -270,14 +271,11 @@ class Replay:
     def load(self, load: Callable[[Any], T], value: Any) -> T:
         """Converts a recorded value."""
         try:
-            loaded = load(value)
+            return load(value)
         except TypeError as error:
             # Another release may be able to read it, as with an argument.
             self.attempt.is_declined = True
             self.scheduler.stop(TypeError(f"a record does not fit this code: {error}"))
-        if isinstance(loaded, (set, frozenset)) and any(isinstance(it, str) for it in loaded):
-            self.identities.is_unordered = True
-        return loaded
 
     def _begin(
         self, caller: Caller, scope: Scope, method: str, name: str, text: str | None
@@ -286,13 +284,13 @@ class Replay:
         if scope.path:
             self.check_name(name := scope.prefix + name, "; give the map a shorter key")
         is_branch = caller.owner not in (self.coroutines.root, self.coroutines.thread)
-        seeks = self._has_rivals if is_branch else lambda: self.identities.is_unordered
+        seeks = self._has_rivals if is_branch else lambda: self.identities.has_map
         if method == "call":
             step = Step(self.identities.claim_call(name, text, seeks), None, scope, caller)
         else:
             digest = text and self.identities.digest(name, text)
             step = Step(self.identities.claim(method, name, digest, seeks), digest, scope, caller)
-            step.is_sought = bool(digest) and (is_branch or self.identities.is_unordered)
+            step.is_sought = bool(digest) and (is_branch or self.identities.has_map)
         if self.failures or self.history.causes:
             self._check_cause(step)
         self.scheduler.begin(step)
@@ -308,11 +306,7 @@ class Replay:
 
     def _has_rivals(self) -> bool:
         """Returns False in an only branch, whose steps are counted like those of a plain loop."""
-        return (
-            self.identities.is_unordered
-            or bool(self.scheduler.open)
-            or self.coroutines.has_others()
-        )
+        return self.identities.has_map or bool(self.scheduler.open) or self.coroutines.has_others()
 
     def _check_cause(self, step: Step) -> None:
         turn, rank = self.scheduler.turn, self._last_rank

@@ -1,6 +1,5 @@
 //! Jobs that start over, and the results that a job leaves to its handlers.
 
-use std::collections::VecDeque;
 use std::future::pending;
 
 use ferry_api::{RecordKind, RecordList, StartOver};
@@ -20,8 +19,6 @@ use crate::tasks::{Context, TaskError};
 /// The size of the records beyond which a job should start over.
 const ADVISED_RECORDS_MAX: usize = 500;
 const ADVISED_BYTES_MAX: usize = 1 << 20;
-/// A round ends with a question. A loop may have several, some with only new steps.
-const ROUNDS: usize = 4;
 
 /// A run that a job has completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,18 +37,16 @@ pub struct RecordedRun {
 pub(super) struct Length {
     pub(super) records: usize,
     pub(super) bytes: usize,
-    /// Of those since the last question about starting over: the oldest record, and the last step.
-    round: Option<(usize, StepId)>,
-    /// The oldest record of each of the last rounds.
-    oldest: VecDeque<usize>,
+    /// The index of the last step that earlier passes have recorded.
+    pub(super) newest: Option<usize>,
+    last: Option<StepId>,
     is_advised: bool,
 }
 
 impl Length {
     pub(super) fn add(&mut self, id: StepId, history: &History) {
         self.is_advised |= history.long_after.as_ref() == Some(&id);
-        let index = history.steps.get(&id).map_or(usize::MAX, |it| it.first_index);
-        self.round = Some((self.round.take().map_or(index, |it| it.0.min(index)), id));
+        self.last = Some(id);
     }
 }
 
@@ -59,23 +54,28 @@ impl Scheduler {
     /// Says yes only after the last record, and stores that, because a deploy can change the length
     /// before it.
     fn advises_start_over(&mut self) -> bool {
-        let Some((index, last)) = self.length.round.take() else { return self.length.is_advised };
-        self.length.oldest.push_front(index);
-        self.length.oldest.resize(ROUNDS, 0);
-        let since = self.length.oldest.iter().copied().min().unwrap_or(0);
         let Length { records, bytes, is_advised, .. } = self.length;
         let is_due = !is_advised && (records > ADVISED_RECORDS_MAX || bytes > ADVISED_BYTES_MAX);
-        let is_asked = |id: &StepId| {
-            self.uses.get(&(id.method, id.name.clone())).is_some_and(|it| it.count > id.occurrence)
-        };
-        if is_due
-            && self.history.steps.iter().all(|(id, past)| past.first_index <= since || is_asked(id))
-        {
+        if let Some(last) = self.length.last.as_ref().filter(|_| is_due && self.has_caught_up()) {
             let value = json!({"steps": [], "long": [last.method, last.name, last.occurrence]});
             self.store_first(vec![new_record(RecordKind::Result, AGAIN, Some(&value))]);
             self.length.is_advised = true;
         }
         self.length.is_advised
+    }
+
+    /// Returns true if no name has records ahead, and one has reached the newest step.
+    fn has_caught_up(&self) -> bool {
+        let index = |(method, name): &(Method, String), occurrence| {
+            let id = StepId { method: *method, name: name.clone(), occurrence };
+            self.history.steps.get(&id).map_or(usize::MAX, |it| it.first_index)
+        };
+        let mut spans = self
+            .uses
+            .iter()
+            .map(|(it, uses)| index(it, 0)..=index(it, uses.count.saturating_sub(1)));
+        self.uses.iter().all(|(it, uses)| index(it, uses.count) == usize::MAX)
+            && self.length.newest.is_none_or(|newest| spans.any(|it| it.contains(&newest)))
     }
 }
 

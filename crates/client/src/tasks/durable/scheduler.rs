@@ -148,6 +148,9 @@ impl Scheduler {
             Reply::Read(list, clock) => {
                 self.clock = Some(clock.after(self.clock));
                 self.history = History::new(list);
+                if !self.has_recorded {
+                    self.length.newest = self.history.steps.values().map(|it| it.first_index).max();
+                }
                 self.reassess(|it| {
                     matches!(it, Phase::Due | Phase::Waiting(_) | Phase::Decidable(..))
                 });
