@@ -131,7 +131,7 @@ for (const assign of ["pull", "least_loaded"]) {
     const task = ferry.task({
       name: "stuck",
       retry: { attempts: 2, delay: 0 },
-      timeLimit: 300,
+      timeLimit: 2_000,
       async run(_, { signal, attempt }) {
         most = Math.max(most, ++running);
         if (attempt === 1) await aborted(signal).then(() => reasons.push(signal.reason.code) && released);

@@ -125,6 +125,9 @@ def check_run_at(text: str) -> None:
     """See `check`."""
     if not (match := TIME.fullmatch(str(text))):
         raise ValueError(f"run_at must be a time with its zone, not {text!r}")
+    # Python 3.14 reads this hour, unlike the nodes.
+    if text[11:13] == "24":
+        raise ValueError("the hour of run_at must be in 0..23")
     # A datetime has no leap seconds, and Python 3.10 reads neither Z nor every fraction.
     local, zone = re.sub(":60$", ":59", text[:19]), match[2].upper().replace("Z", "+00:00")
     latest = datetime.now(timezone.utc) + DURATION_MAX
