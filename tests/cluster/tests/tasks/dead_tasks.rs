@@ -125,7 +125,7 @@ async fn a_redrive_that_timed_out_continues_when_it_is_repeated() {
     client.enqueue_many("mail", MANY).await;
     fail_all_ready(&client).await;
     // The first timeout is too short for a dozen log entries on any disk.
-    let mut timeout_ms = 1;
+    let (mut timeout_ms, mut may_have_written) = (1, false);
     loop {
         let request = client.request("POST", REDRIVE).key("r1");
         let answer = request.header("ferry-timeout-ms", &timeout_ms.to_string()).send().await;
@@ -133,10 +133,11 @@ async fn a_redrive_that_timed_out_continues_when_it_is_repeated() {
             assert_eq!(answer.body, json!({"redriven": MANY}), "each task must be counted once");
             break;
         }
-        match client.count("mail", "dead").await == MANY as u64 {
-            true => assert!(matches!(answer.status, 503 | 504), "{}", answer.text),
-            false => drop(answer.expect_problem(504, "outcome_unknown")),
-        }
+        assert!(matches!(answer.status, 503 | 504), "{}", answer.text);
+        // A repeat can run out of time before its own first write.
+        may_have_written |= answer.body["code"] == "outcome_unknown";
+        let is_untouched = client.count("mail", "dead").await == MANY as u64;
+        assert!(may_have_written || is_untouched, "an error denies a write: {}", answer.text);
         timeout_ms *= 2;
     }
     assert!(timeout_ms > 1, "the first redrive did not time out");
