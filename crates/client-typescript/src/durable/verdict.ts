@@ -16,9 +16,9 @@ export interface Verdict {
 export function failureIn(ledger: Ledger, error: unknown): SeenFailure | undefined {
   if (!(error instanceof Error) || error instanceof Snooze || error instanceof RetryAfter) return undefined;
   const members: unknown[] = error instanceof AggregateError ? error.errors : [];
-  // Another attempt can repeat a run, but not a child.
-  const runs = members.filter((it) => !(it instanceof ChildFailed));
-  return [error, error.cause, ...runs, ...members].flatMap((it) => ledger.failures.get(it) ?? [])[0];
+  // One member that another attempt can repeat is enough for `Promise.any`.
+  const retryable = members.filter((it) => ledger.failures.get(it)?.isRetryable);
+  return [error, error.cause, ...retryable, ...members].flatMap((it) => ledger.failures.get(it) ?? [])[0];
 }
 
 export function verdictOn(failure: SeenFailure, ledger: Ledger, history: History, open: Iterable<OpenStep>): Verdict {

@@ -83,6 +83,13 @@ describe("recovery", { concurrency: true }, () => {
     assert.deepEqual(await job.result(), [2, 1]);
   });
 
+  test("a run without further tries in Promise.any leaves another its next attempt", async (context) => {
+    const work = flaky();
+    const parent = (_, { run }) => Promise.any([run("a", fail, { retry: { attempts: 1 } }), run("b", work)]);
+    const { job } = await start(context, parent);
+    assert.deepEqual(await job.result(), [2, 1]);
+  });
+
   test("a compensated failure is final until a retry from its step", async (context) => {
     const work = flaky();
     const { job } = await start(context, (_, { run }) =>
