@@ -1,6 +1,5 @@
 """Retries of runs, recorded values, new starts and cancellations, without a cluster."""
 
-import random
 import uuid
 from datetime import datetime
 
@@ -97,35 +96,3 @@ def test_a_capture_runs_the_handler_for_a_cancellation():
         assert job.cancel()
         enqueued.run()
     assert seen == [True, ("book", 0, 7)]
-
-
-@pytest.mark.parametrize("seed", range(8))
-def test_a_deploy_does_not_make_a_loop_start_over_before_its_last_record(seed):
-    app, lives, rng = App(), set(), random.Random(seed)
-
-    @app.task
-    def chat(task: Context, count: int):
-        lives.add(count)
-        while task.wait("say", "stop").name == "say":
-            count = task.run(f"ask-{count}", int, count + 1)
-            for _ in range(deployed):
-                task.run(f"audit-{deployed}", int)
-                if task.should_start_over:
-                    task.start_over(count)
-            task.run(f"new-{deployed}", lambda: "x" * 3_000)
-            if task.should_start_over:
-                task.sleep("replay", 1)
-                task.start_over(count)
-        return count
-
-    with capture(app) as enqueued:
-        job, deployed = chat.enqueue(0), 0
-        for _ in range(190):
-            job.signal("say")
-            if rng.randrange(20) == 0:
-                enqueued.run()
-                deployed = rng.randrange(9)
-        job.signal("stop")
-        enqueued.run()
-        assert job.result() == 190
-    assert len(lives) > 1

@@ -55,6 +55,9 @@ export interface Facts {
   trial?: { later: StepId[]; reason: string } | undefined;
 }
 
+/** The round after which the function was advised to start over. */
+export type LastRound = [number: number, first: StepId, last: StepId];
+
 /** The values that libraries write for themselves. */
 interface Details {
   ms?: number;
@@ -70,7 +73,7 @@ interface Details {
   steps?: StepId[];
   trial?: boolean;
   begun?: Note[];
-  long?: StepId;
+  long?: LastRound;
 }
 
 export class History {
@@ -91,8 +94,7 @@ export class History {
   endsWithTrial = false;
   /** Until then: the rank at which each step after the failure began. */
   readonly begun: Map<string, number> = new Map();
-  /** The step after which the function was advised to start over. */
-  longAfter: StepId | undefined;
+  lastRound: LastRound | undefined;
   /** The number of records that count for the limit. */
   length = 0;
   /** The step of each record. */
@@ -131,7 +133,7 @@ export class History {
     } else if (name === REVIVED) {
       this.revived.set(details.child ?? 0, record.child ?? 0);
     } else if (name === AGAIN) {
-      this.longAfter = details.long ?? this.longAfter;
+      this.lastRound = details.long ?? this.lastRound;
       for (const id of details.steps ?? []) this.#void(this.steps.get(keyOf(id)) ?? {}, details);
       for (const [of, step, at, rank] of details.begun ?? []) this.begun.set(keyOf([of, step, at]), rank);
     } else if (name === ORDER) {

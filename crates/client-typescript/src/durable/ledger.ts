@@ -1,13 +1,10 @@
 /** The endings that a function has seen, and the part of them that is not stored yet. */
 
 import { encode } from "../transport/json.js";
-import { AGAIN, type Note, ORDER, RANK } from "./history.js";
-import type { Recorder } from "./recorder.js";
-import { type Ending, keyOf, type NewRecord, type OpenStep, type StepFailure, type StepId } from "./step.js";
+import { AGAIN, type History, type Note, ORDER, RANK } from "./history.js";
+import { Length } from "./length.js";
+import type { Ending, NewRecord, OpenStep, StepFailure } from "./step.js";
 
-// Records and their size after which a function should start over.
-const RECORDS_ADVISED = 500;
-const BYTES_ADVISED = 1 << 20;
 // With the longest names, this many ids fit into a record.
 const IDS_MAX = 1_800;
 
@@ -32,41 +29,23 @@ export class Ledger {
   /** The rank of the last ending, if it had a recorded place. */
   lastRank: number | undefined;
   #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
-  #records = 0;
-  #bytes = 0;
-  #isAdvised = false;
+  readonly #length: Length = new Length();
   readonly #markers: NewRecord[] = [];
-
-  get isLong(): boolean {
-    return this.#records > RECORDS_ADVISED || this.#bytes > BYTES_ADVISED;
-  }
 
   get unstored(): SeenFailure[] {
     return [...this.failures.values()].filter(({ isStored }) => !isStored);
   }
 
-  /** Says yes only after the last record, and stores that, because a deploy can change the length before it. */
-  advisesStartOver({ history, newest }: Recorder): boolean {
-    const { steps } = this;
-    const last = steps.at(-1);
-    if (!last || !this.isLong) return false;
-    const isAhead = ([method, name, at]: StepId): boolean => last.scope.usesOf(method, name).count <= at;
-    if (this.#isAdvised || (history.longAfter && !isAhead(history.longAfter))) return true;
-    const indexOf = ([method, name]: StepId, at: number): number =>
-      history.steps.get(keyOf([method, name, at]))?.index ?? Infinity;
-    // No name has records ahead, and one has reached the newest step.
-    this.#isAdvised =
-      !steps.findLast(({ id, uses }) => indexOf(id, uses.count) < Infinity) &&
-      (newest < 0 || steps.some(({ id }) => indexOf(id, 0) <= newest && newest <= indexOf(id, id[2])));
-    if (this.#isAdvised)
-      this.#markers.push({ kind: "result", name: AGAIN, json: encode({ steps: [], long: last.id }) });
-    return this.#isAdvised;
+  /** Stores the first yes, because a deploy can change the length of the steps before it. */
+  advisesStartOver(history: History): boolean {
+    const long = this.#length.endRound(history, this.steps);
+    if (long) this.#markers.push({ kind: "result", name: AGAIN, json: encode({ steps: [], long }) });
+    return this.#length.isAdvised;
   }
 
   see(step: OpenStep, ending: Ending, turn: number, isConcurrent: boolean): void {
     const failure = this.addFailure(step, ending, turn);
-    this.#records += ending.records;
-    if (!this.isLong) this.#bytes += sizeOf(ending.value);
+    this.#length.add(step, ending);
     this.lastRank = ending.place && Math.floor(ending.place / RANK);
     if (this.lastRank !== undefined) this.rank = Math.max(this.rank, this.lastRank);
     else if (failure || (isConcurrent && !ending.thrown))
@@ -112,11 +91,4 @@ export function listRecords<T>(name: string, list: T[], toValue: (part: T[]) => 
 
 function partsOf<T>(list: T[], size: number): T[][] {
   return Array.from({ length: Math.ceil(list.length / size) }, (_, at) => list.slice(at * size, (at + 1) * size));
-}
-
-/** Returns about the size of a value as JSON. */
-function sizeOf(value: unknown): number {
-  if (typeof value !== "object" || value === null) return Buffer.byteLength(String(value)) + 2;
-  if (Array.isArray(value)) return value.reduce((sum: number, item) => sum + sizeOf(item), 2);
-  return Object.entries(value).reduce((sum, [name, item]) => sum + sizeOf(name) + sizeOf(item), 2);
 }

@@ -53,8 +53,6 @@ class OldCluster extends Halt {}
 export class Recorder {
   history: History = new History();
   hasWritten = false;
-  /** The index of the last step that earlier passes have recorded. */
-  newest = -1;
   /** The duration of the last read. */
   readMs = 0;
   #last: Promise<void> = Promise.resolve();
@@ -158,8 +156,6 @@ export class Recorder {
     const startedAt = performance.now();
     const list = await this.#send<Api["RecordList"]>({ method: "GET", path: this.#path("records"), expects: "now" });
     this.history = new History(list || undefined);
-    if (!this.hasWritten)
-      for (const { index = -1 } of this.history.steps.values()) this.newest = Math.max(this.newest, index);
     this.readMs = Math.min(performance.now() - startedAt, READ_MS_MAX);
   }
 

@@ -92,7 +92,7 @@ export class Attempt {
   }
 
   get shouldStartOver(): boolean {
-    return this.#pass?.ledger.advisesStartOver(this.#pass.recorder) ?? false;
+    return this.#pass?.ledger.advisesStartOver(this.#pass.recorder.history) ?? false;
   }
 
   pass(): Pass {

@@ -207,28 +207,6 @@ test("a job starts over with new keys and its unused signals", async () => {
   assert.deepEqual([await finish(), keys.size, values.size], [["a", "b"], 6, 2]);
 });
 
-test("a deploy does not make a loop start over before its last record", async () => {
-  for (const audits of ["06", "10"]) {
-    const lives = new Set();
-    let deployed;
-    const { job, captured, finish } = await start(async (task, _, [count = 0]) => {
-      lives.add(count);
-      while ((await task.wait(["say", "stop"])).name === "say") {
-        count = await task.run(`ask-${count}`, () => count + 1);
-        for (let at = 0; at < deployed; at++) await task.run("audit", () => 0);
-        if (task.shouldStartOver) return task.sleep("replay", "1d").then(() => task.startOver([count]));
-      }
-      return count;
-    });
-    for (deployed of audits) {
-      for (let at = 0; at < 95; at++) await job.signal("say");
-      await captured.run();
-    }
-    await job.signal("stop");
-    assert.deepEqual([await finish(), lives.size > 1], [190, true]);
-  }
-});
-
 test("a cancellation runs only its own handler", async () => {
   let seen;
   const onCancel = async (_, task) => (seen = await task.recordedRuns());

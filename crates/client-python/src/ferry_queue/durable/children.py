@@ -40,7 +40,7 @@ async def call(
     step.has_failed = bool(failed)
     last = max(outcomes, key=lambda it: it["index"], default=None)
     await replay.end(step, history.notes.get(step.id), unix_ms(last["at"]) if last else 0)
-    replay.length.add(1 + len(outcomes), sum(map(size_of, outcomes)))
+    replay.length.add(step.id, 1 + len(outcomes), sum(map(size_of, outcomes)))
     if failed:
         step.is_retryable = False
         step.is_revived = not any(

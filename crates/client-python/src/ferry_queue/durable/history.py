@@ -38,11 +38,18 @@ class Trial(NamedTuple):
     later: list[StepId]
 
 
+class LastRound(NamedTuple):
+    """The round after which the function was advised to start over."""
+
+    number: int
+    first: StepId
+    last: StepId
+
+
 class History:
     """Finds the records of each step in constant time. Each gets its `index` in the list."""
 
-    # The step after which the function was advised to start over.
-    long_after: StepId | None = None
+    last_round: LastRound | None = None
 
     def __init__(self) -> None:
         self.count = self.ranks = 0
@@ -134,7 +141,7 @@ class History:
                 self.trials.pop(StepId(*parts), None)
         elif name == AGAIN:
             if long := record["value"].get("long"):
-                self.long_after = StepId(*long)
+                self.last_round = LastRound(long[0], StepId(*long[1]), StepId(*long[2]))
             self.dropped.update(StepId(*it) for it in record["value"].get("dropped", ()))
             self.causes.update((StepId(*it[:3]), it[3]) for it in record["value"].get("begun", ()))
             steps = {StepId(*it) for it in record["value"]["steps"]}

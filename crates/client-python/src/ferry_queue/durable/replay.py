@@ -72,7 +72,7 @@ class Replay:
         self.scheduler = Scheduler(self.identities, coroutines, store.clock)
         self.lock = self.scheduler.lock
         self.writer = Writer(store, partial(refused, self.scheduler, attempt))
-        self.length = Length()
+        self.length = Length(self.history, self.identities.claimed)
         self.steps: list[Step] = []
         # The steps whose failure or note no effect has followed.
         self.unfollowed: dict[Step, None] = {}
@@ -96,7 +96,6 @@ class Replay:
         with self.lock, contextlib.suppress(Unwind):
             await self.read(Caller(self.lock, self.store, blocks))
             self._ranks = self.history.ranks
-            self.length.newest = max(self.history.first.values(), default=None)
 
     async def take(
         self,
@@ -255,12 +254,9 @@ class Replay:
 
     def advises_start_over(self) -> bool:
         """Records the first yes, because a deploy can change the length of the steps before it."""
-        history, asked, length = self.history, self.identities.claimed, self.length
-        is_due = length.is_long and history.long_after not in asked
-        if is_due and length.has_caught_up(self.steps, history, asked):
-            history.long_after = self.steps[-1].id
-            self._require(NewRecord.of("result", AGAIN, {"steps": [], "long": history.long_after}))
-        return length.is_long and history.long_after in asked
+        if last := self.length.end_round():
+            self._require(NewRecord.of("result", AGAIN, {"steps": [], "long": last}))
+        return self.length.is_advised
 
     def fail(self, step: Step, failure: Exception) -> Exception:
         """Returns the exception of a step, which the end of the pass can then recognize."""

@@ -47,13 +47,13 @@ async def run(replay: Replay, step: Step, work: Work) -> Any:
     # The function may have given up the run while its result was on its way.
     if record := history.failures.get(step.id):
         await replay.end(step, history.notes.get(step.id, record["order"]))
-        replay.length.add(1 + tries)
+        replay.length.add(step.id, 1 + tries)
         value = record["value"]
         step.is_retryable = value.get("retryable", True)
         raise replay.fail(step, RunFailed(step.id.name, value["type"], value["message"]))
     if record := history.results.get(step.id):
         await replay.end(step, record["order"])
-        replay.length.add(1 + tries, size_of(record))
+        replay.length.add(step.id, 1 + tries, size_of(record))
         return replay.load(partial(loaded, replay, work), record.get("value"))
     while True:
         if tries:
@@ -66,7 +66,7 @@ async def run(replay: Replay, step: Step, work: Work) -> Any:
             if error is None:
                 new, result, size = converted(replay, step, work, began, result)
                 await replay.end_with(step, new)
-                replay.length.add(tries, size)
+                replay.length.add(step.id, tries, size)
                 return result
             value = {"type": type(error).__name__, "message": message_of(error)}
             step.is_retryable = is_retryable(replay, error)
@@ -82,7 +82,7 @@ async def run(replay: Replay, step: Step, work: Work) -> Any:
     value |= {} if step.is_retryable else {"retryable": False}
     step.failure = record_of(step, "failure", value, began)
     await replay.end(step, None)
-    replay.length.add(tries)
+    replay.length.add(step.id, tries)
     raise replay.fail(step, failure) from error
 
 

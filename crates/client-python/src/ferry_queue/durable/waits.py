@@ -20,7 +20,7 @@ async def sleep(replay: Replay, step: Step, ms: int) -> None:
         await replay.write(step.caller, step.id.record("sleep", {"ms": ms}))
     end = await until_over(replay, step, lambda: history.begun.get(step.id), ms)
     await replay.end(step, history.notes.get(step.id), end)
-    replay.length.add(1)
+    replay.length.add(step.id, 1)
 
 
 async def until_over(
@@ -50,10 +50,10 @@ async def wait(replay: Replay, step: Step, names: Sequence[str], ms: int | None)
         await replay.end_with(step, step.id.record("decision", value))
     replay.unseen.discard(number)
     if number is None:
-        replay.length.add(2)
+        replay.length.add(step.id, 2)
         return None
     signal = replay.history.signals[number]
-    replay.length.add(3, size_of(signal))
+    replay.length.add(step.id, 3, size_of(signal))
     return Signal(signal["name"], signal.get("value"))
 
 

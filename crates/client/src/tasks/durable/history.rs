@@ -33,6 +33,10 @@ pub(super) struct StepId {
     pub(super) occurrence: u32,
 }
 
+/// The round after which the function was advised to start over: its number, and its first and last
+/// step.
+type LastRound = (usize, StepId, StepId);
+
 /// The position of an ending in the order in which the function sees them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Place {
@@ -60,7 +64,7 @@ pub(super) struct Details {
     occurrence: u32,
     steps: Vec<StepId>,
     trial: bool,
-    long: Option<StepId>,
+    long: Option<LastRound>,
     begun: Vec<(Method, String, u32, usize)>,
     pub(super) signal: Option<usize>,
     pub(super) message: String,
@@ -114,8 +118,7 @@ pub(super) struct History {
     /// The part of the limit of records that is in use.
     pub(super) used: usize,
     pub(super) now: Timestamp,
-    /// The step after which the function was advised to start over.
-    pub(super) long_after: Option<StepId>,
+    pub(super) last_round: Option<LastRound>,
     length: usize,
     ranks: usize,
     notes: usize,
@@ -192,7 +195,7 @@ impl History {
             (RecordKind::Result, ORDER) => return self.add_notes(&record),
             (RecordKind::Result, AGAIN) => {
                 let Details { steps, trial, begun, long, .. } = Details::of(&record);
-                self.long_after = long.or(self.long_after.take());
+                self.last_round = long.or(self.last_round.take());
                 for (method, name, occurrence, rank) in begun {
                     self.causes.insert(StepId { method, name, occurrence }, rank);
                 }

@@ -2,23 +2,19 @@
 
 use std::future::pending;
 
-use ferry_api::{RecordKind, RecordList, StartOver};
+use ferry_api::{RecordList, StartOver};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::decode;
-use super::history::{AGAIN, Details, History, Method, StepId, new_record};
+use super::history::{Details, History, Method};
 use super::pass::{Pass, check_outside_run};
 use super::scheduler::Scheduler;
 use crate::Error;
 use crate::tasks::errors::{Decision, invalid};
 use crate::tasks::steps::payload_of;
 use crate::tasks::{Context, TaskError};
-
-/// The size of the records beyond which a job should start over.
-const ADVISED_RECORDS_MAX: usize = 500;
-const ADVISED_BYTES_MAX: usize = 1 << 20;
 
 /// A run that a job has completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,53 +26,6 @@ pub struct RecordedRun {
     pub occurrence: u32,
     /// Its result.
     pub value: Value,
-}
-
-/// The steps that were handed over.
-#[derive(Debug, Default)]
-pub(super) struct Length {
-    pub(super) records: usize,
-    pub(super) bytes: usize,
-    /// The index of the last step that earlier passes have recorded.
-    pub(super) newest: Option<usize>,
-    last: Option<StepId>,
-    is_advised: bool,
-}
-
-impl Length {
-    pub(super) fn add(&mut self, id: StepId, history: &History) {
-        self.is_advised |= history.long_after.as_ref() == Some(&id);
-        self.last = Some(id);
-    }
-}
-
-impl Scheduler {
-    /// Says yes only after the last record, and stores that, because a deploy can change the length
-    /// before it.
-    fn advises_start_over(&mut self) -> bool {
-        let Length { records, bytes, is_advised, .. } = self.length;
-        let is_due = !is_advised && (records > ADVISED_RECORDS_MAX || bytes > ADVISED_BYTES_MAX);
-        if let Some(last) = self.length.last.as_ref().filter(|_| is_due && self.has_caught_up()) {
-            let value = json!({"steps": [], "long": [last.method, last.name, last.occurrence]});
-            self.store_first(vec![new_record(RecordKind::Result, AGAIN, Some(&value))]);
-            self.length.is_advised = true;
-        }
-        self.length.is_advised
-    }
-
-    /// Returns true if no name has records ahead, and one has reached the newest step.
-    fn has_caught_up(&self) -> bool {
-        let index = |(method, name): &(Method, String), occurrence| {
-            let id = StepId { method: *method, name: name.clone(), occurrence };
-            self.history.steps.get(&id).map_or(usize::MAX, |it| it.first_index)
-        };
-        let mut spans = self
-            .uses
-            .iter()
-            .map(|(it, uses)| index(it, 0)..=index(it, uses.count.saturating_sub(1)));
-        self.uses.iter().all(|(it, uses)| index(it, uses.count) == usize::MAX)
-            && self.length.newest.is_none_or(|newest| spans.any(|it| it.contains(&newest)))
-    }
 }
 
 impl<S> Context<S> {

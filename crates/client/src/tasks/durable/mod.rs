@@ -12,6 +12,7 @@ mod driver;
 mod errors;
 mod failures;
 mod history;
+mod length;
 mod lives;
 mod map;
 mod matching;

@@ -15,7 +15,7 @@ use super::blocking::Blocking;
 use super::driver::Alarm;
 use super::failures::Failures;
 use super::history::{History, Method, ORDER, Place, new_record, stored};
-use super::lives::Length;
+use super::length::Length;
 use super::map::Maps;
 use super::matching::Replaced;
 use super::pass::Pass;
@@ -148,9 +148,6 @@ impl Scheduler {
             Reply::Read(list, clock) => {
                 self.clock = Some(clock.after(self.clock));
                 self.history = History::new(list);
-                if !self.has_recorded {
-                    self.length.newest = self.history.steps.values().map(|it| it.first_index).max();
-                }
                 self.reassess(|it| {
                     matches!(it, Phase::Due | Phase::Waiting(_) | Phase::Decidable(..))
                 });

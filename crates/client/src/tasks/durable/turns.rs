@@ -62,10 +62,9 @@ impl Scheduler {
             Method::Call => 1 + records.len(),
         };
         let values = records.iter().filter_map(|it| it.value.as_deref());
-        self.length.records += count;
-        self.length.bytes +=
+        let bytes =
             count * RECORD_BASE_BYTES as usize + values.map(|it| it.get().len()).sum::<usize>();
-        self.length.add(step.id.clone(), &self.history);
+        self.length.add(&step.id, count, bytes, &self.history);
         let Some(mut failure) = failure else { return Ok(records) };
         failure.is_concurrent = step.has_overlapped || self.maps.contain(&step.id.name);
         Err(self.failures.add(*failure, self.turn, records))

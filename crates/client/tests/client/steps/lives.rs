@@ -99,31 +99,3 @@ async fn the_log_survives_a_wait() -> Outcome<()> {
     assert!(report.progress.is_some());
     Ok(())
 }
-
-#[tokio::test]
-async fn a_deploy_does_not_make_a_loop_start_over_before_its_last_record() -> Outcome<()> {
-    let test = Test::new(|job| async move {
-        let mut count: u32 = job.input().get().parse()?;
-        while job.wait::<()>(&["say", "stop"]).await?.name == "say" {
-            count += 1;
-            if !job.state().is_first_pass() {
-                job.uuid().await;
-            }
-            if job.should_start_over() {
-                job.sleep("replay", DAY).await;
-                return job.start_over(count).await;
-            }
-        }
-        Ok(format!("{} {count}", job.input()))
-    })
-    .await?;
-    for _ in 0..150 {
-        test.job.signal("say", ()).await?;
-    }
-    test.end().await;
-    for name in ["say", "say", "stop"] {
-        test.job.signal(name, ()).await?;
-    }
-    assert_eq!(test.end().await, "151 152");
-    Ok(())
-}

@@ -1,5 +1,6 @@
 //! Durable functions in a capture do what the plain functions would.
 
+mod advice;
 mod children;
 mod executors;
 mod failures;

@@ -1,0 +1,97 @@
+"""Laws for `should_start_over` while deploys change a loop."""
+
+import random
+
+import pytest
+
+from ferry_queue import App, Context
+from ferry_queue.durable import length
+from ferry_queue.testing import capture
+
+PARTS = ["run", "numbered", "call", "sleep", "clock", "inner"]
+PAGES, MESSAGES, ADVISED = 8, 70, 60
+
+
+class Chat:
+    """Loads pages, charges once, and then counts messages. `parts` are added to each round."""
+
+    def __init__(self, *parts):
+        self.app, self.parts, self.effects, self.lives = App(), parts, [], set()
+        self.child = self.app.task(name="child")(lambda: 0)
+
+        @self.app.task
+        def chat(task: Context, count: int):
+            self.lives.add(count)
+            task.now()
+            while count < PAGES:
+                count = self.round(task, "page", count)
+            if count == PAGES:
+                task.run("charge", lambda: self.effects.append("charge"))
+            while task.wait("say", "stop").name == "say":
+                count = self.round(task, "answer", count)
+            return count - PAGES
+
+        self.task = chat
+
+    def round(self, task, name, count):
+        task.run(name, lambda: self.effects.append(count))
+        for part in self.parts:
+            if part == "call":
+                task.call("child", self.child.step())
+            elif part == "sleep":
+                task.sleep("nap", 1)
+            elif part == "clock":
+                task.now()
+            else:
+                task.run(f"audit-{count}" if part == "numbered" else part, int)
+            if part == "inner":
+                self.ask(task, count + 1)
+        self.ask(task, count + 1)
+        return count + 1
+
+    def ask(self, task, count):
+        if task.should_start_over:
+            summary = task.run("summary", lambda: count)
+            task.wait("go")
+            task.start_over(summary)
+
+    def check(self, job):
+        assert job.result() == MESSAGES
+        assert self.effects == [*range(PAGES), "charge", *range(PAGES, PAGES + MESSAGES)]
+
+
+@pytest.mark.parametrize("seed", range(16))
+def test_deploys_lose_no_message_repeat_no_effect_and_only_delay_the_advice(seed, monkeypatch):
+    monkeypatch.setattr(length, "RECORDS_ADVISED", ADVISED)
+    chat, rng = Chat(), random.Random(seed)
+    with capture(chat.app) as enqueued:
+        job = chat.task.enqueue(0)
+        for at in range(MESSAGES):
+            job.signal("go")
+            job.signal("say")
+            if at < 20 and rng.randrange(4) == 0:
+                enqueued.run()
+                chat.parts = rng.sample(PARTS, rng.randrange(5))
+        job.signal("stop")
+        enqueued.run()
+        chat.check(job)
+    assert max(chat.lives) > PAGES + MESSAGES - ADVISED / 3
+
+
+@pytest.mark.parametrize("part", PARTS)
+@pytest.mark.parametrize("is_added", [False, True])
+def test_a_yes_outlasts_a_deploy_and_its_rollback(part, is_added, monkeypatch):
+    monkeypatch.setattr(length, "RECORDS_ADVISED", ADVISED)
+    old, new = (["base"], ["base", part])[:: 1 if is_added else -1]
+    chat = Chat(*old)
+    with capture(chat.app) as enqueued:
+        job = chat.task.enqueue(0)
+        for chat.parts, signals in [
+            (old, ["say"] * 15),
+            (new, ["say", "go"]),
+            (old, ["say", "go"] * (MESSAGES - 16) + ["stop"]),
+        ]:
+            for name in signals:
+                job.signal(name)
+            enqueued.run()
+        chat.check(job)
