@@ -4,11 +4,11 @@ import random
 
 import pytest
 
-from ferry_queue import App, Context
+from ferry_queue import App, Context, NonRetryableError, Snooze
 from ferry_queue.durable import length
 from ferry_queue.testing import capture
 
-PARTS = ["run", "numbered", "call", "sleep", "clock", "inner"]
+PARTS = ["run", "numbered", "call", "sleep", "clock"]
 PAGES, MESSAGES, ADVISED = 8, 70, 60
 
 
@@ -17,6 +17,8 @@ class Chat:
 
     def __init__(self, *parts):
         self.app, self.parts, self.effects, self.lives = App(), parts, [], set()
+        # The effect of a round in `outages` is interrupted by a deploy of other parts.
+        self.keys, self.outages = {}, {}
         self.child = self.app.task(name="child")(lambda: 0)
 
         @self.app.task
@@ -34,7 +36,9 @@ class Chat:
         self.task = chat
 
     def round(self, task, name, count):
-        task.run(name, lambda: self.effects.append(count))
+        if "clock" in self.parts:
+            task.now()
+        task.run(name, lambda: self.effect(count, task.run_key))
         for part in self.parts:
             if part == "call":
                 task.call("child", self.child.step())
@@ -49,6 +53,13 @@ class Chat:
         self.ask(task, count + 1)
         return count + 1
 
+    def effect(self, count, key):
+        assert self.keys.setdefault(count, key) == key
+        if count in self.outages:
+            self.parts = self.outages.pop(count)
+            raise Snooze(0)
+        self.effects.append(count)
+
     def ask(self, task, count):
         if task.should_start_over:
             summary = task.run("summary", lambda: count)
@@ -56,7 +67,7 @@ class Chat:
             task.start_over(summary)
 
     def check(self, job):
-        assert job.result() == MESSAGES
+        assert job.result(60) == MESSAGES
         assert self.effects == [*range(PAGES), "charge", *range(PAGES, PAGES + MESSAGES)]
 
 
@@ -71,11 +82,23 @@ def test_deploys_lose_no_message_repeat_no_effect_and_only_delay_the_advice(seed
             job.signal("say")
             if at < 20 and rng.randrange(4) == 0:
                 enqueued.run()
-                chat.parts = rng.sample(PARTS, rng.randrange(5))
+                chat.parts = rng.sample([*PARTS, "inner"], rng.randrange(5))
         job.signal("stop")
         enqueued.run()
         chat.check(job)
     assert max(chat.lives) > PAGES + MESSAGES - ADVISED / 3
+
+
+@pytest.mark.parametrize("at", [3, 7])
+def test_added_steps_do_not_change_the_key_of_an_interrupted_run(at, ferry_node, monkeypatch):
+    monkeypatch.setattr(length, "RECORDS_ADVISED", ADVISED)
+    chat = Chat()
+    chat.outages = {at: [f"added-{it}" for it in range(ADVISED // at)], at + 2: []}
+    ferry_node.serve(chat.app)
+    job = chat.task.enqueue(0)
+    for name in ["say"] * MESSAGES + ["go"] * 10 + ["stop"]:
+        job.signal(name)
+    chat.check(job)
 
 
 @pytest.mark.parametrize("part", PARTS)
@@ -95,3 +118,31 @@ def test_a_yes_outlasts_a_deploy_and_its_rollback(part, is_added, monkeypatch):
                 job.signal(name)
             enqueued.run()
         chat.check(job)
+
+
+@pytest.mark.parametrize("size", [2_000, 9_000, 100_000, 400_000])
+def test_the_advice_comes_before_the_limit_of_signals(size):
+    app = App()
+
+    @app.task
+    def listen(task: Context):
+        total = 0
+        while not task.should_start_over:
+            total += len(task.wait("say").value)
+        return total
+
+    with capture(app) as enqueued:
+        job = listen.enqueue()
+        for _ in range(900_000 // size):
+            job.signal("say", "x" * size)
+        enqueued.run()
+        assert job.result() > size
+
+
+def test_a_branch_of_a_map_gets_no_advice():
+    @App().task
+    def poll(task: Context):
+        task.map("shards", [1, 2], lambda _, shard: task.should_start_over)
+
+    with pytest.raises(NonRetryableError, match="outside of runs and maps"):
+        poll()

@@ -74,7 +74,7 @@ def test_a_job_starts_over_with_its_unused_signals_and_new_keys():
         for value in 1, 1, 2:
             job.signal("say", value, idempotency_key=str(value))
         enqueued.run()
-        assert (job.result(), len(keys)) == ([1, 2], 4)
+        assert (job.result(), len(keys)) == ([1, 2], 6)
     assert chat([]) == [0]
 
 

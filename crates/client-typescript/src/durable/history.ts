@@ -55,8 +55,8 @@ export interface Facts {
   trial?: { later: StepId[]; reason: string } | undefined;
 }
 
-/** The round after which the function was advised to start over. */
-export type LastRound = [number: number, first: StepId, last: StepId];
+/** The answer of a long job to `shouldStartOver`, with the last steps before it. */
+export type Notice = [question: number, steps: StepId[], answer: boolean];
 
 /** The values that libraries write for themselves. */
 interface Details {
@@ -73,7 +73,7 @@ interface Details {
   steps?: StepId[];
   trial?: boolean;
   begun?: Note[];
-  long?: LastRound;
+  long?: Notice;
 }
 
 export class History {
@@ -94,7 +94,7 @@ export class History {
   endsWithTrial = false;
   /** Until then: the rank at which each step after the failure began. */
   readonly begun: Map<string, number> = new Map();
-  lastRound: LastRound | undefined;
+  notice: Notice = [0, [], false];
   /** The number of records that count for the limit. */
   length = 0;
   /** The step of each record. */
@@ -133,7 +133,7 @@ export class History {
     } else if (name === REVIVED) {
       this.revived.set(details.child ?? 0, record.child ?? 0);
     } else if (name === AGAIN) {
-      this.lastRound = details.long ?? this.lastRound;
+      this.notice = details.long ?? this.notice;
       for (const id of details.steps ?? []) this.#void(this.steps.get(keyOf(id)) ?? {}, details);
       for (const [of, step, at, rank] of details.begun ?? []) this.begun.set(keyOf([of, step, at]), rank);
     } else if (name === ORDER) {

@@ -36,9 +36,8 @@ export class Ledger {
     return [...this.failures.values()].filter(({ isStored }) => !isStored);
   }
 
-  /** Stores the first yes, because a deploy can change the length of the steps before it. */
   advisesStartOver(history: History): boolean {
-    const long = this.#length.endRound(history, this.steps);
+    const long = this.#length.ask(history, this.steps);
     if (long) this.#markers.push({ kind: "result", name: AGAIN, json: encode({ steps: [], long }) });
     return this.#length.isAdvised;
   }

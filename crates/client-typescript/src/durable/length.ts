@@ -1,76 +1,66 @@
 /** Advises a function to start over. The steps between two of its questions are a round. */
 
-import type { History, LastRound } from "./history.js";
+import type { History, Notice } from "./history.js";
 import { type Ending, keyOf, type OpenStep } from "./step.js";
 
 // Records and their size after which a function should start over.
 const RECORDS_ADVISED = 500;
 const BYTES_ADVISED = 1 << 20;
-
-interface Round {
-  /** The totals of the earlier rounds. */
-  recordsBefore: number;
-  bytesBefore: number;
-  /** The lowest index of its records. */
-  oldest: number;
-  marks: LastRound;
-}
+// Each byte of a signal counts this many times, because signals have a lower limit.
+const SIGNAL_WEIGHT = 8;
+const NOTICE_STEPS_MAX = 8;
 
 export class Length {
   isAdvised = false;
-  readonly #rounds: Round[] = [];
-  /** The steps that were handed over since the last question. */
-  readonly #ended: { step: OpenStep; records: number; bytes: number }[] = [];
-  #records = 0;
-  #bytes = 0;
-  /** The number of those ends of the recorded last round that were handed over. */
-  #endsSeen = 0;
+  #hasNotice = false;
+  /** Each with the lowest index of its records. */
+  readonly #rounds: { oldest: number; records: number; bytes: number }[] = [];
+  /** The steps of the current round, and their size. */
+  readonly #ended: OpenStep[] = [];
+  #size = { records: 0, bytes: 0 };
+  #questions = 0;
+  /** The number of those steps of the recorded notice that were handed over. */
+  #seen = 0;
   readonly #asked: Set<string> = new Set();
   /** The recorded steps, up to the newest one that the function has not asked for. */
   #ahead: { key: string; index: number }[] | undefined;
 
   add(step: OpenStep, { records, value }: Ending): void {
-    this.#ended.push({ step, records, bytes: sizeOf(value) });
+    this.#ended.push(step);
+    this.#size.records += records;
+    this.#size.bytes += sizeOf(value) * (step.id[0] === "wait" ? SIGNAL_WEIGHT : 1);
   }
 
-  /** Updates `isAdvised`. Returns the round if it must be recorded as the last. */
-  endRound(history: History, begun: readonly OpenStep[]): LastRound | undefined {
-    this.#addRound(history);
-    // A deploy can change any one of the three marks.
-    this.isAdvised ||= this.#endsSeen + Number(this.#rounds.length === history.lastRound?.[0]) >= 2;
-    if (this.isAdvised || !this.#isDue(history, begun)) return undefined;
-    this.isAdvised = true;
-    return this.#rounds.at(-1)?.marks;
+  /** Ends a round, and updates `isAdvised`. Returns a notice that must be recorded. */
+  ask(history: History, begun: readonly OpenStep[]): Notice | undefined {
+    const steps = this.#ended.splice(0);
+    this.#questions += 1;
+    if (this.isAdvised || steps.length === 0) return undefined;
+    const oldest = Math.min(...steps.map(({ key }) => history.steps.get(key)?.index ?? Infinity));
+    this.#rounds.push({ oldest, ...this.#size });
+    this.#size = { records: 0, bytes: 0 };
+    const isMet = this.#meetsNotice(history.notice, steps);
+    const isNew = !isMet && this.#isLong(history, begun);
+    this.isAdvised = isMet ? history.notice[2] : isNew && this.#hasNotice;
+    this.#hasNotice = isMet || isNew;
+    return isNew ? [this.#questions, steps.slice(-NOTICE_STEPS_MAX).map(({ id }) => id), this.isAdvised] : undefined;
   }
 
-  #addRound({ steps, lastRound }: History): void {
-    const [first, last] = [this.#ended[0], this.#ended.at(-1)];
-    if (!first || !last) return;
-    const marks: LastRound = [this.#rounds.length + 1, first.step.id, last.step.id];
-    const round = { recordsBefore: this.#records, bytesBefore: this.#bytes, oldest: Infinity, marks };
-    const ends = lastRound ? [keyOf(lastRound[1]), keyOf(lastRound[2])] : [];
-    for (const { step, records, bytes } of this.#ended.splice(0)) {
-      round.oldest = Math.min(round.oldest, steps.get(step.key)?.index ?? Infinity);
-      this.#records += records;
-      this.#bytes += bytes;
-      this.#endsSeen += ends.filter((key) => key === step.key).length;
-    }
-    this.#rounds.push(round);
+  #meetsNotice([question, noted]: Notice, steps: OpenStep[]): boolean {
+    const shared = noted.map(keyOf).filter((key) => steps.some((it) => it.key === key)).length;
+    this.#seen += shared;
+    return shared > 0 && (question === this.#questions || this.#seen === noted.length);
   }
 
   /** Counts only the rounds after all records that the function may still need. */
-  #isDue({ steps }: History, begun: readonly OpenStep[]): boolean {
-    if (!this.#rounds[0] || !this.#isLongSince(this.#rounds[0])) return false;
+  #isLong({ steps }: History, begun: readonly OpenStep[]): boolean {
     for (const { key } of begun.slice(this.#asked.size)) this.#asked.add(key);
     this.#ahead ??= Array.from(steps, ([key, { index = -1 }]) => ({ key, index })).sort((a, b) => a.index - b.index);
     this.#ahead.length = this.#ahead.findLastIndex(({ key }) => !this.#asked.has(key)) + 1;
     const needed = this.#ahead.at(-1)?.index ?? -1;
-    const stop = this.#rounds.findLast((it) => it.oldest < needed || this.#isLongSince(it));
-    return stop !== undefined && stop.oldest > needed;
-  }
-
-  #isLongSince({ recordsBefore, bytesBefore }: Round): boolean {
-    return this.#records - recordsBefore > RECORDS_ADVISED || this.#bytes - bytesBefore > BYTES_ADVISED;
+    const newer = this.#rounds.slice(this.#rounds.findLastIndex(({ oldest }) => oldest < needed) + 1);
+    const total = (of: "records" | "bytes"): number => newer.reduce((sum, it) => sum + it[of], 0);
+    return total("records") > RECORDS_ADVISED || total("bytes") > BYTES_ADVISED;
   }
 }
 

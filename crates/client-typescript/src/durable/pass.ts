@@ -72,6 +72,14 @@ export class Pass implements Owner {
     return scope?.path.includes(own) ? scope : own;
   }
 
+  /** Answers a question whose place among the steps is the same in each pass. */
+  advisesStartOver(): boolean {
+    const { scope, run } = current.getStore() ?? {};
+    if (scope?.path.includes(this.root) && (run || scope.fork))
+      throw new NonRetryableError("ask shouldStartOver outside of runs and maps");
+    return this.ledger.advisesStartOver(this.recorder.history);
+  }
+
   factsOf({ key }: OpenStep): Readonly<Facts> {
     return this.recorder.history.steps.get(key) ?? NO_FACTS;
   }

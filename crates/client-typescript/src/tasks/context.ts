@@ -87,7 +87,7 @@ export interface TaskContext extends DurableContext {
   readonly uuid: () => Promise<string>;
   /** Runs the job again with a new input and without records. It keeps its id, its unique key and its unused signals. */
   readonly startOver: (input?: unknown) => Promise<never>;
-  /** True once the steps so far have more than 500 records or 1 MiB. */
+  /** True when a loop has so many records that it should call `startOver`. */
   readonly shouldStartOver: boolean;
 }
 

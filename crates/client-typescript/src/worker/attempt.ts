@@ -92,7 +92,7 @@ export class Attempt {
   }
 
   get shouldStartOver(): boolean {
-    return this.#pass?.ledger.advisesStartOver(this.#pass.recorder.history) ?? false;
+    return this.#ferry !== undefined && this.pass().advisesStartOver();
   }
 
   pass(): Pass {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { start } from "./captured.js";
+import { resultOf, start } from "./captured.js";
 
 const [PAGES, MESSAGES] = [4, 24];
 const PARTS = {
@@ -58,6 +58,7 @@ for (const [name, part] of Object.entries(PARTS))
         [old, "go say"],
         [next, rest(1)],
       ]);
+      if (name === "question") continue;
       // The job has its yes, and waits for "go".
       await check([
         [old, "say say say say"],
@@ -66,3 +67,17 @@ for (const [name, part] of Object.entries(PARTS))
       ]);
     }
   });
+
+test("the advice comes before the limit of signals", async () => {
+  const { job, finish } = await start(async (task) => {
+    while (!task.shouldStartOver) await task.wait("say");
+    return "advised";
+  });
+  for (let at = 0; at < 9; at++) await job.signal("say", "x".repeat(100_000));
+  assert.equal(await finish(), "advised");
+});
+
+test("a branch of a map gets no advice", async () => {
+  const poll = (task) => task.map("shards", [1], () => task.shouldStartOver);
+  await assert.rejects(resultOf(poll), /outside of runs and maps/);
+});

@@ -204,7 +204,7 @@ test("a job starts over with new keys and its unused signals", async () => {
     return seen.length < 2 ? task.startOver(seen) : seen;
   });
   for (const value of "aab") await job.signal("go", value, { idempotencyKey: value });
-  assert.deepEqual([await finish(), keys.size, values.size], [["a", "b"], 6, 2]);
+  assert.deepEqual([await finish(), keys.size, values.size], [["a", "b"], 8, 2]);
 });
 
 test("a cancellation runs only its own handler", async () => {

@@ -90,6 +90,19 @@ describe("recovery", { concurrency: true }, () => {
     assert.deepEqual(await job.result(), [2, 1]);
   });
 
+  test("an added step does not make a job start over before the retry of a run", async (context) => {
+    const work = flaky();
+    const { job } = await start(context, async (first, task) => {
+      for (let count = first ?? 0; count < 3; count++) {
+        await task.uuid();
+        if (task.attempt > 1) await task.run("added", () => "x".repeat(400_000));
+        if (task.shouldStartOver) return task.startOver(count + 1);
+      }
+      return task.run("charge", work);
+    });
+    assert.deepEqual(await job.result(), [2, 1]);
+  });
+
   test("a compensated failure is final until a retry from its step", async (context) => {
     const work = flaky();
     const { job } = await start(context, (_, { run }) =>

@@ -38,18 +38,18 @@ class Trial(NamedTuple):
     later: list[StepId]
 
 
-class LastRound(NamedTuple):
-    """The round after which the function was advised to start over."""
+class Notice(NamedTuple):
+    """The answer of a long job to `should_start_over`, with the last steps before it."""
 
-    number: int
-    first: StepId
-    last: StepId
+    question: int
+    steps: Sequence[StepId]
+    answer: bool
 
 
 class History:
     """Finds the records of each step in constant time. Each gets its `index` in the list."""
 
-    last_round: LastRound | None = None
+    notice = Notice(0, (), False)
 
     def __init__(self) -> None:
         self.count = self.ranks = 0
@@ -141,7 +141,7 @@ class History:
                 self.trials.pop(StepId(*parts), None)
         elif name == AGAIN:
             if long := record["value"].get("long"):
-                self.last_round = LastRound(long[0], StepId(*long[1]), StepId(*long[2]))
+                self.notice = Notice(long[0], [StepId(*it) for it in long[1]], long[2])
             self.dropped.update(StepId(*it) for it in record["value"].get("dropped", ()))
             self.causes.update((StepId(*it[:3]), it[3]) for it in record["value"].get("begun", ()))
             steps = {StepId(*it) for it in record["value"]["steps"]}

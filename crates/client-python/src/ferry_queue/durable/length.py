@@ -4,83 +4,83 @@ from __future__ import annotations
 
 import math
 from collections.abc import Container
-from dataclasses import dataclass
+from itertools import takewhile
+from typing import NamedTuple
 
-from ferry_queue.durable.history import History, LastRound
+from ferry_queue.durable.history import History, Notice
 from ferry_queue.durable.records import StepId
 
 # A job should start over when its steps have more records or bytes.
 RECORDS_ADVISED = 500
 BYTES_ADVISED = 1 << 20
+# Each byte of a signal counts this many times, because signals have a lower limit.
+SIGNAL_WEIGHT = 8
+NOTICE_STEPS_MAX = 8
 
 
-@dataclass
-class Round:
-    """The steps that were handed over between two questions."""
+class Round(NamedTuple):
+    """The lowest index of a round's records, and the size of its steps."""
 
-    first: StepId
-    last: StepId
-    # The totals of the earlier rounds.
-    records_before: int
-    bytes_before: int
-    # The lowest index of its records.
-    oldest: float = math.inf
+    oldest: float
+    records: int
+    size: int
 
 
 class Length:
-    """The records of the steps that were handed over."""
+    """The steps that were handed over."""
 
-    is_advised = _is_in_round = False
+    is_advised = _has_notice = False
+    # The size of the current round.
     _records = _bytes = 0
-    # The number of those ends of the recorded last round that were handed over.
-    _ends_seen = 0
+    # Numbers of questions, and of those steps of the recorded notice that were handed over.
+    _questions = _seen = 0
     # The recorded steps, up to the newest one that the function has not asked for.
     _ahead: list[StepId] | None = None
 
     def __init__(self, history: History, asked: Container[StepId]) -> None:
         self._history = history
         self._asked = asked
+        self._ended: list[StepId] = []
         self._rounds: list[Round] = []
 
     def add(self, step: StepId, records: int, size: int = 0) -> None:
         """Counts the records of a step, and the bytes of their values."""
-        if not self._is_in_round:
-            self._rounds.append(Round(step, step, self._records, self._bytes))
-        self._is_in_round, current = True, self._rounds[-1]
-        current.last = step
-        current.oldest = min(current.oldest, self._history.first.get(step, math.inf))
+        self._ended.append(step)
         self._records += records
-        self._bytes += size
-        if recorded := self._history.last_round:
-            self._ends_seen += (step == recorded.first) + (step == recorded.last)
+        self._bytes += size * SIGNAL_WEIGHT if step.method == "wait" else size
 
-    def end_round(self) -> LastRound | None:
-        """Updates `is_advised`. Returns the round if it must be recorded as the last."""
-        self._is_in_round, number = False, len(self._rounds)
-        if recorded := self._history.last_round:
-            # A deploy can change any one of the three marks.
-            self.is_advised |= self._ends_seen + (number == recorded.number) >= 2
-        if self.is_advised or not self._is_due():
+    def ask(self) -> Notice | None:
+        """Ends a round, and updates `is_advised`. Returns a notice that must be recorded."""
+        steps, self._ended = self._ended, []
+        self._questions += 1
+        if self.is_advised or not steps:
             return None
-        self.is_advised = True
-        return LastRound(number, self._rounds[-1].first, self._rounds[-1].last)
+        oldest = min(self._history.first.get(it, math.inf) for it in steps)
+        self._rounds.append(Round(oldest, self._records, self._bytes))
+        self._records = self._bytes = 0
+        if self._meets_notice(steps):
+            self._has_notice, self.is_advised = True, self._history.notice.answer
+        elif self._is_long():
+            self._has_notice, self.is_advised = True, self._has_notice
+            return Notice(self._questions, steps[-NOTICE_STEPS_MAX:], self.is_advised)
+        else:
+            self._has_notice = False
+        return None
 
-    def _is_due(self) -> bool:
+    def _meets_notice(self, steps: list[StepId]) -> bool:
+        question, noted, _ = self._history.notice
+        self._seen += (shared := sum(it in noted for it in steps))
+        return shared > 0 and (question == self._questions or self._seen == len(noted))
+
+    def _is_long(self) -> bool:
         """Counts only the rounds after all records that the function may still need."""
-        if not self._rounds or not self._is_long_since(self._rounds[0]):
-            return False
         if self._ahead is None:
             self._ahead = list(self._history.first)
         while self._ahead and self._ahead[-1] in self._asked:
             self._ahead.pop()
         needed = self._history.first[self._ahead[-1]] if self._ahead else -1
-        stops = (
-            it for it in reversed(self._rounds) if it.oldest < needed or self._is_long_since(it)
-        )
-        return next(stops).oldest > needed
-
-    def _is_long_since(self, start: Round) -> bool:
+        newer = list(takewhile(lambda it: it.oldest > needed, reversed(self._rounds)))
         return (
-            self._records - start.records_before > RECORDS_ADVISED
-            or self._bytes - start.bytes_before > BYTES_ADVISED
+            sum(it.records for it in newer) > RECORDS_ADVISED
+            or sum(it.size for it in newer) > BYTES_ADVISED
         )

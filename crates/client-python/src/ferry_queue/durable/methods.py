@@ -58,11 +58,12 @@ class DurableSteps:
 
     @property
     def should_start_over(self) -> bool:
-        """True once the steps so far have more than 500 records or 1 MiB. See `start_over`."""
-        if self._invocation is None or (replay := self._invocation._replay) is None:
+        """True when a loop has so many records that it should call `start_over`."""
+        if self._invocation is None or self._invocation._has_ended:
             return False
+        replay, scope = self._place()
         with replay.lock:
-            return replay.advises_start_over()
+            return replay.advises_start_over(scope)
 
     def options(self, *, retry: Retry | None = None, returns: Any = None) -> Self:
         """Returns this context with options for the runs that are taken through the copy.

@@ -252,10 +252,12 @@ class Replay:
         if self.finisher:
             self.finisher.wake()
 
-    def advises_start_over(self) -> bool:
-        """Records the first yes, because a deploy can change the length of the steps before it."""
-        if last := self.length.end_round():
-            self._require(NewRecord.of("result", AGAIN, {"steps": [], "long": last}))
+    def advises_start_over(self, scope: Scope) -> bool:
+        """Answers a question whose place among the steps is the same in each pass."""
+        if scope.path or self.current_run:
+            raise NonRetryableError("ask should_start_over outside of runs and maps")
+        if notice := self.length.ask():
+            self._require(NewRecord.of("result", AGAIN, {"steps": [], "long": notice}))
         return self.length.is_advised
 
     def fail(self, step: Step, failure: Exception) -> Exception:

@@ -33,9 +33,8 @@ pub(super) struct StepId {
     pub(super) occurrence: u32,
 }
 
-/// The round after which the function was advised to start over: its number, and its first and last
-/// step.
-type LastRound = (usize, StepId, StepId);
+/// A `should_start_over` of a long job: its number, the last steps before it, and the answer.
+type Notice = (usize, Vec<StepId>, bool);
 
 /// The position of an ending in the order in which the function sees them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +63,7 @@ pub(super) struct Details {
     occurrence: u32,
     steps: Vec<StepId>,
     trial: bool,
-    long: Option<LastRound>,
+    long: Option<Notice>,
     begun: Vec<(Method, String, u32, usize)>,
     pub(super) signal: Option<usize>,
     pub(super) message: String,
@@ -118,7 +117,7 @@ pub(super) struct History {
     /// The part of the limit of records that is in use.
     pub(super) used: usize,
     pub(super) now: Timestamp,
-    pub(super) last_round: Option<LastRound>,
+    pub(super) notice: Option<Notice>,
     length: usize,
     ranks: usize,
     notes: usize,
@@ -195,7 +194,7 @@ impl History {
             (RecordKind::Result, ORDER) => return self.add_notes(&record),
             (RecordKind::Result, AGAIN) => {
                 let Details { steps, trial, begun, long, .. } = Details::of(&record);
-                self.last_round = long.or(self.last_round.take());
+                self.notice = long.or(self.notice.take());
                 for (method, name, occurrence, rank) in begun {
                     self.causes.insert(StepId { method, name, occurrence }, rank);
                 }

@@ -45,8 +45,15 @@ impl<S> Context<S> {
         pending().await
     }
 
-    /// Returns true once the steps that have ended so far have more than 500 records or 1 MiB.
+    /// Returns true when a loop has so many records that it should call `start_over`. Inside a run
+    /// or a branch of a map, it makes the job dead.
     pub fn should_start_over(&self) -> bool {
+        if check_outside_run("").is_err() || !self.prefixed("").is_empty() {
+            let error =
+                TaskError::non_retryable("ask `should_start_over` outside of runs and maps");
+            self.pass().change(|it| _ = it.halt.get_or_insert(error));
+            return false;
+        }
         self.pass().change(Scheduler::advises_start_over)
     }
 

@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
-use ferry_types::limits::RECORD_BASE_BYTES;
-
 use super::errors::Mark;
 use super::failures::Failure;
 use super::history::{Method, Place, Record, Tie};
@@ -62,9 +60,7 @@ impl Scheduler {
             Method::Call => 1 + records.len(),
         };
         let values = records.iter().filter_map(|it| it.value.as_deref());
-        let bytes =
-            count * RECORD_BASE_BYTES as usize + values.map(|it| it.get().len()).sum::<usize>();
-        self.length.add(&step.id, count, bytes, &self.history);
+        self.length.add(step.id.clone(), count, values.map(|it| it.get().len()).sum());
         let Some(mut failure) = failure else { return Ok(records) };
         failure.is_concurrent = step.has_overlapped || self.maps.contain(&step.id.name);
         Err(self.failures.add(*failure, self.turn, records))

@@ -1,4 +1,4 @@
-//! A law for `should_start_over` while deploys change a loop.
+//! Laws for `should_start_over` while deploys change a loop.
 
 use std::sync::Mutex;
 
@@ -63,7 +63,8 @@ async fn deploys_lose_no_message_repeat_no_effect_and_only_delay_the_advice() ->
     for (old, new) in changes {
         let before_yes = [(old, "go say"), (new, &rest(1))];
         let after_yes = [(old, "say say say"), (new, "say go"), (old, &rest(4))];
-        for deploys in [&before_yes[..], &after_yes] {
+        let plans = if [old, new].contains(&"question") { 1 } else { 2 };
+        for deploys in [&before_yes[..], &after_yes].into_iter().take(plans) {
             let test = Test::new(chat).await?;
             for (part, signals) in deploys {
                 *PART.lock().expect("no test has failed") = part;
@@ -73,8 +74,35 @@ async fn deploys_lose_no_message_repeat_no_effect_and_only_delay_the_advice() ->
                 test.end().await;
             }
             assert_eq!(test.effects(), "1 2 charge 3 4 5 6 7 8 9 10 11 12 13 14", "{deploys:?}");
-            assert!(test.end().await.parse::<u32>()? < 4, "{deploys:?}");
+            assert!(test.end().await.parse::<u32>()? < 5, "{deploys:?}");
         }
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_advice_comes_before_the_limit_of_signals() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        while !job.should_start_over() {
+            job.wait::<String>(&["say"]).await?;
+        }
+        Ok("advised".into())
+    })
+    .await?;
+    for _ in 0..9 {
+        test.job.signal("say", "x".repeat(100_000)).await?;
+    }
+    assert_eq!(test.end().await, "advised");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_branch_of_a_map_gets_no_advice() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        let ask = |branch: Steps, _| async move { Outcome::Ok(branch.should_start_over()) };
+        Ok(format!("{:?}", job.map("shards", [1], ask).await?))
+    })
+    .await?;
+    assert!(test.end().await.contains("outside of runs and maps"));
     Ok(())
 }

@@ -60,7 +60,7 @@ async fn the_clock_ids_and_the_advice_to_start_over_are_the_same_in_each_pass() 
         Ok(seen.len().to_string())
     })
     .await?;
-    assert_eq!(test.end().await, "501");
+    assert_eq!(test.end().await, "502");
     Ok(())
 }
 
