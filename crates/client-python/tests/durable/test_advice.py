@@ -1,6 +1,7 @@
 """Laws for `should_start_over` while deploys change a loop."""
 
 import random
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -139,10 +140,46 @@ def test_the_advice_comes_before_the_limit_of_signals(size):
         assert job.result() > size
 
 
-def test_a_branch_of_a_map_gets_no_advice():
+@pytest.mark.parametrize("place", ["map", "run", "thread"])
+def test_only_the_function_itself_gets_advice(place):
     @App().task
     def poll(task: Context):
-        task.map("shards", [1, 2], lambda _, shard: task.should_start_over)
+        def ask(*_):
+            return task.should_start_over
 
-    with pytest.raises(NonRetryableError, match="outside of runs and maps"):
+        if place == "map":
+            task.map("shards", [1, 2], ask)
+        elif place == "run":
+            task.run("ask", ask)
+        else:
+            with ThreadPoolExecutor() as pool:
+                pool.submit(ask).result()
+
+    with pytest.raises(NonRetryableError, match="outside of runs, maps and threads"):
         poll()
+
+
+@pytest.mark.parametrize("new_size", range(1, 9))
+def test_another_length_of_a_life_counts_each_message_or_stops(new_size):
+    app, size = App(), 8
+
+    @app.task
+    def listen(task: Context, count: int):
+        for at in range(size):
+            if task.wait("say", "stop").name == "stop":
+                return count + at
+        task.start_over(count + size)
+
+    with capture(app) as enqueued:
+        job = listen.enqueue(0)
+        for _ in range(5):
+            job.signal("say")
+        enqueued.run()
+        size = new_size
+        job.signal("stop")
+        if size < 5:
+            with pytest.raises(NonRetryableError, match="would drop a signal"):
+                enqueued.run()
+        else:
+            enqueued.run()
+            assert job.result() == 5

@@ -96,3 +96,31 @@ def test_a_capture_runs_the_handler_for_a_cancellation():
         assert job.cancel()
         enqueued.run()
     assert seen == [True, ("book", 0, 7)]
+
+
+def test_added_clocks_and_ids_with_names_change_no_others():
+    seen = []
+
+    @App().task
+    def stamp(task: Context):
+        if seen:
+            task.uuid("trace")
+            task.now("trace")
+        seen.append((task.uuid(), task.now()))
+        task.sleep("replay", 1)
+
+    stamp()
+    assert seen[0] == seen[1]
+
+
+def test_a_step_after_start_over_is_refused():
+    @App().task
+    def agent(task: Context, is_first: bool):
+        try:
+            if is_first:
+                task.start_over(False)
+        finally:
+            task.run("destroy", int)
+
+    with pytest.raises(NonRetryableError, match="destroy cannot begin after start_over"):
+        agent(True)

@@ -255,7 +255,12 @@ export class Pass implements Owner {
   }
 
   #releaseWith(payload: string): Outcome {
-    const { signals } = this.recorder.history;
+    const { signals, steps } = this.recorder.history;
+    for (const { id, name, uses } of this.ledger.steps.filter(({ id }) => id[0] === "wait" && id[2] === 0)) {
+      const decision = (at: number): Facts["ended"] => steps.get(keyOf(["wait", name, at]))?.ended;
+      for (let at = uses.count; decision(at); at++)
+        if (detailsOf(decision(at) ?? {}).signal !== undefined) throw droppedSignal(id);
+    }
     const taken = new Set(this.recorder.history.taken);
     // The function has not seen the decisions of its open waits.
     for (const step of this.scheduler.open)
@@ -317,6 +322,11 @@ export class Pass implements Owner {
     if (run && this.scheduler.running.has(run))
       throw new TypeError(`${id ? titleOf(id) : "startOver"} cannot begin inside ${titleOf(run.id)}`);
   }
+}
+
+function droppedSignal(id: StepId): Halt {
+  const reason = `startOver would drop a signal that ${titleOf(id)} has taken later`;
+  return new Halt(new NonRetryableError(`${reason}: undo the change that makes it come earlier`));
 }
 
 function sharedName(id: StepId, reason: string): Halt {

@@ -82,9 +82,9 @@ export interface TaskContext extends DurableContext {
     options?: MapOptions<Item>,
   ) => Promise<Awaited<Result>[]>;
   /** Records the time. */
-  readonly now: () => Promise<Date>;
+  readonly now: (name?: string) => Promise<Date>;
   /** Records a random UUID. */
-  readonly uuid: () => Promise<string>;
+  readonly uuid: (name?: string) => Promise<string>;
   /** Runs the job again with a new input and without records. It keeps its id, its unique key and its unused signals. */
   readonly startOver: (input?: unknown) => Promise<never>;
   /** True when a loop has so many records that it should call `startOver`. */

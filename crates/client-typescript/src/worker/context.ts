@@ -79,11 +79,11 @@ export class AttemptContext implements TaskContext {
   }
 
   get now(): TaskContext["now"] {
-    return async () => new Date(await this.run("now()", () => new Date()));
+    return async (name = "") => new Date(await this.run(`now(${name})`, () => new Date()));
   }
 
   get uuid(): TaskContext["uuid"] {
-    return () => this.run("uuid()", freshUuid);
+    return (name = "") => this.run(`uuid(${name})`, freshUuid);
   }
 
   get startOver(): TaskContext["startOver"] {

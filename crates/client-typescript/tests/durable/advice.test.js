@@ -81,3 +81,16 @@ test("a branch of a map gets no advice", async () => {
   const poll = (task) => task.map("shards", [1], () => task.shouldStartOver);
   await assert.rejects(resultOf(poll), /outside of runs and maps/);
 });
+
+test("a deploy that shortens a life cannot drop signals", async () => {
+  let size = 5;
+  const { job, captured } = await start(async (task) => {
+    for (let at = 0; at < size; at++) await task.wait("say");
+    await task.startOver();
+  });
+  for (let at = 0; at < 3; at++) await job.signal("say");
+  await captured.run();
+  size = 2;
+  await job.signal("say");
+  await assert.rejects(captured.run(), /would drop a signal/);
+});

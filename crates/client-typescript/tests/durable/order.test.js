@@ -219,3 +219,13 @@ test("a cancellation runs only its own handler", async () => {
   await captured.run();
   assert.deepEqual(seen, [{ name: "a", occurrence: 0, value: 1 }]);
 });
+
+test("added clocks and ids with names change no others", async () => {
+  const seen = [];
+  await resultOf(async ({ now, sleep, uuid }) => {
+    if (seen.length > 0) await Promise.all([uuid("trace"), now("trace")]);
+    seen.push([await uuid(), await now()]);
+    await sleep("replay", "1d");
+  });
+  assert.deepEqual(seen[1], seen[0]);
+});

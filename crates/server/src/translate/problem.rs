@@ -78,7 +78,7 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
         }
         Rejection::RecordsFull(full) => {
             let problem =
-                with(Code::PreconditionFailed, "store smaller values, or continue in a new task");
+                with(Code::PreconditionFailed, "store smaller values, or start over earlier");
             Problem { task: Some(TaskId::new(full.task)), ..problem }
         }
         Rejection::TaskBusy(busy) => {

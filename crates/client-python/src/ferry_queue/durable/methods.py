@@ -21,7 +21,7 @@ from ferry_queue.durable.maps import Map
 from ferry_queue.durable.records import Signal, unix_ms
 from ferry_queue.durable.replay import Method, Replay, running
 from ferry_queue.durable.results import converter_for, converter_of
-from ferry_queue.durable.step import Scope, Unwind, current_scope
+from ferry_queue.durable.step import Scope, current_scope
 from ferry_queue.durable.store import Declared, Store
 from ferry_queue.options import Duration, Retry, milliseconds
 from ferry_queue.running.attempt import Attempt
@@ -191,24 +191,25 @@ class DurableSteps:
         """See `map`. The branches are asyncio tasks."""
         return await self._map(name, items, function, key, limit).in_tasks()
 
-    def now(self) -> datetime:
+    def now(self, name: str = "") -> datetime:
         """Returns the time in UTC at which the job has first come here."""
-        return self.options(returns=datetime).run("now()", lambda: datetime.now(timezone.utc))
+        task = self.options(returns=datetime)
+        return task.run(f"now({name})", lambda: datetime.now(timezone.utc))
 
     @must_await
-    async def anow(self) -> datetime:
+    async def anow(self, name: str = "") -> datetime:
         """See `now`."""
         task = self.options(returns=datetime)
-        return await task.arun("now()", lambda: datetime.now(timezone.utc))
+        return await task.arun(f"now({name})", lambda: datetime.now(timezone.utc))
 
-    def uuid(self) -> UUID:
+    def uuid(self, name: str = "") -> UUID:
         """Returns a random id that is the same in each pass."""
-        return self.options(returns=UUID).run("uuid()", uuid.uuid4)
+        return self.options(returns=UUID).run(f"uuid({name})", uuid.uuid4)
 
     @must_await
-    async def auuid(self) -> UUID:
+    async def auuid(self, name: str = "") -> UUID:
         """See `uuid`."""
-        return await self.options(returns=UUID).arun("uuid()", uuid.uuid4)
+        return await self.options(returns=UUID).arun(f"uuid({name})", uuid.uuid4)
 
     def start_over(self, /, *args: Any, **kwargs: Any) -> NoReturn:
         """Ends the function, and runs the job again with these arguments and without its records.
@@ -218,10 +219,7 @@ class DurableSteps:
         replay, _ = self._place()
         payload = replay.declared.step(*args, **kwargs)._payload
         with replay.lock:
-            replay.check_step("start_over")
-            replay.next_payload = payload
-            replay.scheduler.end()
-        raise Unwind
+            replay.start_over(payload)
 
     def _place(self) -> tuple[Replay, Scope]:
         """Returns the pass, and the branch: that of the caller, if it lies inside this one."""

@@ -48,8 +48,9 @@ class Replay:
     # The time of the cluster at the last read, and that of the store's clock.
     now = read_at = 0.0
     children_started = 0
-    # The payload with which the job starts over.
+    # The payload with which the job starts over, and the thread or task that has asked for that.
     next_payload: bytes | None = None
+    _starter: object = None
     # Set when the function has ended.
     finisher: Caller | None = None
     is_trial = False
@@ -254,11 +255,28 @@ class Replay:
 
     def advises_start_over(self, scope: Scope) -> bool:
         """Answers a question whose place among the steps is the same in each pass."""
-        if scope.path or self.current_run:
-            raise NonRetryableError("ask should_start_over outside of runs and maps")
+        is_own = asyncio._get_running_loop() or threading.current_thread() is self.coroutines.thread
+        if scope.path or self.current_run or not is_own:
+            raise NonRetryableError("ask should_start_over outside of runs, maps and threads")
         if notice := self.length.ask():
             self._require(NewRecord.of("result", AGAIN, {"steps": [], "long": notice}))
         return self.length.is_advised
+
+    def start_over(self, payload: bytes) -> NoReturn:
+        """Ends the function, unless one of its waits has taken signals that it has not reached."""
+        self.check_step("start_over")
+        asked = self.identities.claimed
+        for step, record in self.history.results.items():
+            is_ahead = step not in asked and step._replace(occurrence=0) in asked
+            if is_ahead and step.method == "wait" and record["value"].get("signal") is not None:
+                self.refuse(
+                    f"start_over would drop a signal that the wait {step.name} has taken later: "
+                    "undo the change that makes it come earlier"
+                )
+        self.next_payload = payload
+        self._starter = Caller(self.lock, self.store, not asyncio._get_running_loop()).owner
+        self.scheduler.end()
+        raise Unwind
 
     def fail(self, step: Step, failure: Exception) -> Exception:
         """Returns the exception of a step, which the end of the pass can then recognize."""
@@ -278,6 +296,8 @@ class Replay:
     def _begin(
         self, caller: Caller, scope: Scope, method: str, name: str, text: str | None
     ) -> Step:
+        if caller.owner is self._starter and not scope.path:
+            self.refuse(f"the step {name} cannot begin after start_over: leave its block first")
         self.check_step(name)
         if scope.path:
             self.check_name(name := scope.prefix + name, "; give the map a shorter key")

@@ -35,7 +35,8 @@ impl<S> Context<S> {
         let payload = payload_of(&input).map_err(|error| {
             TaskError::non_retryable(format!("the input of `start_over` is invalid: {error}"))
         });
-        match check_outside_run("start_over").and(payload) {
+        let checked = self.pass().scheduler().check_no_signal_ahead();
+        match check_outside_run("start_over").and(checked).and(payload) {
             Ok(payload) => self.pass().change(|scheduler| {
                 scheduler.next_input.get_or_insert(payload);
                 scheduler.exit = Some(TaskError::decided(String::new(), Decision::StartOver));
@@ -78,6 +79,24 @@ impl<S> Context<S> {
             Ok(RecordedRun { name: record.name.clone(), occurrence: record.occurrence, value })
         });
         runs.collect()
+    }
+}
+
+impl Scheduler {
+    fn check_no_signal_ahead(&self) -> Result<(), TaskError> {
+        for (id, past) in self.history.steps.iter().filter(|it| it.0.method == Method::Wait) {
+            let uses = self.uses.get(&(id.method, id.name.clone()));
+            if uses.is_some_and(|it| it.count <= id.occurrence)
+                && past.result.as_ref().is_some_and(|it| Details::of(&it.1).signal.is_some())
+            {
+                return Err(TaskError::non_retryable(format!(
+                    "`start_over` would drop a signal that the wait {:?} has taken later: undo the \
+                     change that makes it come earlier",
+                    id.name
+                )));
+            }
+        }
+        Ok(())
     }
 }
 

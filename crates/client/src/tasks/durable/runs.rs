@@ -111,23 +111,36 @@ impl<S> Context<S> {
 
     /// Returns the time at which the job has first come here. This is a run named `now()`.
     pub async fn now(&self) -> SystemTime {
+        self.named_now("").await
+    }
+
+    /// Like `now`, as the run `now(NAME)`, so that a deploy can add it before others.
+    pub async fn named_now(&self, name: &str) -> SystemTime {
+        let name = format!("now({name})");
         let time = Timestamp::default() + UNIX_EPOCH.elapsed().unwrap_or_default();
-        match Timestamp::parse_rfc3339(&self.constant("now()", time.to_string()).await) {
+        match Timestamp::parse_rfc3339(&self.constant(&name, time.to_string()).await) {
             Some(time) => UNIX_EPOCH + Duration::from_millis(time.as_millis()),
             None => {
-                self.pass().halt(TaskError::decline("the result of \"now()\" is no time")).await
+                self.pass()
+                    .halt(TaskError::decline(format!("the result of {name:?} is no time")))
+                    .await
             }
         }
     }
 
     /// Returns a random UUID that is the same in each pass. This is a run named `uuid()`.
     pub async fn uuid(&self) -> String {
+        self.named_uuid("").await
+    }
+
+    /// Like `uuid`, as the run `uuid(NAME)`, so that a deploy can add it before others.
+    pub async fn named_uuid(&self, name: &str) -> String {
         let mut bytes: [u8; 16] = random();
         // The version and the variant.
         (bytes[6], bytes[8]) = ((bytes[6] & 0x0f) | 0x40, (bytes[8] & 0x3f) | 0x80);
         let hex = format!("{:032x}", u128::from_be_bytes(bytes));
         let parts = [0..8, 8..12, 12..16, 16..20, 20..32].map(|it| &hex[it]);
-        self.constant("uuid()", parts.join("-")).await
+        self.constant(&format!("uuid({name})"), parts.join("-")).await
     }
 
     async fn constant(&self, name: &str, value: String) -> String {

@@ -99,3 +99,38 @@ async fn the_log_survives_a_wait() -> Outcome<()> {
     assert!(report.progress.is_some());
     Ok(())
 }
+
+#[tokio::test]
+async fn added_clocks_and_ids_with_names_change_no_others() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        if !job.state().is_first_pass() {
+            job.named_uuid("trace").await;
+            job.named_now("trace").await;
+        }
+        let seen = format!("{:?} {}", job.now().await, job.uuid().await);
+        let first = shared(&job, &seen).await?;
+        job.sleep("replay", DAY).await;
+        Ok((first == seen).to_string())
+    })
+    .await?;
+    assert_eq!(test.end().await, "true");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_deploy_that_shortens_a_life_cannot_drop_signals() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        for _ in 0..if job.state().is_first_pass() { 5 } else { 2 } {
+            job.wait::<()>(&["say"]).await?;
+        }
+        job.start_over(0).await
+    })
+    .await?;
+    for _ in 0..3 {
+        test.job.signal("say", ()).await?;
+    }
+    test.end().await;
+    test.job.signal("say", ()).await?;
+    assert!(test.end().await.contains("would drop a signal"));
+    Ok(())
+}
