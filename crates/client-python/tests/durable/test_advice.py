@@ -159,27 +159,34 @@ def test_only_the_function_itself_gets_advice(place):
         poll()
 
 
-@pytest.mark.parametrize("new_size", range(1, 9))
-def test_another_length_of_a_life_counts_each_message_or_stops(new_size):
-    app, size = App(), 8
+@pytest.mark.parametrize("new_size", [1, 4, 5, 9])
+@pytest.mark.parametrize("suffix", ["", "-{}"])
+@pytest.mark.parametrize("charges", [False, True])
+def test_another_length_of_a_life_loses_and_repeats_nothing(new_size, suffix, charges):
+    app, size, charged, flushed = App(), 8, [], []
 
     @app.task
-    def listen(task: Context, count: int):
+    def listen(task: Context):
+        batch = []
         for at in range(size):
-            if task.wait("say", "stop").name == "stop":
-                return count + at
-        task.start_over(count + size)
+            batch.append(task.wait("say", name="say" + suffix.format(at)).value)
+            task.now()
+            if charges:
+                task.run("charge" + suffix.format(at), charged.append, batch[-1])
+        task.run("flush", flushed.extend, batch)
+        task.start_over()
 
     with capture(app) as enqueued:
-        job = listen.enqueue(0)
-        for _ in range(5):
-            job.signal("say")
-        enqueued.run()
-        size = new_size
-        job.signal("stop")
-        if size < 5:
-            with pytest.raises(NonRetryableError, match="would drop a signal"):
+        job = listen.enqueue()
+        for value in range(6 * new_size):
+            if value == 5:
+                enqueued.run()
+                size = new_size
+            job.signal("say", value)
+        if charges and size < 5:
+            with pytest.raises(NonRetryableError, match="before the recorded step charge"):
                 enqueued.run()
         else:
             enqueued.run()
-            assert job.result() == 5
+            assert flushed == list(range(6 * size))
+    assert len(charged) == len(set(charged))

@@ -119,6 +119,15 @@ export class History {
     return last;
   }
 
+  /** Returns the steps that continue a name in use, or follow all replayed steps. */
+  unreached(asked: ReadonlySet<string>, inherited: number): StepId[] {
+    const firsts = this.#owners.map((id, at) => (id && this.steps.get(keyOf(id))?.index === at ? id : undefined));
+    const last = firsts.findLastIndex((id, at) => id && at < inherited && asked.has(keyOf(id)));
+    return firsts.flatMap((id, at) =>
+      id && !asked.has(keyOf(id)) && (at > last || asked.has(keyOf([id[0], id[1], 0]))) ? [id] : [],
+    );
+  }
+
   /** The time of a record that this pass has written is an estimate until the next read. */
   add(record: Entry["record"], at: number = this.now + 1 + performance.now() - this.readAt): void {
     const { kind, name } = record;

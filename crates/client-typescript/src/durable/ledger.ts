@@ -29,7 +29,7 @@ export class Ledger {
   /** The rank of the last ending, if it had a recorded place. */
   lastRank: number | undefined;
   #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
-  readonly #length: Length = new Length();
+  readonly length: Length = new Length();
   readonly #markers: NewRecord[] = [];
 
   get unstored(): SeenFailure[] {
@@ -37,14 +37,14 @@ export class Ledger {
   }
 
   advisesStartOver(history: History): boolean {
-    const long = this.#length.ask(history, this.steps);
+    const long = this.length.ask(history, this.steps);
     if (long) this.#markers.push({ kind: "result", name: AGAIN, json: encode({ steps: [], long }) });
-    return this.#length.isAdvised;
+    return this.length.isAdvised;
   }
 
   see(step: OpenStep, ending: Ending, turn: number, isConcurrent: boolean): void {
     const failure = this.addFailure(step, ending, turn);
-    this.#length.add(step, ending);
+    this.length.add(step, ending);
     this.lastRank = ending.place && Math.floor(ending.place / RANK);
     if (this.lastRank !== undefined) this.rank = Math.max(this.rank, this.lastRank);
     else if (failure || (isConcurrent && !ending.thrown))

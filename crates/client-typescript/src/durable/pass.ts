@@ -10,10 +10,10 @@ import { ChildFailed, hasCode, NonRetryableError, RunFailed } from "../errors.js
 import { warnOnce } from "../tasks/losses.js";
 import { describe, type Outcome, ofError, RELEASED } from "../tasks/outcome.js";
 import { TIMER_MAX_MS } from "../time.js";
-import { withField } from "../transport/json.js";
 import type { Sender } from "../transport/request.js";
-import { detailsOf, type Facts, LATE, RECORDS_MAX } from "./history.js";
+import { type Facts, LATE, RECORDS_MAX } from "./history.js";
 import { Ledger } from "./ledger.js";
+import { newLife } from "./lives.js";
 import { Halt, type Recorded, Recorder, unrecordable } from "./recorder.js";
 import { awaitsSteps, LATE_MS_MAX, nextReadAt, patienceMs, releaseFor } from "./rest.js";
 import { type Owner, Scheduler } from "./scheduler.js";
@@ -195,7 +195,8 @@ export class Pass implements Owner {
       if (scheduler.halt) throw scheduler.halt;
       if (phase.is === "returned") return this.#warnOfUnawaited();
       if (phase.is === "thrown") await this.#fail(phase.error);
-      else if (phase.is === "starting over") this.outcome = this.#releaseWith(await phase.payload());
+      else if (phase.is === "starting over")
+        this.outcome = newLife(await phase.payload(), this.ledger, this.recorder, scheduler.open);
       else await this.#suspend(phase.is === "waiting");
       await this.recorder.report();
     } catch (error) {
@@ -254,21 +255,6 @@ export class Pass implements Owner {
     this.outcome = isWaiting ? releaseFor(this.scheduler, this.recorder.history) : RELEASED;
   }
 
-  #releaseWith(payload: string): Outcome {
-    const { signals, steps } = this.recorder.history;
-    for (const { id, name, uses } of this.ledger.steps.filter(({ id }) => id[0] === "wait" && id[2] === 0)) {
-      const decision = (at: number): Facts["ended"] => steps.get(keyOf(["wait", name, at]))?.ended;
-      for (let at = uses.count; decision(at); at++)
-        if (detailsOf(decision(at) ?? {}).signal !== undefined) throw droppedSignal(id);
-    }
-    const taken = new Set(this.recorder.history.taken);
-    // The function has not seen the decisions of its open waits.
-    for (const step of this.scheduler.open)
-      if (step.id[0] === "wait") taken.delete(detailsOf(this.factsOf(step).ended ?? {}).signal ?? -1);
-    const used = [...signals.keys()].filter((number) => taken.has(number) || signals[number]?.record.name === LATE);
-    return { action: "release", delayMs: 0, startOver: withField(JSON.stringify({ taken: used }), "payload", payload) };
-  }
-
   /** Throws the error for the hooks, unless the job only needs another pass. */
   async #fail(error: unknown): Promise<void> {
     const failure = failureIn(this.ledger, error);
@@ -322,11 +308,6 @@ export class Pass implements Owner {
     if (run && this.scheduler.running.has(run))
       throw new TypeError(`${id ? titleOf(id) : "startOver"} cannot begin inside ${titleOf(run.id)}`);
   }
-}
-
-function droppedSignal(id: StepId): Halt {
-  const reason = `startOver would drop a signal that ${titleOf(id)} has taken later`;
-  return new Halt(new NonRetryableError(`${reason}: undo the change that makes it come earlier`));
 }
 
 function sharedName(id: StepId, reason: string): Halt {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from ferry_queue.durable.records import (
@@ -117,6 +117,16 @@ class History:
         while self.must_restart(child) and child in self._revived:
             child = self._revived[child]
         return child
+
+    def unreached(self, asked: Container[StepId], inherited: int) -> list[StepId]:
+        """Returns the steps that continue a name in use, or follow all replayed steps."""
+        replayed = (at for it, at in self.first.items() if at < inherited and it in asked)
+        last = max(replayed, default=-1)
+        return [
+            it
+            for it, at in self.first.items()
+            if it not in asked and (at > last or it._replace(occurrence=0) in asked)
+        ]
 
     def run_results(self) -> list[RunResult]:
         """Returns the results of all runs, in order."""

@@ -36,7 +36,7 @@ pub(super) struct Length {
     /// The recorded steps by their indexes, up to the newest that the function has not asked for.
     ahead: Option<Vec<(usize, StepId)>>,
     has_notice: bool,
-    is_advised: bool,
+    pub(super) is_advised: bool,
 }
 
 impl Length {
