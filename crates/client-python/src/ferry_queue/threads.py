@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
+import contextvars
 import queue
 import threading
+from collections import deque
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any, TypeVar
 
 from ferry_queue import system
@@ -24,7 +27,8 @@ class BackgroundLoop:
 
     def __init__(self, name: str = "ferry") -> None:
         self.loop = system.new_background_loop()
-        self._is_closed = False
+        self._is_closed = self._is_called = False
+        self._starts: deque[Callable[[], None]] = deque()
         self._thread = threading.Thread(target=self._run_forever, name=name, daemon=True)
         self._thread.start()
 
@@ -55,11 +59,32 @@ class BackgroundLoop:
             future.cancel()
             raise
 
+    def run_to_end(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """A cheaper `run` for threads that get no signals. They share one wake-up of the loop."""
+        ended, tasks = threading.Lock(), list[asyncio.Task[T]]()
+
+        def start() -> None:
+            tasks.append(self.loop.create_task(coroutine))
+            tasks[0].add_done_callback(lambda _: ended.release())
+
+        ended.acquire()
+        self._starts.append(partial(contextvars.copy_context().run, start))
+        if not self._is_called:
+            self._is_called = True
+            self.loop.call_soon_threadsafe(self._start_all)
+        ended.acquire()
+        return tasks.pop().result()
+
     def close(self) -> None:
         """Ends the thread as soon as the loop is not blocked."""
         self._is_closed = True
         with contextlib.suppress(RuntimeError):
             self.loop.call_soon_threadsafe(self.loop.stop)
+
+    def _start_all(self) -> None:
+        self._is_called = False
+        while self._starts:
+            self._starts.popleft()()
 
     def _run_forever(self) -> None:
         while not self._is_closed:

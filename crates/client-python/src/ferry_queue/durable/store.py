@@ -233,7 +233,7 @@ class ClusterStore:
         # A child process has nobody to share requests with, and a loop cannot wait for itself.
         if threading.current_thread() is threading.main_thread() or asyncio._get_running_loop():
             return self._producer.cluster.send(request)
-        return threads.run(self._send_combined(request))
+        return threads.BackgroundLoop.shared().run_to_end(self._send_combined(request))
 
     async def _send_combined(self, request: Request) -> Answer:
         return await self._producer.client().send(request)
