@@ -159,34 +159,45 @@ def test_only_the_function_itself_gets_advice(place):
         poll()
 
 
-@pytest.mark.parametrize("new_size", [1, 4, 5, 9])
-@pytest.mark.parametrize("suffix", ["", "-{}"])
-@pytest.mark.parametrize("charges", [False, True])
-def test_another_length_of_a_life_loses_and_repeats_nothing(new_size, suffix, charges):
-    app, size, charged, flushed = App(), 8, [], []
+@pytest.mark.parametrize("new_size", range(1, 9))
+@pytest.mark.parametrize("name", ["say", "say-{}"])
+def test_another_length_of_a_life_counts_each_message_or_stops(new_size, name):
+    app, size = App(), 8
 
     @app.task
-    def listen(task: Context):
-        batch = []
+    def listen(task: Context, count: int):
         for at in range(size):
-            batch.append(task.wait("say", name="say" + suffix.format(at)).value)
-            task.now()
-            if charges:
-                task.run("charge" + suffix.format(at), charged.append, batch[-1])
-        task.run("flush", flushed.extend, batch)
-        task.start_over()
+            if task.wait("say", "stop", name=name.format(at)).name == "stop":
+                return count + at
+        task.sleep("replay", 1)
+        task.start_over(count + size)
 
     with capture(app) as enqueued:
-        job = listen.enqueue()
-        for value in range(6 * new_size):
-            if value == 5:
-                enqueued.run()
-                size = new_size
-            job.signal("say", value)
-        if charges and size < 5:
-            with pytest.raises(NonRetryableError, match="before the recorded step charge"):
+        job = listen.enqueue(0)
+        for _ in range(5):
+            job.signal("say")
+        enqueued.run()
+        size = new_size
+        job.signal("stop")
+        if size < 5:
+            with pytest.raises(NonRetryableError, match="would drop a signal"):
                 enqueued.run()
         else:
             enqueued.run()
-            assert flushed == list(range(6 * size))
-    assert len(charged) == len(set(charged))
+            assert job.result() == 5
+
+
+def test_a_list_that_has_shrunk_only_causes_a_warning(caplog):
+    rows = ["a", "b"]
+
+    def send(task, row):
+        task.run("send", rows.remove, row)
+
+    @App().task
+    def sweep(task: Context, lives: int):
+        task.map("rows", list(rows), send)
+        task.sleep("replay", 1)
+        return lives or task.start_over(1)
+
+    assert sweep(0) == 1
+    assert "drops the step rows/" in caplog.text

@@ -107,6 +107,11 @@ export class History {
     for (const record of list?.records ?? []) this.add(record, Date.parse(record.at));
   }
 
+  /** The steps, in the order of their records. */
+  get ids(): StepId[] {
+    return this.#owners.filter((id) => id !== undefined);
+  }
+
   /** Converts a time of the cluster to one of `performance.now`. */
   localTime(time: number): number {
     return this.readAt + time - this.now;
@@ -117,15 +122,6 @@ export class History {
     let last = child;
     while (this.retried.has(last) && this.revived.has(last)) last = this.revived.get(last) as number;
     return last;
-  }
-
-  /** Returns the steps that continue a name in use, or follow all replayed steps. */
-  unreached(asked: ReadonlySet<string>, inherited: number): StepId[] {
-    const firsts = this.#owners.map((id, at) => (id && this.steps.get(keyOf(id))?.index === at ? id : undefined));
-    const last = firsts.findLastIndex((id, at) => id && at < inherited && asked.has(keyOf(id)));
-    return firsts.flatMap((id, at) =>
-      id && !asked.has(keyOf(id)) && (at > last || asked.has(keyOf([id[0], id[1], 0]))) ? [id] : [],
-    );
   }
 
   /** The time of a record that this pass has written is an estimate until the next read. */

@@ -6,23 +6,43 @@ import { withField } from "../transport/json.js";
 import { detailsOf, LATE } from "./history.js";
 import type { Ledger } from "./ledger.js";
 import { Halt, type Recorder } from "./recorder.js";
-import { keyOf, type OpenStep } from "./step.js";
+import type { Scheduler } from "./scheduler.js";
+import { keyOf, type StepId, titleOf } from "./step.js";
 
-// The names of the runs that have no effect.
-const CONSTANT = /(^|\/)(now|uuid)\(/;
+interface EndedPass {
+  ledger: Ledger;
+  recorder: Recorder;
+  scheduler: Scheduler;
+  warn(code: string, message: string): void;
+}
 
-/** Signals that the function has not seen stay, and an effect that it has not reached must not repeat. */
-export function newLife(payload: string, ledger: Ledger, recorder: Recorder, open: Iterable<OpenStep>): Outcome {
-  const { history, inherited } = recorder;
-  const unreached = history.unreached(new Set(ledger.steps.map(({ key }) => key)), inherited);
-  const effect = unreached.find(([method, name]) => (method === "run" || method === "call") && !CONSTANT.test(name));
-  if (effect && !ledger.length.isAdvised) {
-    const reason = `startOver comes before the recorded step ${effect[1]}, which could repeat`;
-    throw new Halt(new NonRetryableError(`${reason}: undo the change, and retry with --from if a step has run since`));
+/** Nothing shows if an unreplayed step was removed, or lies ahead. So only a lost signal stops the job. */
+export function newLife(pass: EndedPass, payload: string): Outcome {
+  const { history } = pass.recorder;
+  const asked = new Set(pass.ledger.steps.map(({ key }) => key));
+  const isDropped = (id: StepId): boolean => !asked.has(keyOf(id));
+  const signalOf = (id: StepId): number =>
+    id[0] === "wait" ? (detailsOf(history.steps.get(keyOf(id))?.ended ?? {}).signal ?? -1) : -1;
+  // The last wait for each name of which a signal was replayed.
+  const last = new Map<string, StepId>();
+  for (const id of history.ids) {
+    const name = history.signals[signalOf(id)]?.record.name;
+    if (name && (!isDropped(id) || last.has(name))) last.set(name, id);
   }
+  const wait = [...last.values()].find(isDropped);
+  if (wait)
+    throw new Halt(
+      new NonRetryableError(
+        `startOver would drop a signal that ${titleOf(wait)} has taken later: ` +
+          "restore that wait, and retry with --from if a step has run since the deploy",
+      ),
+    );
+  const dropped = history.ids.find(isDropped);
+  if (dropped && !pass.ledger.length.isAdvised)
+    pass.warn("FERRY_DROPPED_STEP", `startOver drops ${titleOf(dropped)} without a replay, so it can run again`);
   const taken = new Set(history.taken);
-  for (const id of [...unreached, ...Array.from(open, (step) => step.id)])
-    if (id[0] === "wait") taken.delete(detailsOf(history.steps.get(keyOf(id))?.ended ?? {}).signal ?? -1);
+  // The function has not seen the decisions of its open waits.
+  for (const { id } of pass.scheduler.open) taken.delete(signalOf(id));
   const used = history.signals.flatMap(({ record }, number) =>
     taken.has(number) || record.name === LATE ? number : [],
   );

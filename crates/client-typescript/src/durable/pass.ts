@@ -195,8 +195,7 @@ export class Pass implements Owner {
       if (scheduler.halt) throw scheduler.halt;
       if (phase.is === "returned") return this.#warnOfUnawaited();
       if (phase.is === "thrown") await this.#fail(phase.error);
-      else if (phase.is === "starting over")
-        this.outcome = newLife(await phase.payload(), this.ledger, this.recorder, scheduler.open);
+      else if (phase.is === "starting over") this.outcome = newLife(this, await phase.payload());
       else await this.#suspend(phase.is === "waiting");
       await this.recorder.report();
     } catch (error) {

@@ -53,8 +53,6 @@ class OldCluster extends Halt {}
 export class Recorder {
   history: History = new History();
   hasWritten = false;
-  /** The number of records from earlier passes. */
-  inherited = 0;
   /** The duration of the last read. */
   readMs = 0;
   #last: Promise<void> = Promise.resolve();
@@ -158,7 +156,6 @@ export class Recorder {
     const startedAt = performance.now();
     const list = await this.#send<Api["RecordList"]>({ method: "GET", path: this.#path("records"), expects: "now" });
     this.history = new History(list || undefined);
-    if (list && !this.hasWritten) this.inherited = list.records.length;
     this.readMs = Math.min(performance.now() - startedAt, READ_MS_MAX);
   }
 

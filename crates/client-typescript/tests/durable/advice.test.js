@@ -82,25 +82,16 @@ test("a branch of a map gets no advice", async () => {
   await assert.rejects(resultOf(poll), /outside of runs and maps/);
 });
 
-test("a shorter life loses and repeats nothing", async () => {
-  for (const named of [(name) => name, (name, at) => `${name}-${at}`])
-    for (const charges of [false, true]) {
-      const flushed = [];
-      let size = 5;
-      const { job, captured } = await start(async (task) => {
-        const batch = [];
-        for (let at = 0; at < size; at++) {
-          batch.push((await task.wait("say", { name: named("say", at) })).value);
-          await (charges ? task.run(named("charge", at), () => 0) : task.now());
-        }
-        await task.run("flush", () => flushed.push(...batch));
-        await task.startOver();
-      });
-      for (const value of [0, 1, 2]) await job.signal("say", value);
-      await captured.run();
-      size = 2;
-      await job.signal("say", 3);
-      if (charges) await assert.rejects(captured.run(), /before the recorded step charge/);
-      else assert.deepEqual(await captured.run().then(() => flushed), [0, 1, 2, 3]);
-    }
+test("a deploy that shortens a life cannot drop signals", async () => {
+  let size = 5;
+  const { job, captured } = await start(async (task) => {
+    for (let at = 0; at < size; at++) await task.wait("say", { name: `say-${at}` });
+    await task.sleep("replay", "1d");
+    await task.startOver();
+  });
+  for (let at = 0; at < 3; at++) await job.signal("say");
+  await captured.run();
+  size = 2;
+  await job.signal("say");
+  await assert.rejects(captured.run(), /would drop a signal/);
 });

@@ -229,3 +229,14 @@ test("added clocks and ids with names change no others", async () => {
   });
   assert.deepEqual(seen[1], seen[0]);
 });
+
+test("a new start after a list has shrunk only causes a warning", async () => {
+  const [rows, warned] = [new Set("ab"), warning("FERRY_DROPPED_STEP")];
+  const sweep = async (task, _, [lives]) => {
+    await task.map("rows", [...rows], (row) => task.run("send", () => rows.delete(row)));
+    await task.sleep("replay", "1d");
+    return lives ?? task.startOver([1]);
+  };
+  assert.equal(await resultOf(sweep), 1);
+  assert.match(await warned, /rows\/a\/send/);
+});

@@ -118,15 +118,15 @@ class History:
             child = self._revived[child]
         return child
 
-    def unreached(self, asked: Container[StepId], inherited: int) -> list[StepId]:
-        """Returns the steps that continue a name in use, or follow all replayed steps."""
-        replayed = (at for it, at in self.first.items() if at < inherited and it in asked)
-        last = max(replayed, default=-1)
-        return [
-            it
-            for it, at in self.first.items()
-            if it not in asked and (at > last or it._replace(occurrence=0) in asked)
-        ]
+    def unreached_wait(self, asked: Container[StepId]) -> StepId | None:
+        """Returns a wait whose signal follows the last replayed one of its name."""
+        following: dict[str, StepId | None] = {}
+        for step, record in self.results.items():
+            if step.method == "wait" and (number := record["value"].get("signal")) is not None:
+                name = self.signals[number]["name"]
+                if step in asked or name in following:
+                    following[name] = None if step in asked else step
+        return next(filter(None, following.values()), None)
 
     def run_results(self) -> list[RunResult]:
         """Returns the results of all runs, in order."""

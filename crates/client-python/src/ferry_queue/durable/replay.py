@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import logging
 import math
-import re
 import sys
 import threading
 import time
@@ -34,8 +33,6 @@ T = TypeVar("T")
 Method = Callable[..., Awaitable[Any]]
 
 NEVER_ACCEPTED = ("precondition_failed", "invalid_argument", "malformed_json", "body_too_large")
-# The names of the runs that have no effect.
-CONSTANT = re.compile(r"(^|/)(now|uuid)\(")
 
 # The token of the pass, and the run whose function is the caller.
 running: ContextVar[tuple[object, StepId] | None] = ContextVar("ferry_run", default=None)
@@ -63,8 +60,6 @@ class Replay:
     _last_rank: int | None = None
     # The number of records that the writer must have stored before an effect.
     _barrier = 0
-    # The number of records from earlier passes.
-    _inherited = 0
 
     def __init__(
         self, attempt: Attempt, declared: Declared, store: Store, coroutines: Coroutines
@@ -101,7 +96,7 @@ class Replay:
         """Reads the records of earlier passes."""
         with self.lock, contextlib.suppress(Unwind):
             await self.read(Caller(self.lock, self.store, blocks))
-            self._ranks, self._inherited = self.history.ranks, self.history.count
+            self._ranks = self.history.ranks
 
     async def take(
         self,
@@ -268,17 +263,19 @@ class Replay:
         return self.length.is_advised
 
     def start_over(self, payload: bytes) -> NoReturn:
-        """Ends the function. Unreached signals stay, and an unreached effect must not repeat."""
+        """Ends the function. Nothing shows if an unreplayed step was removed, or lies ahead."""
         self.check_step("start_over")
-        for step in self.history.unreached(self.identities.claimed, self._inherited):
-            is_effect = step.method in ("run", "call") and not CONSTANT.search(step.name)
-            if is_effect and not self.length.is_advised:
-                self.refuse(
-                    f"start_over comes before the recorded step {step.name}, which could repeat: "
-                    "undo the change, and retry with --from if a step has run since"
-                )
-            if step.method == "wait" and (decision := self.history.results.get(step)):
-                self.unseen.add(decision["value"].get("signal"))
+        asked = self.identities.claimed
+        if wait := self.history.unreached_wait(asked):
+            self.refuse(
+                f"start_over would drop a signal that the wait {wait.name} has taken later: "
+                "restore that wait, and retry with --from if a step has run since the deploy"
+            )
+        dropped = next((it for it in self.history.first if it not in asked), None)
+        if dropped and not self.length.is_advised:
+            self.identities.warn(
+                f"start_over drops the step {dropped.name} without a replay, so it can run again"
+            )
         self.next_payload = payload
         self._starter = Caller(self.lock, self.store, not asyncio._get_running_loop()).owner
         self.scheduler.end()

@@ -1,5 +1,6 @@
 //! Jobs that start over, and the results that a job leaves to its handlers.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 
 use ferry_api::{RecordList, StartOver};
@@ -35,7 +36,7 @@ impl<S> Context<S> {
         let payload = payload_of(&input).map_err(|error| {
             TaskError::non_retryable(format!("the input of `start_over` is invalid: {error}"))
         });
-        let checked = self.pass().scheduler().check_no_effect_repeats();
+        let checked = self.pass().scheduler().check_dropped_steps();
         match check_outside_run("start_over").and(checked).and(payload) {
             Ok(payload) => self.pass().change(|scheduler| {
                 scheduler.next_input.get_or_insert(payload);
@@ -83,30 +84,38 @@ impl<S> Context<S> {
 }
 
 impl Scheduler {
-    /// Returns the steps that continue a name in use, or follow all replayed steps.
-    fn unreached(&self) -> impl Iterator<Item = &StepId> {
-        let uses =
-            |id: &StepId| self.uses.get(&(id.method, id.name.clone())).map_or(0, |it| it.count);
-        let steps = self.history.steps.iter().map(|(id, past)| (id, past.first_index));
-        let (asked, others): (Vec<_>, _) = steps.partition(|it| it.0.occurrence < uses(it.0));
-        let last = asked.iter().map(|it| it.1).filter(|it| *it <= self.inherited).max();
-        others.into_iter().filter(move |it| Some(it.1) > last || uses(it.0) > 0).map(|it| it.0)
-    }
-
-    fn check_no_effect_repeats(&self) -> Result<(), TaskError> {
-        let is_constant = |part: &str| part.starts_with("now(") || part.starts_with("uuid(");
-        let effect = self.unreached().find(|it| {
-            matches!(it.method, Method::Run | Method::Call) && !it.name.split('/').any(is_constant)
-        });
-        match effect {
-            Some(StepId { name, .. }) if !self.length.is_advised => {
-                Err(TaskError::non_retryable(format!(
-                    "`start_over` comes before the recorded step {name:?}, which could repeat: undo \
-                     the change, and retry with --from if a step has run since"
-                )))
+    /// Nothing shows if an unreplayed step was removed, or lies ahead. So only a signal that follows
+    /// the last replayed one of its name is an error.
+    fn check_dropped_steps(&self) -> Result<(), TaskError> {
+        let is_dropped = |id: &StepId| {
+            self.uses.get(&(id.method, id.name.clone())).is_none_or(|it| it.count <= id.occurrence)
+        };
+        let waits = self.history.steps.iter().filter(|it| it.0.method == Method::Wait);
+        let by_signal: BTreeMap<_, _> = waits
+            .filter_map(|(id, past)| Some((Details::of(&past.result.as_ref()?.1).signal?, id)))
+            .collect();
+        let mut last = BTreeMap::new();
+        for (number, id) in by_signal {
+            let name = self.history.signals.get(number).map(|it| &it.name);
+            if !is_dropped(id) || last.contains_key(&name) {
+                last.insert(name, id);
             }
-            _ => Ok(()),
         }
+        if let Some(StepId { name, .. }) = last.into_values().find(|it| is_dropped(it)) {
+            return Err(TaskError::non_retryable(format!(
+                "`start_over` would drop a signal that the wait {name:?} has taken later: restore \
+                 that wait, and retry with --from if a step has run since the deploy"
+            )));
+        }
+        if !self.length.is_advised
+            && let Some(StepId { name, .. }) = self.history.steps.keys().find(|it| is_dropped(it))
+        {
+            tracing::warn!(
+                step = name,
+                "`start_over` drops a step without a replay, so it can run again"
+            );
+        }
+        Ok(())
     }
 }
 
@@ -116,10 +125,10 @@ impl Pass {
         if let Some(payload) =
             scheduler.next_input.take_if(|_| ending.decision == Decision::StartOver)
         {
-            // The function has not seen the decisions of these waits.
-            let steps = scheduler.open.values().map(|it| &it.id).chain(scheduler.unreached());
-            let waits = steps.filter(|it| it.method == Method::Wait);
-            let decisions = waits.filter_map(|it| scheduler.history.steps.get(it)?.result.as_ref());
+            // The function has not seen the decisions of its open waits.
+            let waits = scheduler.open.values().filter(|it| it.id.method == Method::Wait);
+            let decisions =
+                waits.filter_map(|it| scheduler.history.steps.get(&it.id)?.result.as_ref());
             let unseen = decisions.filter_map(|it| Details::of(&it.1).signal).collect();
             let taken = scheduler.history.taken.difference(&unseen).map(|it| *it as u32).collect();
             let _ = self.task.start_over(StartOver::new(payload, taken));

@@ -87,8 +87,6 @@ pub(super) struct Scheduler {
     deciding: Option<u64>,
     pub(super) is_sending: bool,
     has_recorded: bool,
-    /// The number of records from earlier passes.
-    pub(super) inherited: usize,
 
     pub(super) resting_since: Option<Instant>,
     /// Ends the pass once the running steps are recorded.
@@ -149,9 +147,6 @@ impl Scheduler {
         match reply {
             Reply::Read(list, clock) => {
                 self.clock = Some(clock.after(self.clock));
-                if !self.has_recorded {
-                    self.inherited = list.records.len();
-                }
                 self.history = History::new(list);
                 self.reassess(|it| {
                     matches!(it, Phase::Due | Phase::Waiting(_) | Phase::Decidable(..))

@@ -118,28 +118,19 @@ async fn added_clocks_and_ids_with_names_change_no_others() -> Outcome<()> {
 }
 
 #[tokio::test]
-async fn a_shorter_life_loses_and_repeats_nothing() -> Outcome<()> {
-    for (third, effects) in [("c", "ab cd"), ("charge", "charge ab")] {
-        let test = Test::new(|job| async move {
-            let mut batch = String::new();
-            for _ in 0..if job.state().is_first_pass() { 5 } else { 2 } {
-                batch += &job.wait::<String>(&["say"]).await?.value;
-                job.now().await;
-                if batch.ends_with("charge") {
-                    run(&job, "charge").await?;
-                }
-            }
-            shared(&job, &batch).await?;
-            job.start_over(0).await
-        })
-        .await?;
-        for word in ["a", "b", third] {
-            test.job.signal("say", word).await?;
+async fn a_deploy_that_shortens_a_life_cannot_drop_signals() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        for _ in 0..if job.state().is_first_pass() { 5 } else { 2 } {
+            job.wait::<()>(&["say"]).await?;
         }
-        test.end().await;
-        test.job.signal("say", "d").await?;
-        assert_eq!(test.end().await.contains("before the recorded step"), third == "charge");
-        assert_eq!(test.effects(), effects);
+        job.start_over(0).await
+    })
+    .await?;
+    for _ in 0..3 {
+        test.job.signal("say", ()).await?;
     }
+    test.end().await;
+    test.job.signal("say", ()).await?;
+    assert!(test.end().await.contains("would drop a signal"));
     Ok(())
 }
