@@ -1,5 +1,6 @@
 """Retries of runs, recorded values, new starts and cancellations, without a cluster."""
 
+import asyncio
 import uuid
 from datetime import datetime
 
@@ -124,3 +125,18 @@ def test_a_step_after_start_over_is_refused():
 
     with pytest.raises(NonRetryableError, match="destroy cannot begin after start_over"):
         agent(True)
+
+
+def test_a_new_start_warns_of_a_branch_that_it_ends(caplog):
+    app = App()
+
+    @app.task
+    async def remind(task: Context, lives: int):
+        reminder = asyncio.create_task(task.asleep("reminder", 3600))
+        await task.arun("answer", int)
+        return await reminder if lives else task.start_over(1)
+
+    with capture(app) as enqueued:
+        remind.enqueue(0)
+        enqueued.run()
+    assert "ends the branch of the step reminder" in caplog.text

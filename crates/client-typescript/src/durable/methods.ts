@@ -116,6 +116,8 @@ export function startOver(pass: Pass, _: Scope, input?: unknown): Promise<never>
   const { context, declaration } = pass.attempt;
   const payload = payloadOf(input, false);
   warnOfLoss("input", context.name, input, declaration?.input !== undefined);
+  const other = [...pass.scheduler.open].find(({ id }) => id[0] !== "wait");
+  if (other) pass.warn("FERRY_UNFINISHED_BRANCH", `startOver ends the branch of the step ${other.name}`);
   pass.startOver(async () => {
     if (declaration?.input)
       await validate(context.name, declaration.input, inputOf(callOf({ payload: decode(payload) })));

@@ -240,3 +240,11 @@ test("a new start after a list has shrunk only causes a warning", async () => {
   assert.equal(await resultOf(sweep), 1);
   assert.match(await warned, /rows\/a\/send/);
 });
+
+test("a new start warns of a branch that it ends", async () => {
+  const warned = warning("FERRY_UNFINISHED_BRANCH");
+  await resultOf(({ run, sleep, startOver }, _, [lives]) => {
+    return lives ?? Promise.all([sleep("reminder", "1d"), run("answer", () => 0).then(() => startOver([1]))]);
+  });
+  assert.match(await warned, /reminder/);
+});
