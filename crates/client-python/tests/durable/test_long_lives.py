@@ -132,7 +132,7 @@ def test_a_new_start_warns_of_a_branch_that_it_ends(caplog):
 
     @app.task
     async def remind(task: Context, lives: int):
-        reminder = asyncio.create_task(task.asleep("reminder", 3600))
+        reminder = asyncio.create_task(task.await_signal("reminder", timeout=3600))
         await task.arun("answer", int)
         return await reminder if lives else task.start_over(1)
 

@@ -116,7 +116,7 @@ export function startOver(pass: Pass, _: Scope, input?: unknown): Promise<never>
   const { context, declaration } = pass.attempt;
   const payload = payloadOf(input, false);
   warnOfLoss("input", context.name, input, declaration?.input !== undefined);
-  const other = [...pass.scheduler.open].find(({ id }) => id[0] !== "wait");
+  const [other] = pass.scheduler.open;
   if (other) pass.warn("FERRY_UNFINISHED_BRANCH", `startOver ends the branch of the step ${other.name}`);
   pass.startOver(async () => {
     if (declaration?.input)

@@ -276,8 +276,8 @@ class Replay:
             self.identities.warn(
                 f"start_over drops the step {dropped.name} without a replay, so it can run again"
             )
-        if other := next((it.id for it in self.scheduler.open if it.id.method != "wait"), None):
-            self.identities.warn(f"start_over ends the branch of the step {other.name}")
+        if other := next(iter(self.scheduler.open), None):
+            self.identities.warn(f"start_over ends the branch of the step {other.id.name}")
         self.next_payload = payload
         self._starter = Caller(self.lock, self.store, not asyncio._get_running_loop()).owner
         self.scheduler.end()

@@ -39,8 +39,8 @@ impl<S> Context<S> {
         let checked = self.pass().scheduler().check_dropped_steps();
         match check_outside_run("start_over").and(checked).and(payload) {
             Ok(payload) => self.pass().change(|scheduler| {
-                let mut open = scheduler.open.iter().filter(|it| !scheduler.dropped.contains(it.0));
-                if let Some((_, other)) = open.find(|it| it.1.id.method != Method::Wait) {
+                let open = scheduler.open.iter().find(|it| !scheduler.dropped.contains(it.0));
+                if let Some((_, other)) = open {
                     tracing::warn!(step = other.id.name, "`start_over` ends an unfinished branch");
                 }
                 scheduler.next_input.get_or_insert(payload);
