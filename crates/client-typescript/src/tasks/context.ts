@@ -87,7 +87,7 @@ export interface TaskContext extends DurableContext {
   readonly uuid: (name?: string) => Promise<string>;
   /** Runs the job again with a new input and without records. It keeps its id, its unique key and its unused signals. */
   readonly startOver: (input?: unknown) => Promise<never>;
-  /** True when a loop has so many records that it should call `startOver`. */
+  /** True when a loop should call `startOver` to drop its records. */
   readonly shouldStartOver: boolean;
 }
 

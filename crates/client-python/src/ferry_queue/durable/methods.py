@@ -58,7 +58,7 @@ class DurableSteps:
 
     @property
     def should_start_over(self) -> bool:
-        """True when a loop has so many records that it should call `start_over`."""
+        """True when a loop should call `start_over` to drop its records."""
         if self._invocation is None or self._invocation._has_ended:
             return False
         replay, scope = self._place()

@@ -51,7 +51,7 @@ impl<S> Context<S> {
         pending().await
     }
 
-    /// Returns true when a loop has so many records that it should call `start_over`. Inside a run
+    /// Returns true when a loop should call `start_over` to drop its records. Inside a run
     /// or a branch of a map, it makes the job dead.
     pub fn should_start_over(&self) -> bool {
         if check_outside_run("").is_err() || !self.prefixed("").is_empty() {
