@@ -16,6 +16,7 @@ from pydantic import (
     field_serializer,
     model_validator,
 )
+from pydantic.dataclasses import dataclass
 from typing_extensions import TypeAliasType
 
 from ferry_queue import App
@@ -59,6 +60,24 @@ def test_a_field_is_read_by_the_key_that_it_is_sent_with(
 
     plan = Plan(steps=[given])
     assert travel(Plan, plan) == ({"allSteps": [{sent: True}]}, plan)
+
+
+def test_the_aliases_of_a_pydantic_dataclass_are_read_like_those_of_a_model() -> None:
+    @dataclass
+    class Step:
+        dry_run: bool = Field(False, serialization_alias="dryRun")
+        timeout: int = Field(30, serialization_alias="timeoutMs")
+
+        @field_serializer("timeout")
+        def in_ms(self, seconds: int) -> int:
+            return seconds * 1000
+
+    @dataclass
+    class Plan:
+        steps: list[Step] = Field(default_factory=list, serialization_alias="allSteps")
+
+    plan = Plan([Step(dry_run=True)])
+    assert travel(Plan, plan) == ({"allSteps": [{"dryRun": True, "timeoutMs": 30_000}]}, plan)
 
 
 def test_a_field_with_an_alias_stays_unset() -> None:

@@ -1,4 +1,4 @@
-"""Reads the fields that a Pydantic model writes under one key, and expects under another.
+"""Reads the fields that Pydantic writes under one key, and expects under another.
 
 The JSON keeps the written key, because programs in other languages rely on it.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ferry_queue.values.unset import models_in
+from ferry_queue.values.unset import fields_of, is_model, objects_in
 
 Path = list[str | int]
 
@@ -20,7 +20,7 @@ def complete(loaded: Any, dumped: Any, validate: Callable[[Any], Any]) -> Any:
     # A field that was not read can contain further models.
     while found := {
         id(document): keys
-        for model, document in models_in(loaded, dumped)
+        for model, document in objects_in(loaded, dumped)
         if id(document) not in moves and (keys := dict(unread(model, document)))
     }:
         moves |= found
@@ -34,9 +34,9 @@ def complete(loaded: Any, dumped: Any, validate: Callable[[Any], Any]) -> Any:
 
 def unread(model: Any, document: dict[str, Any]) -> Iterator[tuple[str, Path]]:
     """Yields each key that a model writes but has ignored, with the path at which it looks."""
-    fields = type(model).model_fields
-    # An extra key counts as set, even if a field has its name.
-    read = model.model_fields_set.difference(model.model_extra or ())
+    fields = fields_of(model)
+    # An extra key counts as set, even if a field has its name. A dataclass does not keep track.
+    read = model.model_fields_set.difference(model.model_extra or ()) if is_model(model) else set()
     for name in fields.keys() - read:
         key = fields[name].serialization_alias or name
         if key not in document or fields[name].exclude:
@@ -49,11 +49,13 @@ def unread(model: Any, document: dict[str, Any]) -> Iterator[tuple[str, Path]]:
 
 
 def is_default(model: Any, name: str, dumped: Any) -> bool:
-    """Returns True if a field that was not read has the value that was sent."""
-    model = model.model_copy()
-    (model.model_extra or {}).clear()
+    """Returns True if a field has the value that was sent."""
+    if is_model(model):
+        model = model.model_copy()
+        (model.model_extra or {}).clear()
     try:
-        own = model.model_dump(mode="json", include={name}, by_alias=True, warnings=False)
+        dump = type(model).__pydantic_serializer__.to_python
+        own = dump(model, mode="json", include={name}, by_alias=True, warnings=False)
     except ValueError:
         return False
     return dumped in own.values()

@@ -19,6 +19,12 @@ def is_model(value: Any) -> bool:
     return hasattr(type(value), "__pydantic_fields_set__")
 
 
+def fields_of(value: Any) -> dict[str, Any]:
+    """Returns the fields of a model or of a Pydantic dataclass, and none for other values."""
+    fields = "model_fields" if is_model(value) else "__pydantic_fields__"
+    return getattr(type(value), fields, {})
+
+
 def add_notes(value: Any, dumped: Any, loaded: Any) -> bool:
     """Names the unset fields of each model that is `loaded` as one. Returns False for none."""
     typed = {id(document) for _, document in models_in(loaded, dumped)}
@@ -54,14 +60,19 @@ def without_notes(dumped: Any) -> Any:
 
 
 def models_in(value: Any, dumped: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
-    """Yields the models within a value, inner ones first, each with its part of the JSON."""
+    """Yields the models among the objects of a value."""
+    return (it for it in objects_in(value, dumped) if is_model(it[0]))
+
+
+def objects_in(value: Any, dumped: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
+    """Yields the parts of a value that have a JSON object, inner ones first, each with it."""
     if getattr(value, "__pydantic_root_model__", False):
-        yield from models_in(value.root, dumped)
+        yield from objects_in(value.root, dumped)
         return
     for item, part in parts_of(value, dumped):
         if isinstance(part, (dict, list)):
-            yield from models_in(item, part)
-    if is_model(value) and isinstance(dumped, dict):
+            yield from objects_in(item, part)
+    if isinstance(dumped, dict):
         yield value, dumped
 
 
@@ -74,9 +85,7 @@ def parts_of(value: Any, dumped: Any) -> list[tuple[Any, Any]]:
     if isinstance(value, dict):
         pairs = zip(value.items(), dumped.values(), strict=False)
         return [(item, dumped.get(key, part)) for (key, item), part in pairs]
-    keys = {}
-    if is_model(value):
-        keys = {name: it.serialization_alias for name, it in type(value).model_fields.items()}
-    elif dataclasses.is_dataclass(value):
-        keys = dict.fromkeys(field.name for field in dataclasses.fields(value))
+    plain = dataclasses.fields(value) if dataclasses.is_dataclass(value) else ()
+    keys = dict.fromkeys(field.name for field in plain)
+    keys |= {name: it.serialization_alias for name, it in fields_of(value).items()}
     return [(getattr(value, name, None), dumped.get(key or name)) for name, key in keys.items()]
