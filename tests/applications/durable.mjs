@@ -109,6 +109,20 @@ class Scope {
       return "undone";
     }
   }
+
+  async guard(node) {
+    const note = (end) => this.run({ id: `${node.id}-${end}`, name: `${node.name}-note`, ms: 5 });
+    let values;
+    try {
+      values = await this.loop(node);
+    } catch (error) {
+      if (!node.rethrows) return "undone";
+      await note("failed");
+      throw error;
+    }
+    await note("done");
+    return values;
+  }
 }
 
 const follow = ferry.task({

@@ -128,6 +128,18 @@ class Scope:
                 await self.do_run({"id": f"{node['id']}-{done}", "name": name, "ms": 5})
             return "undone"
 
+    async def do_guard(self, node):
+        note = {"name": f"{node['name']}-note", "ms": 5}
+        try:
+            values = await self.do_loop(node)
+        except RunFailed:
+            if not node["rethrows"]:
+                return "undone"
+            await self.do_run(note | {"id": f"{node['id']}-failed"})
+            raise
+        await self.do_run(note | {"id": f"{node['id']}-done"})
+        return values
+
 
 @app.task(name="program")
 async def follow(task: Context, program):

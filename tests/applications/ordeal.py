@@ -88,6 +88,12 @@ class Ordeal:
             self.revive()
         return [self.request("GET", f"/v1/tasks/{it}") for it in self.jobs]
 
+    def run_undisturbed(self):
+        """Returns the tasks of programs that wait for no signal."""
+        self.start_worker(0)
+        self.work(float("inf"))
+        return [self.request("GET", f"/v1/tasks/{it}") for it in self.jobs]
+
     def work(self, lines):
         """Waits for a number of reports, or until no task can go on by itself."""
 

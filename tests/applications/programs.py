@@ -78,6 +78,25 @@ class Generator:
         return self.named("run") | {"ms": ms, "fails": fails, "tries": tries}
 
 
+class Guarded(Generator):
+    """Makes branches that note the end of a part with one name, and ignore or rethrow a failure."""
+
+    def program(self):
+        body = self.named("map" if self.style == "map" else "all") | {"limit": 0}
+        body["parts"] = [self.guard() for _ in range(self.rng.randint(2, 4))]
+        blocks = self.style == "map" and self.chance(50)
+        return {"id": next(self.ids), "body": body, "cleanup": self.chance(30), "blocks": blocks}
+
+    def guard(self):
+        rethrows = self.chance(60)
+        failure = self.rng.choice([None, "once" if rethrows else "always"])
+        part = self.rng.choice(
+            [self.named("run") | {"ms": 30, "fails": failure, "tries": None}] * 3
+            + [self.named("sleep") | {"ms": self.rng.choice([20, 100])}]
+        )
+        return self.named("guard") | {"parts": [part], "rethrows": rethrows}
+
+
 def lives(program):
     return [program, *lives(program["next"])] if "next" in program else [program]
 
@@ -101,7 +120,7 @@ def is_possible(node, value):
             return value == node["id"] or (value is None and node["ms"] is not None)
         case "race":
             return any(is_possible(it, value) for it in parts)
-        case "try" if value == "undone":
+        case "try" | "guard" if value == "undone":
             return any(map(can_fail, parts))
     is_complete = isinstance(value, list) and len(value) == len(parts)
     return is_complete and all(map(is_possible, parts, value))

@@ -2,14 +2,14 @@
 
 import json
 import os
-from collections import defaultdict
+from collections import Counter, defaultdict
 from contextlib import closing
 
 import pytest
 
 from cluster import Cluster
 from ordeal import DISPLACED, WORKERS, Ordeal
-from programs import Generator, is_possible, lives
+from programs import Generator, Guarded, can_fail, is_possible, lives
 
 SEEDS = range(*map(int, os.environ.get("FERRY_SEEDS", "0..1").split("..")))
 PROGRAMS = 50
@@ -26,18 +26,36 @@ def test_durable_laws(language, seed, tmp_path):
         check(ordeal, seed, is_released="OLD" in os.environ)
 
 
+@pytest.mark.parametrize("language", WORKERS)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_durable_laws_of_caught_failures(language, seed, tmp_path):
+    """Without faults, because a crash may repeat a failed run."""
+    with Cluster(1) as cluster, closing(Ordeal(cluster, language, tmp_path, seed)) as ordeal:
+        programs = enqueue(ordeal, seed, Guarded)
+        judge(ordeal, programs, ordeal.run_undisturbed(), violations_of_guards)
+
+
 def check(ordeal, seed, **options):
+    programs = enqueue(ordeal, seed, Generator, **options)
+    judge(ordeal, programs, ordeal.run(), violations)
+
+
+def enqueue(ordeal, seed, kind, **options):
     programs = {}
     for number in range(seed * PROGRAMS, (seed + 1) * PROGRAMS):
-        generator = Generator(number, **options)
+        generator = kind(number, **options)
         programs[number] = generator.program()
         ordeal.enqueue(programs[number], generator.signals)
-    tasks, reports = ordeal.run(), defaultdict(list)
+    return programs
+
+
+def judge(ordeal, programs, tasks, laws):
+    reports = defaultdict(list)
     for report in ordeal.reports():
         reports[int(report[1].partition(".")[0])].append(report)
     broken = {}
     for (number, program), task in zip(programs.items(), tasks, strict=True):
-        if law := next(violations(lives(program)[-1], task, reports[number]), None):
+        if law := next(laws(lives(program)[-1], task, reports[number]), None):
             broken[number] = law
             records = ordeal.request("GET", f"/v1/tasks/{task['id']}/records")
             facts = {"task": task, "program": program, "reports": reports[number], **records}
@@ -46,7 +64,18 @@ def check(ordeal, seed, **options):
     assert not ordeal.deaths, f"tasks have died without a reason: {ordeal.deaths}"
 
 
-def violations(program, task, reports):
+def violations_of_guards(program, task, reports):
+    guards = program["body"]["parts"]
+    # A step in a handler makes its failure final.
+    may_die = any(it["rethrows"] and can_fail(it) for it in guards)
+    yield from violations(program, task, reports, may_die)
+    effects = Counter(step for kind, step, _ in reports if kind == "effect")
+    for guard in guards if not may_die else ():
+        if effects[step := guard["parts"][0]["id"]] > 1:
+            yield f"{step} runs again, although no attempt has failed"
+
+
+def violations(program, task, reports, may_die=False):
     keys, owners, stamps, views = {}, {}, {}, defaultdict(list)
     for kind, step, facts in reports:
         if kind == "got":
@@ -60,6 +89,8 @@ def violations(program, task, reports):
         if step in stamps:
             yield f"{step} runs again after its record"
         views[facts["scope"]].append(facts["seen"])
+    if task["state"] == "dead" and may_die:
+        return
     if task["state"] != "succeeded":
         if DISPLACED in task.get("last_error", "") and '"race"' in json.dumps(task["payload"]):
             return

@@ -80,6 +80,7 @@ impl Scope {
                     Ok(values) => values,
                     Err(_) => self.undo(node).await?,
                 },
+                "guard" => self.guard(node).await?,
                 other => {
                     return Err(TaskError::non_retryable(format!("unknown part {other}")).into());
                 }
@@ -159,6 +160,18 @@ impl Scope {
             |task, part| async move { Self::new(task, part).take(part).await },
         );
         Ok(values.await?.into())
+    }
+
+    async fn guard(&self, node: &Value) -> Outcome {
+        let values = self.sequence(list(&node["parts"])).await;
+        if values.is_err() && node["rethrows"] == false {
+            return Ok("undone".into());
+        }
+        let id =
+            format!("{}-{}", text(&node["id"]), if values.is_ok() { "done" } else { "failed" });
+        let name = format!("{}-note", text(&node["name"]));
+        self.run(&json!({"id": id, "name": name, "ms": 5})).await?;
+        values
     }
 
     async fn undo(&self, node: &Value) -> Outcome {
