@@ -325,19 +325,39 @@ def test_five_runs_write_five_records_and_an_error_names_its_step(queue):
 
 
 @only_pull
-def test_a_stopping_worker_hands_a_job_over_between_two_steps(queue):
+def test_a_child_that_is_retried_while_its_group_runs_has_not_failed(queue):
+    worker = queue.start_worker()
+    task = follow(queue, call(run("a", "give up", version="1"), GO, catch=True))
+    child = first_child(queue, task)
+    queue.until(child, "dead")
+    stop(worker)
+    queue.request("POST", f"/v1/tasks/{child}/retry")
+    queue.start_worker(VERSION=2)
+    queue.until(child, "succeeded")
+    go = signal(queue, f"t{int(child[1:]) + 1}")
+    assert result(queue, task) == [[[], [go]]]
+
+
+@only_pull
+@pytest.mark.parametrize("has_lock", [False, True])
+def test_a_stopping_worker_hands_a_job_over_between_two_steps(queue, has_lock):
     def is_draining():
         workers = queue.cluster.get("/v1/workers?limit=1000")["workers"]
         return any(it.get("draining") and it["worker"].startswith(queue.name) for it in workers)
 
     worker = queue.start_worker(NAME=queue.name)
-    task = follow(queue, run("a", "wait", queue.gate), run("b"), max_attempts=1)
+    fields = {"max_attempts": 1, "key": "account", "locks": [queue.name] * has_lock}
+    task = follow(queue, run("a", "wait", queue.gate), run("b"), **fields)
     queue.until_reported("ran", task)
+    later = follow(queue, run("c"), key="account")
     worker.terminate()
     wait_until(is_draining, "the worker stops")
     queue.gate.touch()
     worker.wait(30)
-    assert ran(queue) == ["a"]
+    assert ran(queue) == ["a", "b"][: 1 + has_lock]
+    # A scheduled task would lose its place among those of its key.
+    history = queue.cluster.get(f"/v1/tasks/{task}/history")
+    assert "scheduled" not in str(history)
     queue.start_worker()
-    result(queue, task)
-    assert ran(queue) == ["a", "b"]
+    result(queue, later)
+    assert ran(queue) == ["a", "b", "c"]

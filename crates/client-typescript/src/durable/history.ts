@@ -6,6 +6,8 @@ import type { Api } from "../transport/openapi.js";
 import { keyOf, type Method, type StepId, type TaskRecord } from "./step.js";
 
 export const RECORDS_MAX = 10_000;
+/** The failed tries that a job may record. An outage must leave room for its results. */
+export const TRY_RECORDS_MAX = 5_000;
 
 export const ORDER = "$ferry:order";
 export const AGAIN = "$ferry:again";
@@ -73,6 +75,7 @@ interface Details {
   steps?: StepId[];
   trial?: boolean;
   begun?: Note[];
+  unseen?: StepId[];
   long?: Notice;
 }
 
@@ -94,11 +97,16 @@ export class History {
   endsWithTrial = false;
   /** Until then: the rank at which each step after the failure began. */
   readonly begun: Map<string, number> = new Map();
+  /** Until then, the steps whose endings the failed pass has not seen. */
+  readonly unseen: Set<string> = new Set();
   notice: Notice = [0, [], false];
+  tryCount = 0;
   /** The number of records that count for the limit. */
   length = 0;
   /** The step of each record. */
   readonly #owners: (StepId | undefined)[] = [];
+  /** For each child, those of its call that have not ended. They share the set. */
+  readonly #running = new Map<number, Set<number>>();
   #ranks = 0;
   #notes = 0;
 
@@ -135,18 +143,21 @@ export class History {
       this.signals.push(entry);
     } else if (kind === "outcome") {
       this.outcomes.set(record.child ?? 0, entry);
+      this.#running.get(record.child ?? 0)?.delete(record.child ?? 0);
     } else if (name === REVIVED) {
-      this.revived.set(details.child ?? 0, record.child ?? 0);
+      this.#revive(details.child ?? 0, record.child ?? 0);
     } else if (name === AGAIN) {
       this.notice = details.long ?? this.notice;
       for (const id of details.steps ?? []) this.#void(this.steps.get(keyOf(id)) ?? {}, details);
       for (const [of, step, at, rank] of details.begun ?? []) this.begun.set(keyOf([of, step, at]), rank);
+      for (const id of details.unseen ?? []) this.unseen.add(keyOf(id));
     } else if (name === ORDER) {
       for (const [of, step, occurrence, after] of record.value as Note[])
         this.#progress([of, step, occurrence]).noted = after * RANK + ++this.#notes;
     } else if (name === RETRY) {
       const facts = this.#progress(["run", details.name ?? "", details.occurrence ?? 0], entry);
       facts.tries = (facts.tries ?? 0) + 1;
+      this.tryCount += 1;
       facts.endsAt = at + (details.ms ?? 0);
     } else if (kind === "restart") {
       this.#restart(this.#factsOf(["call", name ?? "", record.occurrence ?? 0]));
@@ -166,14 +177,28 @@ export class History {
       facts.failure = { ...entry, place: this.#ranks * RANK + UNNOTED + ++this.#notes };
     } else if (kind === "children") {
       facts.children ??= new Map();
+      const [first] = facts.children.values();
+      const running = this.#running.get(first?.child ?? -1) ?? new Set();
       for (const [offset, position] of (details.positions ?? []).entries()) {
+        const number = (child ?? 0) + offset;
+        this.#running.set(number, running.add(number));
         const earlier = facts.children.get(position);
         if (!earlier || this.retried.has(earlier.child))
-          facts.children.set(position, { child: (child ?? 0) + offset, digest: details.digests?.[offset] });
+          facts.children.set(position, { child: number, digest: details.digests?.[offset] });
       }
     } else {
       facts.endsAt ??= entry.at + (details.ms ?? Infinity);
     }
+  }
+
+  /** No pass can have seen the failure of a child while its call still waits for others. */
+  #revive(child: number, number: number): void {
+    const running = this.#running.get(child) ?? new Set();
+    this.#running.set(number, running);
+    this.revived.set(child, number);
+    if (running.size === 0 && !this.retried.has(child)) return;
+    this.retried.add(child);
+    running.add(number);
   }
 
   #restart(facts: Facts): void {
@@ -204,7 +229,7 @@ export class History {
     if (entry) this.#owners[entry.index] = id;
     facts.index ??= entry?.index;
     facts.trial = undefined;
-    if (this.endsWithTrial) this.begun.clear();
+    if (this.endsWithTrial) for (const table of [this.begun, this.unseen]) table.clear();
     this.endsWithTrial = false;
     return facts;
   }

@@ -3,7 +3,7 @@
 import { encode } from "../transport/json.js";
 import { AGAIN, type History, type Note, ORDER, RANK } from "./history.js";
 import { Length } from "./length.js";
-import type { Ending, NewRecord, OpenStep, StepFailure } from "./step.js";
+import type { Ending, NewRecord, OpenStep, StepFailure, StepId } from "./step.js";
 
 // With the longest names, this many ids fit into a record.
 const IDS_MAX = 1_800;
@@ -28,7 +28,12 @@ export class Ledger {
   rank = 0;
   /** The rank of the last ending, if it had a recorded place. */
   lastRank: number | undefined;
-  #pending: { step: OpenStep; note: Note | undefined; failure: SeenFailure | undefined }[] = [];
+  /** The key of the step with the last ending. */
+  lastEnded = "";
+  /** The steps that were asked for after the end of the function. */
+  readonly refused: StepId[] = [];
+  readonly #notes: Note[] = [];
+  #pending: SeenFailure[] = [];
   readonly length: Length = new Length();
   readonly #markers: NewRecord[] = [];
 
@@ -46,9 +51,14 @@ export class Ledger {
     const failure = this.addFailure(step, ending, turn);
     this.length.add(step, ending);
     this.lastRank = ending.place && Math.floor(ending.place / RANK);
-    if (this.lastRank !== undefined) this.rank = Math.max(this.rank, this.lastRank);
-    else if (failure || (isConcurrent && !ending.thrown))
-      this.#pending.push({ step, failure, note: isConcurrent ? [...step.id, this.rank] : undefined });
+    this.lastEnded = step.key;
+    if (this.lastRank !== undefined) {
+      this.rank = Math.max(this.rank, this.lastRank);
+      return;
+    }
+    if (failure) this.#pending.push(failure);
+    // A failure in a branch may have a note from a pass that did not store it.
+    if ((isConcurrent && !ending.thrown) || (failure && step.scope.fork)) this.#notes.push([...step.id, this.rank]);
   }
 
   addFailure(step: OpenStep, { failure, place }: Ending, turn: number): SeenFailure | undefined {
@@ -66,20 +76,20 @@ export class Ledger {
 
   /** Returns the records that must precede the effects of some steps, or else all. They then count as stored. */
   take(steps?: readonly OpenStep[]): NewRecord[] {
-    if (this.#pending.length === 0) return this.#markers.splice(0);
-    const notes: Note[] = [];
+    if (this.#pending.length + this.#notes.length === 0) return this.#markers.splice(0);
     const failures: NewRecord[] = [];
-    const keptScopes = new Set<unknown>();
-    this.#pending = this.#pending.filter(({ step: { scope }, note, failure }) => {
-      // The notes of a branch must not overtake its failure.
-      const mayStay = failure || scope.path.some((each) => keptScopes.has(each));
-      if (mayStay && steps?.every(({ name }) => !scope.reaches(name))) return keptScopes.add(scope);
-      if (note) notes.push(note);
-      if (failure) failure.isStored = true;
-      if (failure?.record) failures.push(failure.record);
+    this.#pending = this.#pending.filter((failure) => {
+      if (steps?.every(({ name }) => !failure.step.scope.reaches(name))) return true;
+      failure.isStored = true;
+      if (failure.record) failures.push(failure.record);
       return false;
     });
-    return [...this.#markers.splice(0), ...failures, ...listRecords(ORDER, notes, (part) => part)];
+    return [...this.#markers.splice(0), ...failures, ...listRecords(ORDER, this.#notes.splice(0), (part) => part)];
+  }
+
+  /** Keeps a failure from being stored, because its run gets another try. */
+  withdraw(failure: SeenFailure): void {
+    this.#pending = this.#pending.filter((each) => each !== failure);
   }
 }
 

@@ -10,6 +10,9 @@ import type { Pass } from "./pass.js";
 import { current, type Fork, invalidName, isName, Scope } from "./scope.js";
 import { Watched } from "./step.js";
 
+// A longer key is replaced by its digest, so that the names of steps have room.
+const KEY_BYTES_MAX = 80;
+
 export function map<Item>(
   pass: Pass,
   outer: Scope,
@@ -74,8 +77,10 @@ async function join(
 }
 
 function textOf(name: string, key: unknown): string {
-  if (typeof key === "string" || typeof key === "bigint" || Number.isInteger(key))
-    return String(key).replace(/[%/]/g, encodeURIComponent);
+  if (typeof key === "string" || typeof key === "bigint" || Number.isInteger(key)) {
+    const text = String(key).replace(/[%/]/g, encodeURIComponent);
+    if (isName(`/${text}`) && Buffer.byteLength(text) <= KEY_BYTES_MAX) return text;
+  }
   try {
     return digestOf(encode(key, Infinity));
   } catch (cause) {

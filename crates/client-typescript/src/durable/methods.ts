@@ -30,6 +30,8 @@ export function run<T>(
 ): Promise<T> {
   if (typeof work !== "function") throw new TypeError('run takes a function, as in run("charge", () => charge(cart))');
   const retry = options?.retry;
+  for (const option in options)
+    if (option !== "retry") pass.warn("FERRY_UNKNOWN_OPTION", `run has no option ${inspect(option)}, only retry`);
   if (retry != null) {
     retryFields(retry);
     checkValues({ retry });
@@ -138,15 +140,20 @@ async function afterFailure(
   const { name, occurrence } = step;
   const summary = summarize(cause);
   const tries = (pass.factsOf(step).tries ?? 0) + 1;
-  if (retry && tries < (retry.attempts ?? TRIES_DEFAULT) && pass.isRetryable(cause)) {
-    const ms = cause instanceof RetryAfter ? cause.delayMs : backoffMs(retry, tries);
-    await pass.recorder.append([{ kind: "sleep", name: RETRY, json: encode({ ms, name, occurrence, ...summary }) }]);
+  let nextTry: NewRecord | undefined;
+  if (tries < (retry?.attempts ?? TRIES_DEFAULT) && pass.isRetryable(cause)) {
+    const ms = cause instanceof RetryAfter ? cause.delayMs : backoffMs(retry ?? {}, tries);
+    nextTry = { kind: "sleep", name: RETRY, json: encode({ ms, name, occurrence, ...summary }) };
+  }
+  if (retry && nextTry) {
+    if (!pass.recorder.hasRoomForTry()) throw new Halt(cause);
+    await pass.recorder.append([nextTry]);
     return undefined;
   }
   const isRetryable = !retry && pass.isRetryable(cause);
   const record = recordOf("failure", step, encode(isRetryable ? summary : { ...summary, retryable: false }), startedAt);
   const error = new RunFailed(name, summary, { cause });
-  return { is: "ending", failure: { error, record, isRetryable, hasTries: Boolean(retry) }, records: tries };
+  return { is: "ending", failure: { error, record, isRetryable, nextTry, hasTries: Boolean(retry) }, records: tries };
 }
 
 function backoffMs(retry: Retry, tries: number): number {

@@ -6,7 +6,7 @@
 
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
-import { ChildFailed, hasCode, NonRetryableError, RunFailed } from "../errors.js";
+import { ChildFailed, hasCode, NonRetryableError, RunFailed, Snooze } from "../errors.js";
 import { warnOnce } from "../tasks/losses.js";
 import { describe, type Outcome, ofError, RELEASED } from "../tasks/outcome.js";
 import { TIMER_MAX_MS } from "../time.js";
@@ -18,11 +18,25 @@ import { Halt, type Recorded, Recorder, unrecordable } from "./recorder.js";
 import { awaitsSteps, LATE_MS_MAX, nextReadAt, patienceMs, releaseFor } from "./rest.js";
 import { type Owner, Scheduler } from "./scheduler.js";
 import { current, invalidName, isName, Scope } from "./scope.js";
-import { keyOf, type Method, type OpenStep, type State, type StepId, titleOf, Watched } from "./step.js";
-import { rejectQuietly } from "./turns.js";
-import { failedTrial, failureIn, isDisplaced, verdictOn } from "./verdict.js";
+import {
+  keyOf,
+  type Method,
+  type NewRecord,
+  type OpenStep,
+  type State,
+  type StepId,
+  titleOf,
+  Watched,
+} from "./step.js";
+import { afterTurn, rejectQuietly } from "./turns.js";
+import { failedTrial, failureIn, isDisplaced, mayTakeFromHandler, verdictOn, voidUnused } from "./verdict.js";
 
 const NO_FACTS: Facts = {};
+const OWN_NAMES = "use task.map, or give each its own name";
+const IDLE_BRANCH =
+  "a branch of a map has kept the job in its slot without a step; use the limit of the map, await shared steps " +
+  "before it, and put slow work inside a run";
+const ONE_WAIT = "replace the race with the timeout of wait, or create the wait once before the loop";
 
 type Phase =
   | { is: "running" | "returned" | "waiting" | "left" }
@@ -98,6 +112,7 @@ export class Pass implements Owner {
     });
     if (this.#phase.is !== "running") {
       this.noteLate(id);
+      this.ledger.refused.push(id);
       this.#refuse({ id, promise, reject });
       return promise as Promise<T>;
     }
@@ -124,8 +139,9 @@ export class Pass implements Owner {
     if (this.attempt.interruption) scheduler.halt ??= new Halt(this.attempt.interruption);
     if (!isName(name)) scheduler.halt ??= unrecordable(invalidName(name));
     if (method === "wait" && uses.open > 0 && uses.turn < turn)
-      scheduler.halt ??= sharedName(id, "begins while an earlier one is open, which would take its signal");
-    if (!isLoose && isDisplaced(step, this.ledger, this.recorder.history))
+      scheduler.halt ??= sharedName(id, "begins while an earlier one is open, which would take its signal", ONE_WAIT);
+    const { history } = this.recorder;
+    if (!isLoose && (isDisplaced(step, this.ledger, history) || mayTakeFromHandler(step, this.ledger, history)))
       scheduler.halt ??= sharedName(id, "shares its name with a step whose order may have depended on a failure");
     if (!scope.enter(step, isLoose))
       scheduler.halt ??= sharedName(id, "shares its name with concurrent steps, whose branches await other things");
@@ -166,7 +182,9 @@ export class Pass implements Owner {
   allowsEffects(): boolean {
     const phase = this.#phase;
     if (this.attempt.interruption) return false;
-    if (phase.is === "running") return !(this.attempt.stopping?.aborted && this.recorder.hasWritten);
+    // A job with locks is not handed over, because another could take them between two of its steps.
+    const mayLeave = this.recorder.hasWritten && !this.attempt.task.locks?.length;
+    if (phase.is === "running") return !(this.attempt.stopping?.aborted && mayLeave);
     if (phase.is === "thrown") return this.ledger.unstored.length === 0 && !failureIn(this.ledger, phase.error);
     return phase.is === "returned" || phase.is === "starting over";
   }
@@ -219,12 +237,14 @@ export class Pass implements Owner {
       if (!scheduler.isBusy) this.#end({ is: "left" });
       return;
     }
-    const restAt = isAtRest
-      ? scheduler.activeAt + Math.min(patienceMs(scheduler, this.ledger, history, scopes), attempt.limitMs / 4)
-      : Infinity;
+    // A branch may await another, whose child or signal could need this slot.
+    const hasIdleBranch = !isAtRest && !scheduler.isBusy && scopes.size > 1;
+    const stayMs = isAtRest ? patienceMs(scheduler, this.ledger, history, scopes) : LATE_MS_MAX;
+    const restAt = isAtRest || hasIdleBranch ? scheduler.activeAt + Math.min(stayMs, attempt.limitMs / 4) : Infinity;
     const readAt = nextReadAt(scheduler, history, readMs);
     const now = performance.now();
     const delayMs = Math.ceil(Math.min(restAt, readAt) - now);
+    if (restAt <= now && hasIdleBranch) this.warn("FERRY_IDLE_BRANCH", IDLE_BRANCH);
     if (restAt <= now) this.#end(this.#phaseAtRest());
     else if (readAt <= now) scheduler.read();
     else if (delayMs <= TIMER_MAX_MS) this.#timer = setTimeout(scheduler.advance, delayMs);
@@ -235,11 +255,6 @@ export class Pass implements Owner {
     for (const [step, missing] of scheduler.held)
       scheduler.halt ??= new Halt(failedTrial(step, missing.at(-1) as StepId, this.recorder.history));
     if (scheduler.halt) return { is: "left" };
-    // The retry of a branch must not wait for the others.
-    for (const error of this.attempt.context.isLastAttempt ? [] : this.branchErrors) {
-      const failure = failureIn(this.ledger, error);
-      if (failure?.isRetryable && !failure.isStored) return { is: "thrown", error };
-    }
     return { is: scheduler.hasEffects ? "left" : "waiting" };
   }
 
@@ -249,9 +264,26 @@ export class Pass implements Owner {
     this.#leave();
   }
 
+  /** Stores all failures, except those of runs that have ended a branch and get another try. */
   async #suspend(isWaiting: boolean): Promise<void> {
-    if (this.ledger.unstored.length > 0) await this.recorder.append(this.ledger.take());
-    this.outcome = isWaiting ? releaseFor(this.scheduler, this.recorder.history) : RELEASED;
+    const { ledger, recorder } = this;
+    const errors = [...this.branchErrors];
+    const tries = errors.flatMap((error) => this.#nextTry(error) ?? []);
+    if (ledger.unstored.length > 0) await recorder.append([...ledger.take(), ...tries]);
+    const snooze = errors.find((error) => error instanceof Snooze);
+    if (snooze) this.outcome = ofError(snooze);
+    else this.outcome = isWaiting && tries.length === 0 ? releaseFor(this.scheduler, recorder.history) : RELEASED;
+  }
+
+  #nextTry(error: unknown): NewRecord | undefined {
+    const failure = failureIn(this.ledger, error);
+    if (failure?.nextTry && !failure.isStored && !this.attempt.context.isLastAttempt && this.recorder.hasRoomForTry()) {
+      this.ledger.withdraw(failure);
+      return failure.nextTry;
+    }
+    if (!(error instanceof Snooze))
+      this.warn("FERRY_FAILED_BRANCH", "a branch of a map has failed, and its error waits for the other branches");
+    return undefined;
   }
 
   /** Throws the error for the hooks, unless the job only needs another pass. */
@@ -259,8 +291,13 @@ export class Pass implements Owner {
     const failure = failureIn(this.ledger, error);
     if (!failure) {
       if (error instanceof RunFailed || error instanceof ChildFailed) this.outcome = ofError(error, () => false);
+      const isDying = this.attempt.context.isLastAttempt || !this.isRetryable(error);
+      if (!(error instanceof Snooze))
+        await this.recorder.append(voidUnused(this.ledger, this.recorder.history, this.root, isDying));
       throw error;
     }
+    // The branches that have just got a result ask for their next steps.
+    await new Promise<void>(afterTurn);
     if (error instanceof AggregateError)
       this.ledger.siblings.set(failure.error, [...new Set([failure.error, ...error.errors])]);
     const { records, action } = verdictOn(failure, this.ledger, this.recorder.history, this.scheduler.open);
@@ -309,6 +346,6 @@ export class Pass implements Owner {
   }
 }
 
-function sharedName(id: StepId, reason: string): Halt {
-  return new Halt(new NonRetryableError(`${titleOf(id)} ${reason}: use task.map, or give each its own name`));
+function sharedName(id: StepId, reason: string, advice = OWN_NAMES): Halt {
+  return new Halt(new NonRetryableError(`${titleOf(id)} ${reason}: ${advice}`));
 }

@@ -7,7 +7,7 @@ import { sleep } from "../time.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Request, type Sender } from "../transport/request.js";
-import { History } from "./history.js";
+import { History, TRY_RECORDS_MAX } from "./history.js";
 import type { NewRecord } from "./step.js";
 
 /** The attempt whose steps are recorded. */
@@ -55,6 +55,8 @@ export class Recorder {
   hasWritten = false;
   /** The duration of the last read. */
   readMs = 0;
+  /** The number of records for tries, including those on their way. */
+  #tries = 0;
   #last: Promise<void> = Promise.resolve();
   /** The last request, until it is sent. */
   #next: Batch | undefined;
@@ -72,6 +74,18 @@ export class Recorder {
 
   read(): Promise<void> {
     return (this.#next?.records.length === 0 ? this.#next : this.#enqueue()).done;
+  }
+
+  /** Reads after a write, because only that advances the time that comes with the records. */
+  async readWithTime(): Promise<void> {
+    await this.#send({ method: "POST", path: this.#path("extend"), body: "{}" });
+    await this.read();
+  }
+
+  /** Reserves room for the record of a failed try. */
+  hasRoomForTry(): boolean {
+    this.#tries = Math.max(this.#tries, this.history.tryCount) + 1;
+    return this.#tries <= TRY_RECORDS_MAX;
   }
 
   /** The records share a request, if they fit into one. */

@@ -86,7 +86,8 @@ export class Scheduler {
   };
 
   read(): void {
-    this.#block(this.#recorder.read());
+    const isDue = [...this.paused.values()].some(({ dueAt = Infinity }) => dueAt <= performance.now());
+    this.#block(isDue ? this.#recorder.readWithTime() : this.#recorder.read());
   }
 
   /** Hands over nothing more. The runs and calls that are asked for still begin, if the owner allows it. */

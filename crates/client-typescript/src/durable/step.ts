@@ -70,6 +70,8 @@ export interface StepFailure {
   readonly record?: NewRecord;
   /** True for a run with its own retries. */
   readonly hasTries?: boolean;
+  /** The record of a further try, for a run that has no retries of its own. */
+  readonly nextTry?: NewRecord | undefined;
   /** True for a call whose failed children all live again. */
   readonly isRevived?: boolean;
 }

@@ -3,6 +3,7 @@
 import { ChildFailed, NonRetryableError, RetryAfter, Snooze } from "../errors.js";
 import { AGAIN, type History } from "./history.js";
 import { type Ledger, listRecords, type SeenFailure } from "./ledger.js";
+import type { Scope } from "./scope.js";
 import { keyOf, type NewRecord, type OpenStep, type StepId, titleOf } from "./step.js";
 
 export interface Verdict {
@@ -43,6 +44,9 @@ export function verdictOn(failure: SeenFailure, ledger: Ledger, history: History
     for (const step of open) if (step.id[0] === "call" && !history.steps.get(step.key)?.noted) again.push(step);
   }
   const tried = [...onTrial, ...witnesses].map(({ step }) => step);
+  // The branches of open runs have got their results, and have shown the names of their next steps.
+  const unseen = onTrial.length > 0 ? [...open].filter(({ id }) => id[0] !== "run").map(({ id }) => id) : [];
+  records.push(...listRecords(AGAIN, unseen, (part) => ({ steps: [], unseen: part })));
   records.push(...beginnings(onTrial, ledger), ...markers(tried, { trial: true }), ...markers(again));
 
   if (failure.isRevived || (failure.isReplayed && (failure.isRetryable || history.endsWithTrial)))
@@ -50,11 +54,28 @@ export function verdictOn(failure: SeenFailure, ledger: Ledger, history: History
   return { records, action: failure.record && !failure.hasTries ? "fail" : "die" };
 }
 
+/**
+ * The function may have wrapped failures in its own error. Unless a step has used them, a retry repeats their steps.
+ * Dead children and used-up tries wait for that of an operator.
+ */
+export function voidUnused(ledger: Ledger, history: History, root: Scope, isDying: boolean): NewRecord[] {
+  const unused = [...ledger.failures.values()].filter(
+    (each) => (isDying || each.isRevived || (each.isRetryable && each.isStored)) && !ledger.hasLater(each),
+  );
+  const isAsked = ([method, name, occurrence]: StepId): boolean => root.usesOf(method, name).count > occurrence;
+  return unused.length > 0 && history.ids.every(isAsked) ? markers(unused.map(({ step }) => step)) : [];
+}
+
+/** Returns true if a trial may give a step the record of a handler for its failure, which has the same name. */
+export function mayTakeFromHandler(step: OpenStep, { lastEnded }: Ledger, { unseen, steps }: History): boolean {
+  return unseen.has(lastEnded) && steps.get(step.key)?.index !== undefined;
+}
+
 export function failedTrial(step: OpenStep, missing: StepId, history: History): Error {
   const reason = history.steps.get(step.key)?.trial?.reason.split("\n", 1)[0]?.slice(0, 200);
   return new NonRetryableError(
     `${titleOf(step.id)} has failed: ${reason}\nIt cannot run again, because ${titleOf(missing)} has depended on its ` +
-      "failure. Use task.map for independent branches, a retry option for the step, or ferry tasks retry --from.",
+      "failure. If it is independent, use task.map, a retry option for the step, or ferry tasks retry --from.",
   );
 }
 
@@ -78,7 +99,9 @@ function beginnings(failures: SeenFailure[], { steps }: Ledger): NewRecord[] {
 /** Without the failure, the steps of its turn would begin later, and those that share a name could swap numbers. */
 function allowsTrial(failure: SeenFailure, ledger: Ledger, history: History): boolean {
   const sharesName = ({ id: [method, name, occurrence] }: OpenStep): boolean =>
-    occurrence > 0 || history.steps.has(keyOf([method, name, 1]));
+    occurrence > 0 ||
+    history.steps.has(keyOf([method, name, 1])) ||
+    ledger.refused.some((id) => id[0] === method && id[1] === name);
   const mayShift =
     ledger.hasLater(failure, ({ turn }) => turn === failure.turn) && ledger.hasLater(failure, sharesName);
   return (failure.step.hasOverlapped || failure.step.scope.fork !== undefined) && !mayShift;

@@ -96,7 +96,7 @@ test("mistakes have clear errors", async () => {
     [({ run }) => run("a", fail, { retry: 3 }), /retry must be like/],
     [({ call }, child) => call("a", group(Array(10_000).fill(child.step(1)))), /children of call 'a' exceed/],
     [({ startOver }) => startOver(), /does main ever end/],
-    [({ run, wait }) => Promise.all([wait("go"), run("a", () => setImmediate()).then(() => wait("go"))]), /own name/],
+    [({ run, wait }) => Promise.all([wait("go"), run("a", () => setImmediate()).then(() => wait("go"))]), /wait once/],
     [({ wait }) => wait([]), /wait needs signals/],
     [({ wait }) => wait("yes", "no"), /expected an object with options/],
     [({ call }, child) => call("a", child.step(1).pipe(child)), /cannot wait for other jobs/],

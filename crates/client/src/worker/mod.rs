@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use ferry_api::{
     AckRequest, Action, Code, ExtendRequest, NackRequest, ReleaseRequest, Report, SettledItem,
-    Settlement, TaskDocument, WorkerSettings,
+    Settlement, TaskDocument, Wake, WorkerSettings,
 };
 use ferry_types::{QueueName, WorkerName};
 use tokio::sync::watch;
@@ -270,6 +270,8 @@ impl Worker {
                 let request = ExtendRequest { report, ..ExtendRequest::default() };
                 let _ = self.client.extend(lease, &request).timeout(REPORT_TIMEOUT).await;
             }
+            // A task that waits for nothing keeps its place and its key.
+            release.wake.take_if(|it| release.delay_ms == 0 && *it == Wake::default());
         }
         Some(Settlement { lease, action })
     }

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 from ferry_queue.app.context import Context
 from ferry_queue.durable.ending import Waiting
+from ferry_queue.durable.identity import log
 from ferry_queue.durable.store import Store
-from ferry_queue.running.attempt import Attempt
+from ferry_queue.running.attempt import Attempt, current
 
 if TYPE_CHECKING:
     from ferry_queue.app.task import TaskFunction
@@ -31,14 +32,21 @@ class DirectCall:
     def result(self) -> Any:
         """Returns the result of the last pass, or a coroutine for it."""
         while type(result := self._pass()) is Waiting:
+            self._warn_inside_job()
             self._captured._run_until_woken(self._attempt.task, result)
         return self._aresult(result) if inspect.iscoroutine(result) else result
 
     async def _aresult(self, pending: Any) -> Any:
         while type(result := await pending) is Waiting:
+            self._warn_inside_job()
             await asyncio.to_thread(self._captured._run_until_woken, self._attempt.task, result)
             pending = self._pass()
         return result
+
+    def _warn_inside_job(self) -> None:
+        if current.get():
+            text = "the direct call of %s skips its waits, and records no step: use task.call"
+            log.warning(text, self._task.name)
 
     def _pass(self) -> Any:
         # Only a start over sets a payload.

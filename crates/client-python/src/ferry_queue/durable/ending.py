@@ -14,6 +14,7 @@ from typing import Any
 from ferry_queue.durable.callers import Caller
 from ferry_queue.durable.records import AGAIN, NewRecord
 from ferry_queue.durable.replay import Replay
+from ferry_queue.durable.runs import is_retryable
 from ferry_queue.durable.scheduler import final
 from ferry_queue.durable.step import Step, Unwind, Wake
 from ferry_queue.errors import ChildFailed, NonRetryableError, RetryAfter, RunFailed, Snooze
@@ -55,16 +56,45 @@ def decide(replay: Replay, error: BaseException | None, unfinished: list[Step]) 
         return Waiting("release", {"start_over": fields})
     if error is not None and failures_in(error):
         return after_failure(replay, error, unfinished)
-    if replay.scheduler.wakes is None:
-        return error
-    for failed in replay.branch_errors.values():
-        steps = failed_steps(replay, failed)
-        can_retry = steps and steps[0].is_retryable and not is_followed(replay, steps[0])
-        if can_retry and not replay.attempt.task.get("last_attempt"):
-            return after_failure(replay, failed, [])
-    if replay.branch_errors:
-        replay.follow()
-    return release(replay, replay.scheduler.wakes)
+    if replay.scheduler.wakes is not None:
+        return before_wait(replay, replay.scheduler.wakes)
+    if isinstance(error, Exception) and not isinstance(error, Snooze):
+        void_unused(replay, error)
+    return error
+
+
+def before_wait(replay: Replay, wakes: list[Wake]) -> Any:
+    """Stores all failures, except those of runs that have ended a branch and get another try."""
+    may_retry = not replay.attempt.task.get("last_attempt")
+    for branch, error in replay.branch_errors.items():
+        step = next(iter(failed_steps(replay, error)), None)
+        is_open = step in replay.unfollowed and may_retry
+        if step and step.next_try and is_open and (retry := step.next_try()):
+            del replay.unfollowed[step]
+            replay.writer.add(retry[0])
+            wakes = [*wakes, Wake(replay.store.clock() + retry[1])]
+        elif not isinstance(error, Snooze):
+            reason = f"{type(error).__name__}: {message_of(error)}"
+            replay.identities.warn(f"the branch {branch} waits for the others with its {reason}")
+    replay.follow()
+    snooze = next((it for it in replay.branch_errors.values() if isinstance(it, Snooze)), None)
+    return snooze or (again() if replay.scheduler.is_leaving else release(replay, wakes))
+
+
+def void_unused(replay: Replay, error: Exception) -> None:
+    """The function may have wrapped failures in its own error. Unless a step has used them, a
+    retry repeats their steps. Dead children and used-up tries wait for that of an operator.
+    """
+    if not replay.failures or replay.history.first.keys() - replay.identities.claimed:
+        return
+    is_dying = replay.attempt.task.get("last_attempt") or not is_retryable(replay, error)
+    ids = [
+        step.id
+        for step in replay.failures.values()
+        if (is_dying or step.is_revived or (step.is_retryable and step not in replay.unfollowed))
+        and all(step.scope.is_beside(it.id.name) for it in replay.steps[step.ended_after :])
+    ]
+    replay.writer.add(*lists("steps", ids))
 
 
 def after_failure(replay: Replay, error: BaseException, unfinished: list[Step]) -> Any:
@@ -76,7 +106,7 @@ def after_failure(replay: Replay, error: BaseException, unfinished: list[Step]) 
         is_replayed = step.id in replay.history.notes or isinstance(failure, RunFailed)
         is_replayed = is_replayed and not (step.has_run or step.note)
         if step.is_revived or (is_replayed and (step.is_retryable or replay.is_trial)):
-            return release(replay, [Wake(replay.store.clock())])
+            return again()
     if isinstance(failure, ChildFailed):
         if failure is not error.__cause__:
             return failure
@@ -96,23 +126,23 @@ def void(replay: Replay, error: BaseException, unfinished: list[Step]) -> bool:
     if steps[0] in followed and steps[0] not in on_trial:
         return False
     dropped = dropped_by(steps)
-    again = [it for it in steps if it.has_tries and it not in followed]
+    renewed = [it for it in steps if it.has_tries and it not in followed]
     if steps[0].id.method == "call":
         others = [it for it in replay.unfollowed if it.has_failed and not on_trial]
         calls = [it for it in others if it.id.method == "call" and not is_followed(replay, it)]
         calls += [it for it in unfinished + dropped if it.id.method == "call"]
-        again += [it for it in calls if it is not steps[0] and it.id not in replay.history.notes]
+        renewed += [it for it in calls if it is not steps[0] and it.id not in replay.history.notes]
     if on_trial:
         replay.follow()
-        replay.writer.add(*beginnings(replay, on_trial))
+        unseen = [it.id for it in (*unfinished, *(it for it in replay.steps if it.is_dropped))]
+        replay.writer.add(*beginnings(replay, on_trial), *lists("unseen", unseen))
         on_trial += [it for it in steps if it not in followed]
         on_trial += [it for it in dropped if it.id.method == "run"]
         value = {"steps": [it.id for it in on_trial], "trial": True}
         replay.writer.add(NewRecord.of("result", AGAIN, value))
     elif steps[0].id.method == "call":
         replay.writer.add(steps[0].id.record("restart"))
-    if ids := [it.id for it in again if it not in on_trial]:
-        replay.writer.add(NewRecord.of("result", AGAIN, {"steps": ids}))
+    replay.writer.add(*lists("steps", [it.id for it in renewed if it not in on_trial]))
     return True
 
 
@@ -121,8 +151,13 @@ def beginnings(replay: Replay, failed: Sequence[Step]) -> list[NewRecord]:
     prefixes = {"", *(own for it in failed for _, own in it.scope.path)}
     later = replay.steps[min(it.ended_after for it in failed) :]
     notes = [[*it.id, it.cause] for it in later if it.caller.task and it.scope.prefix in prefixes]
-    parts = (notes[at : at + NOTES_MAX] for at in range(0, len(notes), NOTES_MAX))
-    return [NewRecord.of("result", AGAIN, {"steps": [], "begun": it}) for it in parts]
+    return lists("begun", notes)
+
+
+def lists(field: str, items: Sequence[Any]) -> list[NewRecord]:
+    """Returns as many markers as the items of a field need."""
+    parts = (items[at : at + NOTES_MAX] for at in range(0, len(items), NOTES_MAX))
+    return [NewRecord.of("result", AGAIN, {"steps": [], field: it}) for it in parts]
 
 
 def is_followed(replay: Replay, step: Step) -> bool:
@@ -161,6 +196,11 @@ async def record_stragglers(replay: Replay, caller: Caller, failed: Sequence[Ste
 def dropped_by(failed: Sequence[Step]) -> list[Step]:
     """Returns the steps that the function has dropped in the turns of some failures."""
     return [it for step in failed if step.turn for it in step.turn.dropped]
+
+
+def again() -> Waiting:
+    """Returns the release for another pass at once. Unlike a wait, it keeps the job's key."""
+    return Waiting("release")
 
 
 def release(replay: Replay, wakes: Sequence[Wake]) -> Waiting:

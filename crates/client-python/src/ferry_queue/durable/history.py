@@ -52,7 +52,7 @@ class History:
     notice = Notice(0, (), False)
 
     def __init__(self) -> None:
-        self.count = self.ranks = 0
+        self.count = self.ranks = self.try_count = 0
         # The index of the first record of each step.
         self.first: dict[StepId, int] = {}
         # Results and decisions, each with its `order`, like the failures.
@@ -65,6 +65,8 @@ class History:
         self.trials: dict[StepId, Trial] = {}
         # Until a trial is over: the rank at which each step after the failure began.
         self.causes: dict[StepId, int] = {}
+        # Until then, the steps whose endings the failed pass has not seen.
+        self.unseen: set[StepId] = set()
         self.dropped: set[StepId] = set()
         self.digests: dict[StepId, str] = {}
         self.by_digest: dict[tuple[str, str], StepId] = {}
@@ -79,6 +81,8 @@ class History:
         self._revived: dict[int, int] = {}
         # The children whose failure does not count.
         self._restarted: set[int] = set()
+        # For each child, those of its call that have not ended. They share the set.
+        self._running: dict[int, set[int]] = defaultdict(set)
         self._by_name: dict[str, deque[int]] = defaultdict(deque)
 
     def update(self, records: Sequence[Record]) -> None:
@@ -141,19 +145,21 @@ class History:
             self._by_name[name].append(len(self.signals))
             self.signals.append(record)
         elif kind == "outcome":
-            self.outcomes.setdefault(record.get("child", 0), record)
+            self.outcomes.setdefault(child := record.get("child", 0), record)
+            self._running[child].discard(child)
         elif name == REVIVED:
-            self._revived[record["value"]["child"]] = record.get("child", 0)
+            self._revive(record["value"]["child"], record.get("child", 0))
         elif name == ORDER:
-            self.causes.clear()
+            self._end_trial()
             for at, (*parts, after) in enumerate(record["value"]):
-                self.notes.setdefault(StepId(*parts), (after, NOTED, record["index"], at))
+                self.notes[StepId(*parts)] = after, NOTED, record["index"], at
                 self.trials.pop(StepId(*parts), None)
         elif name == AGAIN:
             if long := record["value"].get("long"):
                 self.notice = Notice(long[0], [StepId(*it) for it in long[1]], long[2])
             self.dropped.update(StepId(*it) for it in record["value"].get("dropped", ()))
             self.causes.update((StepId(*it[:3]), it[3]) for it in record["value"].get("begun", ()))
+            self.unseen.update(StepId(*it) for it in record["value"].get("unseen", ()))
             steps = {StepId(*it) for it in record["value"]["steps"]}
             for step in steps:
                 if record["value"].get("trial"):
@@ -163,6 +169,7 @@ class History:
             step = StepId("run", record["value"]["name"], record["value"].get("occurrence", 0))
             self._mention(step, record)
             self.tries.setdefault(step, []).append(record)
+            self.try_count += 1
         elif kind in METHODS:
             self._add_own(StepId(METHODS[kind], name, record.get("occurrence", 0)), record)
 
@@ -187,7 +194,10 @@ class History:
                 digests: Any = record["value"].get("digests") or [None] * len(positions)
                 if positions == [0] and digests[0]:
                     self.by_child[step.name, digests[0]].append(step)
-                children = enumerate(digests, record.get("child", 0))
+                children = list(enumerate(digests, record.get("child", 0)))
+                running = self._running[next(iter(self.children[step].values()), children[0])[0]]
+                running.update(number for number, _ in children)
+                self._running.update((number, running) for number, _ in children)
                 self.children[step].update(zip(positions, children, strict=False))
             case "restart":
                 self._restarted.update(filter(self.has_failed, self._numbers(step)))
@@ -195,8 +205,20 @@ class History:
             case _:
                 self.begun.setdefault(step, record)
 
-    def _mention(self, step: StepId, record: Record) -> None:
+    def _revive(self, child: int, number: int) -> None:
+        """No pass can have seen the failure of a child while its call still waits for others."""
+        running = self._running[number] = self._running[child]
+        self._revived[child] = number
+        if running or child in self._restarted:
+            self._restarted.add(child)
+            running.add(number)
+
+    def _end_trial(self) -> None:
         self.causes.clear()
+        self.unseen.clear()
+
+    def _mention(self, step: StepId, record: Record) -> None:
+        self._end_trial()
         self.first.setdefault(step, record["index"])
         if digest := record.get("digest"):
             self.digests[step] = digest

@@ -21,6 +21,7 @@ from ferry_queue.durable.history import History
 from ferry_queue.durable.records import StepId
 from ferry_queue.errors import NonRetryableError
 from ferry_queue.escape import escape_record
+from ferry_queue.values.unset import is_model
 
 NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
 NAME_BYTES_MAX = 256
@@ -197,8 +198,14 @@ def plain_text(arguments: Sequence[Any]) -> str | None:
         elif kind in (list, tuple, dict) and len(values) + len(value) <= VALUES_MAX:
             parts.append([len(value)])
             values += sorted(value.items(), key=lambda it: str(it[0])) if kind is dict else value
+        elif is_model(value):
+            values.append(vars(value))
         elif dataclasses.is_dataclass(kind):
-            values.append([getattr(value, it.name, None) for it in dataclasses.fields(value)])
+            names = [it.name for it in dataclasses.fields(value)]
+            # The object of an ORM has further attributes, and loads its fields when they are read.
+            if getattr(value, "__dict__", {}).keys() - names:
+                return None
+            values.append([getattr(value, it, None) for it in names])
         else:
             return None
     return ascii(parts) if parts else None

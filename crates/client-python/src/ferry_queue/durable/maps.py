@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
+import math
 import threading
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
@@ -12,9 +13,12 @@ from typing import Any
 
 from ferry_queue.durable.callers import block
 from ferry_queue.durable.ending import failed_steps
-from ferry_queue.durable.identity import digest_of
+from ferry_queue.durable.identity import digest_of, is_name
 from ferry_queue.durable.replay import Replay
 from ferry_queue.durable.step import Lane, Scope, Unwind, current_scope
+
+# A longer key is replaced by its digest, so that the names of steps have room.
+KEY_BYTES_MAX = 80
 
 
 class Map:
@@ -103,6 +107,7 @@ class Map:
 
     def _next(self) -> int | None:
         with self._replay.lock:
+            self._replay.scheduler.lanes_idle_since = math.inf
             is_over = self._replay.scheduler.is_over
             return self._todo.popleft() if self._todo and not is_over else None
 
@@ -136,7 +141,7 @@ def keys_of(name: str, values: Iterable[Any]) -> list[str]:
     repeats: Counter[str] = Counter()
     for value in values:
         try:
-            key = first = text_of(value).replace("%", "%25").replace("/", "%2F")
+            key = first = text_of(value)
         except (TypeError, ValueError):
             raise TypeError(
                 f"the map {name} cannot name a branch after a {type(value).__name__}: "
@@ -152,6 +157,8 @@ def keys_of(name: str, values: Iterable[Any]) -> list[str]:
 def text_of(value: Any) -> str:
     """Returns the key for a value. That of an enum is the same in each version of Python."""
     if isinstance(value, str):
-        return str.__str__(value)
+        text = str.__str__(value).replace("%", "%25").replace("/", "%2F")
+        fits = is_name(f"/{text}") and len(text.encode()) <= KEY_BYTES_MAX
+        return text if fits else digest_of(value)
     is_integer = isinstance(value, int) and not isinstance(value, bool)
     return str(int(value)) if is_integer else digest_of(value)

@@ -20,7 +20,7 @@ from ferry_queue.durable.history import RANKED, History, Order
 from ferry_queue.durable.identity import ADVICE, NAME_BYTES_MAX, Diverged, Identities, is_name
 from ferry_queue.durable.length import Length
 from ferry_queue.durable.records import AGAIN, ORDER, NewRecord, StepId
-from ferry_queue.durable.scheduler import Scheduler, shared_name
+from ferry_queue.durable.scheduler import Scheduler, final, shared_name
 from ferry_queue.durable.step import Scope, Step, Unwind, Wake
 from ferry_queue.durable.store import Declared, Store, is_too_old
 from ferry_queue.durable.writer import Writer
@@ -48,6 +48,8 @@ class Replay:
     # The time of the cluster at the last read, and that of the store's clock.
     now = read_at = 0.0
     children_started = 0
+    # The failed tries that the job has recorded.
+    try_count = 0
     # The payload with which the job starts over, and the thread or task that has asked for that.
     next_payload: bytes | None = None
     _starter: object = None
@@ -58,6 +60,7 @@ class Replay:
     _ranks = _handed = 0
     # The rank of the last ending, if it had a recorded place.
     _last_rank: int | None = None
+    _last_ended: StepId | None = None
     # The number of records that the writer must have stored before an effect.
     _barrier = 0
 
@@ -75,8 +78,9 @@ class Replay:
         self.writer = Writer(store, partial(refused, self.scheduler, attempt))
         self.length = Length(self.history, self.identities.claimed)
         self.steps: list[Step] = []
-        # The steps whose failure or note no effect has followed.
+        # The steps whose failure no effect has followed.
         self.unfollowed: dict[Step, None] = {}
+        self._notes: list[list[Any]] = []
         # The step of each RunFailed and ChildFailed.
         self.failures: dict[BaseException, Step] = {}
         # The errors of the branches of unfinished maps, by their prefix.
@@ -96,7 +100,7 @@ class Replay:
         """Reads the records of earlier passes."""
         with self.lock, contextlib.suppress(Unwind):
             await self.read(Caller(self.lock, self.store, blocks))
-            self._ranks = self.history.ranks
+            self._ranks, self.try_count = self.history.ranks, self.history.try_count
 
     async def take(
         self,
@@ -111,7 +115,7 @@ class Replay:
         caller = Caller(self.lock, self.store, blocks)
         with self.lock:
             try:
-                step, is_dropped = self._begin(caller, scope, method.__name__, name, text), False
+                step = self._begin(caller, scope, method.__name__, name, text)
                 try:
                     if step in self.scheduler.trials:
                         await self.scheduler.until_admitted(step)
@@ -119,11 +123,11 @@ class Replay:
                         await self.rest(step, Wake())
                     return await method(self, step, *arguments)
                 except asyncio.CancelledError:
-                    is_dropped = True
+                    step.is_dropped = True
                     self._drop(step)
                     raise
                 finally:
-                    self.scheduler.close(step, is_dropped)
+                    self.scheduler.close(step)
             except Diverged as error:
                 self.refuse(str(error))
             except Unwind:
@@ -173,27 +177,22 @@ class Replay:
             self.follow(step.scope)
             if self.writer.answered < self._barrier:
                 await self.write(step.caller)
-            elif (self.writer.added or self.children_started) and self.attempt.is_stopping():
+            elif self._must_hand_over():
                 self.scheduler.is_leaving = True
                 await self.rest(step, Wake(self.store.clock()))
             else:
                 return
 
     def follow(self, scope: Scope | None = None) -> None:
-        """Queues the failures and notes that the code of a scope may have seen."""
-        if not self.unfollowed and not self._dropped:
-            return
-        notes, withheld = [], set()
+        """Queues all notes, and the failures that the code of a scope may have seen."""
         for step in list(self.unfollowed):
-            if scope and step.has_failed and scope.is_beside(step.id.name):
-                withheld.add(step.scope.prefix)
-            elif step.scope.prefix not in withheld:
+            if not (scope and scope.is_beside(step.id.name)):
                 del self.unfollowed[step]
-                notes += [step.note] if step.note else []
                 if step.failure:
                     self._require(step.failure)
-        if notes:
-            self._require(NewRecord.of("result", ORDER, notes))
+        if self._notes:
+            self._require(NewRecord.of("result", ORDER, self._notes))
+            self._notes = []
         if self._dropped:
             self._require(NewRecord.of("result", AGAIN, {"steps": [], "dropped": self._dropped}))
             self._dropped = []
@@ -211,13 +210,13 @@ class Replay:
         self.scheduler.expect(step, (rank, RANKED))
         await self.write(step.caller, record)
         await self.scheduler.until_next(step)
-        self._handed, self._last_rank = max(self._handed, rank), rank
+        self._handed, self._last_rank, self._last_ended = max(self._handed, rank), rank, step.id
 
     async def end(self, step: Step, order: Order | None, at: float = math.inf) -> None:
         """Waits until an ending is handed over: by its recorded order, or else by its time."""
         self.scheduler.expect(step, order or (math.inf, at))
         await self.scheduler.until_next(step)
-        self._last_rank = int(order[0]) if order else None
+        self._last_rank, self._last_ended = int(order[0]) if order else None, step.id
         if self._last_rank is not None:
             self._handed = max(self._handed, self._last_rank)
         else:
@@ -228,6 +227,9 @@ class Replay:
         await self.scheduler.until_news(step, wake)
         self.check_open()
         if self.scheduler.reader is step:
+            if self.scheduler.is_due():
+                # Only a write advances the time that comes with the records.
+                await self.request(step.caller, self.store.append([])())
             await self.read(step.caller)
 
     async def read(self, caller: Caller) -> None:
@@ -315,7 +317,7 @@ class Replay:
             step = Step(self.identities.claim(method, name, digest, seeks), digest, scope, caller)
             step.is_sought = bool(digest) and (is_branch or self.identities.has_map)
         if self.failures or self.history.causes:
-            self._check_cause(step)
+            self._check_cause(step, text)
         self.scheduler.begin(step)
         self.steps.append(step)
         if is_branch:
@@ -327,19 +329,33 @@ class Replay:
             self.scheduler.trials[step], self.is_trial = trial._replace(later=later), True
         return step
 
+    def _must_hand_over(self) -> bool:
+        """A job with locks stays, because another could take them between two of its steps."""
+        has_progressed = self.writer.added or self.children_started
+        return bool(has_progressed and self.attempt.is_stopping()) and not self.attempt.task.get(
+            "locks"
+        )
+
     def _has_rivals(self) -> bool:
         """Returns False in an only branch, whose steps are counted like those of a plain loop."""
         return self.identities.has_map or bool(self.scheduler.open) or self.coroutines.has_others()
 
-    def _check_cause(self, step: Step) -> None:
-        turn, rank = self.scheduler.turn, self._last_rank
+    def _check_cause(self, step: Step, text: str | None) -> None:
+        history, turn, rank = self.history, self.scheduler.turn, self._last_rank
         if not step.caller.task or (turn and turn.is_loose):
             return
         step.cause = self._handed if rank is None else rank
-        is_verified = step.digest and self.history.digests.get(step.id) == step.digest
-        is_replayed = rank is not None and not is_verified
-        if is_replayed and self.identities.is_displaced(step.id, self._handed):
+        if step.digest and history.digests.get(step.id) == step.digest:
+            return
+        if rank is not None and self.identities.is_displaced(step.id, self._handed):
             self.scheduler.stop(shared_name(step.id.name))
+        # The record may be that of a handler for the failure, which has the same name.
+        is_known = step.id in history.by_child.get((step.id.name, text or ""), ())
+        if self._last_ended in history.unseen and step.id in history.first and not is_known:
+            for failed, trial in history.trials.items():
+                self.scheduler.stop(
+                    final(f"the step {failed.name} has failed: {trial.error}", step.id.name)
+                )
 
     def _warn_of_namesake(self, step: Step) -> None:
         """Two branches may also take turns in a fixed order, so this is no error."""
@@ -365,9 +381,12 @@ class Replay:
             self._note(step)
 
     def _note(self, step: Step) -> None:
-        if step.caller.task and len(self.scheduler.open) > 1:
+        # A failure in a branch may have a note from a pass that did not store it.
+        is_ordered = len(self.scheduler.open) > 1 or (step.has_failed and step.scope.path)
+        if step.caller.task and is_ordered:
             step.note = [*step.id, self._handed]
-        if step.note or step.has_failed:
+            self._notes.append(step.note)
+        if step.has_failed:
             self.unfollowed[step] = None
 
     def _require(self, record: NewRecord) -> None:

@@ -28,7 +28,8 @@ from ferry_queue.errors import NonRetryableError
 
 # Iterations of the event loop after which a turn is over, even if a coroutine can still run.
 ITERATIONS_MAX = 40
-# Seconds for which a job stays for other awaits: beside a step, and before it awaits any.
+# Seconds for which a job stays for other awaits: beside a step, and before it awaits any,
+# or in a branch of a map.
 PATIENCE = 5.0
 PATIENCE_UNAWAITED = 60.0
 # Seconds between two looks at these awaits, and between two reads of the records.
@@ -54,6 +55,8 @@ class Scheduler:
     turn: Turn | None = None
     # The step that must read the records.
     reader: Step | None = None
+    # Since then, all steps are parked, but a branch of a map awaits something else.
+    lanes_idle_since = math.inf
     _checks_on: asyncio.AbstractEventLoop | None = None
     _alarm: asyncio.TimerHandle | threading.Timer | None = None
     _alarm_at = _resting_since = math.inf
@@ -99,7 +102,7 @@ class Scheduler:
             step.scope.lane.load += 1
         self.open[step], namesakes[step] = None, self.turn
 
-    def close(self, step: Step, is_dropped: bool) -> None:
+    def close(self, step: Step) -> None:
         """Closes a step. Unless the function has dropped it, its turn begins."""
         del self.open[step], self._namesakes[step.id[:2]][step]
         self.trials.pop(step, None)
@@ -107,10 +110,10 @@ class Scheduler:
             step.scope.lane.load -= 1
         if self.reader is step:
             self.reader = None
-        self._resting_since = math.inf
-        if is_dropped and self.turn:
+        self._resting_since = self.lanes_idle_since = math.inf
+        if step.is_dropped and self.turn:
             self.turn.dropped.append(step)
-        elif step.caller.task and not is_dropped and (self.open or step.has_failed):
+        elif step.caller.task and not step.is_dropped and (self.open or step.has_failed):
             step.turn = self.turn = Turn(is_loose=False)
         if self.open or self.turn:
             self.notify(step)
@@ -151,6 +154,10 @@ class Scheduler:
         self._due = math.inf
         for step in list(self._waiting):
             self._wake(step)
+
+    def is_due(self) -> bool:
+        """Returns True if a sleep or timeout has ended by the local clock."""
+        return self._due <= self._clock()
 
     def doubt(self) -> Exception | None:
         """Returns an error if a step that followed a voided failure has not been asked for."""
@@ -242,10 +249,24 @@ class Scheduler:
             for step in list(self._asking):
                 self._wake(step)
         parked = len(self._waiting) + len(self._asking)
-        if parked == len(self.open) > 0 and (self.is_leaving or all(it.load for it in self.lanes)):
+        if parked == len(self.open) > 0 and not self._stays_for_lane(loop):
             self._rest(loop, doubt)
         if self._waiting and not (self.is_over or self.is_leaving or self.reader):
             self._poll(loop)
+
+    def _stays_for_lane(self, loop: asyncio.AbstractEventLoop | None) -> bool:
+        """A branch may await another, whose child or signal could need this slot."""
+        if self.is_leaving or all(it.load for it in self.lanes):
+            return False
+        self.lanes_idle_since = min(self.lanes_idle_since, now := time.monotonic())
+        if (left := self.lanes_idle_since + PATIENCE_UNAWAITED - now) > 0:
+            self._set_alarm(loop, left)
+        else:
+            self._identities.warn(
+                "a branch of a map has kept the job in its slot without a step: use the limit of "
+                "the map, await shared steps before it, and put slow work inside a run"
+            )
+        return left > 0
 
     def _end_turn(self, turn: Turn) -> None:
         self.turn = None
@@ -330,6 +351,6 @@ def shared_name(name: str) -> Exception:
 def final(failure: str, later: str | None = None) -> Exception:
     """Returns the error for a failure on which another step has depended."""
     return NonRetryableError(
-        f"{failure}; {f'the later step {later}' if later else 'a later step'} has made this final: "
-        "use task.map or a retry for the step, or `ferry tasks retry --from`"
+        f"{failure}; {f'the later step {later}' if later else 'a later step'} has made this final; "
+        "if it is independent, use task.map or a retry for the step, or `ferry tasks retry --from`"
     )

@@ -80,10 +80,12 @@ class Step:
     # The note and the failure that must be stored before an effect can depend on its ending.
     note: list[Any] | None = None
     failure: NewRecord | None = None
-    has_run = has_failed = False
+    has_run = has_failed = is_dropped = False
     is_retryable = True
     # True for a run with retries of its own.
     has_tries = False
+    # The record and the wait of a further try, for a failed run that has no retries of its own.
+    next_try: Callable[[], tuple[NewRecord, int] | None] | None = None
     # True for a call whose failed children all run again already.
     is_revived = False
     # The turn of its ending, and the number of steps that had begun before it.

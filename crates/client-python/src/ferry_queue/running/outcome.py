@@ -37,7 +37,7 @@ class Outcome:
     @property
     def is_wait(self) -> bool:
         """True for the release of a function with durable steps, which goes on later."""
-        return "wake" in self.fields or "start_over" in self.fields
+        return self.action == "release" and self.fields.keys() != {"delay_ms"}
 
     @classmethod
     def of_message(cls, sent: dict[str, Any]) -> Outcome:

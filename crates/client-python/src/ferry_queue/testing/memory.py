@@ -72,9 +72,9 @@ class Memory:
         """Makes a job wait, or start over."""
         if "start_over" in outcome.fields:
             return self._start_over(task, **outcome.fields["start_over"])
-        at = self.now + (outcome.fields["delay_ms"] or math.inf)
+        at = self.now + (outcome.fields["delay_ms"] or math.inf) if outcome.fields else self.now
         task["state"] = "scheduled"
-        self._waiting[task["id"]] = task, Wake(at, **outcome.fields["wake"])
+        self._waiting[task["id"]] = task, Wake(at, **outcome.fields.get("wake", {}))
         self._wake_if_due(task["id"])
 
     def skip_time(self, timeouts: bool = True) -> bool:

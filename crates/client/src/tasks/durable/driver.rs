@@ -18,6 +18,7 @@ use super::pass::Pass;
 use super::recorder::{InFlight, Reply};
 use super::scheduler::Action;
 use crate::tasks::context::Ending;
+use crate::tasks::errors::Decision;
 use crate::tasks::{Context, Run, TaskError, lock, worker};
 
 /// Ends the turn of a function that keeps waking itself without beginning a step.
@@ -199,7 +200,12 @@ impl Pass {
         let Some(name) =
             self.scheduler().failures.name_of(error).map(|it| format!("the step {it:?}"))
         else {
-            return Ok(());
+            if !matches!(error.decision, Decision::Retry | Decision::RetryAfter(_) | Decision::Dead)
+            {
+                return Ok(());
+            }
+            self.scheduler().void_unused(error, self.is_last_attempt);
+            return self.append_all().await;
         };
         // A test gets the error as the function has returned it.
         if self.app.records.is_none() && !error.text.contains(&name) {

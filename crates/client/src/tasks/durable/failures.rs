@@ -50,9 +50,13 @@ pub(super) struct Failure {
     cause: TaskError,
     /// `None` once it is stored. A call has none.
     record: Option<NewRecord>,
+    /// The record of a further try, for a run that has no retries of its own.
+    next_try: Option<NewRecord>,
     pub(super) is_concurrent: bool,
     turn: Turn,
     followers: Followers,
+    /// True if it must be stored even without followers.
+    is_kept: bool,
     /// True if its turn has dropped a step, which could win a race without the failure.
     has_dropped: bool,
     /// Alive while the function has the error.
@@ -68,6 +72,7 @@ pub(super) struct Failures {
     list: Vec<Failure>,
     /// The steps after the first, each with the number of failures before it, and the rank of its turn.
     later: Vec<(StepId, usize, usize)>,
+    dropped: Vec<StepId>,
     pub(super) has_trial: bool,
 }
 
@@ -78,9 +83,11 @@ impl Failure {
             origin,
             cause,
             record: None,
+            next_try: None,
             is_concurrent: false,
             turn: Turn::default(),
             followers: Followers::None,
+            is_kept: false,
             has_dropped: false,
             mark: Weak::new(),
             group: 0,
@@ -101,6 +108,10 @@ impl Failure {
         let mut record = id.record(RecordKind::Failure, Some(&value));
         record.duration_ms = duration_ms;
         Self { record: Some(record), ..Self::new(id, origin, cause) }
+    }
+
+    pub(super) fn with(self, next_try: Option<NewRecord>) -> Self {
+        Self { next_try, ..self }
     }
 
     pub(super) fn replayed(id: StepId, details: Details) -> Self {
@@ -137,10 +148,6 @@ impl Failure {
             Method::Run | Method::Sleep | Method::Wait => self.record.is_none(),
         }
     }
-
-    fn count_as_followed(&mut self) {
-        self.followers = self.followers.max(Followers::Later);
-    }
 }
 
 impl Failures {
@@ -163,7 +170,8 @@ impl Failures {
         mark
     }
 
-    pub(super) fn note_drop(&mut self, turn: Turn) {
+    pub(super) fn note_drop(&mut self, id: Option<&StepId>, turn: Turn) {
+        self.dropped.extend(id.cloned());
         if let Some(failure) = self.list.last_mut().filter(|it| it.turn == turn) {
             failure.has_dropped = true;
         }
@@ -191,7 +199,8 @@ impl Failures {
         history: &History,
         mut note: impl FnMut(&StepId),
     ) -> Vec<NewRecord> {
-        let followed = self.list.iter_mut().filter(|it| it.followers > Followers::None);
+        let followed =
+            self.list.iter_mut().filter(|it| it.is_kept || it.followers > Followers::None);
         let records = followed.filter_map(|failure| {
             let record = failure.record.take()?;
             failure.mark.upgrade().inspect(|it| it.make_final());
@@ -230,22 +239,6 @@ impl Failures {
         fresh.any(|it| it.followers == Followers::None)
     }
 
-    /// Returns true if failures must be stored, because the next pass may not repeat their runs.
-    /// Fails with one that is better retried before the wait.
-    pub(super) fn settle_before_wait(&mut self, is_last_attempt: bool) -> Result<bool, TaskError> {
-        let mut must_store = false;
-        for failure in self.list.iter_mut().filter(|it| it.is_pending()) {
-            if failure.cause.is_fatal() || (failure.is_stranded && is_last_attempt) {
-                failure.count_as_followed();
-                must_store = true;
-            }
-        }
-        match self.list.iter().find(|it| it.is_pending() && it.is_stranded) {
-            Some(stranded) if !must_store => Err(stranded.cause.clone()),
-            _ => Ok(must_store),
-        }
-    }
-
     pub(super) fn name_of(&self, error: &TaskError) -> Option<&str> {
         Some(&self.list.get(error.failure?)?.id.name)
     }
@@ -256,7 +249,10 @@ impl Failures {
             *failures > group && failed.starts_with(maps.branch_of(&id.name))
         });
         let notes: Vec<_> = later.map(|(id, _, rank)| id.note(*rank)).collect();
+        let unseen: Vec<_> = self.dropped.iter().map(StepId::json).collect();
         let values = notes.chunks(NOTES_MAX).map(|it| json!({"steps": [], "begun": it}));
+        let values =
+            values.chain(unseen.chunks(NOTES_MAX).map(|it| json!({"steps": [], "unseen": it})));
         values.map(|it| new_record(RecordKind::Result, AGAIN, Some(&it))).collect()
     }
 
@@ -266,13 +262,58 @@ impl Failures {
             .iter()
             .filter(|it| it.id.method != Method::Wait && lists(it))
             .map(|it| &it.id);
-        let steps: Vec<_> = ids.map(|it| json!([it.method, it.name, it.occurrence])).collect();
+        let steps: Vec<_> = ids.map(StepId::json).collect();
         let value = json!({"steps": steps, "trial": has_trial});
         (!steps.is_empty()).then(|| new_record(RecordKind::Result, AGAIN, Some(&value)))
     }
 }
 
 impl Scheduler {
+    /// Stores all failures, except those of runs that have ended a branch and get another try.
+    /// Returns false if there is none.
+    pub(super) fn settle_before_wait(&mut self, is_last_attempt: bool) -> bool {
+        let mut list = std::mem::take(&mut self.failures.list);
+        let (mut has_any, mut tries) = (false, Vec::new());
+        for failure in list.iter_mut().filter(|it| it.is_pending()) {
+            let may_retry = failure.is_stranded && failure.followers == Followers::None;
+            match failure.next_try.take() {
+                Some(next) if may_retry && !is_last_attempt && self.has_room_for_try() => {
+                    failure.record = None;
+                    tries.push(next);
+                }
+                _ if failure.is_stranded => {
+                    tracing::warn!(step = failure.id.name, "a failure waits for other branches");
+                }
+                _ => {}
+            }
+            (failure.is_kept, has_any) = (true, true);
+        }
+        self.failures.list = list;
+        if has_any {
+            self.store_seen();
+        }
+        if !tries.is_empty() {
+            self.store_first(tries);
+            self.exit = Some(TaskError::release());
+        }
+        has_any
+    }
+
+    /// The function may have wrapped failures in its own error. Unless a step has used them, a retry
+    /// repeats their steps. Dead children and used-up tries wait for that of an operator.
+    pub(super) fn void_unused(&mut self, error: &TaskError, is_last_attempt: bool) {
+        let is_dying = is_last_attempt || error.is_fatal();
+        let marker = self.failures.marker(false, |it| {
+            let is_open = it.origin == (Origin::Child { is_revived: true })
+                || (it.record.is_none() && !it.cause.is_fatal());
+            it.followers == Followers::None && !it.is_drop() && (is_dying || is_open)
+        });
+        let count = |id: &StepId| self.uses.get(&(id.method, id.name.clone())).map(|it| it.count);
+        if marker.is_some() && self.history.steps.keys().all(|it| count(it) > Some(it.occurrence)) {
+            self.store_first(marker.into_iter().collect());
+        }
+    }
+
     /// Lets the step whose failure has ended the function run again, unless it is final for certain.
     pub(super) fn conclude(&mut self, error: &mut TaskError) {
         let Some(main) = error.failure.and_then(|it| self.failures.list.get(it)) else { return };
@@ -304,7 +345,7 @@ impl Scheduler {
             // A compensation that has failed may have had its effect.
             let others =
                 self.failures.list.iter_mut().filter(|it| it.group != group && it.is_pending());
-            others.for_each(Failure::count_as_followed);
+            others.for_each(|it| it.is_kept = true);
             self.store_seen();
         }
         let again = self.failures.marker(false, |it| {

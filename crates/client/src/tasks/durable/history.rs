@@ -65,6 +65,7 @@ pub(super) struct Details {
     trial: bool,
     long: Option<Notice>,
     begun: Vec<(Method, String, u32, usize)>,
+    unseen: Vec<StepId>,
     pub(super) signal: Option<usize>,
     pub(super) message: String,
     pub(super) retryable: Option<bool>,
@@ -116,6 +117,7 @@ pub(super) struct History {
     restarted: BTreeSet<u32>,
     /// The part of the limit of records that is in use.
     pub(super) used: usize,
+    pub(super) try_count: usize,
     pub(super) now: Timestamp,
     pub(super) notice: Option<Notice>,
     length: usize,
@@ -125,6 +127,12 @@ pub(super) struct History {
     early_notes: BTreeMap<StepId, Place>,
     /// Until a trial is over: the rank at which each step after the failure began.
     causes: BTreeMap<StepId, usize>,
+    /// Until then, the steps whose endings the failed pass has not seen.
+    unseen: BTreeSet<StepId>,
+    /// For each child, the number of the first child of its call.
+    firsts: BTreeMap<u32, u32>,
+    /// The children that have not ended, each after that number.
+    running: BTreeSet<(u32, u32)>,
 }
 
 impl StepId {
@@ -132,6 +140,10 @@ impl StepId {
         let mut record = new_record(kind, &self.name, value);
         record.occurrence = self.occurrence;
         record
+    }
+
+    pub(super) fn json(&self) -> Value {
+        json!([self.method, self.name, self.occurrence])
     }
 
     pub(super) fn note(&self, after: usize) -> Value {
@@ -185,6 +197,12 @@ impl History {
         })
     }
 
+    /// Returns true if a trial may give a step the record of a handler for its failure, which has the
+    /// same name.
+    pub(super) fn may_take_from_handler(&self, id: &StepId, last_ended: &StepId) -> bool {
+        self.unseen.contains(last_ended) && self.steps.contains_key(id)
+    }
+
     pub(super) fn add(&mut self, record: RecordDocument) {
         self.length += 1;
         let id =
@@ -193,7 +211,8 @@ impl History {
         match (record.kind, record.name.as_str()) {
             (RecordKind::Result, ORDER) => return self.add_notes(&record),
             (RecordKind::Result, AGAIN) => {
-                let Details { steps, trial, begun, long, .. } = Details::of(&record);
+                let Details { steps, trial, begun, unseen, long, .. } = Details::of(&record);
+                self.unseen.extend(unseen);
                 self.notice = long.or(self.notice.take());
                 for (method, name, occurrence, rank) in begun {
                     self.causes.insert(StepId { method, name, occurrence }, rank);
@@ -201,15 +220,18 @@ impl History {
                 return steps.iter().for_each(|id| self.void(id, trial));
             }
             (RecordKind::Outcome, _) => {
+                self.running.remove(&(self.first_of(child), child));
                 self.outcomes.insert(child, (self.length, record.into()));
                 return;
             }
             (RecordKind::Children, REVIVED) => {
-                let earlier = Details::of(&record).child.filter(|it| *it < child);
-                self.revived.extend(earlier.map(|it| (it, child)));
+                if let Some(earlier) = Details::of(&record).child.filter(|it| *it < child) {
+                    self.revive(earlier, child);
+                }
             }
             (RecordKind::Sleep, RETRY) => {
                 let Details { name, occurrence, .. } = Details::of(&record);
+                self.try_count += 1;
                 let past = self.past(StepId { method: Method::Run, name, occurrence });
                 (past.due_at, past.failed_tries) = (end_of(&record), past.failed_tries + 1);
             }
@@ -225,6 +247,13 @@ impl History {
             (RecordKind::Children, _) => {
                 let Details { positions, digests, .. } = Details::of(&record);
                 self.used += positions.len();
+                let earlier =
+                    self.past(id(Method::Call)).children.values().next().map(|it| it.number);
+                let first = self.first_of(earlier.unwrap_or(child));
+                for number in (child..).take(positions.len()) {
+                    self.firsts.insert(number, first);
+                    self.running.insert((first, number));
+                }
                 let mut digests = digests.into_iter();
                 let children = (child..).map(|number| Child { number, digest: digests.next() });
                 self.past(id(Method::Call)).children.extend(positions.into_iter().zip(children));
@@ -244,6 +273,7 @@ impl History {
     /// A further record of a step shows that it has passed its trial.
     fn past(&mut self, id: StepId) -> &mut Past {
         self.causes.clear();
+        self.unseen.clear();
         let new = Past { first_index: self.length, ..Past::default() };
         let past = self.steps.entry(id).or_insert(new);
         past.trial = None;
@@ -298,6 +328,22 @@ impl History {
             past.trial = Some(Trial { message, indexes });
         }
         (past.note, past.failure_index, past.due_at, past.failed_tries) = (None, None, None, 0);
+    }
+
+    /// No pass can have seen the failure of a child while its call still waits for others.
+    fn revive(&mut self, child: u32, number: u32) {
+        let first = self.first_of(child);
+        self.firsts.insert(number, first);
+        self.revived.insert(child, number);
+        let mut others = self.running.range((first, 0)..=(first, u32::MAX));
+        if others.next().is_some() || self.restarted.contains(&child) {
+            self.restarted.insert(child);
+            self.running.insert((first, number));
+        }
+    }
+
+    fn first_of(&self, child: u32) -> u32 {
+        self.firsts.get(&child).copied().unwrap_or(child)
     }
 
     fn children_of(&self, id: &StepId) -> Vec<u32> {

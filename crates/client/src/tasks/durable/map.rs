@@ -14,6 +14,9 @@ use super::recorder::unrecordable;
 use super::turns::{Turn, repeated_name};
 use crate::tasks::{Context, TaskError};
 
+/// A longer key is replaced by its digest, so that the names of steps have room.
+const KEY_BYTES_MAX: usize = 80;
+
 tokio::task_local! {
     /// The prefix of the branch that is being polled.
     static BRANCH: String;
@@ -77,7 +80,9 @@ impl<I> MapOptions<I> {
                 Key::Own(key) => key(item),
                 Key::Json(json) => key_of(json(item)?),
             };
-            let key = key.replace('%', "%25").replace('/', "%2F");
+            let text = key.replace('%', "%25").replace('/', "%2F");
+            let fits = text.len() <= KEY_BYTES_MAX && !text.contains(char::is_control);
+            let key = if fits { text } else { digest(&Value::from(key).to_string()) };
             // An item can look like the repeat of another.
             loop {
                 let key = numbered(&mut uses, &key);
@@ -153,6 +158,7 @@ impl<S: Clone> Context<S> {
             let Some((position, branch, result)) = running.next().await else { break };
             map.pass.change(|scheduler| {
                 scheduler.maps.branches.remove(&branch);
+                scheduler.resting_since = None;
                 if result.is_err() {
                     scheduler.failures.strand(&branch, &mut map.group);
                 }

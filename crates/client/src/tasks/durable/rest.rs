@@ -21,6 +21,8 @@ const READ_INTERVAL: Duration = Duration::from_secs(1);
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Time that other awaits get before the job waits.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Time that they get in a branch of a map.
+const BRANCH_PATIENCE: Duration = Duration::from_secs(60);
 /// Time that other awaits get before a trial fails.
 const TRIAL_PATIENCE: Duration = Duration::from_secs(3);
 
@@ -84,10 +86,14 @@ impl Scheduler {
         let mut parked_runs =
             self.open.values().filter(|it| it.is_parked() && it.id.method == Method::Run);
         let awaited = self.open.values().filter(|it| !it.is_parked());
-        if (is_distracted && parked_runs.next().is_some())
-            || self.maps.have_branch_without(&awaited.map(|it| it.id.name.as_str()).collect())
-        {
+        if is_distracted && parked_runs.next().is_some() {
             return Ok(self.stay(None));
+        }
+        // A branch may await another, whose child or signal could need this slot.
+        let has_idle_branch =
+            self.maps.have_branch_without(&awaited.map(|it| it.id.name.as_str()).collect());
+        if has_idle_branch && since.elapsed() < BRANCH_PATIENCE {
+            return Ok(self.stay(Some(since + BRANCH_PATIENCE)));
         }
         // Only a signal can depend on a step that would begin after another await.
         let could_stall =
@@ -98,11 +104,15 @@ impl Scheduler {
         if (could_stall || could_clean_up || could_continue) && since.elapsed() < PATIENCE {
             return Ok(self.stay(Some(since + PATIENCE)));
         }
-        if self.failures.settle_before_wait(pass.is_last_attempt)? {
-            self.store_seen();
+        if self.settle_before_wait(pass.is_last_attempt) {
             return Ok(self.append().map_or(Action::Turn, Action::Send));
         }
-        if could_stall {
+        if has_idle_branch {
+            tracing::warn!(
+                "a branch of a map has kept the job in its slot without a step: use the limit \
+                 of the map, await shared steps before it, and put slow work inside a run"
+            );
+        } else if could_stall {
             tracing::warn!(
                 "the job waits for a signal, and drops an await that is no step: \
                  use `wait_timeout` for a timeout, and `run` or `map` for other work"
@@ -152,7 +162,7 @@ impl Scheduler {
             let trial = self.history.steps.get(&step.id)?.trial.as_ref()?;
             Some(TaskError::non_retryable(format!(
                 "the step {:?} has failed: {}\nit cannot run again, because the step {:?} has depended \
-                 on that: use `map`, `run_with_retry`, or `ferry tasks retry --from`",
+                 on that; if it is independent, use `map`, `run_with_retry`, or `ferry tasks retry --from`",
                 step.id.name,
                 trial.message,
                 later.last()?.name

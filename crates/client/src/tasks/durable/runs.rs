@@ -13,6 +13,7 @@ use super::failures::{Failure, Origin};
 use super::history::{Place, RETRY, StepId, new_record};
 use super::pass::{Event, Handle};
 use super::recorder::unrecordable;
+use super::scheduler::Scheduler;
 use super::step::{Demand, Phase};
 use super::{RunFailed, decode, recorded_result};
 use crate::tasks::errors::Decision;
@@ -230,21 +231,25 @@ impl Handle<'_> {
             return Err(error);
         }
         error.text.truncate(error.text.floor_char_boundary(ERROR_BYTES_MAX));
-        let origin = match retry.map(|it| it.delay(failed_tries, &error)) {
-            Some(Some(delay)) => {
-                let value = json!({
-                    "ms": bounded_millis(delay), "name": id.name, "occurrence": id.occurrence,
-                    "type": "Error", "message": error.text,
-                });
-                return self.store(new_record(RecordKind::Sleep, RETRY, Some(&value)), ms);
+        let next_try = retry.unwrap_or_default().delay(failed_tries, &error).map(|delay| {
+            let value = json!({
+                "ms": bounded_millis(delay), "name": id.name, "occurrence": id.occurrence,
+                "type": "Error", "message": error.text,
+            });
+            new_record(RecordKind::Sleep, RETRY, Some(&value))
+        });
+        let failure = match (retry, next_try) {
+            (Some(_), Some(record)) => {
+                let has_room = self.pass.change(Scheduler::has_room_for_try);
+                return if has_room { self.store(record, ms) } else { Err(error) };
             }
-            Some(None) => {
+            (Some(_), None) => {
                 error.decision = Decision::Dead;
-                Origin::LastTry
+                Failure::of_run(id, Origin::LastTry, error, Some(ms))
             }
-            None => Origin::Run,
-        };
-        let failure = Failure::of_run(id, origin, error, Some(ms)).into();
+            (None, next_try) => Failure::of_run(id, Origin::Run, error, Some(ms)).with(next_try),
+        }
+        .into();
         self.pass.change(|scheduler| {
             let place = Place::Fresh(scheduler.clock().now());
             scheduler.set_phase(self.ticket, Phase::Ended(place, Vec::new(), Some(failure)));

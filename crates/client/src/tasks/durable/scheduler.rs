@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::blocking::Blocking;
 use super::driver::Alarm;
 use super::failures::Failures;
-use super::history::{History, Method, ORDER, Place, new_record, stored};
+use super::history::{History, Method, ORDER, Place, StepId, new_record, stored};
 use super::length::Length;
 use super::map::Maps;
 use super::matching::Replaced;
@@ -28,6 +28,8 @@ use crate::tasks::TaskError;
 
 /// Time after which children are offered to a full queue again.
 const FULL_DELAY: Duration = Duration::from_secs(1);
+/// Number of failed tries that a job may record. An outage must leave room for its results.
+const TRY_RECORDS_MAX: usize = 5_000;
 /// Number of notes that certainly fit into one record.
 pub(super) const NOTES_MAX: usize = 1_000;
 
@@ -76,6 +78,7 @@ pub(super) struct Scheduler {
     pub(super) rank: usize,
     /// The rank of the last ending, if it had a recorded place.
     pub(super) last_rank: Option<usize>,
+    pub(super) last_ended: Option<StepId>,
     pub(super) notes: Vec<Value>,
     pub(super) length: Length,
 
@@ -87,6 +90,8 @@ pub(super) struct Scheduler {
     deciding: Option<u64>,
     pub(super) is_sending: bool,
     has_recorded: bool,
+    /// The number of records for tries, including those on their way.
+    try_count: usize,
 
     pub(super) resting_since: Option<Instant>,
     /// Ends the pass once the running steps are recorded.
@@ -190,6 +195,12 @@ impl Scheduler {
     pub(super) fn store(&mut self, ticket: u64, record: NewRecord) {
         self.set_phase(ticket, Phase::Storing);
         self.unsent.push_back((Some(ticket), record));
+    }
+
+    /// Reserves room for the record of a failed try.
+    pub(super) fn has_room_for_try(&mut self) -> bool {
+        self.try_count = self.try_count.max(self.history.try_count) + 1;
+        self.try_count <= TRY_RECORDS_MAX
     }
 
     /// Appends records that the next effect has to wait for.
@@ -342,7 +353,9 @@ impl Scheduler {
             return Ok(None);
         }
         self.store_seen();
-        if self.has_recorded && pass.is_stopping() && !self.is_blocked() {
+        // A job with locks stays, because another could take them between two of its steps.
+        let may_leave = self.has_recorded && pass.task.locks.is_empty();
+        if may_leave && pass.is_stopping() && !self.is_blocked() {
             self.exit = Some(TaskError::release());
             return Ok(None);
         }

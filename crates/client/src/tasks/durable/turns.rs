@@ -48,6 +48,7 @@ impl Scheduler {
         self.turn.is_loose &= step.polling == Polling::Spawned;
         self.note_progress();
         self.last_rank = if let Place::Recorded(rank, _) = place { Some(rank) } else { None };
+        self.last_ended = Some(step.id.clone());
         match place {
             Place::Recorded(rank, Tie::Ranked | Tie::Noted(_)) => self.rank = self.rank.max(rank),
             _ if self.open.is_empty() => {}
@@ -88,7 +89,7 @@ impl Scheduler {
                 begun.remove(&ticket);
                 self.offered.take_if(|it| *it == ticket);
                 let step = self.open.remove(&ticket);
-                self.failures.note_drop(self.turn);
+                self.failures.note_drop(step.as_ref().map(|it| &it.id), self.turn);
                 if let Some(failure) = step.and_then(|it| Failure::dropped(it, self.turn)) {
                     self.failures.add(failure, self.turn, Vec::new());
                 }
@@ -112,10 +113,10 @@ impl Scheduler {
         let mut checked = BTreeMap::new();
         for ticket in begun {
             let OpenStep { id, turn, .. } = &self.open[ticket];
-            if !turn.is_loose
-                && self.last_rank.is_some()
-                && self.history.is_displaced(id, self.rank)
-            {
+            let is_displaced = (self.last_rank.is_some()
+                && self.history.is_displaced(id, self.rank))
+                || self.last_ended.iter().any(|it| self.history.may_take_from_handler(id, it));
+            if !turn.is_loose && is_displaced {
                 return Err(repeated_name(&id.name));
             }
             let cause = self.last_rank.map_or(self.rank, |it| it.min(self.rank));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferry_api::{AckRequest, NackRequest};
+use ferry_api::{AckRequest, NackRequest, Wake};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -83,6 +83,9 @@ impl Attempts {
         let (dead, TaskError { text, decision, .. }) = (error.is_fatal(), error);
         let delay_ms = match decision {
             Decision::Snooze(delay) => return task.snooze(delay),
+            release if release == TaskError::release().decision => {
+                return task.suspend(None, Wake::default());
+            }
             Decision::Wait(timeout, wake) => return task.suspend(timeout, wake),
             Decision::StartOver => return Outcome::Released,
             Decision::Decline if !self.deploy_wait.is_zero() => {

@@ -1,10 +1,11 @@
 //! A failure is final only if a later step has depended on it.
 
+use ferry_client::api::RetryPolicy;
 use ferry_client::tasks::{MapOptions, StepRetry};
 use futures::FutureExt;
 use futures::future::select_all;
 
-use super::{DAY, Outcome, Test, run, shared};
+use super::{CHILD, DAY, Outcome, Test, run, shared};
 
 #[tokio::test]
 async fn a_step_of_another_branch_does_not_make_a_failure_final() -> Outcome<()> {
@@ -77,6 +78,48 @@ async fn the_failed_branches_of_a_map_run_again_after_the_others() -> Outcome<()
     })
     .await?;
     assert_eq!([test.end().await, test.effects()], ["a?b?c", "a? b? c a? b?"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn any_text_names_a_branch() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        let texts = ["a\nb".to_owned(), "語".repeat(90)];
+        let done = job.map("texts", texts, |job, text| async move {
+            shared(&job, &text.len().to_string()).await
+        });
+        Ok(done.await?.join(" "))
+    })
+    .await?;
+    assert_eq!(test.end().await, "3 270");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_retry_continues_a_child_whose_failure_was_wrapped() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        let done = job.call("fulfil", CHILD.step("charge ship?".into())).await;
+        Ok(done.map_err(|_| "not fulfilled")?)
+    })
+    .await?;
+    assert_eq!(test.end().await, "not fulfilled");
+    assert_eq!([test.retry().await?, test.effects()], ["charge ship?", "charge ship? ship?"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn tries_leave_room_for_results() -> Outcome<()> {
+    let test = Test::new(|job| async move {
+        let policy = RetryPolicy { jitter: 0.0, ..RetryPolicy::default() };
+        let retry = StepRetry::new().attempts(20).policy(policy);
+        let all = job.map("items", 0..500, |job, _| async move {
+            let send = |_| async { Outcome::<()>::Err("outage".into()) };
+            Outcome::Ok(job.run_with_retry("send", retry, send).await.is_ok())
+        });
+        Ok(format!("{:?}", all.await?))
+    })
+    .await?;
+    assert_eq!(test.end().await, "outage");
     Ok(())
 }
 

@@ -1,0 +1,113 @@
+// Branches of maps that fail or stand still, and failures that a function wraps.
+
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { RetryAfter, Snooze } from "ferry-queue";
+import { Cluster, gate, serve } from "../support.js";
+import { fail, resultOf } from "./captured.js";
+
+const cluster = await Cluster.start();
+
+async function start(context, run, options, ferry = cluster.app()) {
+  const job = await ferry.task({ name: "main", retry: { attempts: 2, delay: 1 }, run, ...options }).enqueue();
+  serve(context, ferry);
+  return job;
+}
+
+describe("branches", { concurrency: true }, () => {
+  test("a failed branch uses no attempt while another waits", async (context) => {
+    const isUsedUp = gate();
+    let calls = 0;
+    const book = () => {
+      if (++calls === 5) isUsedUp.open();
+      throw new RetryAfter(1);
+    };
+    const job = await start(context, (_, { map, run, wait, attempt }) =>
+      map("m", [0, 1], (waits) => (waits ? wait("go") : run("book", book))).catch(() => attempt),
+    );
+    await isUsedUp;
+    await cluster.untilState(job, "scheduled");
+    await job.signal("go");
+    assert.deepEqual([await job.result(), calls], [1, 5]);
+  });
+
+  test("a snoozed branch goes on while another waits", async (context) => {
+    let calls = 0;
+    const mail = () => (calls++ ? job.signal("go") : Promise.reject(new Snooze(1)));
+    const job = await start(context, (_, { map, run, wait }) =>
+      map("m", [0, 1], (waits) => (waits ? wait("go") : run("mail", mail))),
+    );
+    assert.deepEqual(await job.result(), [true, { name: "go" }]);
+  });
+
+  test("branches see their failures in one order", async () => {
+    const failed = await resultOf(async ({ map, run, sleep }) => {
+      const failed = [];
+      const note = (user) => failed.push(user) && user === "bob" && run("release", () => 1);
+      await map("m", ["ada", "bob", "cy"], (user) =>
+        user === "cy" ? sleep("nap", 1_000) : run("send", fail).catch(() => note(user)),
+      );
+      return failed;
+    });
+    assert.deepEqual(failed, ["ada", "bob"]);
+  });
+
+  test("a branch that awaits a shared step gives up the slot", async (context) => {
+    const parent = (_, { map, wait }) => {
+      const approval = wait("go");
+      return map("m", [0, 1], async (item) => (await approval) && item);
+    };
+    const job = await start(context, parent, { timeLimit: "4s" });
+    await cluster.untilState(job, "scheduled");
+    await job.signal("go");
+    assert.deepEqual(await job.result(), [0, 1]);
+  });
+
+  test("any text names a branch", async () => {
+    const texts = ["a\nb", "語".repeat(90)];
+    assert.deepEqual(await resultOf(({ map, run }) => map("m", texts, (it) => run("n", () => it.length))), [3, 90]);
+  });
+
+  test("tries leave room for results", async () => {
+    const retry = { attempts: 20, jitter: 0 };
+    const all = ({ map, run }) => map("m", Array(500).keys(), () => run("send", fail, { retry }).catch(() => 0));
+    await assert.rejects(resultOf(all), /no stock/);
+  });
+
+  test("a retry continues a child whose failure was wrapped", async (context) => {
+    const [ferry, effects] = [cluster.app(), []];
+    const fulfil = async (_, { run }) => {
+      await run("charge", () => effects.push("charge"));
+      await run("ship", () => effects.push("ship") > 2 || fail());
+    };
+    const child = ferry.task({ name: "child", retry: { attempts: 1 }, run: fulfil });
+    const job = await start(context, (_, { call }) => call("a", child.step()).catch(() => fail()), {}, ferry);
+    await assert.rejects(job.result());
+    assert.deepEqual(effects, ["charge", "ship"]);
+    await job.retry();
+    await job.result();
+    assert.deepEqual(effects, ["charge", "ship", "ship"]);
+  });
+
+  test("a limiter and a cleanup do not make a failure final", async (context) => {
+    const hasEnded = gate();
+    let calls = 0;
+    const upload = (item) => (item === 0 && calls++ === 0 ? fail() : hasEnded.then(() => item));
+    const job = await start(context, async (_, { run }) => {
+      const turns = [gate(), gate()];
+      const waiting = [...turns];
+      const limited = async (item) => {
+        await turns[item - 2];
+        return run(`upload-${item}`, () => upload(item)).finally(() => waiting.shift()?.open());
+      };
+      try {
+        return await Promise.all([0, 1, 2, 3].map(limited));
+      } finally {
+        await setImmediate();
+        void setImmediate().then(hasEnded.open);
+      }
+    });
+    assert.deepEqual(await job.result(), [0, 1, 2, 3]);
+  });
+});
