@@ -1,5 +1,8 @@
 """Durable steps. The task `follow` of `jobs.py` describes the scripts."""
 
+import os
+import subprocess
+
 import pytest
 
 from cluster import Cluster, wait_until
@@ -336,17 +339,21 @@ def test_a_child_that_is_retried_while_its_group_runs_has_not_failed(queue):
     queue.until(child, "succeeded")
     go = signal(queue, f"t{int(child[1:]) + 1}")
     assert result(queue, task) == [[[], [go]]]
+    steps = [os.environ["FERRY_BIN"], "--server", queue.cluster.url(1), "tasks", "steps", task]
+    assert "2 of 2 succeeded" in subprocess.check_output(steps, text=True)
 
 
 @only_pull
-@pytest.mark.parametrize("has_lock", [False, True])
-def test_a_stopping_worker_hands_a_job_over_between_two_steps(queue, has_lock):
+@pytest.mark.parametrize("stays_for", [None, "locks", "ttl_ms"])
+def test_a_stopping_worker_hands_a_job_over_between_two_steps(queue, stays_for):
     def is_draining():
         workers = queue.cluster.get("/v1/workers?limit=1000")["workers"]
         return any(it.get("draining") and it["worker"].startswith(queue.name) for it in workers)
 
     worker = queue.start_worker(NAME=queue.name)
-    fields = {"max_attempts": 1, "key": "account", "locks": [queue.name] * has_lock}
+    reasons = {"locks": [queue.name], "ttl_ms": HOUR}
+    fields = {"max_attempts": 1, "key": "account"}
+    fields |= {stays_for: reasons[stays_for]} if stays_for else {}
     task = follow(queue, run("a", "wait", queue.gate), run("b"), **fields)
     queue.until_reported("ran", task)
     later = follow(queue, run("c"), key="account")
@@ -354,7 +361,7 @@ def test_a_stopping_worker_hands_a_job_over_between_two_steps(queue, has_lock):
     wait_until(is_draining, "the worker stops")
     queue.gate.touch()
     worker.wait(30)
-    assert ran(queue) == ["a", "b"][: 1 + has_lock]
+    assert ran(queue) == (["a", "b"] if stays_for else ["a"])
     # A scheduled task would lose its place among those of its key.
     history = queue.cluster.get(f"/v1/tasks/{task}/history")
     assert "scheduled" not in str(history)

@@ -9,7 +9,7 @@ from pydantic import BaseModel
 
 from cluster import wait_until
 from ferry_queue import App, ChildFailed, Context, NonRetryableError, Retry, RunFailed, Snooze
-from ferry_queue.durable import runs, scheduler
+from ferry_queue.durable import ending, runs, scheduler
 from ferry_queue.testing import capture
 
 
@@ -61,6 +61,37 @@ def test_a_branch_goes_on_while_another_waits_for_it(ferry_node, app, error):
 
     ferry_node.serve(app)
     assert ask.enqueue().result(30) == [True, "go"]
+
+
+def test_many_failed_branches_use_an_attempt_and_no_records(ferry_node, app, monkeypatch):
+    monkeypatch.setattr(ending, "BRANCH_TRIES_MAX", 1)
+    calls = []
+
+    @app.task
+    def mail(task: Context):
+        def one(branch, user):
+            branch.run("mail", lambda: user and refuse(calls, times=2))
+            branch.sleep("pause", 0.5)
+
+        task.map("users", range(3), one)
+        return task.attempt
+
+    ferry_node.serve(app)
+    assert mail.enqueue().result(30) == 2
+
+
+def test_branches_that_keep_failing_use_up_the_attempts(ferry_node, app):
+    @app.task
+    def both(task: Context):
+        def one(branch, is_slow):
+            retry = Retry(attempts=2, delay=0.5) if is_slow else None
+            branch.options(retry=retry).run("send", lambda: refuse([]))
+
+        task.map("parts", [0, 1], one)
+
+    ferry_node.serve(app)
+    with pytest.raises((RunFailed, ConnectionError)):
+        both.enqueue().result(30)
 
 
 def test_branches_see_their_failures_in_one_order(app):
@@ -144,22 +175,22 @@ def test_a_retry_continues_a_child_whose_failure_was_wrapped(ferry_node, app):
     @app.task
     def fulfil(task: Context):
         task.run("charge", charges.append, task.id)
-        task.run("ship", lambda: refuse(calls, NonRetryableError, times=1))
+        task.run("ship", lambda: refuse(calls, NonRetryableError, times=2))
 
     @app.task
-    def order(task: Context):
+    async def order(task: Context):
         try:
-            return task.call("fulfil", fulfil.step())
+            return await asyncio.gather(*(task.acall(it, fulfil.step()) for it in "ab"))
         except ChildFailed:
             raise ValueError("not fulfilled") from None
 
     ferry_node.serve(app)
     with pytest.raises(ValueError, match="not fulfilled"):
         (job := order.enqueue()).result(30)
-    assert len(calls) == 1
+    wait_until(lambda: len(calls) == 2, "both children have failed")
     job.retry()
     job.result(30)
-    assert (len(charges), len(calls)) == (1, 2)
+    assert (len(charges), len(calls)) == (2, 4)
 
 
 def test_a_loop_after_a_map_does_not_undo_one_model_twice(app):

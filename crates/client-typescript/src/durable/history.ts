@@ -6,8 +6,6 @@ import type { Api } from "../transport/openapi.js";
 import { keyOf, type Method, type StepId, type TaskRecord } from "./step.js";
 
 export const RECORDS_MAX = 10_000;
-/** The failed tries that a job may record. An outage must leave room for its results. */
-export const TRY_RECORDS_MAX = 5_000;
 
 export const ORDER = "$ferry:order";
 export const AGAIN = "$ferry:again";

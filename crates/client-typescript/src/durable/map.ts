@@ -11,7 +11,7 @@ import { current, type Fork, invalidName, isName, Scope } from "./scope.js";
 import { Watched } from "./step.js";
 
 // A longer key is replaced by its digest, so that the names of steps have room.
-const KEY_BYTES_MAX = 80;
+const KEY_BYTES_MAX = 64;
 
 export function map<Item>(
   pass: Pass,

@@ -20,6 +20,9 @@ import { current, invalidName, isName, type Scope } from "./scope.js";
 import type { Effect, Ending, NewRecord, OpenStep } from "./step.js";
 
 const TRIES_DEFAULT = 5;
+// The failed tries that a job may record. An outage must leave room for its results.
+const TRY_RECORDS_MAX = 5_000;
+const TRY_MESSAGE_MAX = 200;
 
 export function run<T>(
   pass: Pass,
@@ -143,10 +146,11 @@ async function afterFailure(
   let nextTry: NewRecord | undefined;
   if (tries < (retry?.attempts ?? TRIES_DEFAULT) && pass.isRetryable(cause)) {
     const ms = cause instanceof RetryAfter ? cause.delayMs : backoffMs(retry ?? {}, tries);
-    nextTry = { kind: "sleep", name: RETRY, json: encode({ ms, name, occurrence, ...summary }) };
+    const message = [...summary.message].slice(0, TRY_MESSAGE_MAX).join("");
+    nextTry = { kind: "sleep", name: RETRY, json: encode({ ms, name, occurrence, type: summary.type, message }) };
   }
   if (retry && nextTry) {
-    if (!pass.recorder.hasRoomForTry()) throw new Halt(cause);
+    if (!pass.recorder.hasRoomForTries(1, TRY_RECORDS_MAX)) throw new Halt(cause);
     await pass.recorder.append([nextTry]);
     return undefined;
   }

@@ -12,26 +12,19 @@ import { describe, type Outcome, ofError, RELEASED } from "../tasks/outcome.js";
 import { TIMER_MAX_MS } from "../time.js";
 import type { Sender } from "../transport/request.js";
 import { type Facts, LATE, RECORDS_MAX } from "./history.js";
-import { Ledger } from "./ledger.js";
+import { Ledger, type SeenFailure } from "./ledger.js";
 import { newLife } from "./lives.js";
 import { Halt, type Recorded, Recorder, unrecordable } from "./recorder.js";
 import { awaitsSteps, LATE_MS_MAX, nextReadAt, patienceMs, releaseFor } from "./rest.js";
 import { type Owner, Scheduler } from "./scheduler.js";
 import { current, invalidName, isName, Scope } from "./scope.js";
-import {
-  keyOf,
-  type Method,
-  type NewRecord,
-  type OpenStep,
-  type State,
-  type StepId,
-  titleOf,
-  Watched,
-} from "./step.js";
+import { keyOf, type Method, type OpenStep, type State, type StepId, titleOf, Watched } from "./step.js";
 import { afterTurn, rejectQuietly } from "./turns.js";
 import { failedTrial, failureIn, isDisplaced, mayTakeFromHandler, verdictOn, voidUnused } from "./verdict.js";
 
 const NO_FACTS: Facts = {};
+// The recorded tries of a job, beyond which a run without `retry` gets none.
+const BRANCH_TRIES_MAX = 500;
 const OWN_NAMES = "use task.map, or give each its own name";
 const IDLE_BRANCH =
   "a branch of a map has kept the job in its slot without a step; use the limit of the map, await shared steps " +
@@ -182,8 +175,8 @@ export class Pass implements Owner {
   allowsEffects(): boolean {
     const phase = this.#phase;
     if (this.attempt.interruption) return false;
-    // A job with locks is not handed over, because another could take them between two of its steps.
-    const mayLeave = this.recorder.hasWritten && !this.attempt.task.locks?.length;
+    // A release would free the locks of a job between two steps, or let it expire.
+    const mayLeave = this.recorder.hasWritten && !this.attempt.task.locks?.length && !this.attempt.task.ttl_ms;
     if (phase.is === "running") return !(this.attempt.stopping?.aborted && mayLeave);
     if (phase.is === "thrown") return this.ledger.unstored.length === 0 && !failureIn(this.ledger, phase.error);
     return phase.is === "returned" || phase.is === "starting over";
@@ -239,8 +232,10 @@ export class Pass implements Owner {
     }
     // A branch may await another, whose child or signal could need this slot.
     const hasIdleBranch = !isAtRest && !scheduler.isBusy && scopes.size > 1;
-    const stayMs = isAtRest ? patienceMs(scheduler, this.ledger, history, scopes) : LATE_MS_MAX;
-    const restAt = isAtRest || hasIdleBranch ? scheduler.activeAt + Math.min(stayMs, attempt.limitMs / 4) : Infinity;
+    const stayMs = isAtRest
+      ? Math.min(patienceMs(scheduler, this.ledger, history, scopes), attempt.limitMs / 4)
+      : Math.min(LATE_MS_MAX, attempt.limitMs * 0.75);
+    const restAt = isAtRest || hasIdleBranch ? scheduler.activeAt + stayMs : Infinity;
     const readAt = nextReadAt(scheduler, history, readMs);
     const now = performance.now();
     const delayMs = Math.ceil(Math.min(restAt, readAt) - now);
@@ -268,19 +263,20 @@ export class Pass implements Owner {
   async #suspend(isWaiting: boolean): Promise<void> {
     const { ledger, recorder } = this;
     const errors = [...this.branchErrors];
-    const tries = errors.flatMap((error) => this.#nextTry(error) ?? []);
+    const retried = errors.flatMap((error) => this.#retriedFailure(error) ?? []);
+    if (retried[0] && !recorder.hasRoomForTries(retried.length, BRANCH_TRIES_MAX)) return this.#fail(retried[0].error);
+    for (const failure of retried) ledger.withdraw(failure);
+    const tries = retried.flatMap(({ nextTry }) => nextTry ?? []);
     if (ledger.unstored.length > 0) await recorder.append([...ledger.take(), ...tries]);
     const snooze = errors.find((error) => error instanceof Snooze);
     if (snooze) this.outcome = ofError(snooze);
     else this.outcome = isWaiting && tries.length === 0 ? releaseFor(this.scheduler, recorder.history) : RELEASED;
   }
 
-  #nextTry(error: unknown): NewRecord | undefined {
+  #retriedFailure(error: unknown): SeenFailure | undefined {
     const failure = failureIn(this.ledger, error);
-    if (failure?.nextTry && !failure.isStored && !this.attempt.context.isLastAttempt && this.recorder.hasRoomForTry()) {
-      this.ledger.withdraw(failure);
-      return failure.nextTry;
-    }
+    const mayRetry = !this.attempt.context.isLastAttempt && (error === failure?.error || this.isRetryable(error));
+    if (failure?.nextTry && !failure.isStored && mayRetry) return failure;
     if (!(error instanceof Snooze))
       this.warn("FERRY_FAILED_BRANCH", "a branch of a map has failed, and its error waits for the other branches");
     return undefined;
@@ -293,7 +289,7 @@ export class Pass implements Owner {
       if (error instanceof RunFailed || error instanceof ChildFailed) this.outcome = ofError(error, () => false);
       const isDying = this.attempt.context.isLastAttempt || !this.isRetryable(error);
       if (!(error instanceof Snooze))
-        await this.recorder.append(voidUnused(this.ledger, this.recorder.history, this.root, isDying));
+        await this.recorder.append(voidUnused(this.ledger, this.recorder.history, this.scheduler.open, isDying));
       throw error;
     }
     // The branches that have just got a result ask for their next steps.
@@ -314,7 +310,8 @@ export class Pass implements Owner {
     const cause = failure.record && !isWrapped ? failure.error.cause : error;
     const thrown = failure.isStored ? error : cause;
     if (action === "die") this.outcome = { action: "nack", error: describe(thrown), dead: true };
-    else if (failure.isStored) this.outcome = ofError(cause, this.attempt.declaration?.isRetried);
+    else if (failure.isStored)
+      this.outcome = ofError(cause, failure.record ? this.attempt.declaration?.isRetried : () => true);
     throw thrown;
   }
 

@@ -7,7 +7,7 @@ import { sleep } from "../time.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Request, type Sender } from "../transport/request.js";
-import { History, TRY_RECORDS_MAX } from "./history.js";
+import { History } from "./history.js";
 import type { NewRecord } from "./step.js";
 
 /** The attempt whose steps are recorded. */
@@ -82,10 +82,11 @@ export class Recorder {
     await this.read();
   }
 
-  /** Reserves room for the record of a failed try. */
-  hasRoomForTry(): boolean {
-    this.#tries = Math.max(this.#tries, this.history.tryCount) + 1;
-    return this.#tries <= TRY_RECORDS_MAX;
+  /** Reserves records for failed tries, unless the job would then have more than a limit. */
+  hasRoomForTries(count: number, limit: number): boolean {
+    const total = Math.max(this.#tries, this.history.tryCount) + count;
+    if (total <= limit) this.#tries = total;
+    return total <= limit;
   }
 
   /** The records share a request, if they fit into one. */

@@ -3,7 +3,6 @@
 import { ChildFailed, NonRetryableError, RetryAfter, Snooze } from "../errors.js";
 import { AGAIN, type History } from "./history.js";
 import { type Ledger, listRecords, type SeenFailure } from "./ledger.js";
-import type { Scope } from "./scope.js";
 import { keyOf, type NewRecord, type OpenStep, type StepId, titleOf } from "./step.js";
 
 export interface Verdict {
@@ -49,8 +48,11 @@ export function verdictOn(failure: SeenFailure, ledger: Ledger, history: History
   records.push(...listRecords(AGAIN, unseen, (part) => ({ steps: [], unseen: part })));
   records.push(...beginnings(onTrial, ledger), ...markers(tried, { trial: true }), ...markers(again));
 
-  if (failure.isRevived || (failure.isReplayed && (failure.isRetryable || history.endsWithTrial)))
+  // Failures of this pass use an attempt, or their retries would never end.
+  const isReplayed = failure.isReplayed && culprits.every((each) => each.isReplayed);
+  if (failure.isRevived || (isReplayed && (failure.isRetryable || history.endsWithTrial)))
     return { records, action: "release" };
+  if (failure.isReplayed && failure.isRetryable) return { records, action: "fail" };
   return { records, action: failure.record && !failure.hasTries ? "fail" : "die" };
 }
 
@@ -58,12 +60,13 @@ export function verdictOn(failure: SeenFailure, ledger: Ledger, history: History
  * The function may have wrapped failures in its own error. Unless a step has used them, a retry repeats their steps.
  * Dead children and used-up tries wait for that of an operator.
  */
-export function voidUnused(ledger: Ledger, history: History, root: Scope, isDying: boolean): NewRecord[] {
-  const unused = [...ledger.failures.values()].filter(
-    (each) => (isDying || each.isRevived || (each.isRetryable && each.isStored)) && !ledger.hasLater(each),
-  );
-  const isAsked = ([method, name, occurrence]: StepId): boolean => root.usesOf(method, name).count > occurrence;
-  return unused.length > 0 && history.ids.every(isAsked) ? markers(unused.map(({ step }) => step)) : [];
+export function voidUnused(ledger: Ledger, history: History, open: Iterable<OpenStep>, isDying: boolean): NewRecord[] {
+  const unused = [...ledger.failures.values()]
+    .filter((each) => (isDying || each.isRevived || (each.isRetryable && each.isStored)) && !ledger.hasLater(each))
+    .map(({ step }) => step);
+  const isAsked = ([method, name, at]: StepId): boolean => (unused[0]?.scope.usesOf(method, name).count ?? 0) > at;
+  if (unused.length === 0 || !history.ids.every(isAsked)) return [];
+  return markers([...unused, ...[...open].filter(({ id }) => isDying && id[0] === "call")]);
 }
 
 /** Returns true if a trial may give a step the record of a handler for its failure, which has the same name. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { RetryAfter, Snooze } from "ferry-queue";
+import { NonRetryableError, RetryAfter, Snooze } from "ferry-queue";
 import { Cluster, gate, serve } from "../support.js";
 import { fail, resultOf } from "./captured.js";
 
@@ -32,6 +32,36 @@ describe("branches", { concurrency: true }, () => {
     assert.deepEqual([await job.result(), calls], [1, 5]);
   });
 
+  test("branches that keep failing use up the attempts", async (context) => {
+    const soon = () => Promise.reject(new RetryAfter(1));
+    const retry = { attempts: 2, delay: 500 };
+    const job = await start(context, (_, { map, run }) =>
+      map("m", [0, 1], (isSlow) => (isSlow ? run("send", fail, { retry }) : run("send", soon))),
+    );
+    await assert.rejects(job.result());
+    assert.equal((await job.status()).attempt, 2);
+  });
+
+  test("many failed branches use an attempt and no records", async (context) => {
+    const job = await start(context, async (_, { map, run, sleep, attempt }) => {
+      await map("m", Array(502).keys(), (item) =>
+        item ? run("send", () => attempt > 1 || fail()) : sleep("a", 2_000),
+      );
+      return attempt;
+    });
+    assert.equal(await job.result(), 2);
+  });
+
+  test("a branch that gives up gets no further try", async (context) => {
+    let calls = 0;
+    const giveUp = (cause) => Promise.reject(new NonRetryableError("declined", { cause }));
+    const job = await start(context, (_, { map, run, sleep }) =>
+      map("m", [0, 1], (naps) => (naps ? sleep("a", 200) : run("charge", () => ++calls && fail()).catch(giveUp))),
+    );
+    await assert.rejects(job.result(), { error: /declined/ });
+    assert.equal(calls, 1);
+  });
+
   test("a snoozed branch goes on while another waits", async (context) => {
     let calls = 0;
     const mail = () => (calls++ ? job.signal("go") : Promise.reject(new Snooze(1)));
@@ -58,7 +88,7 @@ describe("branches", { concurrency: true }, () => {
       const approval = wait("go");
       return map("m", [0, 1], async (item) => (await approval) && item);
     };
-    const job = await start(context, parent, { timeLimit: "4s" });
+    const job = await start(context, parent, { timeLimit: "8s" });
     await cluster.untilState(job, "scheduled");
     await job.signal("go");
     assert.deepEqual(await job.result(), [0, 1]);

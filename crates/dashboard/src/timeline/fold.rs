@@ -22,8 +22,10 @@ pub(super) struct Records<'a> {
     signals: Vec<usize>,
     /// By the number of the child.
     outcomes: BTreeMap<u32, usize>,
-    /// The next number of each child that was revived.
-    revivals: BTreeMap<u32, u32>,
+    /// The next number of each child that was revived, and the position of that record.
+    revivals: BTreeMap<u32, (u32, usize)>,
+    /// False if the task has handled the failures that its calls ended with.
+    uses_revivals: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,12 +48,13 @@ enum Child {
 impl<'a> Records<'a> {
     pub(super) fn new(all: &'a [RecordDocument], task: &'a TaskDocument, now: Timestamp) -> Self {
         let (groups, signals, outcomes, revivals) = Default::default();
-        let mut records = Self { all, task, now, groups, signals, outcomes, revivals };
         // A task that has succeeded without asking for a restart has handled the failures of its children.
         let uses_revivals = task.state != TaskState::Succeeded
             || all
                 .iter()
                 .any(|it| it.kind == RecordKind::Restart || it.name == record_names::AGAIN);
+        let mut records =
+            Self { all, task, now, groups, signals, outcomes, revivals, uses_revivals };
         for (at, record) in all.iter().enumerate() {
             let mut add = |method| {
                 if let Some((name, occurrence)) = record.step() {
@@ -61,9 +64,8 @@ impl<'a> Records<'a> {
             match record.kind {
                 RecordKind::Children if record.name == record_names::REVIVED => {
                     let numbers = record.field("child").zip(record.child);
-                    records
-                        .revivals
-                        .extend(numbers.filter(|(old, new)| uses_revivals && old < new));
+                    let numbers = numbers.filter(|(old, new)| old < new);
+                    records.revivals.extend(numbers.map(|(old, new)| (old, (new, at))));
                 }
                 RecordKind::Sleep if record.name == record_names::RETRY => add(Method::Run),
                 RecordKind::Result | RecordKind::Failure => add(Method::Run),
@@ -222,11 +224,17 @@ impl<'a> Records<'a> {
         let last_start = self.of_kind(group, RecordKind::Children).last();
         let restart =
             self.of_kind(group, RecordKind::Restart).filter(|at| Some(*at) < last_start).last();
+        let starts = || self.of_kind(group, RecordKind::Children).map(|at| &self.all[at]);
+        let numbers =
+            starts().flat_map(|it| (it.child.unwrap_or(0)..).zip(0..it.count.unwrap_or(0)));
+        // A revival before this record has come in time.
+        let end = numbers.filter_map(|it| self.outcomes.get(&it.0)).max();
+        let counts = |(_, at): &&(u32, usize)| self.uses_revivals || Some(at) < end;
         let mut children = Vec::new();
-        for record in self.of_kind(group, RecordKind::Children).map(|at| &self.all[at]) {
+        for record in starts() {
             for offset in 0..record.count.unwrap_or(0) {
                 let mut number = record.child.unwrap_or(0) + offset;
-                while let Some(next) = self.revivals.get(&number) {
+                while let Some((next, _)) = self.revivals.get(&number).filter(counts) {
                     number = *next;
                 }
                 let at = self.outcomes.get(&number).copied();

@@ -14,7 +14,7 @@ from ferry_queue.app.handler import AppHandler
 from ferry_queue.app.hooks import entered
 from ferry_queue.app.listeners import Listeners
 from ferry_queue.app.options import check_number
-from ferry_queue.durable.replay import LeaseRefused
+from ferry_queue.durable.refusals import LeaseRefused
 from ferry_queue.options import Duration, milliseconds
 from ferry_queue.running.outcome import Outcome
 

@@ -23,6 +23,8 @@ from ferry_queue.running.outcome import DECLINE_MS_MAX, Outcome
 
 # Number of notes that certainly fit into one record.
 NOTES_MAX = 1_000
+# The recorded tries of a job, beyond which a run without `retry` gets none.
+BRANCH_TRIES_MAX = 500
 
 
 class Waiting(Outcome):
@@ -59,29 +61,32 @@ def decide(replay: Replay, error: BaseException | None, unfinished: list[Step]) 
     if replay.scheduler.wakes is not None:
         return before_wait(replay, replay.scheduler.wakes)
     if isinstance(error, Exception) and not isinstance(error, Snooze):
-        void_unused(replay, error)
+        void_unused(replay, error, unfinished)
     return error
 
 
 def before_wait(replay: Replay, wakes: list[Wake]) -> Any:
     """Stores all failures, except those of runs that have ended a branch and get another try."""
-    may_retry = not replay.attempt.task.get("last_attempt")
+    tries, may_retry = [], not replay.attempt.task.get("last_attempt")
     for branch, error in replay.branch_errors.items():
         step = next(iter(failed_steps(replay, error)), None)
-        is_open = step in replay.unfollowed and may_retry
-        if step and step.next_try and is_open and (retry := step.next_try()):
-            del replay.unfollowed[step]
-            replay.writer.add(retry[0])
-            wakes = [*wakes, Wake(replay.store.clock() + retry[1])]
+        if step and step.next_try and step in replay.unfollowed and may_retry:
+            tries.append((error, step, *step.next_try))
         elif not isinstance(error, Snooze):
             reason = f"{type(error).__name__}: {message_of(error)}"
             replay.identities.warn(f"the branch {branch} waits for the others with its {reason}")
+    if tries and not replay.has_room_for_tries(len(tries), BRANCH_TRIES_MAX):
+        return after_failure(replay, tries[0][0], [])
+    for _, step, record, ms in tries:
+        replay.unfollowed.pop(step, None)
+        replay.writer.add(record)
+        wakes.append(Wake(replay.store.clock() + ms))
     replay.follow()
     snooze = next((it for it in replay.branch_errors.values() if isinstance(it, Snooze)), None)
     return snooze or (again() if replay.scheduler.is_leaving else release(replay, wakes))
 
 
-def void_unused(replay: Replay, error: Exception) -> None:
+def void_unused(replay: Replay, error: Exception, unfinished: list[Step]) -> None:
     """The function may have wrapped failures in its own error. Unless a step has used them, a
     retry repeats their steps. Dead children and used-up tries wait for that of an operator.
     """
@@ -94,17 +99,23 @@ def void_unused(replay: Replay, error: Exception) -> None:
         if (is_dying or step.is_revived or (step.is_retryable and step not in replay.unfollowed))
         and all(step.scope.is_beside(it.id.name) for it in replay.steps[step.ended_after :])
     ]
+    if ids and is_dying:
+        dropped = [it for it in replay.steps if it.is_dropped]
+        ids += [it.id for it in unfinished + dropped if it.id.method == "call"]
     replay.writer.add(*lists("steps", ids))
 
 
 def after_failure(replay: Replay, error: BaseException, unfinished: list[Step]) -> Any:
     """Returns the end of an attempt whose function has not handled the failure of a step."""
     failure = failures_in(error)[0]
+    fresh = {*replay.unfollowed, *(it for it in replay.failures.values() if it.has_run)}
     is_final = failure not in replay.failures or not void(replay, error, unfinished)
     if not is_final:
         step = replay.failures[failure]
         is_replayed = step.id in replay.history.notes or isinstance(failure, RunFailed)
         is_replayed = is_replayed and not (step.has_run or step.note)
+        # Failures of this pass use an attempt, or their retries would never end.
+        is_replayed &= not any(it in fresh for it in step.companions)
         if step.is_revived or (is_replayed and (step.is_retryable or replay.is_trial)):
             return again()
     if isinstance(failure, ChildFailed):

@@ -7,6 +7,7 @@ import contextvars
 import inspect
 import math
 import threading
+import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -18,7 +19,7 @@ from ferry_queue.durable.replay import Replay
 from ferry_queue.durable.step import Lane, Scope, Unwind, current_scope
 
 # A longer key is replaced by its digest, so that the names of steps have room.
-KEY_BYTES_MAX = 80
+KEY_BYTES_MAX = 64
 
 
 class Map:
@@ -72,7 +73,8 @@ class Map:
                 with self._replay.lock:
                     self._replay.scheduler.end(RuntimeError(f"{error}: give the map a limit"))
         for thread in threads:
-            thread.join()
+            while thread.is_alive() and time.monotonic() < self._replay.scheduler.abandons_at:
+                thread.join(1)
         return self._join(self._take_errors())
 
     async def in_tasks(self) -> list[Any]:

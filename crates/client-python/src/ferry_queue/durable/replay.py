@@ -20,11 +20,12 @@ from ferry_queue.durable.history import RANKED, History, Order
 from ferry_queue.durable.identity import ADVICE, NAME_BYTES_MAX, Diverged, Identities, is_name
 from ferry_queue.durable.length import Length
 from ferry_queue.durable.records import AGAIN, ORDER, NewRecord, StepId
+from ferry_queue.durable.refusals import refused
 from ferry_queue.durable.scheduler import Scheduler, final, shared_name
 from ferry_queue.durable.step import Scope, Step, Unwind, Wake
-from ferry_queue.durable.store import Declared, Store, is_too_old
+from ferry_queue.durable.store import Declared, Store
 from ferry_queue.durable.writer import Writer
-from ferry_queue.errors import FerryError, LeaseLost, NonRetryableError, Snooze
+from ferry_queue.errors import FerryError, NonRetryableError, Snooze
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.transport.cluster import Operation
 
@@ -32,14 +33,8 @@ T = TypeVar("T")
 # A function of `runs`, `waits` or `children`. It takes the pass, the step and its own arguments.
 Method = Callable[..., Awaitable[Any]]
 
-NEVER_ACCEPTED = ("precondition_failed", "invalid_argument", "malformed_json", "body_too_large")
-
 # The token of the pass, and the run whose function is the caller.
 running: ContextVar[tuple[object, StepId] | None] = ContextVar("ferry_run", default=None)
-
-
-class LeaseRefused(Snooze):
-    """Ends a function because the cluster does not accept its lease."""
 
 
 class Replay:
@@ -48,8 +43,6 @@ class Replay:
     # The time of the cluster at the last read, and that of the store's clock.
     now = read_at = 0.0
     children_started = 0
-    # The failed tries that the job has recorded.
-    try_count = 0
     # The payload with which the job starts over, and the thread or task that has asked for that.
     next_payload: bytes | None = None
     _starter: object = None
@@ -61,6 +54,7 @@ class Replay:
     # The rank of the last ending, if it had a recorded place.
     _last_rank: int | None = None
     _last_ended: StepId | None = None
+    _try_count = 0
     # The number of records that the writer must have stored before an effect.
     _barrier = 0
 
@@ -100,7 +94,7 @@ class Replay:
         """Reads the records of earlier passes."""
         with self.lock, contextlib.suppress(Unwind):
             await self.read(Caller(self.lock, self.store, blocks))
-            self._ranks, self.try_count = self.history.ranks, self.history.try_count
+            self._ranks, self._try_count = self.history.ranks, self.history.try_count
 
     async def take(
         self,
@@ -152,7 +146,7 @@ class Replay:
         if self.scheduler.was_impatient and sys.exc_info()[0] is None:
             self.identities.warn(
                 f"the step {name} has come after the job began to wait, and runs only after that "
-                "wait: put the slow await before it inside a run, or use task.amap",
+                "wait: put the slow await before it inside a run",
                 logging.ERROR,
             )
         self.check_open()
@@ -249,6 +243,12 @@ class Replay:
             refused(self.scheduler, self.attempt, error)
             raise Unwind from None
 
+    def has_room_for_tries(self, count: int, limit: int) -> bool:
+        """Reserves records for failed tries, unless the job would then have more than a limit."""
+        if has_room := self._try_count + count <= limit:
+            self._try_count += count
+        return has_room
+
     def count_effects(self, change: int) -> None:
         """Counts the effects that the end of the attempt must wait for."""
         self.attempt.effects += change
@@ -330,11 +330,10 @@ class Replay:
         return step
 
     def _must_hand_over(self) -> bool:
-        """A job with locks stays, because another could take them between two of its steps."""
-        has_progressed = self.writer.added or self.children_started
-        return bool(has_progressed and self.attempt.is_stopping()) and not self.attempt.task.get(
-            "locks"
-        )
+        """A release would free the locks of a job between two steps, or let it expire."""
+        if not ((self.writer.added or self.children_started) and self.attempt.is_stopping()):
+            return False
+        return not (self.attempt.task.get("locks") or self.attempt.task.get("ttl_ms"))
 
     def _has_rivals(self) -> bool:
         """Returns False in an only branch, whose steps are counted like those of a plain loop."""
@@ -392,17 +391,3 @@ class Replay:
     def _require(self, record: NewRecord) -> None:
         self.writer.add(record)
         self._barrier = self.writer.added
-
-
-def refused(scheduler: Scheduler, attempt: Attempt, error: FerryError) -> None:
-    """Ends the attempt after a request of a step has failed."""
-    reason = f"the cluster has refused a step: {error}"
-    if attempt.is_interrupted:
-        scheduler.end(Snooze(0))
-    elif isinstance(error, LeaseLost):
-        scheduler.end(LeaseRefused(0))
-    elif is_too_old(error):
-        scheduler.end(FerryError(f"durable steps need format level 3 on all nodes; {reason}"))
-    else:
-        is_final = getattr(error, "code", "") in NEVER_ACCEPTED
-        scheduler.end((NonRetryableError if is_final else FerryError)(reason))

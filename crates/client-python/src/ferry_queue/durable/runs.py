@@ -31,6 +31,7 @@ SCALARS = {type(None), bool, int, str}
 TRIES = 5
 # The failed tries that a job may record. An outage must leave room for its results.
 TRY_RECORDS_MAX = 5_000
+TRY_MESSAGE_MAX = 200
 BACKOFF = {"initial_ms": 1_000, "multiplier": 2, "max_ms": 3_600_000, "jitter": 0.1}
 
 
@@ -74,16 +75,16 @@ async def run(replay: Replay, step: Step, work: Work) -> Any:
             step.is_retryable = is_retryable(replay, error)
             if not (work.retry and step.is_retryable and has_tries_left(work.retry, tries)):
                 break
-            new, ms = next_try(replay, step, work.retry, tries, error) or replay.scheduler.stop(
-                error
-            )
+            if not replay.has_room_for_tries(1, TRY_RECORDS_MAX):
+                replay.scheduler.stop(error)
+            new, ms = next_try(step, work.retry, tries, error)
             await replay.write(step.caller, new)
         finally:
             replay.count_effects(-1)
     failure = RunFailed(step.id.name, **value)
     step.has_failed, step.is_retryable = True, step.is_retryable and not step.has_tries
     if step.is_retryable and has_tries_left(Retry(), tries):
-        step.next_try = partial(next_try, replay, step, Retry(), tries, error)
+        step.next_try = next_try(step, Retry(), tries, error)
     value |= {} if step.is_retryable else {"retryable": False}
     step.failure = record_of(step, "failure", value, began)
     await replay.end(step, None)
@@ -178,15 +179,10 @@ def record_of(step: Step, kind: str, value: Any, began: float) -> NewRecord:
     return step.id.record(kind, value, step.digest, duration)
 
 
-def next_try(
-    replay: Replay, step: Step, retry: Retry, tries: int, error: Exception
-) -> tuple[NewRecord, int] | None:
-    """Returns the record of a failed try and the wait after it, or None if there is no room."""
-    if replay.try_count >= TRY_RECORDS_MAX:
-        return None
-    replay.try_count += 1
+def next_try(step: Step, retry: Retry, tries: int, error: Exception) -> tuple[NewRecord, int]:
+    """Returns the record of a failed try, and the wait after it."""
     ms = delay_ms(retry, tries, error)
-    value = {"type": type(error).__name__, "message": message_of(error), "ms": ms}
+    value = {"type": type(error).__name__, "message": message_of(error)[:TRY_MESSAGE_MAX], "ms": ms}
     value |= {"name": step.id.name, "occurrence": step.id.occurrence}
     return NewRecord.of("sleep", RETRY, value, step.digest), ms
 

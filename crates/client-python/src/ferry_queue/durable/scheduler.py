@@ -57,6 +57,8 @@ class Scheduler:
     reader: Step | None = None
     # Since then, all steps are parked, but a branch of a map awaits something else.
     lanes_idle_since = math.inf
+    # After this time, the thread of such a branch is left behind.
+    abandons_at = math.inf
     _checks_on: asyncio.AbstractEventLoop | None = None
     _alarm: asyncio.TimerHandle | threading.Timer | None = None
     _alarm_at = _resting_since = math.inf
@@ -307,6 +309,8 @@ class Scheduler:
     def _suspend(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         if not self.is_over:
             self.wakes = list(self._waiting.values())
+            if time.monotonic() >= self.lanes_idle_since + PATIENCE_UNAWAITED:
+                self.abandons_at = time.monotonic() + PATIENCE
             self.end()
             if loop:
                 self._coroutines.unblock(LOOK_INTERVAL, PATIENCE)

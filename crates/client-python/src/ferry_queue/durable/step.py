@@ -85,7 +85,7 @@ class Step:
     # True for a run with retries of its own.
     has_tries = False
     # The record and the wait of a further try, for a failed run that has no retries of its own.
-    next_try: Callable[[], tuple[NewRecord, int] | None] | None = None
+    next_try: tuple[NewRecord, int] | None = None
     # True for a call whose failed children all run again already.
     is_revived = False
     # The turn of its ending, and the number of steps that had begun before it.

@@ -15,7 +15,7 @@ from ferry_queue.aio.client import Client
 from ferry_queue.aio.journal import Journal
 from ferry_queue.aio.lease import DECLINED, Lease
 from ferry_queue.aio.slots import Slots
-from ferry_queue.durable.replay import LeaseRefused
+from ferry_queue.durable.refusals import LeaseRefused
 from ferry_queue.errors import LeaseLost
 from ferry_queue.push.messages import Refusal, Response
 from ferry_queue.running.attempt import Handler

@@ -15,6 +15,8 @@ use super::turns::Turn;
 use crate::tasks::TaskError;
 use crate::tasks::errors::Decision;
 
+/// Number of recorded tries of a job, beyond which a run without retries of its own gets none.
+const BRANCH_TRIES_MAX: usize = 500;
 const DROPPED: &str = "the function has dropped it: put a timeout inside the run";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -270,25 +272,29 @@ impl Failures {
 
 impl Scheduler {
     /// Stores all failures, except those of runs that have ended a branch and get another try.
-    /// Returns false if there is none.
-    pub(super) fn settle_before_wait(&mut self, is_last_attempt: bool) -> bool {
-        let mut list = std::mem::take(&mut self.failures.list);
+    /// Returns false if there is none. Fails with the first of these if the tries have no room.
+    pub(super) fn settle_before_wait(&mut self, is_last_attempt: bool) -> Result<bool, TaskError> {
+        let is_retried = |it: &Failure| {
+            let is_open = it.is_pending() && it.followers == Followers::None;
+            is_open && it.is_stranded && it.next_try.is_some() && !is_last_attempt
+        };
+        let retried = || self.failures.list.iter().filter(|it| is_retried(it));
+        if let (Some(first), count) =
+            (retried().next().map(|it| it.cause.clone()), retried().count())
+            && !self.has_room_for_tries(count, BRANCH_TRIES_MAX)
+        {
+            return Err(first);
+        }
         let (mut has_any, mut tries) = (false, Vec::new());
-        for failure in list.iter_mut().filter(|it| it.is_pending()) {
-            let may_retry = failure.is_stranded && failure.followers == Followers::None;
-            match failure.next_try.take() {
-                Some(next) if may_retry && !is_last_attempt && self.has_room_for_try() => {
-                    failure.record = None;
-                    tries.push(next);
-                }
-                _ if failure.is_stranded => {
-                    tracing::warn!(step = failure.id.name, "a failure waits for other branches");
-                }
-                _ => {}
+        for failure in self.failures.list.iter_mut().filter(|it| it.is_pending()) {
+            if is_retried(failure) {
+                failure.record = None;
+                tries.extend(failure.next_try.take());
+            } else if failure.is_stranded {
+                tracing::warn!(step = failure.id.name, "a failure waits for other branches");
             }
             (failure.is_kept, has_any) = (true, true);
         }
-        self.failures.list = list;
         if has_any {
             self.store_seen();
         }
@@ -296,7 +302,7 @@ impl Scheduler {
             self.store_first(tries);
             self.exit = Some(TaskError::release());
         }
-        has_any
+        Ok(has_any)
     }
 
     /// The function may have wrapped failures in its own error. Unless a step has used them, a retry
@@ -306,7 +312,10 @@ impl Scheduler {
         let marker = self.failures.marker(false, |it| {
             let is_open = it.origin == (Origin::Child { is_revived: true })
                 || (it.record.is_none() && !it.cause.is_fatal());
-            it.followers == Followers::None && !it.is_drop() && (is_dying || is_open)
+            let has_failed = !it.is_drop() || it.id.method == Method::Call;
+            it.followers == Followers::None
+                && has_failed
+                && (is_dying || (is_open && !it.is_drop()))
         });
         let count = |id: &StepId| self.uses.get(&(id.method, id.name.clone())).map(|it| it.count);
         if marker.is_some() && self.history.steps.keys().all(|it| count(it) > Some(it.occurrence)) {
@@ -326,7 +335,12 @@ impl Scheduler {
         }
         if matches!(error.decision, Decision::Final { .. }) {
             error.decision = main.cause.decision;
-            let is_retried = !main.cause.is_fatal() || self.failures.has_trial;
+            // Failures of this pass use an attempt, or their retries would never end.
+            let has_fresh =
+                self.failures.list.iter().any(|it| {
+                    it.group == main.group && it.origin != Origin::Replay && !it.is_drop()
+                });
+            let is_retried = (!main.cause.is_fatal() || self.failures.has_trial) && !has_fresh;
             if matches!(
                 (main.origin, is_retried),
                 (Origin::Child { is_revived: true }, _) | (Origin::Replay, true)

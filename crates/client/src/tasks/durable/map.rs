@@ -15,7 +15,7 @@ use super::turns::{Turn, repeated_name};
 use crate::tasks::{Context, TaskError};
 
 /// A longer key is replaced by its digest, so that the names of steps have room.
-const KEY_BYTES_MAX: usize = 80;
+const KEY_BYTES_MAX: usize = 64;
 
 tokio::task_local! {
     /// The prefix of the branch that is being polled.

@@ -13,12 +13,15 @@ use super::failures::{Failure, Origin};
 use super::history::{Place, RETRY, StepId, new_record};
 use super::pass::{Event, Handle};
 use super::recorder::unrecordable;
-use super::scheduler::Scheduler;
 use super::step::{Demand, Phase};
 use super::{RunFailed, decode, recorded_result};
 use crate::tasks::errors::Decision;
 use crate::tasks::{BoxError, Context, TaskError};
 use crate::worker::bounded_millis;
+
+/// Number of failed tries that a job may record. An outage must leave room for its results.
+const TRY_RECORDS_MAX: usize = 5_000;
+const TRY_MESSAGE_MAX: usize = 200;
 
 /// The tries of [`Context::run_with_retry`].
 #[derive(Clone, Copy, Debug)]
@@ -234,13 +237,13 @@ impl Handle<'_> {
         let next_try = retry.unwrap_or_default().delay(failed_tries, &error).map(|delay| {
             let value = json!({
                 "ms": bounded_millis(delay), "name": id.name, "occurrence": id.occurrence,
-                "type": "Error", "message": error.text,
+                "type": "Error", "message": error.text.chars().take(TRY_MESSAGE_MAX).collect::<String>(),
             });
             new_record(RecordKind::Sleep, RETRY, Some(&value))
         });
         let failure = match (retry, next_try) {
             (Some(_), Some(record)) => {
-                let has_room = self.pass.change(Scheduler::has_room_for_try);
+                let has_room = self.pass.change(|it| it.has_room_for_tries(1, TRY_RECORDS_MAX));
                 return if has_room { self.store(record, ms) } else { Err(error) };
             }
             (Some(_), None) => {

@@ -28,8 +28,6 @@ use crate::tasks::TaskError;
 
 /// Time after which children are offered to a full queue again.
 const FULL_DELAY: Duration = Duration::from_secs(1);
-/// Number of failed tries that a job may record. An outage must leave room for its results.
-const TRY_RECORDS_MAX: usize = 5_000;
 /// Number of notes that certainly fit into one record.
 pub(super) const NOTES_MAX: usize = 1_000;
 
@@ -197,10 +195,13 @@ impl Scheduler {
         self.unsent.push_back((Some(ticket), record));
     }
 
-    /// Reserves room for the record of a failed try.
-    pub(super) fn has_room_for_try(&mut self) -> bool {
-        self.try_count = self.try_count.max(self.history.try_count) + 1;
-        self.try_count <= TRY_RECORDS_MAX
+    /// Reserves records for failed tries, unless the job would then have more than a limit.
+    pub(super) fn has_room_for_tries(&mut self, count: usize, limit: usize) -> bool {
+        let total = self.try_count.max(self.history.try_count) + count;
+        if total <= limit {
+            self.try_count = total;
+        }
+        total <= limit
     }
 
     /// Appends records that the next effect has to wait for.
@@ -353,8 +354,9 @@ impl Scheduler {
             return Ok(None);
         }
         self.store_seen();
-        // A job with locks stays, because another could take them between two of its steps.
-        let may_leave = self.has_recorded && pass.task.locks.is_empty();
+        // A release would free the locks of a job between two steps, or let it expire.
+        let may_leave =
+            self.has_recorded && pass.task.locks.is_empty() && pass.task.ttl_ms.unwrap_or(0) == 0;
         if may_leave && pass.is_stopping() && !self.is_blocked() {
             self.exit = Some(TaskError::release());
             return Ok(None);

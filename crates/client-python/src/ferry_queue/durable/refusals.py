@@ -1,0 +1,28 @@
+"""Ends an attempt whose request the cluster has refused."""
+
+from __future__ import annotations
+
+from ferry_queue.durable.scheduler import Scheduler
+from ferry_queue.durable.store import is_too_old
+from ferry_queue.errors import FerryError, LeaseLost, NonRetryableError, Snooze
+from ferry_queue.running.attempt import Attempt
+
+NEVER_ACCEPTED = ("precondition_failed", "invalid_argument", "malformed_json", "body_too_large")
+
+
+class LeaseRefused(Snooze):
+    """Ends a function because the cluster does not accept its lease."""
+
+
+def refused(scheduler: Scheduler, attempt: Attempt, error: FerryError) -> None:
+    """Ends the attempt after a request of a step has failed."""
+    reason = f"the cluster has refused a step: {error}"
+    if attempt.is_interrupted:
+        scheduler.end(Snooze(0))
+    elif isinstance(error, LeaseLost):
+        scheduler.end(LeaseRefused(0))
+    elif is_too_old(error):
+        scheduler.end(FerryError(f"durable steps need format level 3 on all nodes; {reason}"))
+    else:
+        is_final = getattr(error, "code", "") in NEVER_ACCEPTED
+        scheduler.end((NonRetryableError if is_final else FerryError)(reason))
