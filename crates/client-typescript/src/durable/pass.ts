@@ -25,6 +25,8 @@ import { failedTrial, failureIn, isDisplaced, mayTakeFromHandler, verdictOn, voi
 const NO_FACTS: Facts = {};
 // The recorded tries of a job, beyond which a run without `retry` gets none.
 const BRANCH_TRIES_MAX = 500;
+// The next pass finds the time of each try. Unlike a plain release, a wait renews the time to live.
+const SHORTEST_WAIT: Outcome = { action: "release", delayMs: 1, wake: {} };
 const OWN_NAMES = "use task.map, or give each its own name";
 const IDLE_BRANCH =
   "a branch of a map has kept the job in its slot without a step; use the limit of the map, await shared steps " +
@@ -57,6 +59,7 @@ export class Pass implements Owner {
   /** The name of the step whose failure has ended the function. */
   failedStep: string | undefined;
   readonly #leave: () => void;
+  readonly #startedAt = performance.now();
   #phase: Phase = { is: "running" };
   #timer: NodeJS.Timeout | undefined;
   #willReview = false;
@@ -234,7 +237,7 @@ export class Pass implements Owner {
     const hasIdleBranch = !isAtRest && !scheduler.isBusy && scopes.size > 1;
     const stayMs = isAtRest
       ? Math.min(patienceMs(scheduler, this.ledger, history, scopes), attempt.limitMs / 4)
-      : Math.min(LATE_MS_MAX, attempt.limitMs * 0.75);
+      : Math.min(LATE_MS_MAX, this.#startedAt + attempt.limitMs * 0.75 - scheduler.activeAt);
     const restAt = isAtRest || hasIdleBranch ? scheduler.activeAt + stayMs : Infinity;
     const readAt = nextReadAt(scheduler, history, readMs);
     const now = performance.now();
@@ -264,13 +267,15 @@ export class Pass implements Owner {
     const { ledger, recorder } = this;
     const errors = [...this.branchErrors];
     const retried = errors.flatMap((error) => this.#retriedFailure(error) ?? []);
-    if (retried[0] && !recorder.hasRoomForTries(retried.length, BRANCH_TRIES_MAX)) return this.#fail(retried[0].error);
     for (const failure of retried) ledger.withdraw(failure);
-    const tries = retried.flatMap(({ nextTry }) => nextTry ?? []);
+    const hasRoom = recorder.hasRoomForTries(retried.length, BRANCH_TRIES_MAX);
+    const tries = retried.flatMap(({ nextTry }) => (hasRoom && nextTry) || []);
     if (ledger.unstored.length > 0) await recorder.append([...ledger.take(), ...tries]);
+    if (retried[0] && !hasRoom) return this.#fail(retried[0].error);
     const snooze = errors.find((error) => error instanceof Snooze);
     if (snooze) this.outcome = ofError(snooze);
-    else this.outcome = isWaiting && tries.length === 0 ? releaseFor(this.scheduler, recorder.history) : RELEASED;
+    else if (!isWaiting) this.outcome = RELEASED;
+    else this.outcome = tries.length > 0 ? SHORTEST_WAIT : releaseFor(this.scheduler, recorder.history);
   }
 
   #retriedFailure(error: unknown): SeenFailure | undefined {

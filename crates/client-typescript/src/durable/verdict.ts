@@ -66,7 +66,8 @@ export function voidUnused(ledger: Ledger, history: History, open: Iterable<Open
     .map(({ step }) => step);
   const isAsked = ([method, name, at]: StepId): boolean => (unused[0]?.scope.usesOf(method, name).count ?? 0) > at;
   if (unused.length === 0 || !history.ids.every(isAsked)) return [];
-  return markers([...unused, ...[...open].filter(({ id }) => isDying && id[0] === "call")]);
+  const calls = (steps: Iterable<OpenStep>): OpenStep[] => [...steps].filter(({ id }) => id[0] === "call");
+  return markers([...unused, ...(isDying && calls(unused).length > 0 ? calls(open) : [])]);
 }
 
 /** Returns true if a trial may give a step the record of a handler for its failure, which has the same name. */

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { NonRetryableError, RetryAfter, Snooze } from "ferry-queue";
-import { Cluster, gate, serve } from "../support.js";
+import { Cluster, gate, serve, until } from "../support.js";
 import { fail, resultOf } from "./captured.js";
 
 const cluster = await Cluster.start();
@@ -118,6 +118,25 @@ describe("branches", { concurrency: true }, () => {
     await job.retry();
     await job.result();
     assert.deepEqual(effects, ["charge", "ship", "ship"]);
+  });
+
+  test("the retry of a wrapped run leaves a child that has lost a race dead", async (context) => {
+    const [ferry, late, effects] = [cluster.app(), gate(), []];
+    const pay = (_, task) => late.then(() => effects.push(task.id) && fail());
+    const child = ferry.task({ name: "child", retry: { attempts: 1 }, run: pay });
+    const parent = async (_, { call, run, sleep }) => {
+      await Promise.race([call("pay", child.step()), sleep("timeout", 1)]);
+      await run("ship", () => effects.length || fail()).catch(() => fail());
+      await sleep("rest", 200);
+    };
+    const job = await start(context, parent, { retry: { attempts: 1 } }, ferry);
+    await assert.rejects(job.result());
+    late.open();
+    await until(() => effects.length, "the child has run");
+    await cluster.untilState(ferry.job(effects[0]), "dead");
+    await job.retry();
+    await job.result();
+    assert.equal(effects.length, 1);
   });
 
   test("a limiter and a cleanup do not make a failure final", async (context) => {

@@ -75,13 +75,15 @@ def before_wait(replay: Replay, wakes: list[Wake]) -> Any:
         elif not isinstance(error, Snooze):
             reason = f"{type(error).__name__}: {message_of(error)}"
             replay.identities.warn(f"the branch {branch} waits for the others with its {reason}")
+    retried = {step: None for _, step, _, _ in tries}
+    replay.unfollowed = {it: None for it in replay.unfollowed if it not in retried}
+    replay.follow()
     if tries and not replay.has_room_for_tries(len(tries), BRANCH_TRIES_MAX):
+        replay.unfollowed = retried
         return after_failure(replay, tries[0][0], [])
-    for _, step, record, ms in tries:
-        replay.unfollowed.pop(step, None)
+    for _, _, record, ms in tries:
         replay.writer.add(record)
         wakes.append(Wake(replay.store.clock() + ms))
-    replay.follow()
     snooze = next((it for it in replay.branch_errors.values() if isinstance(it, Snooze)), None)
     return snooze or (again() if replay.scheduler.is_leaving else release(replay, wakes))
 
@@ -99,7 +101,7 @@ def void_unused(replay: Replay, error: Exception, unfinished: list[Step]) -> Non
         if (is_dying or step.is_revived or (step.is_retryable and step not in replay.unfollowed))
         and all(step.scope.is_beside(it.id.name) for it in replay.steps[step.ended_after :])
     ]
-    if ids and is_dying:
+    if is_dying and any(it.method == "call" for it in ids):
         dropped = [it for it in replay.steps if it.is_dropped]
         ids += [it.id for it in unfinished + dropped if it.id.method == "call"]
     replay.writer.add(*lists("steps", ids))

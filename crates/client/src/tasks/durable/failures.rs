@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use ferry_api::{NewRecord, RecordKind};
+use ferry_api::{NewRecord, RecordKind, Wake};
 use serde_json::json;
 
 use super::errors::Mark;
@@ -272,37 +273,33 @@ impl Failures {
 
 impl Scheduler {
     /// Stores all failures, except those of runs that have ended a branch and get another try.
-    /// Returns false if there is none. Fails with the first of these if the tries have no room.
-    pub(super) fn settle_before_wait(&mut self, is_last_attempt: bool) -> Result<bool, TaskError> {
-        let is_retried = |it: &Failure| {
-            let is_open = it.is_pending() && it.followers == Followers::None;
-            is_open && it.is_stranded && it.next_try.is_some() && !is_last_attempt
-        };
-        let retried = || self.failures.list.iter().filter(|it| is_retried(it));
-        if let (Some(first), count) =
-            (retried().next().map(|it| it.cause.clone()), retried().count())
-            && !self.has_room_for_tries(count, BRANCH_TRIES_MAX)
-        {
-            return Err(first);
-        }
-        let (mut has_any, mut tries) = (false, Vec::new());
+    /// If these tries have no room, the attempt fails. Returns false if there is no failure.
+    pub(super) fn settle_before_wait(&mut self, is_last_attempt: bool) -> bool {
+        let (mut has_any, mut first, mut tries) = (false, None, Vec::new());
         for failure in self.failures.list.iter_mut().filter(|it| it.is_pending()) {
-            if is_retried(failure) {
-                failure.record = None;
-                tries.extend(failure.next_try.take());
-            } else if failure.is_stranded {
+            has_any = true;
+            let is_open = failure.is_stranded && failure.followers == Followers::None;
+            if let Some(next) = failure.next_try.take().filter(|_| is_open && !is_last_attempt) {
+                first.get_or_insert_with(|| failure.cause.clone());
+                tries.push(next);
+                continue;
+            }
+            failure.is_kept = true;
+            if failure.is_stranded {
                 tracing::warn!(step = failure.id.name, "a failure waits for other branches");
             }
-            (failure.is_kept, has_any) = (true, true);
         }
         if has_any {
             self.store_seen();
         }
-        if !tries.is_empty() {
+        if first.is_some() && self.has_room_for_tries(tries.len(), BRANCH_TRIES_MAX) {
             self.store_first(tries);
-            self.exit = Some(TaskError::release());
+            // The next pass finds the time of each try.
+            let wait = Decision::Wait(Some(Duration::from_millis(1)), Wake::default());
+            first = Some(TaskError::decided(String::new(), wait));
         }
-        Ok(has_any)
+        self.exit = first;
+        has_any
     }
 
     /// The function may have wrapped failures in its own error. Unless a step has used them, a retry

@@ -104,7 +104,7 @@ impl Scheduler {
         if (could_stall || could_clean_up || could_continue) && since.elapsed() < PATIENCE {
             return Ok(self.stay(Some(since + PATIENCE)));
         }
-        if self.settle_before_wait(pass.is_last_attempt)? {
+        if self.settle_before_wait(pass.is_last_attempt) {
             return Ok(self.append().map_or(Action::Turn, Action::Send));
         }
         if has_idle_branch {
