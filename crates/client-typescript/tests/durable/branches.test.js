@@ -132,7 +132,7 @@ describe("branches", { concurrency: true }, () => {
     const job = await start(context, parent, { retry: { attempts: 1 } }, ferry);
     await assert.rejects(job.result());
     late.open();
-    await until(() => effects.length, "the child has run");
+    await until("the child has run", () => effects.length);
     await cluster.untilState(ferry.job(effects[0]), "dead");
     await job.retry();
     await job.result();
