@@ -57,9 +57,14 @@ def write_and_fail_over(nodes):
 
 @pytest.mark.parametrize("fsync_ms", [200, 600, 2_000])
 def test_slow_disks_keep_their_leader_and_elect_another(fsync_ms, tmp_path):
+    def is_named():
+        # Only a node that writes can measure its disk.
+        nodes.must(node, "POST", "queues/q/tasks", {"payload": 1})
+        return "the disk is slow" in nodes.log(node)
+
     with slow_nodes(tmp_path, fsync_ms) as nodes:
         node = write_and_fail_over(nodes)
-        wait_until(lambda: "the disk is slow" in nodes.log(node), "the log names the cause")
+        wait_until(is_named, "the log names the cause")
 
 
 def test_fast_voters_wait_for_the_slow_one_that_a_majority_needs(tmp_path):

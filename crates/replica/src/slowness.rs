@@ -17,10 +17,26 @@ const FSYNCS_MIN: u64 = 3;
 const SLOW_FSYNC: Duration = Duration::from_millis(100);
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
+/// Spaces the warnings about one cause, so that it hides no other.
+#[derive(Default)]
+struct Warning {
+    quiet_intervals: u32,
+}
+
+impl Warning {
+    /// Is called once in each interval.
+    fn is_due(&mut self, has_cause: bool) -> bool {
+        let is_due = has_cause && self.quiet_intervals == 0;
+        self.quiet_intervals =
+            if is_due { QUIET_INTERVALS } else { self.quiet_intervals.saturating_sub(1) };
+        is_due
+    }
+}
+
 /// A single slow fsync causes no warning.
 pub(crate) async fn report(log: Log, backlog: Arc<Backlog>) {
     let thread = Path::new("/proc").join(fs::read_link("/proc/thread-self").unwrap_or_default());
-    let mut quiet = 0;
+    let [mut disk, mut processor, mut load] = <[Warning; 3]>::default();
     loop {
         let (fsyncs, (ran, waited)) = (log.fsync_times(), cpu_times(&thread));
         sleep(INTERVAL).await;
@@ -32,21 +48,14 @@ pub(crate) async fn report(log: Log, backlog: Arc<Backlog>) {
         let (ran, waited) = (now.0.saturating_sub(ran), now.1.saturating_sub(waited));
         let fsync =
             fsyncs.percentile(50).filter(|_| fsyncs.count() >= FSYNCS_MIN).unwrap_or_default();
-        if quiet > 0 {
-            quiet -= 1;
-            continue;
-        }
-        if fsync >= SLOW_FSYNC {
+        if disk.is_due(fsync >= SLOW_FSYNC) {
             tracing::warn!(fsync_ms = fsync.as_millis(), "the disk is slow, so writes are slow");
-            quiet = QUIET_INTERVALS;
         }
-        if waited >= LONG_WAIT.max(3 * ran) {
+        if processor.is_due(waited >= LONG_WAIT.max(3 * ran)) {
             tracing::warn!(?ran, ?waited, "the node is short of CPU time, so requests are slow");
-            quiet = QUIET_INTERVALS;
         }
-        if wait >= LONG_WAIT {
+        if load.is_due(wait >= LONG_WAIT) {
             tracing::warn!(wait_ms = wait.as_millis(), "the cluster is overloaded");
-            quiet = QUIET_INTERVALS;
         }
     }
 }
