@@ -4,6 +4,8 @@ pub use crate::deprecated::headers::*;
 
 /// The log index of the state that a response reflects.
 pub const FERRY_INDEX: &str = "ferry-index";
+/// The format level of the cluster, which decides the features that it has.
+pub const FERRY_FORMAT_LEVEL: &str = "ferry-format-level";
 /// The id of the node that processed a request.
 pub const FERRY_NODE: &str = "ferry-node";
 /// The time limit of a request, in milliseconds.

@@ -17,6 +17,7 @@ pub mod openapi;
 pub mod routes;
 
 mod api_key;
+mod application;
 mod cluster;
 mod deprecated;
 mod escape;
@@ -36,6 +37,7 @@ mod workflow;
 mod writes;
 
 pub use api_key::*;
+pub use application::*;
 pub use cluster::*;
 pub use deprecated::*;
 pub use escape::*;

@@ -252,6 +252,9 @@ routes! {
     "/v1/workers/{worker}/assignments" {
         ASSIGNMENTS = Get, OwnWorker;
     }
+    "/v1/applications/{application}" {
+        PUT_APPLICATION = Put, AnyKey;
+    }
     "/v1/schedules" {
         LIST_SCHEDULES = Get, Listed;
     }

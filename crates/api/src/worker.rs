@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::limits::{
-    SESSION_DEFAULT, SESSION_MAX, SESSION_MIN, WORKER_QUEUES_MAX, WORKER_SLOTS_MAX,
+    PROCESS_BYTES_MAX, SESSION_DEFAULT, SESSION_MAX, SESSION_MIN, WORKER_QUEUES_MAX,
+    WORKER_SLOTS_MAX,
 };
 use ferry_types::{LeaseId, QueueName, TaskId, Timestamp, WorkerName};
 use schemars::JsonSchema;
@@ -38,6 +39,10 @@ pub struct WorkerSettings {
     #[serde(deserialize_with = "json::or_session")]
     #[schemars(range(min = millis(SESSION_MIN), max = millis(SESSION_MAX)))]
     pub session_ms: u64,
+    /// A random text of up to 64 bytes that all workers of one process share. The process then gets
+    /// no suspect beside another task that has lost a lease. Needs format level 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub process: Option<String>,
 }
 
 impl WorkerSettings {
@@ -53,6 +58,8 @@ impl WorkerSettings {
             return Err(InvalidField::new(format!("queues[{index}]"), detail));
         }
         InvalidField::check_range("slots", self.slots, 1..=WORKER_SLOTS_MAX)?;
+        let bytes = self.process.as_ref().map_or(0, String::len);
+        InvalidField::check_length("process", bytes, PROCESS_BYTES_MAX, "bytes")?;
         Resources::check(&self.resources)?;
         Labels::check("labels", &self.labels)?;
         InvalidField::check_millis("session_ms", self.session_ms, millis(SESSION_MIN), SESSION_MAX)
@@ -67,6 +74,7 @@ impl Default for WorkerSettings {
             resources: BTreeMap::new(),
             labels: BTreeMap::new(),
             session_ms: millis(SESSION_DEFAULT),
+            process: None,
         }
     }
 }

@@ -24,6 +24,7 @@ pub struct WritesRequest {
 #[serde(deny_unknown_fields)]
 pub struct CombinedWrite {
     /// The path of the write: `/v1/queues/{queue}/tasks`, or a path that starts with `/v1/leases/`.
+    /// The former can have the parameters `age_ms`, `after` and `unique_for_ms`.
     pub path: String,
     /// The idempotency key. With the same key, path and body, the write can be repeated alone or
     /// together with any other writes. The responses to keys such as `abc#0` and `abc#1` are stored

@@ -36,6 +36,7 @@ pub use import::{DeadLetter, DeadTask, FailedTask, Import, ImportedTask, TaskIde
 pub use limit::{DeleteLimit, LimitScope, LimitSettings, PutLimit, Rate};
 pub use queue::{
     Annotation, DelayChange, DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy,
+    TaskDefaults, TaskTypes,
 };
 pub use schedule::{
     CatchUp, Cron, DeleteSchedule, Fire, Firing, PutSchedule, Recurrence, ScheduleSettings,
@@ -150,6 +151,9 @@ pub struct Idempotency {
     /// True if a forwarding node generated the key to be able to repeat the request.
     #[prost(bool, tag = "4")]
     pub forwarded: bool,
+    /// Keys that must have cached replies before the command runs. Only set for tasks with an age.
+    #[prost(string, repeated, tag = "5")]
+    pub after: Vec<String>,
 }
 
 impl Idempotency {

@@ -148,6 +148,14 @@ pub enum Feature {
     CancelHandlers,
     /// A record can have a digest, or be a note.
     RecordDetails,
+    /// A worker can name its process, in which suspects then run apart.
+    Processes,
+    /// A queue can have defaults for task types.
+    TaskTypes,
+    /// A task can come from a stored request, which has an age and can follow others.
+    StoredRequests,
+    /// A nack can count as a lost lease, or have a least delay.
+    NackOptions,
 }
 
 impl Feature {
@@ -215,7 +223,11 @@ impl Feature {
             | Self::StartOver
             | Self::BackoffResets
             | Self::CancelHandlers
-            | Self::RecordDetails => 4,
+            | Self::RecordDetails
+            | Self::Processes
+            | Self::TaskTypes
+            | Self::StoredRequests
+            | Self::NackOptions => 4,
         }
     }
 }
@@ -284,6 +296,10 @@ impl fmt::Display for Feature {
             Self::BackoffResets => "resetting the backoff",
             Self::CancelHandlers => "a failure task for a cancellation",
             Self::RecordDetails => "a digest or a note in a record",
+            Self::Processes => "naming the process of a worker",
+            Self::TaskTypes => "giving options to task types",
+            Self::StoredRequests => "a request with an age",
+            Self::NackOptions => "a nack with `lost` or `min_delay_ms`",
             Self::Spilling => "keeping errors on disk",
             Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })

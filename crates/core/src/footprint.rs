@@ -97,14 +97,20 @@ impl FailedTask {
 impl WorkerSettings {
     /// Returns the memory of the settings, in bytes.
     pub fn footprint(&self) -> u64 {
-        pairs(&self.labels) + strings(&self.queues) + strings(self.resources.keys())
+        pairs(&self.labels)
+            + strings(&self.queues)
+            + strings(self.resources.keys())
+            + self.process.len() as u64
     }
 }
 
 impl QueueSettings {
-    /// Returns the memory of the annotations and declarations, in bytes.
+    /// Returns the memory of the annotations, declarations and types, in bytes.
     pub(crate) fn footprint(&self) -> u64 {
-        pairs(&self.annotations) + self.declared.as_ref().map_or(0, |text| text.len() as u64)
+        let types = self.types.iter().flat_map(|types| types.by_name.keys());
+        strings(types)
+            + pairs(&self.annotations)
+            + self.declared.as_ref().map_or(0, |text| text.len() as u64)
     }
 }
 

@@ -29,7 +29,8 @@
 //!   the number of named limits that apply to them.
 //! - **I12** A registered worker gets a task only if it has a free slot, and the resources and
 //!   labels that the task requires. Unregistered workers get no tasks with requirements. The leases
-//!   of a registered worker end with its session.
+//!   of a registered worker end with its session. No process gets a suspect beside another task that
+//!   has lost a lease.
 //! - **I13** Each firing of a schedule takes effect once: the entry that enqueues its task also
 //!   sets the next firing.
 //! - **I14** Records never change, each start or revival of a child gives one outcome to the life of
@@ -48,6 +49,7 @@ mod event;
 mod feature;
 mod footprint;
 mod format_level;
+mod lease_end;
 mod machine;
 pub mod rejection;
 pub mod reply;
@@ -62,6 +64,7 @@ pub use effect::Effect;
 pub use event::EventName;
 pub use feature::Feature;
 pub use format_level::{FORMAT_LEVELS, UnreadableEntry};
+pub use lease_end::{CountsAs, LeaseEnd, LeaseRule, NextState};
 pub use machine::dead_letter::Death;
 pub use machine::memory::{RoomLine, TableRows};
 pub use machine::restore::RestoreBuilder;

@@ -9,7 +9,7 @@ use crate::reply::Refused;
 use crate::state::StateName;
 
 pub use capacity::{
-    Deferred, TableFull, TooManyApiKeys, TooManyKeys, TooManyLimits, TooManyQueues,
+    Deferred, OutOfOrder, TableFull, TooManyApiKeys, TooManyKeys, TooManyLimits, TooManyQueues,
     TooManySchedules, TooManyWorkers,
 };
 pub use record::{KeyNotOwned, RecordsFull, TaskBusy};
@@ -111,6 +111,9 @@ pub enum Rejection {
     /// The task cannot be retried at this moment: try again.
     #[prost(message, tag = "34")]
     TaskBusy(TaskBusy),
+    /// An earlier request has not been accepted: send that first.
+    #[prost(message, tag = "35")]
+    OutOfOrder(OutOfOrder),
 }
 
 /// The queue does not exist.

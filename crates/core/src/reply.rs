@@ -129,6 +129,9 @@ pub struct Enqueued {
     /// Existing tasks that were returned or changed instead of adding one, in order.
     #[prost(message, repeated, tag = "7")]
     pub existing: Vec<ExistingTask>,
+    /// Defaults of the type, if there is only one new task.
+    #[prost(message, optional, boxed, tag = "8")]
+    pub defaults: Option<Box<crate::command::TaskDefaults>>,
 }
 
 /// The owner of a unique key that an enqueue returned or changed.
@@ -239,7 +242,7 @@ pub struct Refused {
     /// The reason for the rejection. Always set.
     #[prost(
         oneof = "Rejection",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35"
     )]
     pub rejection: Option<Rejection>,
 }

@@ -266,8 +266,8 @@ pub struct ReadyTask<'a> {
     pub resources: Option<&'a BTreeMap<String, u64>>,
     /// Labels that the worker must have.
     pub selector: Option<&'a BTreeMap<String, String>>,
-    /// Token of its last lease, if a worker has declined that.
-    pub declined_token: Option<u64>,
+    /// Set if a worker has declined it, or could not have it. Differs each time.
+    pub lot: Option<u64>,
 }
 
 /// The scheduler's answer to each ready task of a scan.

@@ -29,6 +29,7 @@ mod parents;
 mod request;
 mod response;
 mod retried;
+mod rollbacks;
 mod routes;
 mod run;
 mod schedules;

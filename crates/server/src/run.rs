@@ -148,6 +148,7 @@ pub async fn run_with(
         resources,
         waiters,
         long_requests,
+        applications: Default::default(),
         retried_dequeues: Default::default(),
         combined_writes: Shares::half_of(COMBINED_WRITES_MAX),
         event_streams,

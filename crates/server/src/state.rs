@@ -26,6 +26,7 @@ use crate::observability::resources::ResourceMonitor;
 use crate::request::{ApiRequest, BodyMemory};
 use crate::response::ApiError;
 use crate::retried::RetriedDequeues;
+use crate::rollbacks::Applications;
 use crate::schedules::FiringMetrics;
 use crate::shares::{Share, Shares};
 use crate::waiters::Waiters;
@@ -111,6 +112,7 @@ pub(crate) struct NodeServices {
     /// Shares of the combined writes in progress.
     pub(crate) combined_writes: Arc<Shares>,
     pub(crate) workers: Arc<Workers>,
+    pub(crate) applications: Applications,
     pub(crate) firings: Arc<FiringMetrics>,
     pub(crate) history: Arc<History>,
     pub(crate) forwarder: Forwarder,

@@ -86,6 +86,10 @@ fn requests() -> Rows {
         ("Annotations of a queue", count(ANNOTATIONS_MAX)),
         ("Their names and values together", bytes(ANNOTATIONS_BYTES_MAX)),
         ("Record of the declarations of a queue", bytes(DECLARED_BYTES_MAX)),
+        ("Task types with defaults in a queue", count(TYPES_MAX)),
+        ("Names of these types together", bytes(TYPE_NAMES_BYTES_MAX)),
+        ("Keys in `after` of an enqueue", count(PREDECESSORS_MAX)),
+        ("`process` of a worker", bytes(PROCESS_BYTES_MAX)),
         ("Tasks of one state that a search counts", count(TASKS_COUNTED_MAX)),
         (
             "Time that a request waits for the result of a task; a longer wait is shortened",

@@ -29,6 +29,8 @@ pub(super) struct Item {
     #[serde(default)]
     decline_ms: Option<u64>,
     #[serde(default)]
+    min_delay_ms: Option<u64>,
+    #[serde(default)]
     lease_ms: Option<u64>,
     #[serde(default)]
     report: Option<Report>,
@@ -56,8 +58,18 @@ impl TryFrom<Item> for Settlement {
     type Error = InvalidField;
 
     fn try_from(item: Item) -> Result<Self, InvalidField> {
-        let Item { lease, action, result, error, delay_ms, decline_ms, lease_ms, report, .. } =
-            item;
+        let Item {
+            lease,
+            action,
+            result,
+            error,
+            delay_ms,
+            decline_ms,
+            min_delay_ms,
+            lease_ms,
+            report,
+            ..
+        } = item;
         let [dead, late, lost] = [item.dead, item.late, item.lost].map(|flag| flag == Some(true));
         let (records, wake) = (item.records.unwrap_or_default(), item.wake);
         for (field, is_given, owners) in [
@@ -67,7 +79,8 @@ impl TryFrom<Item> for Settlement {
             ("dead", dead, &[ActionName::Nack]),
             ("decline_ms", decline_ms.is_some(), &[ActionName::Nack]),
             ("late", late, &[ActionName::Ack, ActionName::Extend, ActionName::Release]),
-            ("lost", lost, &[ActionName::Release]),
+            ("min_delay_ms", min_delay_ms.is_some(), &[ActionName::Nack]),
+            ("lost", lost, &[ActionName::Nack, ActionName::Release]),
             ("wake", wake.is_some(), &[ActionName::Release]),
             ("records", !records.is_empty(), &[ActionName::Extend]),
             ("lease_ms", lease_ms.is_some(), &[ActionName::Extend]),
@@ -81,9 +94,15 @@ impl TryFrom<Item> for Settlement {
         }
         let action = match action {
             ActionName::Ack => Action::Ack(AckRequest { result, report, late }),
-            ActionName::Nack => {
-                Action::Nack(NackRequest { error, delay_ms, dead, decline_ms, report })
-            }
+            ActionName::Nack => Action::Nack(NackRequest {
+                error,
+                delay_ms,
+                dead,
+                decline_ms,
+                lost,
+                min_delay_ms,
+                report,
+            }),
             ActionName::Extend => Action::Extend(ExtendRequest { lease_ms, report, late, records }),
             ActionName::Release => Action::Release(ReleaseRequest {
                 delay_ms: delay_ms.unwrap_or(0),
@@ -106,6 +125,7 @@ impl From<Settlement> for Item {
             delay_ms: None,
             dead: None,
             decline_ms: None,
+            min_delay_ms: None,
             lease_ms: None,
             report: None,
             late: None,
@@ -117,9 +137,26 @@ impl From<Settlement> for Item {
             Action::Ack(AckRequest { result, report, late }) => {
                 Self { result, report, late: late.then_some(true), ..bare(ActionName::Ack) }
             }
-            Action::Nack(NackRequest { error, delay_ms, dead, decline_ms, report }) => {
-                let dead = dead.then_some(true);
-                Self { error, delay_ms, dead, decline_ms, report, ..bare(ActionName::Nack) }
+            Action::Nack(NackRequest {
+                error,
+                delay_ms,
+                dead,
+                decline_ms,
+                lost,
+                min_delay_ms,
+                report,
+            }) => {
+                let [dead, lost] = [dead, lost].map(|flag| flag.then_some(true));
+                Self {
+                    error,
+                    delay_ms,
+                    dead,
+                    decline_ms,
+                    lost,
+                    min_delay_ms,
+                    report,
+                    ..bare(ActionName::Nack)
+                }
             }
             Action::Extend(ExtendRequest { lease_ms, report, late, records }) => {
                 let records = Some(records).filter(|records| !records.is_empty());

@@ -73,6 +73,13 @@ pub struct NackRequest {
     /// without `error`, no failure is recorded. Excludes `dead`.
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub decline_ms: Option<u64>,
+    /// Reports that the outcome is unknown. The attempt counts towards `max_lost_leases`, and has no
+    /// backoff by default. Excludes `dead` and `decline_ms`, and needs format level 4.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
+    /// The least backoff, in milliseconds, as a `Retry-After` asks for it. Needs format level 4.
+    #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
+    pub min_delay_ms: Option<u64>,
     /// The last progress and log of the attempt.
     pub report: Option<Report>,
 }
@@ -176,6 +183,11 @@ impl NackRequest {
         self.report = check_report(self.report)?;
         if let Some(delay) = self.delay_ms {
             InvalidField::check_millis("delay_ms", delay, 0, DELAY_MAX)?;
+        }
+        InvalidField::check_millis("min_delay_ms", self.min_delay_ms.unwrap_or(0), 0, DELAY_MAX)?;
+        if self.lost && (self.dead || self.decline_ms.is_some()) {
+            let detail = "cannot be set together with `dead` or `decline_ms`";
+            return Err(InvalidField::new("lost", detail));
         }
         if let Some(limit) = self.decline_ms {
             InvalidField::check_millis("decline_ms", limit, 0, DELAY_MAX)?;

@@ -141,6 +141,20 @@ pub(super) struct EnqueueQuery {
     if_annotation: Option<String>,
 }
 
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct StoredQuery {
+    /// The time for which the request has waited in an outbox, in milliseconds. Its delays, times to
+    /// live and unique keys count from then, and the cluster decides conflicts. An enqueue is answered
+    /// like a batch. Needs an `Idempotency-Key`, and format level 4.
+    age_ms: Option<u64>,
+    /// With `age_ms`: up to 8 idempotency keys, separated by commas. Fails with `precondition_failed`
+    /// unless all of them have stored responses.
+    after: Option<String>,
+    /// With `age_ms`: gives a single task without a unique key its idempotency key as one, for this
+    /// many milliseconds.
+    unique_for_ms: Option<u64>,
+}
+
 #[derive(JsonSchema)]
 pub(super) struct EnqueueHeaders {
     /// The W3C trace context, which is stored with the task and returned to its worker.
@@ -202,6 +216,10 @@ pub(super) struct BackupQuery {
 /// Describes the headers that responses can have.
 pub(super) fn response_headers() -> Value {
     json!({
+        "Ferry-Format-Level": {
+            "description": "The format level of the cluster. Nodes without this header have at most level 3.",
+            "schema": { "type": "integer", "minimum": 0 },
+        },
         "Ferry-Index": {
             "description": "The log index that the response reflects.",
             "schema": { "type": "integer", "minimum": 0 },

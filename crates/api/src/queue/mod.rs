@@ -5,6 +5,7 @@ mod assign;
 mod forecast;
 mod limit;
 mod sweep;
+mod types;
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,7 @@ pub use assign::*;
 pub use forecast::*;
 pub use limit::*;
 pub use sweep::*;
+pub use types::TaskDefaults;
 
 /// The settings of a queue. `PUT /v1/queues/{queue}` resets settings that are left out to their
 /// defaults, `PATCH /v1/queues/{queue}` keeps them.
@@ -101,10 +103,14 @@ pub struct QueueSettings {
     /// Up to 100 texts that have no effect, such as the owner of the queue. `null` removes one.
     #[serde(deserialize_with = "annotations", skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
-    /// A text of up to 64 KiB in which task libraries record what their code has declared. It stays
+    /// A text of up to 64 KiB that records what applications have declared. It stays
     /// unless a request replaces it, and only a read with `declared=true` returns it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub declared: Option<String>,
+    /// The defaults of up to 500 task types, by name. An enqueue copies those that its task lacks.
+    /// They stay unless a request names this setting. `null` removes one, or all. Needs format level 4.
+    #[serde(deserialize_with = "types::read")]
+    pub types: Option<BTreeMap<String, TaskDefaults>>,
 }
 
 impl QueueSettings {
@@ -136,6 +142,7 @@ impl QueueSettings {
                 .map_err(|invalid| invalid.within(field))?;
         }
         self.assign.check()?;
+        self.types.as_ref().map_or(Ok(()), types::check)?;
         let bytes = self.annotations.iter().map(|(name, value)| name.len() + value.len()).sum();
         InvalidField::check_length(
             "annotations",
@@ -194,6 +201,7 @@ impl Default for QueueSettings {
             dead_letter_queue: None,
             annotations: BTreeMap::new(),
             declared: None,
+            types: None,
         }
     }
 }

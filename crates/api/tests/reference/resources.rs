@@ -86,6 +86,13 @@ pub(crate) const RESOURCES: &[Resource] = &[
         schemas: &["Schedule", "Firing"],
     },
     Resource {
+        file: "applications.md",
+        title: "Applications",
+        purpose: "Declare the queues and schedules of a program with one request.",
+        routes: &[PUT_APPLICATION],
+        schemas: &["Declar"],
+    },
+    Resource {
         file: "workflows.md",
         title: "Workflows",
         purpose: "Submit, follow and cancel groups of tasks that depend on each other.",

@@ -95,6 +95,7 @@ fn enqueue_keyed(backlog: &mut Backlog) -> Entry {
             fingerprint: Bytes::from_static(b"0123456789abcdef"),
             retention_ms: 600_000,
             forwarded: true,
+            after: Vec::new(),
         });
     }
     entry
@@ -141,7 +142,14 @@ fn nack(backlog: &mut Backlog) -> Entry {
     // The tasks are ready again when the next entry is applied.
     settle_each(
         backlog,
-        &Action::Nack(Nack { error, delay_ms: Some(STEP_MS), dead: false, decline_ms: None }),
+        &Action::Nack(Nack {
+            error,
+            delay_ms: Some(STEP_MS),
+            dead: false,
+            decline_ms: None,
+            lost: false,
+            min_delay_ms: 0,
+        }),
     )
 }
 

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ferry_types::Timestamp;
 
 use super::{Firing, RetryPolicy, TaskIdentity};
 
@@ -47,6 +48,22 @@ pub struct NewTask {
     /// Resources and labels that the worker must have. Not set if any worker can run the task.
     #[prost(message, optional, tag = "7")]
     pub requirements: Option<Requirements>,
+    /// Time for which the request was stored before it was sent. Delay, time to live and the
+    /// ownership of the unique key count from then. Never set in a transaction.
+    #[prost(uint64, optional, tag = "8")]
+    pub age_ms: Option<u64>,
+}
+
+impl NewTask {
+    pub(crate) fn requested_at(&self, now: Timestamp) -> Timestamp {
+        Timestamp::from_millis(now.as_millis().saturating_sub(self.age_ms.unwrap_or(0)))
+    }
+
+    /// Returns the earliest start.
+    pub(crate) fn due(&self, now: Timestamp) -> Timestamp {
+        let delayed = || self.requested_at(now) + std::time::Duration::from_millis(self.delay_ms);
+        self.run_at_ms.map_or_else(delayed, Timestamp::from_millis)
+    }
 }
 
 /// Options that a task keeps until it is removed. If a setting is missing, that of the queue
@@ -175,6 +192,10 @@ pub struct Unique {
     /// The event at which the task gives up the key earlier.
     #[prost(enumeration = "UniqueEnd", tag = "5")]
     pub ends: i32,
+    /// Time before the enqueue from which `until_ms` and `max_delay_ms` count. Only set for tasks
+    /// with an age.
+    #[prost(uint64, tag = "6")]
+    pub age_ms: u64,
 }
 
 /// An event at which a task gives up its unique key for good.

@@ -99,6 +99,13 @@ pub struct Nack {
     /// in a transaction.
     #[prost(uint64, optional, tag = "4")]
     pub decline_ms: Option<u64>,
+    /// True if the outcome of the attempt is unknown. It counts as a lost lease. Never set in a
+    /// transaction.
+    #[prost(bool, tag = "5")]
+    pub lost: bool,
+    /// Lower bound of the backoff. Never set in a transaction.
+    #[prost(uint64, tag = "6")]
+    pub min_delay_ms: u64,
 }
 
 /// Moves the deadline of a lease. The new duration starts at the time of the entry.

@@ -35,6 +35,9 @@ pub struct WorkerSettings {
     /// draining worker that is not registered.
     #[prost(uint64, tag = "5")]
     pub session_ms: u64,
+    /// Identifies the process, in which suspects run apart. Empty to leave that to the worker.
+    #[prost(string, tag = "6")]
+    pub process: String,
 }
 
 /// Stops leasing tasks to a worker until it resumes or registers again. Its leases continue.

@@ -78,6 +78,13 @@ impl Command {
             {
                 Some(Feature::RoomWaits)
             }
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().any(has_nack_options) =>
+            {
+                Some(Feature::NackOptions)
+            }
+            Self::PutWorker(put) if !put.settings.process.is_empty() => Some(Feature::Processes),
+            Self::PutQueue(put) if put.settings.types.is_some() => Some(Feature::TaskTypes),
             Self::RetryChildren(_) => Some(Feature::Revivals),
             Self::RetryFrom(_) => Some(Feature::RetriesFromSteps),
             Self::StartOver(_) => Some(Feature::StartOver),
@@ -215,7 +222,10 @@ const fn has_details(record: &Record) -> bool {
     record.is_note || !record.digest.is_empty()
 }
 
-fn of_task(NewTask { options, .. }: &NewTask) -> Option<Feature> {
+fn of_task(NewTask { options, age_ms, .. }: &NewTask) -> Option<Feature> {
+    if age_ms.is_some() {
+        return Some(Feature::StoredRequests);
+    }
     let ends = options.unique.as_ref().is_some_and(|unique| unique.ends() != UniqueEnd::Unset);
     if options.on_cancel {
         return Some(Feature::CancelHandlers);
@@ -234,6 +244,10 @@ fn is_durable(settlement: &Settlement) -> bool {
 
 fn declines(settlement: &Settlement) -> bool {
     matches!(&settlement.action, Some(Action::Nack(nack)) if nack.decline_ms.is_some())
+}
+
+fn has_nack_options(settlement: &Settlement) -> bool {
+    matches!(&settlement.action, Some(Action::Nack(nack)) if nack.lost || nack.min_delay_ms > 0)
 }
 
 fn has_options(settlement: &Settlement) -> bool {

@@ -65,3 +65,7 @@ pub struct TableFull {
 /// The command was not executed, because it must wait for a later entry.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Deferred {}
+
+/// A key in `after` has no cached reply.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct OutOfOrder {}

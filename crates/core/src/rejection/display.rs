@@ -26,6 +26,9 @@ impl fmt::Display for Rejection {
             Self::IdempotencyMismatch(IdempotencyMismatch { key }) => {
                 write!(out, "the key {key} belongs to another request")
             }
+            Self::OutOfOrder(_) => {
+                out.write_str("a request that it must follow has not been accepted")
+            }
             Self::RecordsFull(RecordsFull { task, signals }) => {
                 let (items, part) =
                     if *signals { ("signals", SIGNALS_PART) } else { ("records", 1) };

@@ -163,7 +163,17 @@ impl Ending {
         let held: Vec<Lease> = results.iter().flat_map(leases).collect();
         let nack = |dead| {
             let error = Some(text(0, ERROR_BYTES_MAX - 64));
-            settle(&held, &Action::Nack(Nack { error, delay_ms: Some(0), dead, decline_ms: None }))
+            settle(
+                &held,
+                &Action::Nack(Nack {
+                    error,
+                    delay_ms: Some(0),
+                    dead,
+                    decline_ms: None,
+                    lost: false,
+                    min_delay_ms: 0,
+                }),
+            )
         };
         let ack = |it: &Lease| {
             Step::Ack(LeaseAck { task: it.task, token: it.token, ack: Ack::default() })

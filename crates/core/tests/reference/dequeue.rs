@@ -37,6 +37,10 @@ impl Reference {
                     self.update_turns();
                     continue;
                 }
+                if self.keep_apart(next, registration) {
+                    last = None;
+                    continue;
+                }
                 bytes += reply_bytes(&self.task_mut(next).row);
                 if bytes > 4 * 1_024 * 1_024 && !leases.is_empty() {
                     break 'queues;

@@ -1,7 +1,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ferry_core::command::{ChangeTask, Enqueue, NewTask, OnConflict, QueueSettings, TaskOptions};
+use ferry_core::command::{
+    AttemptLimits, ChangeTask, Enqueue, NewTask, OnConflict, QueueSettings, TaskOptions,
+};
 use ferry_core::rejection::{QueueFull, TaskNotFound};
 use ferry_core::reply::{Enqueued, ExistingTask};
 use ferry_core::row::TaskRow;
@@ -29,7 +31,7 @@ impl Reference {
 
     pub(crate) fn enqueue(
         &mut self,
-        Enqueue { queue, tasks, create_queue, .. }: Enqueue,
+        Enqueue { queue, mut tasks, create_queue, .. }: Enqueue,
     ) -> Result<Reply, Rejection> {
         if !self.queues.contains_key(&queue) && !create_queue {
             return Err(not_found(&queue));
@@ -41,7 +43,16 @@ impl Reference {
                 self.find_task(id).map_err(|_| missing)?;
             }
         }
-        let owners = self.existing_tasks(&queue, &tasks)?;
+        let (owners, followed) = self.existing_tasks(&queue, &tasks)?;
+        for (position, owner) in &followed {
+            let options = &mut tasks[*position as usize].options;
+            if options.depends_on.is_empty()
+                && self.find_task(*owner).is_ok_and(Task::is_unfinished)
+            {
+                (options.depends_on, options.run_on_dependency_failure) = (vec![*owner], true);
+            }
+        }
+        let is_stored = tasks.iter().any(|task| task.age_ms.is_some());
         if !self.queues.contains_key(&queue) {
             self.set_queue(queue.clone(), QueueSettings::standard());
         }
@@ -53,6 +64,7 @@ impl Reference {
             existing.push(ExistingTask { position, task, row: None });
             if new.options.unique.as_ref().map(|unique| unique.on_conflict())
                 == Some(OnConflict::Replace)
+                && self.can_replace(task, &queue)
             {
                 replaced_bytes += self.find_task(task)?.row.payload_bytes;
                 replacements.push((task, new));
@@ -65,13 +77,23 @@ impl Reference {
         let bytes = tasks.iter().map(new_bytes).chain(payloads).sum::<u64>();
         self.require_capacity(&queue, count, bytes.saturating_sub(replaced_bytes))?;
         replacements.into_iter().for_each(|(task, new)| self.replace(task, new));
-        if let ([only], 0) = (&mut existing[..], count) {
+        for (_, owner) in followed {
+            self.tasks
+                .iter_mut()
+                .filter(|it| it.row.id == owner)
+                .for_each(|it| it.row.options.unique = None);
+        }
+        if let ([only], 0, false) = (&mut existing[..], count, is_stored) {
             only.row = Some(Box::new(self.owner_row(&queue, only.task)));
         }
         let first_task = self.last_task + 1;
         let has_dependencies = matches!(&tasks[..], [task] if !task.options.depends_on.is_empty());
         let ttl_ms = match &tasks[..] {
             [task] if task.options.ttl_ms.is_none() => self.queues[&queue].settings.ttl_ms,
+            _ => None,
+        };
+        let defaults = match &tasks[..] {
+            [task] => self.queues[&queue].settings.defaults_for(task).copied().map(Box::new),
             _ => None,
         };
         let mut cancelled = Vec::new();
@@ -95,14 +117,23 @@ impl Reference {
             false => StateName::Unknown,
         };
         let (tasks, state) = (count as u32, state.into());
-        Ok(Reply::Enqueued(Enqueued { first_task, tasks, at_ms, index, state, ttl_ms, existing }))
+        Ok(Reply::Enqueued(Enqueued {
+            first_task,
+            tasks,
+            at_ms,
+            index,
+            state,
+            ttl_ms,
+            existing,
+            defaults,
+        }))
     }
 
     /// Applies an enqueue to the task that owns its unique key.
     fn replace(&mut self, task: u64, new: NewTask) {
-        let enqueued_at = self.task_mut(task).row.enqueued_at_ms;
+        let enqueued_at = self.task(task).unique_since();
+        let due = new.run_at_ms.unwrap_or(self.requested_at(&new) + new.delay_ms);
         let max_delay = new.options.unique.and_then(|unique| unique.max_delay_ms);
-        let due = new.run_at_ms.unwrap_or(self.now + new.delay_ms);
         self.replace_fields(ChangeTask {
             task,
             payload: Some(new.payload),
@@ -136,8 +167,25 @@ impl Reference {
         Ok(())
     }
 
-    pub(crate) fn new_row(&self, queue: &str, new: NewTask) -> TaskRow {
-        let due = new.run_at_ms.unwrap_or(self.now + new.delay_ms);
+    pub(crate) fn requested_at(&self, new: &NewTask) -> u64 {
+        self.now.saturating_sub(new.age_ms.unwrap_or(0))
+    }
+
+    pub(crate) fn new_row(&self, queue: &str, mut new: NewTask) -> TaskRow {
+        if let Some(of_type) = self.queues[queue].settings.defaults_for(&new).copied() {
+            let own = &mut new.options;
+            let limits = own.attempt_limits.take().unwrap_or_default();
+            own.attempt_limits = AttemptLimits::new(
+                limits.max_lost_leases.or(of_type.max_lost_leases),
+                limits.time_limit_ms.or(of_type.time_limit_ms),
+            );
+            own.max_attempts = own.max_attempts.or(of_type.max_attempts);
+            own.retry = own.retry.take().or(of_type.retry.map(Box::new));
+            (own.lease_ms, own.ttl_ms) =
+                (own.lease_ms.or(of_type.lease_ms), own.ttl_ms.or(of_type.ttl_ms));
+        }
+        let requested_at = self.requested_at(&new);
+        let due = new.run_at_ms.unwrap_or(requested_at + new.delay_ms);
         let state = if due <= self.now { StateName::Ready } else { StateName::Scheduled };
         let ttl_ms = new.options.ttl_ms.or(self.queues[queue].settings.ttl_ms);
         let locks = BTreeSet::from_iter(new.options.locks).into_iter().collect();
@@ -153,7 +201,7 @@ impl Reference {
             run_at_ms: (due != self.now).then_some(due),
             options: TaskOptions { ttl_ms, locks, ..new.options },
             requirements: new.requirements,
-            ttl_ends_at_ms: ttl_ms.map(|ttl| due.max(self.now) + ttl),
+            ttl_ends_at_ms: ttl_ms.map(|ttl| due.max(requested_at) + ttl),
             ..TaskRow::default()
         }
     }

@@ -14,6 +14,7 @@ mod queues;
 mod relations;
 mod schedules;
 mod settle;
+mod suspects;
 pub(crate) mod workers;
 mod workflows;
 
@@ -254,22 +255,6 @@ impl Reference {
     }
 
     /// Handles an expired lease or a removed worker.
-    fn expire_lease(&mut self, id: u64, error: &str) -> StateName {
-        let standard = self.settings(id).max_lost_leases;
-        let row = &mut self.task_mut(id).row;
-        row.last_error = Some(error.into());
-        row.lost_leases += 1;
-        let own = row.options.attempt_limits.as_ref().and_then(|own| own.max_lost_leases);
-        let max = own.unwrap_or(standard);
-        if max != 0 && row.lost_leases >= max {
-            self.mark_dead(id, EventName::LeaseExpired);
-            StateName::Dead
-        } else {
-            self.change_state(id, EventName::LeaseExpired, StateName::Ready);
-            StateName::Ready
-        }
-    }
-
     fn propose(
         &mut self,
         command: Command,
@@ -291,7 +276,14 @@ impl Reference {
             let result = Err(Rejection::IdempotencyMismatch(mismatch));
             return Outcome { result, replayed: false };
         }
-        let result = self.run(command, audit);
+        let is_cached = |key: &String| {
+            let mut live = self.cached_replies.iter().filter(|it| it.expires_at > self.now);
+            live.any(|it| it.request.key == *key && !it.request.forwarded)
+        };
+        let result = match request.after.iter().all(is_cached) {
+            true => self.run(command, audit),
+            false => Err(Rejection::OutOfOrder(ferry_core::rejection::OutOfOrder {})),
+        };
         if let Ok(reply) = &result
             && has_effect(reply)
         {

@@ -10,6 +10,8 @@ impl Reference {
         let PutQueue { queue, mut settings, expected, if_absent, .. } = put;
         settings.declared =
             settings.declared.or_else(|| self.queues.get(&queue)?.settings.declared.clone());
+        let stored = || self.queues.get(&queue)?.settings.types.clone();
+        settings.types = settings.types.or_else(stored).filter(|it| !it.by_name.is_empty());
         if if_absent && self.queues.contains_key(&queue) {
             let status = Some(Box::new(self.status(&queue)));
             return Ok(Reply::QueuePut(QueuePut { created: false, status }));

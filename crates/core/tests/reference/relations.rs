@@ -13,11 +13,20 @@ use ferry_core::{EventName, Rejection, Reply, StateName};
 use super::operate::wrong_state;
 use super::{Reference, Task};
 
+/// Tasks with their positions in a batch.
+type Owners = Vec<(u32, u64)>;
+
 impl Task {
+    pub(crate) fn unique_since(&self) -> u64 {
+        self.row
+            .enqueued_at_ms
+            .saturating_sub(self.row.options.unique.as_ref().map_or(0, |it| it.age_ms))
+    }
+
     /// Returns `kept_until`, or the time at which the task loses its unique key if that is later.
     pub(crate) fn kept_until(&self, kept_until: u64) -> u64 {
         let until = self.row.options.unique.as_ref().and_then(|unique| unique.until_ms);
-        until.map_or(kept_until, |until| kept_until.max(self.row.enqueued_at_ms + until))
+        until.map_or(kept_until, |until| kept_until.max(self.unique_since() + until))
     }
 
     /// Returns true if no worker has started the current attempt.
@@ -32,25 +41,34 @@ impl Task {
             return false;
         };
         match unique.until_ms {
-            Some(until) => self.row.enqueued_at_ms + until > now,
+            Some(until) => self.unique_since() + until > now,
             None => self.is_unfinished() || self.is(StateName::Dead),
         }
     }
 }
 
 impl Reference {
-    /// Returns the task that owns a unique key.
-    pub(crate) fn unique_key_owner(&self, queue: &str, key: &str) -> Option<u64> {
-        let owns_key = |task: &&Task| task.queue == queue && task.has_unique(key, self.now);
-        self.tasks.iter().find(owns_key).map(|task| task.row.id).or_else(|| self.holder(queue, key))
+    /// Returns the task that has owned a unique key at the time of a request, or since.
+    pub(crate) fn unique_key_owner(&self, queue: &str, key: &str, at: u64) -> Option<u64> {
+        let owns_key = |task: &&Task| task.queue == queue && task.has_unique(key, at);
+        self.tasks
+            .iter()
+            .rfind(owns_key)
+            .map(|task| task.row.id)
+            .or_else(|| self.holder(queue, key))
     }
 
-    /// Returns the tasks that an enqueue returns or changes, with their positions in the batch.
+    pub(crate) fn can_replace(&self, owner: u64, queue: &str) -> bool {
+        self.find_task(owner).is_ok_and(|it| it.is_waiting() && it.queue == queue)
+    }
+
+    /// Returns the tasks that an enqueue returns or changes, and those that give up their keys.
     pub(crate) fn existing_tasks(
         &self,
         queue: &str,
         tasks: &[NewTask],
-    ) -> Result<Vec<(u32, u64)>, Rejection> {
+    ) -> Result<(Owners, Owners), Rejection> {
+        let mut followed = Vec::new();
         let mut seen: Vec<(&str, u32)> = Vec::new();
         let mut existing = Vec::new();
         for (position, task) in (0..).zip(tasks) {
@@ -58,13 +76,29 @@ impl Reference {
             let key = unique.key.as_str();
             let sibling =
                 seen.iter().find(|(other, _)| *other == key).map(|(_, position)| *position);
-            let owner = self.unique_key_owner(queue, key).filter(|_| sibling.is_none());
-            let may_exist = |owner: u64| match unique.on_conflict() {
-                OnConflict::Reject => false,
-                OnConflict::Return => true,
-                OnConflict::Replace => {
-                    self.find_task(owner).is_ok_and(|it| it.is_waiting() && it.queue == queue)
+            let owner = self.unique_key_owner(queue, key, self.requested_at(task));
+            let (mut owner, is_stored) =
+                (owner.filter(|_| sibling.is_none()), task.age_ms.is_some());
+            let gives_up = |owner: &mut u64| {
+                let task = self.tasks.iter().find(|it| it.row.id == *owner);
+                let has_time = task.is_none_or(|it| {
+                    it.row.options.unique.as_ref().is_some_and(|it| it.until_ms.is_some())
+                });
+                match unique.on_conflict() {
+                    _ if !is_stored => false,
+                    OnConflict::Replace => {
+                        !(self.can_replace(*owner, queue) || has_time && unique.until_ms.is_some())
+                    }
+                    OnConflict::Reject | OnConflict::Return => {
+                        !has_time && task.is_some_and(|it| it.is(StateName::Dead))
+                    }
                 }
+            };
+            followed.extend(owner.take_if(gives_up).map(|owner| (position, owner)));
+            let may_exist = |owner: u64| match unique.on_conflict() {
+                OnConflict::Reject => is_stored && tasks.len() == 1,
+                OnConflict::Return => true,
+                OnConflict::Replace => is_stored || self.can_replace(owner, queue),
             };
             if sibling.is_some() || owner.is_some_and(|owner| !may_exist(owner)) {
                 return Err(Rejection::AlreadyExists(AlreadyExists {
@@ -77,7 +111,7 @@ impl Reference {
             existing.extend(owner.map(|owner| (position, owner)));
             seen.push((key, position));
         }
-        Ok(existing)
+        Ok((existing, followed))
     }
 
     /// Returns the unfinished dependencies of a new task, and whether it must be cancelled.

@@ -81,6 +81,12 @@ impl Reference {
             }
             Action::Nack(nack) => Ok(match self.decline(id, &nack) {
                 Some(state) => accepted(state, attempt - 1),
+                None if nack.lost && !nack.dead => {
+                    self.count_failure(id, nack.error.as_deref());
+                    let delay_ms = nack.delay_ms.unwrap_or(0).max(nack.min_delay_ms);
+                    let error = nack.error.as_deref().unwrap_or("lease given up");
+                    accepted(self.lose_lease(id, error, Some(delay_ms)), attempt)
+                }
                 None => accepted(self.nack(id, EventName::Nacked, nack), attempt),
             }),
             Action::Extend(Extend { lease_ms, .. }) => {
@@ -155,7 +161,11 @@ impl Reference {
             self.task_mut(id).row.last_error.clone_from(&nack.error);
         }
         self.refund_tokens(id);
-        let due = now + nack.delay_ms.unwrap_or(((now - first) / 2).clamp(1_000, 60_000));
+        let due = now
+            + nack
+                .delay_ms
+                .unwrap_or(((now - first) / 2).clamp(1_000, 60_000))
+                .max(nack.min_delay_ms);
         let task = self.task_mut(id);
         task.jitter = 0;
         task.row.attempt -= 1;
@@ -173,7 +183,7 @@ impl Reference {
         &mut self,
         id: u64,
         event: EventName,
-        Nack { error, delay_ms, dead, decline_ms }: Nack,
+        Nack { error, delay_ms, dead, decline_ms, min_delay_ms, .. }: Nack,
     ) -> StateName {
         let out_of_attempts = self.is_out_of_attempts(id);
         let now = self.now;
@@ -195,7 +205,7 @@ impl Reference {
             backoff = (backoff * u64::from(retry.multiplier_milli) / 1_000).min(1 << 40);
         }
         let backoff = backoff.min(retry.max_ms);
-        let delay = delay_ms.unwrap_or(backoff);
+        let delay = delay_ms.unwrap_or(backoff).max(min_delay_ms);
         let jitter = backoff * u64::from(retry.jitter_milli) / 1_000;
         task.jitter = if delay_ms.is_none() { jitter } else { 0 };
         let due = now + delay;
@@ -203,6 +213,32 @@ impl Reference {
         let state = if delay == 0 { StateName::Ready } else { StateName::Retrying };
         self.change_state(id, event, state);
         state
+    }
+
+    pub(crate) fn expire_lease(&mut self, id: u64, error: &str) -> StateName {
+        self.lose_lease(id, error, None)
+    }
+
+    fn lose_lease(&mut self, id: u64, error: &str, delay_ms: Option<u64>) -> StateName {
+        let now = self.now;
+        let standard = self.settings(id).max_lost_leases;
+        let row = &mut self.task_mut(id).row;
+        row.last_error = Some(error.into());
+        row.lost_leases += 1;
+        let own = row.options.attempt_limits.as_ref().and_then(|own| own.max_lost_leases);
+        let max = own.unwrap_or(standard);
+        if max != 0 && row.lost_leases >= max {
+            self.mark_dead(id, EventName::LeaseExpired);
+            StateName::Dead
+        } else {
+            if let Some(due) = delay_ms.map(|delay| now + delay) {
+                row.run_at_ms = (due != row.enqueued_at_ms).then_some(due);
+                self.task_mut(id).jitter = 0;
+            }
+            let state = if delay_ms > Some(0) { StateName::Retrying } else { StateName::Ready };
+            self.change_state(id, EventName::LeaseExpired, state);
+            state
+        }
     }
 
     /// The errors of random tests have no digits and only one line.

@@ -107,6 +107,19 @@ impl Reference {
         self.tasks.iter().filter(is_of)
     }
 
+    pub(crate) fn held_in_process_of(&self, worker: &str) -> impl Iterator<Item = &Task> {
+        let own = self.workers.get(worker).filter(|it| !it.settings.process.is_empty());
+        let shares = move |other: &Worker| {
+            own.is_some_and(|it| {
+                (&it.owner, &it.settings.process) == (&other.owner, &other.settings.process)
+            })
+        };
+        self.workers
+            .iter()
+            .filter(move |(_, other)| shares(other))
+            .flat_map(|(name, _)| self.held_by(name))
+    }
+
     fn used_by(&self, worker: &str) -> BTreeMap<String, u64> {
         let mut used = BTreeMap::<String, u64>::new();
         for (resource, amount) in self.held_by(worker).flat_map(resources) {
@@ -277,6 +290,8 @@ impl Reference {
             NotAssignedReason::NotSelected
         } else if !self.has_resources(task, &to.worker) {
             NotAssignedReason::NoResources
+        } else if self.keep_apart(*id, Some(&to.worker)) {
+            return Err((NotAssignedReason::HeldBack, Some(self.now)));
         } else {
             let lease = self.lease(*id, None, Some(to.worker.clone()));
             self.consume_dispatch_budget(*id);

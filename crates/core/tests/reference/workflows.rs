@@ -58,7 +58,8 @@ impl Reference {
                 self.find_task(*id).map_err(|_| missing(*id))?;
             }
             if let Some(unique) = &new.options.unique
-                && let Some(task) = self.unique_key_owner(&queue, &unique.key)
+                && let Some(task) =
+                    self.unique_key_owner(&queue, &unique.key, self.requested_at(&new))
             {
                 let unique = unique.key.clone();
                 let exists = AlreadyExists { task, unique, ..AlreadyExists::default() };

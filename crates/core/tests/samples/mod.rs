@@ -2,12 +2,14 @@
 //! fields is noticed.
 
 pub(crate) mod api_keys;
+mod decisions;
 pub(crate) mod endings;
 mod events;
 pub(crate) mod moves;
 pub(crate) mod order;
 mod queues;
 pub(crate) mod records;
+mod refusals;
 pub(crate) mod schedule;
 mod tasks;
 pub(crate) mod timing;
@@ -23,10 +25,7 @@ use ferry_core::command::{
     Require, Retry, RetryPolicy, RunNow, Settle, Settlement, Step, Sweep, TableLimits, TaskOptions,
     Transact,
 };
-use ferry_core::rejection::{
-    AlreadyExists, IdempotencyMismatch, LeaseLost, LeaseNotFound, OperationRefused, QueueFull,
-    QueueNotEmpty, QueueNotFound, StateCounts, TaskNotFound, TooManyQueues, WrongState,
-};
+use ferry_core::rejection::LeaseNotFound;
 use ferry_core::reply::{
     Accepted, Dequeued, Done, Enqueued, OperationResult, QueueDeleted, QueuePut, Refused,
     SettleOutcome, Settled, SettledItem, Swept, TaskChanged, Transacted,
@@ -35,6 +34,8 @@ use ferry_core::row::{
     CountersRow, EndedRow, IdempotencyRow, QueueRow, ReportRow, StoredReply, TaskRow,
 };
 use ferry_core::{Command, Entry, Proposal, Rejection, Reply, StateName};
+
+pub(crate) use self::refusals::rejections;
 
 const RETRY: RetryPolicy =
     RetryPolicy { initial_ms: 101, multiplier_milli: 102, max_ms: 103, jitter_milli: 104 };
@@ -59,6 +60,7 @@ const SETTINGS: QueueSettings = QueueSettings {
     declared: None,
     dead_letter_queue: None,
     key_rate: None,
+    types: None,
 };
 
 const SWEEP: Sweep = Sweep { after: 121, before: 122, done: 123 };
@@ -110,6 +112,7 @@ fn entry(command: Command) -> Entry {
         fingerprint: Bytes::from_static(b"0123456789abcdef"),
         retention_ms: 1,
         forwarded: true,
+        after: Vec::new(),
     };
     Entry {
         at_ms: 2,
@@ -173,8 +176,14 @@ fn options() -> TaskOptions {
 
 fn transact() -> Transact {
     let ack = Ack { result: Bytes::from_static(b"1"), late: false };
-    let nack =
-        Nack { error: Some("boom".into()), delay_ms: Some(31), dead: true, decline_ms: None };
+    let nack = Nack {
+        error: Some("boom".into()),
+        delay_ms: Some(31),
+        dead: true,
+        decline_ms: None,
+        lost: false,
+        min_delay_ms: 0,
+    };
     let steps = [
         Step::Enqueue(enqueue_with_relations()),
         Step::Ack(LeaseAck { task: 145, token: 146, ack }),
@@ -209,6 +218,8 @@ fn settlements() -> Vec<Settlement> {
             delay_ms: Some(31),
             dead: true,
             decline_ms: None,
+            lost: false,
+            min_delay_ms: 0,
         }),
         Action::Extend(Extend { lease_ms: Some(32), late: false, records: Default::default() }),
         Action::Release(Release { delay_ms: 33, ..Release::default() }),
@@ -285,66 +296,6 @@ fn settled() -> Vec<SettledItem> {
     [SettleOutcome::Accepted(accepted), SettleOutcome::Refused(refused)]
         .map(|outcome| SettledItem { outcome: Some(outcome) })
         .into()
-}
-
-/// Returns each rejection as it is stored in the outcome of a settlement.
-pub(crate) fn rejections() -> impl Iterator<Item = (&'static str, Refused)> {
-    let queue = || "q".into();
-    let counts = StateCounts {
-        scheduled: 61,
-        ready: 62,
-        leased: 63,
-        retrying: 64,
-        succeeded: 65,
-        dead: 66,
-        ..StateCounts::default()
-    };
-    let exists = AlreadyExists { task: 76, unique: "u".into(), ..AlreadyExists::default() };
-    let sibling = AlreadyExists { task: 0, item: Some(5), sibling: Some(4), ..exists.clone() };
-    let refused = Refused { rejection: Some(Rejection::AlreadyExists(exists.clone())) };
-    let operation = OperationRefused { operation: 77, refused: Some(Box::new(refused)) };
-    let wrong = WrongState { task: 75, state: StateName::Expired.into(), shares_payload: false };
-    let lost = LeaseLost { task: 67, token: 68, state: StateName::Dead.into(), attempt: 69 };
-    let all = [
-        ("rejection-queue-not-found", Rejection::QueueNotFound(QueueNotFound { queue: queue() })),
-        (
-            "rejection-queue-full",
-            Rejection::QueueFull(QueueFull { queue: queue(), limit: 70, bytes: true }),
-        ),
-        (
-            "rejection-queue-not-empty",
-            Rejection::QueueNotEmpty(QueueNotEmpty { queue: queue(), counts }),
-        ),
-        ("rejection-lease-lost", Rejection::LeaseLost(lost)),
-        (
-            "rejection-lease-not-found",
-            Rejection::LeaseNotFound(LeaseNotFound { task: 71, token: 72 }),
-        ),
-        (
-            "rejection-idempotency-mismatch",
-            Rejection::IdempotencyMismatch(IdempotencyMismatch { key: "key".into() }),
-        ),
-        ("rejection-too-many-queues", Rejection::TooManyQueues(TooManyQueues { limit: 73 })),
-        (
-            "rejection-task-not-found",
-            Rejection::TaskNotFound(TaskNotFound { task: 74, item: None }),
-        ),
-        (
-            "rejection-task-not-found-item",
-            Rejection::TaskNotFound(TaskNotFound { task: 74, item: Some(3) }),
-        ),
-        ("rejection-wrong-state", Rejection::WrongState(wrong)),
-        ("rejection-already-exists", Rejection::AlreadyExists(exists)),
-        ("rejection-already-exists-sibling", Rejection::AlreadyExists(sibling)),
-        ("rejection-operation-refused", Rejection::OperationRefused(operation)),
-    ];
-    all.into_iter()
-        .chain(order::rejections())
-        .chain(workers::rejections())
-        .chain(workflows::rejections())
-        .chain(schedule::rejections())
-        .chain(api_keys::rejections())
-        .map(|(name, rejection)| (name, Refused { rejection: Some(rejection) }))
 }
 
 pub(crate) struct Rows {

@@ -15,6 +15,7 @@ use ferry_core::{Command, Rejection, Reply};
 const WAKE: Wake = Wake { signals: 11, outcomes: 12 };
 
 pub(crate) fn check(golden: &mut crate::Golden) {
+    super::decisions::check(golden);
     check_commands(golden);
     check_lives(golden);
     let durable = Durable {

@@ -30,6 +30,7 @@ fn settings() -> WorkerSettings {
         resources: resources(),
         labels: labels(),
         session_ms: 304,
+        process: String::new(),
     }
 }
 

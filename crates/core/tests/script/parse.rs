@@ -93,6 +93,7 @@ pub(crate) fn proposal(name: &str, text: &str) -> Option<Proposal> {
         fingerprint: Bytes::from(request),
         retention_ms,
         forwarded,
+        after: Vec::new(),
     });
     Some(Proposal { command: Some(command), idempotency, audit })
 }
@@ -125,6 +126,7 @@ fn enqueue(words: &mut Words) -> Enqueue {
             words.option("resources").map(|text| workers::resources(&text)).unwrap_or_default(),
             words.option("selector").map(|text| workers::labels(&text)).unwrap_or_default(),
         ),
+        age_ms: None,
     };
     task.options.labels.extend(std::iter::from_fn(|| words.label()));
     let tasks = vec![task; words.parsed("count").unwrap_or(1)];
@@ -139,7 +141,7 @@ fn unique(key: String, words: &mut Words) -> Unique {
         Some(other) => panic!("unknown reaction to a conflict: {other}"),
     };
     let (until_ms, max_delay_ms) = (words.duration("until"), words.duration("max_delay"));
-    Unique { key, until_ms, on_conflict: on_conflict.into(), max_delay_ms, ends: 0 }
+    Unique { key, until_ms, on_conflict: on_conflict.into(), max_delay_ms, ends: 0, age_ms: 0 }
 }
 
 fn dequeue(words: &mut Words) -> Dequeue {
@@ -176,6 +178,8 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
             delay_ms: words.duration("delay"),
             dead: words.flag("dead"),
             decline_ms: words.duration("decline"),
+            lost: false,
+            min_delay_ms: 0,
         }),
         "extend" => Action::Extend(Extend {
             lease_ms: words.duration("lease"),
@@ -220,6 +224,7 @@ fn put(words: &mut Words) -> PutQueue {
         annotations: std::iter::from_fn(|| words.label()).collect(),
         dead_letter_queue: words.option("dead_letters"),
         key_rate: None,
+        types: None,
     };
     // The queue must have the standard settings, except for this lease duration.
     let expected = words.duration("expected_lease");

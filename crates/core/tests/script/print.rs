@@ -177,6 +177,7 @@ fn rejected(rejection: &Rejection) -> String {
         | Rejection::RecordsFull(_)
         | Rejection::KeyNotOwned(_)
         | Rejection::TaskBusy(_)
+        | Rejection::OutOfOrder(_)
         | Rejection::TooManyLimits(_)
         | Rejection::ScheduleNotFound(_)
         | Rejection::TooManySchedules(_)

@@ -23,6 +23,7 @@ pub(super) fn put(words: &mut Words) -> PutWorker {
         resources: words.option("resources").map(|text| resources(&text)).unwrap_or_default(),
         labels: words.option("labels").map(|text| labels(&text)).unwrap_or_default(),
         session_ms: words.duration("session").unwrap_or(10_000),
+        process: String::new(),
     };
     PutWorker { worker, settings, owner: words.option("owner").unwrap_or_default() }
 }

@@ -84,6 +84,7 @@ struct Key {
     fingerprint: u8,
     retention_ms: u64,
     forwarded: bool,
+    after: Option<&'static str>,
 }
 
 impl Step {
@@ -126,6 +127,7 @@ impl Step {
                 fingerprint: Bytes::from(vec![key.fingerprint]),
                 retention_ms: key.retention_ms,
                 forwarded: key.forwarded,
+                after: key.after.iter().map(|it| (*it).into()).collect(),
             }),
         };
         Entry {
@@ -304,16 +306,22 @@ fn enqueue() -> impl Strategy<Value = (Enqueue, Vec<usize>)> {
                     ..TaskOptions::default()
                 },
                 requirements: Requirements::new(needs.0, needs.1),
+                age_ms: None,
             };
             (task, bytes)
         },
     );
-    (queue(), vec(task, 1..4), prop::bool::weighted(0.9)).prop_map(
-        |(queue, tasks, create_queue)| {
-            let (tasks, sizes) = tasks.into_iter().unzip();
-            (Enqueue { queue, tasks, create_queue, if_annotation: None }, sizes)
-        },
+    (
+        queue(),
+        vec(task, 1..4),
+        prop::bool::weighted(0.9),
+        option::weighted(0.25, half_seconds(0..12)),
     )
+        .prop_map(|(queue, tasks, create_queue, age_ms)| {
+            let (tasks, sizes) =
+                tasks.into_iter().map(|(task, size)| (queues::aged(task, age_ms), size)).unzip();
+            (Enqueue { queue, tasks, create_queue, if_annotation: None }, sizes)
+        })
 }
 
 fn settlement() -> impl Strategy<Value = RandomSettlement> {
@@ -326,9 +334,10 @@ fn settlement() -> impl Strategy<Value = RandomSettlement> {
             option::weighted(0.3, half_seconds(0..6)),
             prop::bool::weighted(0.1),
             option::weighted(0.3, half_seconds(0..8)),
+            (prop::bool::weighted(0.3), prop_oneof![4 => Just(0), 1 => half_seconds(1..6)]),
         )
-            .prop_map(|(error, delay_ms, dead, decline_ms)| {
-                Action::Nack(Nack { error, delay_ms, dead, decline_ms })
+            .prop_map(|(error, delay_ms, dead, decline_ms, (lost, min_delay_ms))| {
+                Action::Nack(Nack { error, delay_ms, dead, decline_ms, lost, min_delay_ms })
             }),
         2 => option::of(half_seconds(1..12)).prop_map(|lease_ms| Action::Extend(Extend { lease_ms, late: false, records: Default::default()})),
         2 => option::weighted(0.3, half_seconds(1..10)).prop_map(|delay| {
@@ -348,7 +357,8 @@ fn settings() -> impl Strategy<Value = QueueSettings> {
     let bounds = (option::of(0..12_u64), option::of(0..120_u64));
     let kept = (half_seconds(0..40), option::of(half_seconds(0..40)));
     let ttl_ms = option::weighted(0.2, half_seconds(1..20));
-    let order = order::settings();
+    let order =
+        (order::settings(), queues::types()).prop_map(|(it, types)| QueueSettings { types, ..it });
     (half_seconds(1..12), 0..4_u32, retry(), bounds, kept, ttl_ms, order).prop_map(
         |(lease_ms, max_attempts, retry, bounds, (results, dead), ttl_ms, order)| QueueSettings {
             lease_ms,
@@ -368,14 +378,14 @@ fn key() -> impl Strategy<Value = Key> {
     let fingerprint = prop_oneof![4 => Just(0_u8), 1 => Just(1)];
     // The last three belong to API keys.
     let keys = select(vec!["k1", "k2", " a1 k1", " a1 k2", " a2 k1"]);
-    (keys, fingerprint, half_seconds(0..30), any::<bool>()).prop_map(
-        |(key, fingerprint, retention_ms, forwarded)| Key {
+    (keys, fingerprint, half_seconds(0..30), any::<bool>(), option::weighted(0.2, Just("k1")))
+        .prop_map(|(key, fingerprint, retention_ms, forwarded, after)| Key {
+            after,
             key: key.into(),
             fingerprint,
             retention_ms,
             forwarded,
-        },
-    )
+        })
 }
 
 /// Long errors are spilled.

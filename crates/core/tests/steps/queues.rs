@@ -1,10 +1,38 @@
-use ferry_core::command::{ChangeTasks, PauseQueue, TaskAction, TaskFilter};
+use ferry_core::command::{
+    ChangeTasks, NewTask, PauseQueue, TaskAction, TaskDefaults, TaskFilter, TaskTypes,
+};
 use ferry_core::{Command, StateName};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::{order, queue};
+use super::{half_seconds, order, queue, retry};
+
+/// Makes a task that of a stored request.
+pub(super) fn aged(mut task: NewTask, age_ms: Option<u64>) -> NewTask {
+    task.options.unique.iter_mut().for_each(|unique| unique.age_ms = age_ms.unwrap_or(0));
+    NewTask { age_ms, ..task }
+}
+
+pub(super) fn types() -> impl Strategy<Value = Option<Box<TaskTypes>>> {
+    let (count, time) = (|| option::of(0..4_u32), || option::of(half_seconds(1..12)));
+    let defaults = (count(), count(), time(), time(), time(), option::of(retry())).prop_map(
+        |(max_attempts, max_lost_leases, lease_ms, ttl_ms, time_limit_ms, retry)| TaskDefaults {
+            max_attempts,
+            lease_ms,
+            ttl_ms,
+            retry,
+            max_lost_leases,
+            time_limit_ms,
+        },
+    );
+    let by_name = proptest::collection::btree_map(
+        select(vec!["t1", "t2"]).prop_map(Into::into),
+        defaults,
+        0..3,
+    );
+    option::of(by_name.prop_map(|by_name| Box::new(TaskTypes { by_name })))
+}
 
 pub(super) fn queue_command() -> impl Strategy<Value = Command> {
     let actions = vec![

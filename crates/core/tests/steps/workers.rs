@@ -98,11 +98,14 @@ fn settings() -> impl Strategy<Value = WorkerSettings> {
     let queues = subsequence(vec!["a".to_owned(), "b".to_owned(), "c".to_owned()], 2..=3);
     let zone = select(vec!["a", "b"]).prop_map(|zone| ("zone".to_owned(), zone.to_owned()));
     let amounts = (0..5_u64, 0..4_u64);
-    (queues, 1..5_u32, amounts, zone).prop_map(|(queues, slots, (cpu, gpu), zone)| {
-        let resources = BTreeMap::from([("cpu".into(), cpu), ("gpu".into(), gpu)]);
-        let labels = BTreeMap::from([zone]);
-        WorkerSettings { queues, slots, resources, labels, session_ms: 10_000 }
-    })
+    let process = select(vec!["", "p", "p", "q"]).prop_map(String::from);
+    (queues, 1..5_u32, amounts, zone, process).prop_map(
+        |(queues, slots, (cpu, gpu), zone, process)| {
+            let resources = BTreeMap::from([("cpu".into(), cpu), ("gpu".into(), gpu)]);
+            let labels = BTreeMap::from([zone]);
+            WorkerSettings { queues, slots, resources, labels, session_ms: 10_000, process }
+        },
+    )
 }
 
 pub(crate) fn worker_command() -> impl Strategy<Value = WorkerCommand> {

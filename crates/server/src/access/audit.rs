@@ -20,17 +20,25 @@ pub(crate) fn audit(
     request: &ApiRequest,
     command: &Command,
 ) -> Option<Box<Audit>> {
-    let mut body = stored_body(services, request, command)?;
+    Some(audit_with(services, request, stored_body(services, request, command)?))
+}
+
+/// Returns a row with this text in place of the body.
+pub(crate) fn audit_with(
+    services: &Services,
+    request: &ApiRequest,
+    mut body: String,
+) -> Box<Audit> {
     body.truncate(body.floor_char_boundary(limits::AUDIT_BODY_BYTES_MAX));
     let asked = request.forwarded.as_ref().and_then(|forwarded| forwarded.node);
     let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
-    Some(Box::new(Audit {
+    Box::new(Audit {
         api_key: request.caller.name().into(),
         node: asked.unwrap_or(services.config.node).get(),
         request: format!("{} {}", request.method, percent_decode_str(path).decode_utf8_lossy()),
         body,
         address: request.address.map(|address| address.to_string()).unwrap_or_default(),
-    }))
+    })
 }
 
 /// Returns the body of a request without payloads and secrets, or `None` if the command needs no

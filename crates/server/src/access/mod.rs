@@ -24,7 +24,7 @@ use crate::response::ApiError;
 use crate::state::Services;
 
 pub(crate) use admit::{admit, admit_signer};
-pub(crate) use audit::audit;
+pub(crate) use audit::{audit, audit_with};
 pub(crate) use command::{authorize, authorize_dequeue};
 pub(crate) use grants::Grants;
 pub(crate) use record_scope::filter_records;

@@ -75,6 +75,7 @@ impl Node {
         let (replica, _, _) = Replica::start(options).await.expect("the node starts");
         let (resources, _) = ResourceMonitor::start(&config, replica.clone()).await;
         let services = NodeServices {
+            applications: Default::default(),
             retried_dequeues: Default::default(),
             replica: replica.clone(),
             resources,

@@ -183,6 +183,7 @@ impl HttpService {
         if let Some(services) = self.process.try_services() {
             let index = || services.replica.applied_index().get().into();
             headers.entry(response::INDEX).or_insert_with(index);
+            headers.insert(response::FORMAT_LEVEL, services.replica.format_level().into());
         }
         if is_http1 && self.process.stopping.is_cancelled() {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));

@@ -10,7 +10,7 @@ use ferry_types::limits::BODY_BYTES_MAX;
 use super::write::{Announcements, Applied};
 use super::{admission, idempotency, records};
 use crate::access;
-use crate::request::ApiRequest;
+use crate::request::{ApiRequest, Stored};
 use crate::response::ApiError;
 use crate::state::Services;
 
@@ -40,9 +40,11 @@ impl<'a> CombinedProposals<'a> {
         key: &IdempotencyKey,
         path: &str,
         body: &[u8],
+        stored: Option<&Stored>,
     ) -> Result<Option<(Applied, Reply)>, ApiError> {
         let Self { services, request, .. } = *self;
-        let idempotency = idempotency::for_write(services, &request.caller, key, path, body);
+        let idempotency =
+            idempotency::for_write(services, &request.caller, key, path, body, stored);
         if request.caller.restricted().is_some() {
             access::view(services, request, |_, _, grants| grants.check_route(route))?;
             let authorized =

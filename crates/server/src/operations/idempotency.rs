@@ -12,7 +12,7 @@ use ferry_types::{IdempotencyKey, LogIndex, limits};
 use hyper::{Method, StatusCode};
 use sha2::{Digest, Sha256};
 
-use crate::request::{ApiRequest, Caller, StoredKey};
+use crate::request::{ApiRequest, Caller, Stored, StoredKey};
 use crate::response::ApiError;
 use crate::state::Services;
 
@@ -99,12 +99,14 @@ pub(super) fn for_proposal(
         false if is_import(request) => limits::IMPORT_RETENTION,
         false => services.config.idempotency_retention,
     };
-    let (path, query) = (request.uri.path(), request.uri.query());
+    let stored = request.stored().ok().flatten();
+    let (path, query) = (request.uri.path(), request.uri.query().filter(|_| stored.is_none()));
     Some(command::Idempotency {
         key: stored_key(services, request, key, step),
         fingerprint: fingerprint(&request.method, path, query, &request.body),
         retention_ms: millis(retention),
         forwarded: by_node,
+        after: predecessors(&request.caller, stored.as_ref()),
     })
 }
 
@@ -115,13 +117,21 @@ pub(super) fn for_write(
     key: &IdempotencyKey,
     path: &str,
     body: &[u8],
+    stored: Option<&Stored>,
 ) -> command::Idempotency {
     command::Idempotency {
         key: step_key(caller, &without_quotes(services, caller, key), ProposalStep::First),
         fingerprint: fingerprint(&Method::POST, path, None, body),
         retention_ms: millis(services.config.idempotency_retention),
         forwarded: false,
+        after: predecessors(caller, stored),
     }
+}
+
+fn predecessors(caller: &Caller, stored: Option<&Stored>) -> Vec<String> {
+    let keys = stored.into_iter().flat_map(|stored| &stored.after);
+    keys.map(|key| step_key(caller, key.unquoted().as_ref().unwrap_or(key), ProposalStep::First))
+        .collect()
 }
 
 fn millis(retention: Duration) -> u64 {

@@ -74,7 +74,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
 ///
 /// Fields that are `null` are not removed but parsed, which resets them to their defaults and
 /// rejects unknown names.
-pub(super) fn merge<T>(body: &[u8], current: &T) -> Result<T, ApiError>
+pub(crate) fn merge<T>(body: &[u8], current: &T) -> Result<T, ApiError>
 where
     T: DeserializeOwned + Serialize,
 {

@@ -15,6 +15,7 @@ mod page;
 mod path_param;
 mod query;
 mod released_clients;
+mod stored;
 mod suggest;
 mod whole_numbers;
 
@@ -39,12 +40,13 @@ use tokio::time::Instant;
 pub(crate) use body::{Body as ReceivedBody, BodyMemory, read as read_body};
 pub(crate) use caller::{Admitted, Caller};
 pub(crate) use forwarded_headers::{ForwardedByNode, ForwardedHeaders};
-pub(crate) use json::parse as parse_json;
+pub(crate) use json::{merge as merge_json, parse as parse_json};
 pub(crate) use key::{RequestKey, StoredKey};
 pub(crate) use page::Page;
 pub(crate) use path_param::PathParam;
 pub(crate) use query::{NAME_GRAMMAR, Query};
 pub use released_clients::ClientList;
+pub(crate) use stored::Stored;
 pub(crate) use suggest::suggest;
 
 use self::body::{Body, Reservation};
@@ -144,6 +146,10 @@ impl ApiRequest {
             return Err(ApiError::invalid(names::IDEMPOTENCY_KEY, detail));
         }
         Ok(())
+    }
+
+    pub(crate) fn stored(&self) -> Result<Option<Stored>, ApiError> {
+        Stored::parse(&self.query, self.key.get().filter(|it| !it.by_node).map(|it| it.key))
     }
 
     /// Parses the body, which is required.

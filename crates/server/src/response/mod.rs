@@ -29,6 +29,7 @@ pub(crate) const BODY_BYTES_USUAL: usize = 1 << 10;
 
 /// Log index of the state that the response reflects.
 pub(crate) const INDEX: HeaderName = HeaderName::from_static(headers::FERRY_INDEX);
+pub(crate) const FORMAT_LEVEL: HeaderName = HeaderName::from_static(headers::FERRY_FORMAT_LEVEL);
 /// Id of the node that served the request.
 pub(crate) const NODE: HeaderName = HeaderName::from_static(headers::FERRY_NODE);
 /// Present if an earlier request with the same idempotency key got the same response.

@@ -4,6 +4,7 @@
 //! machine makes all decisions.
 
 mod api_keys;
+mod applications;
 mod cluster;
 mod events;
 mod leases;
@@ -86,6 +87,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::GET_SCHEDULE, schedules::get)
         .on(routes::PUT_SCHEDULE, schedules::put)
         .on(routes::DELETE_SCHEDULE, schedules::delete)
+        .on(routes::PUT_APPLICATION, applications::put)
         .on(routes::LIST_LIMITS, limits::list)
         .on(routes::GET_LIMIT, limits::get)
         .on(routes::PUT_LIMIT, limits::put)

@@ -102,7 +102,7 @@ fn delay_change(request: &ApiRequest) -> Result<Option<DelayChange>, ApiError> {
     }
 }
 
-fn put_command(
+pub(super) fn put_command(
     services: &Services,
     queue: &QueueName,
     settings: &QueueSettings,

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use ferry_api::{ScheduleDocument, ScheduleList, ScheduleSettings};
-use ferry_core::command::{DeleteSchedule, PutSchedule};
+use ferry_core::command::{self, DeleteSchedule, PutSchedule};
 use ferry_core::rejection::{Rejection, ScheduleNotFound};
 use ferry_core::reply::SchedulePut;
 use ferry_core::row::Run;
@@ -107,15 +107,12 @@ impl Selected {
     }
 }
 
-/// Builds the command, including the first firing after the current time.
 fn put_schedule(
     services: &Services,
     request: &ApiRequest,
     schedule: &ScheduleName,
 ) -> Result<PutSchedule, ApiError> {
-    let settings: ScheduleSettings = request.json()?;
-    let create_queue = services.config.auto_create_queues;
-    let mut settings = translate::schedule_settings(settings.check()?, create_queue);
+    let mut settings = checked(services, request.json()?)?;
     let stored = access::view(services, request, |_, machine, grants| {
         let settings = machine.schedule(schedule.as_str()).map(|view| view.settings);
         Ok(settings.filter(|settings| grants.knows(&settings.queue)))
@@ -133,11 +130,28 @@ fn put_schedule(
             new.ends = old.ends;
         }
     }
+    put_command(services, schedule, settings, stored.as_ref())
+}
+
+pub(super) fn checked(
+    services: &Services,
+    settings: ScheduleSettings,
+) -> Result<command::ScheduleSettings, ApiError> {
+    Ok(translate::schedule_settings(settings.check()?, services.config.auto_create_queues))
+}
+
+/// Builds the command, including the first firing after the current time.
+pub(super) fn put_command(
+    services: &Services,
+    schedule: &ScheduleName,
+    mut settings: command::ScheduleSettings,
+    stored: Option<&command::ScheduleSettings>,
+) -> Result<PutSchedule, ApiError> {
     let mut next_at = None;
     if let Some(recurrence) = settings.recurrence.take() {
         let (now, offset) = (services.replica.now(), services.replica.time_offset());
-        let stored = stored.and_then(|stored| stored.recurrence);
-        let (first, recurrence) = Occurrences::first(recurrence, stored.as_ref(), now, offset)?;
+        let stored = stored.and_then(|stored| stored.recurrence.as_ref());
+        let (first, recurrence) = Occurrences::first(recurrence, stored, now, offset)?;
         (next_at, settings.recurrence) = (Some(first), Some(recurrence));
     }
     let next_at_ms = next_at.map(Timestamp::as_millis);
@@ -145,7 +159,7 @@ fn put_schedule(
 }
 
 /// Returns the schedule in its state after the command.
-fn view_after_put(put: PutSchedule, reply: &SchedulePut) -> ScheduleView {
+pub(super) fn view_after_put(put: PutSchedule, reply: &SchedulePut) -> ScheduleView {
     ScheduleView {
         name: ScheduleName::from_stored(put.schedule),
         settings: put.settings,

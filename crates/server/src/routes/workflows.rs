@@ -34,7 +34,10 @@ pub(super) async fn submit(services: Services, request: ApiRequest) -> Result<Re
         let refs: Vec<TaskRef> = checked.iter().map(|task| task.task_ref.clone()).collect();
         let traceparent = traceparent(&request);
         let task = |task| workflow_task(task, traceparent.clone(), services.replica.time_offset());
-        let tasks = checked.into_iter().map(task).collect();
+        let mut tasks: Vec<_> = checked.into_iter().map(task).collect();
+        if let Some(stored) = request.stored()? {
+            tasks.iter_mut().for_each(|it| stored.mark(&mut it.task, false));
+        }
         let create_queues = services.config.auto_create_queues;
         Ok((SubmitWorkflow { tasks, create_queues, options }, refs))
     };

@@ -17,7 +17,7 @@ use crate::observability::metrics::WriteStatuses;
 use crate::operations::{
     Applied, CombinedProposals, LeaderRouter, RequestKind, check_load, with_errors,
 };
-use crate::request::{ApiRequest, negotiation};
+use crate::request::{ApiRequest, Query, Stored, negotiation};
 use crate::response::{self, ApiError, Exit};
 use crate::shares::Share;
 use crate::state::Services;
@@ -37,7 +37,7 @@ pub(super) async fn post(services: Services, request: ApiRequest) -> Result<Resp
     loop {
         router.route().await?;
         let writes = request.json_with_bodies::<WritesRequest>()?.check()?;
-        if writes.iter().all(|write| write.path.ends_with("/tasks")) {
+        if writes.iter().all(|write| split(write).0.ends_with("/tasks")) {
             check_load(&services, router.remaining()).map_err(|error| router.final_error(error))?;
         }
         let results = execute(&services, &request, writes).await;
@@ -104,6 +104,11 @@ async fn execute(services: &Services, request: &ApiRequest, writes: Vec<Combined
     results
 }
 
+/// Returns the path and the query.
+fn split(write: &CombinedWrite) -> (&str, &str) {
+    write.path.split_once('?').unwrap_or((&write.path, ""))
+}
+
 fn body(write: &CombinedWrite) -> &[u8] {
     write.body.as_ref().map_or(&[], |body| body.get().as_bytes())
 }
@@ -113,16 +118,20 @@ async fn prepare(
     proposals: &mut CombinedProposals<'_>,
     combined: &CombinedWrite,
 ) -> Result<(Pending, Option<(Applied, Reply)>), ApiError> {
-    let (write, route) = Write::find(&combined.path).unwrap_or_else(|| {
+    let (path, query) = split(combined);
+    let (write, route) = Write::find(path).unwrap_or_else(|| {
         let paths = routes::COMBINABLE.map(|route| route.path).join(", ");
         Err(ApiError::invalid("path", format!("must be one of {paths}")))
     })?;
     let key = combined.idempotency_key.parse::<IdempotencyKey>();
     let key = key.map_err(|invalid| ApiError::invalid_name("idempotency_key", &invalid))?;
     let traceparent = combined.traceparent.as_deref().and_then(checked_traceparent);
-    let (command, pending) = write.build(services, body(combined), traceparent)?;
-    let stored = proposals.prepare(command, route.access, &key, &combined.path, body(combined));
-    Ok((pending, stored.await?))
+    let query = Query::parse(query)?;
+    query.allow(if route == routes::ENQUEUE { &Stored::PARAMETERS } else { &[] })?;
+    let (stored, body) = (Stored::parse(&query, Some(&key))?, body(combined));
+    let (command, pending) = write.build(services, body, traceparent, stored.as_ref())?;
+    let reply = proposals.prepare(command, route.access, &key, path, body, stored.as_ref());
+    Ok((pending, reply.await?))
 }
 
 /// Returns false if the write has to be repeated, because there is no leader or its outcome is

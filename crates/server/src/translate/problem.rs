@@ -81,6 +81,10 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
                 with(Code::PreconditionFailed, "store smaller values, or start over earlier");
             Problem { task: Some(TaskId::new(full.task)), ..problem }
         }
+        Rejection::OutOfOrder(_) => Problem {
+            field: Some("after".into()),
+            ..with(Code::PreconditionFailed, "send that first")
+        },
         Rejection::TaskBusy(busy) => {
             let problem = with(Code::QueueFull, "try again");
             Problem { task: Some(TaskId::new(busy.task)), retry_after_ms: Some(1_000), ..problem }

@@ -1,5 +1,7 @@
 //! Queues and named limits.
 
+use std::collections::BTreeMap;
+
 use ferry_api as api;
 use ferry_core::command::{self, BestFit, LeastLoaded};
 use ferry_core::rejection;
@@ -34,7 +36,47 @@ pub(crate) fn queue_settings(
         dead_letter_queue: settings.dead_letter_queue.as_ref().map(|queue| queue.as_str().into()),
         annotations: settings.annotations.clone(),
         declared: settings.declared.clone(),
+        // Below their level, there are none to remove.
+        types: (settings.types.as_ref())
+            .filter(|types| !types.is_empty() || level >= Feature::TaskTypes.level())
+            .map(task_types)
+            .transpose()?,
     })
+}
+
+fn task_types(
+    types: &BTreeMap<String, api::TaskDefaults>,
+) -> Result<Box<command::TaskTypes>, api::InvalidField> {
+    let mut by_name = BTreeMap::new();
+    for (name, it) in types {
+        let api::TaskDefaults {
+            max_attempts,
+            max_lost_leases,
+            lease_ms,
+            time_limit_ms,
+            ttl_ms,
+            ..
+        } = *it;
+        let retry = it.retry.as_ref().map(|retry| retry.check().map(retry_policy)).transpose()?;
+        let defaults = command::TaskDefaults {
+            max_attempts,
+            lease_ms,
+            ttl_ms,
+            retry,
+            max_lost_leases,
+            time_limit_ms,
+        };
+        by_name.insert(name.clone(), defaults);
+    }
+    Ok(Box::new(command::TaskTypes { by_name }))
+}
+
+fn defaults_document(stored: command::TaskDefaults) -> api::TaskDefaults {
+    let mut it = api::TaskDefaults::default();
+    (it.max_attempts, it.max_lost_leases) = (stored.max_attempts, stored.max_lost_leases);
+    (it.lease_ms, it.time_limit_ms) = (stored.lease_ms, stored.time_limit_ms);
+    (it.ttl_ms, it.retry) = (stored.ttl_ms, stored.retry.map(retry_document));
+    it
 }
 
 /// Returns the settings of a queue as in the API.
@@ -61,6 +103,9 @@ pub(crate) fn settings_document(settings: command::QueueSettings) -> api::QueueS
         annotations: settings.annotations,
         // The Rust client of 0.0.2 rejects unknown settings.
         declared: None,
+        types: settings.types.map(|types| {
+            types.by_name.into_iter().map(|(name, it)| (name, defaults_document(it))).collect()
+        }),
     }
 }
 

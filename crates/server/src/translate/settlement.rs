@@ -76,6 +76,8 @@ pub(crate) fn nack(nack: api::NackRequest) -> command::Nack {
         delay_ms: nack.delay_ms,
         dead: nack.dead,
         decline_ms: nack.decline_ms,
+        lost: nack.lost,
+        min_delay_ms: nack.min_delay_ms.unwrap_or(0),
     }
 }
 

@@ -54,6 +54,7 @@ pub(crate) fn new_task(
         has_moved: false,
     };
     command::NewTask {
+        age_ms: None,
         payload,
         payload_is_bytes,
         priority: priority.get().into(),
@@ -148,7 +149,14 @@ fn unique(unique: Unique, ends: Option<api::UniqueEnd>) -> command::Unique {
         Some(api::UniqueEnd::Start) => UniqueEnd::Start,
         Some(_) => UniqueEnd::Death,
     };
-    command::Unique { key: unique.key, until_ms, on_conflict, max_delay_ms, ends: ends.into() }
+    command::Unique {
+        key: unique.key,
+        until_ms,
+        on_conflict,
+        max_delay_ms,
+        ends: ends.into(),
+        age_ms: 0,
+    }
 }
 
 fn unique_end(unique: &command::Unique) -> Option<api::UniqueEnd> {

@@ -15,6 +15,7 @@ pub(crate) fn worker_settings(
         resources: settings.resources,
         labels: settings.labels,
         session_ms: settings.session_ms,
+        process: settings.process.unwrap_or_default(),
     })
 }
 

@@ -73,9 +73,9 @@ pub(super) fn plan_assignments(
                 return ScanStep::Assigned;
             }
             let task = task(queue, &policy, &ready);
-            let position = match ready.declined_token {
+            let position = match ready.lot {
                 // The policy would choose the worker that has declined it again.
-                Some(token) => round.assign_by_lot(&task, token),
+                Some(lot) => round.assign_by_lot(&task, lot),
                 None => round.assign(&task),
             };
             let Some(position) = position else { return ScanStep::NoWorker };

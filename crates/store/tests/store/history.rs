@@ -89,6 +89,7 @@ impl History {
             fingerprint: Bytes::from(vec![index as u8; 16]),
             retention_ms: 60_000,
             forwarded: index.is_multiple_of(2),
+            after: Vec::new(),
         };
         let mut proposals = vec![(enqueue(index), Some(key))];
         if index.is_multiple_of(3) {

@@ -103,6 +103,22 @@ impl Example<'_> {
                 let nack = json!({"error": "unknown", "decline_ms": HOUR_MS, "delay_ms": HOUR_MS});
                 self.attempt("nack", nack).await;
             }
+            "TaskTypes" => self.put("queues/*", json!({"types": {"t": {"max_attempts": 1}}})).await,
+            "Processes" => {
+                self.put("workers/*", json!({"process": "p", "session_ms": 600_000})).await
+            }
+            "NackOptions" => {
+                _ = self.attempt("nack", json!({"lost": true, "min_delay_ms": HOUR_MS})).await
+            }
+            "StoredRequests" => {
+                let body = json!({"payload": 1, "unique": {"key": "k", "until": HOUR_MS}});
+                let path = format!("/v1/queues/{name}/tasks?age_ms=5");
+                self.post(
+                    "writes",
+                    json!({"writes": [{"path": path, "idempotency_key": name, "body": body}]}),
+                )
+                .await;
+            }
             "Declarations" => self.put("queues/*", json!({"declared": "{}"})).await,
             "FailureTasks" => {
                 client.enqueue(name, json!({"payload": 1, "on_failure": true})).await;

@@ -50,7 +50,7 @@ const SERVER: Layers = Layers {
         &["parents"],
         &["response", "waiters"],
         &["request"],
-        &["config", "forwarder", "key_catch_up", "retried", "translate"],
+        &["config", "forwarder", "key_catch_up", "retried", "rollbacks", "translate"],
         &["credentials", "hosts", "observability", "workers"],
         &["offline", "schedules"],
         &["state"],

@@ -103,7 +103,7 @@ fn path_parameters(path: &str) -> impl Iterator<Item = &str> {
 
 fn path_parameter(name: &str, schemas: &mut Schemas) -> Value {
     let schema = match name {
-        "queue" => schemas.request::<QueueName>(),
+        "queue" | "application" => schemas.request::<QueueName>(),
         "task" => schemas.request::<TaskId>(),
         "lease" => schemas.request::<LeaseId>(),
         "limit" => schemas.request::<LimitName>(),

@@ -119,9 +119,11 @@ impl Kind {
 
     fn response_headers(self) -> &'static [&'static str] {
         match self {
-            Self::Read => &["Ferry-Index", "Ferry-Node", "Ferry-Stale-Ms"],
-            Self::Write => &["Ferry-Index", "Ferry-Node", "Ferry-Replayed"],
-            Self::Local | Self::Repeatable | Self::Stream => &["Ferry-Index", "Ferry-Node"],
+            Self::Read => &["Ferry-Format-Level", "Ferry-Index", "Ferry-Node", "Ferry-Stale-Ms"],
+            Self::Write => &["Ferry-Format-Level", "Ferry-Index", "Ferry-Node", "Ferry-Replayed"],
+            Self::Local | Self::Repeatable | Self::Stream => {
+                &["Ferry-Format-Level", "Ferry-Index", "Ferry-Node"]
+            }
         }
     }
 }
@@ -137,6 +139,7 @@ pub(super) fn all() -> Vec<Operation> {
         ("queues", queues::queues()),
         ("limits", queues::limits()),
         ("schedules", queues::schedules()),
+        ("applications", queues::applications()),
         ("workers", cluster::workers()),
         ("cluster", cluster::cluster()),
         ("api-keys", access::api_keys()),

@@ -1,6 +1,6 @@
 //! Operations on queues, limits and schedules.
 
-use super::{Operation, local, read, write};
+use super::{Kind, Operation, local, read, write};
 use crate::openapi::parameters::{
     ChangeQueueQuery, DeleteQuery, DetailsQuery, GetQueueQuery, PurgeQuery, PutQueueQuery,
 };
@@ -144,5 +144,20 @@ pub(super) fn schedules() -> Vec<Operation> {
         write(DELETE_SCHEDULE, "deleteSchedule", "Delete a schedule. Its tasks are kept.")
             .returns_nothing()
             .fails(&missing),
+    ]
+}
+
+pub(super) fn applications() -> Vec<Operation> {
+    let example = r#"{"queues": {"shop": {"max_concurrency": 8, "types": {"charge": {"max_attempts": 1}}}},
+        "schedules": {"shop.nightly": {"cron": "0 3 * * *", "queue": "shop", "task": {"type": "report", "payload": null}}}}"#;
+    let text = "Declare the queues and schedules of an application. It has the name of its default \
+                queue. A value is applied if it differs from the one that was last declared, so an \
+                operator's changes stay. Changes need `manage` for their queues, and findings any \
+                permission. Repeating a request is safe, and completes an interrupted one.";
+    vec![
+        Operation::new(Kind::Repeatable, PUT_APPLICATION, "putApplication", text)
+            .body::<Declaration, Declaration>(example)
+            .returns::<Declared>(200)
+            .fails(&[Code::QuotaExceeded, Code::PreconditionFailed]),
     ]
 }

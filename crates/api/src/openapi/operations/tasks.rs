@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use super::{Kind, Operation, local, read, write};
 use crate::openapi::parameters::{
     DequeueHeaders, EnqueueHeaders, EnqueueQuery, EventsHeaders, EventsQuery, MinimalHeaders,
-    ResultHeaders, WorkflowFilter,
+    ResultHeaders, StoredQuery, WorkflowFilter,
 };
 use crate::routes::*;
 use crate::*;
@@ -45,6 +45,7 @@ pub(super) fn tasks() -> Vec<Operation> {
              if all tasks existed already (see `unique.on_conflict`).",
         )
         .query::<EnqueueQuery>()
+        .query::<StoredQuery>()
         .headers::<EnqueueHeaders>()
         .headers::<MinimalHeaders>()
         .body::<EnqueueRequest, EnqueueRequest>(
@@ -320,6 +321,7 @@ pub(super) fn workflows() -> Vec<Operation> {
             "Submit a workflow. It consists of tasks that depend on each other. Either all are \
              enqueued or none.",
         )
+        .query::<StoredQuery>()
         .headers::<EnqueueHeaders>()
         .body::<NewWorkflow, NewWorkflow>(example)
         .returns::<SubmittedWorkflow>(201)

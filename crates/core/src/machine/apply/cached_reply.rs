@@ -17,7 +17,7 @@ use crate::command::Idempotency;
 use crate::footprint::counted;
 use crate::machine::Machine;
 use crate::machine::tables::{CachedReply, Namespace};
-use crate::rejection::IdempotencyMismatch;
+use crate::rejection::{IdempotencyMismatch, OutOfOrder};
 use crate::reply::{NumberedKey, NumberedReplies};
 use crate::row::ReplyKind;
 use crate::{Feature, Rejection, Reply};
@@ -126,6 +126,18 @@ impl ApplyContext<'_> {
             }
         }
         Some(Ok(reply))
+    }
+
+    /// Rejects a request that would overtake another one.
+    pub(crate) fn require_predecessors(&mut self, request: &Idempotency) -> Result<(), Rejection> {
+        for key in &request.after {
+            let earlier = Idempotency { key: key.clone(), ..Idempotency::default() };
+            self.work.add(TASK_STEPS);
+            self.machine
+                .find_reply(&earlier, &self.numbered)
+                .ok_or(Rejection::OutOfOrder(OutOfOrder {}))?;
+        }
+        Ok(())
     }
 
     /// Adds a reply to those with the same prefix. Returns false if it needs its own row.

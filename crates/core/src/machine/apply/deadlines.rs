@@ -6,11 +6,9 @@ use ferry_types::limits::DUE_PER_ENTRY_MAX;
 
 use super::context::ApplyContext;
 use super::work::TASK_STEPS;
-use crate::Feature;
-use crate::command::{Nack, OnLoss};
+use crate::command::Nack;
 use crate::event::EventName;
-use crate::machine::task::{Task, TaskState};
-use crate::state::StateName;
+use crate::machine::task::TaskState;
 
 impl ApplyContext<'_> {
     /// Processes expired deadlines in order, then removes tasks of deleted queues, then updates
@@ -69,7 +67,7 @@ impl ApplyContext<'_> {
                     self.change_task(id, EventName::Due, |task| task.set_state(TaskState::Ready));
                 }
             }
-            TaskState::Leased(_) => _ = self.expire_lease(id, "lease expired"),
+            TaskState::Leased(_) => _ = self.lose_lease(id, "lease expired", None),
             TaskState::Cancelled { .. } if task.has_lease() => self.end_cancelled_lease(id),
             TaskState::Succeeded { .. }
             | TaskState::Dead { .. }
@@ -103,40 +101,5 @@ impl ApplyContext<'_> {
         if let Some(worker) = session.and_then(|session| workers.get(session)) {
             self.changes.workers_with_expired_leases.insert(worker.name.clone());
         }
-    }
-
-    /// Ends a lease that expired or whose worker was removed. The task returns to its queue without
-    /// a backoff, because it did not fail (I4). If it loses too many leases, it is dead, because it
-    /// may be the reason why its workers die.
-    pub(crate) fn expire_lease(&mut self, id: TaskId, error: &str) -> StateName {
-        let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        let (settings, is_lost) =
-            (self.settings(task.queue), self.machine.has(Feature::LostLeases));
-        let is_dead =
-            if is_lost { task.is_last_loss(settings) } else { task.is_out_of_attempts(settings) };
-        let OnLoss { yield_after, stay, .. } = task.on_loss().unwrap_or_default();
-        let is_dead = is_dead && !(stay && self.is_dead_letter_queue_closed(task));
-        let yields = yield_after.is_some_and(|attempt| task.attempt >= attempt);
-        let keeps_token = self.machine.has(Feature::PastLeases);
-        let note = |task: &mut Task| {
-            if keeps_token {
-                task.keep_token();
-            }
-            if is_lost { task.lose_lease(error) } else { task.set_error(Some(error)) }
-        };
-        if is_dead {
-            self.mark_dead(id, EventName::LeaseExpired, note);
-            return StateName::Dead;
-        }
-        let place = self.machine.counters.next_task;
-        self.machine.counters.next_task += u64::from(yields);
-        self.change_task(id, EventName::LeaseExpired, |task| {
-            note(task);
-            if yields {
-                task.change_past_leases(|past| past.place = Some(place));
-            }
-            task.set_state(TaskState::Ready);
-        });
-        StateName::Ready
     }
 }

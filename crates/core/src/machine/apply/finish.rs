@@ -21,7 +21,7 @@ impl ApplyContext<'_> {
         &queue.expect("the caller has checked that the queue is not deleted").settings
     }
 
-    pub(crate) fn succeed(&mut self, id: TaskId, token: LeaseToken) {
+    pub(super) fn succeed(&mut self, id: TaskId, token: LeaseToken) {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let started_at = task.last_lease().map(|lease| lease.started_at());
         self.count(task.queue, Count::Acked { started_at });
@@ -209,12 +209,5 @@ impl ApplyContext<'_> {
             task.set_state(TaskState::Dead { finished_at, kept_until });
         });
         kept_until.is_none_or(|kept_until| kept_until > finished_at)
-    }
-
-    /// Ends the lease of a cancelled task. After that, the task counts as finished.
-    pub(crate) fn end_cancelled_lease(&mut self, id: TaskId) {
-        self.change_task(id, EventName::Released, Task::end_cancelled_lease);
-        self.handle_cancellation(id);
-        self.evict_oldest_tasks();
     }
 }

@@ -24,9 +24,10 @@ impl ApplyContext<'_> {
     }
 
     fn assign_one(&mut self, assignment: &Assignment) -> Result<Lease, NotAssigned> {
+        let not_before_ms = Some(self.machine.now().as_millis());
+        let plan_again = NotAssigned { not_before_ms, ..refused(NotAssignedReason::HeldBack) };
         if !self.has_steps_left() {
-            let not_before_ms = Some(self.machine.now().as_millis());
-            return Err(NotAssigned { not_before_ms, ..refused(NotAssignedReason::HeldBack) });
+            return Err(plan_again);
         }
         let Assignment { task, to } = assignment;
         let id = TaskId::new(*task);
@@ -61,6 +62,9 @@ impl ApplyContext<'_> {
         let has_resources =
             requirements.is_none_or(|requirements| worker.has_resources(requirements));
         require(has_resources, NotAssignedReason::NoResources)?;
+        if self.keep_apart(id, Some(&to.worker)) {
+            return Err(plan_again);
+        }
         Ok(self.lease(id, None, Some(&to.worker), false, None))
     }
 }

@@ -57,6 +57,13 @@ impl ApplyContext<'_> {
                         break;
                     }
                 };
+                if self.keep_apart(id, registration) {
+                    if !self.has_steps_left() {
+                        break 'queues;
+                    }
+                    last = None;
+                    continue;
+                }
                 bytes += self.reply_bytes(id);
                 if bytes > DEQUEUE_BYTES_MAX && !leases.is_empty() {
                     break 'queues;

@@ -1,15 +1,18 @@
-use std::collections::{BTreeMap, BTreeSet};
+mod conflicts;
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ferry_types::{LogIndex, QueueName, TaskId, Timestamp};
 
+use self::conflicts::{Conflict, Decision};
 use crate::Feature;
-use crate::command::{ChangeTask, Enqueue, NewTask, OnConflict, QueueSettings, Unique};
+use crate::command::{ChangeTask, Enqueue, NewTask, QueueSettings, TaskDefaults};
 use crate::event::EventName;
 use crate::machine::apply::{ApplyContext, Dependencies, task_event};
 use crate::machine::stats::Count;
 use crate::machine::task::{Size, Task, TaskState};
-use crate::rejection::{AlreadyExists, QueueFull, QueueNotFound, TaskNotFound};
+use crate::rejection::{QueueFull, QueueNotFound, TaskNotFound};
 use crate::reply::{Enqueued, ExistingTask};
 use crate::state::StateName;
 use crate::{Rejection, TaskView};
@@ -35,24 +38,31 @@ impl ApplyContext<'_> {
                 Rejection::TaskNotFound(TaskNotFound { item: item(&tasks, position), ..missing })
             })?;
         }
-        let owners = self.unique_key_owners(queue, &tasks)?;
+        let mut conflicts = self.conflicts(queue, &tasks)?;
         let queue = match queue {
             Some(queue) => queue,
             None => self.create_queue(&name, QueueSettings::standard())?,
         };
-        let only = tasks.first().filter(|_| with_row && owners.len() == 1 && tasks.len() == 1);
+        let only = tasks.first().filter(|_| with_row && conflicts.len() == 1 && tasks.len() == 1);
+        let only = only.filter(|task| task.age_ms.is_none());
         let only_key = only.and_then(|task| Some(task.options.unique.as_ref()?.key.clone()));
-        let (mut tasks, replacements) = self.separate_existing(tasks, &owners);
+        let (mut tasks, replacements) = self.separate_existing(tasks, &conflicts);
         let count = tasks.len() as u64;
         let bytes = self.machine.bytes(tasks.iter().map(Size::of_new).sum());
         self.require_capacity(queue, count, self.added_bytes(bytes, &replacements))?;
         replacements.into_iter().for_each(|change| self.replace_fields(change));
+        for (_, owner, _) in conflicts.extract_if(.., |it| it.2 == Decision::Follow) {
+            self.free_unique_key(owner);
+        }
 
-        let ttl = self.settings(queue).ttl_ms;
+        let settings = self.settings(queue);
+        let ttl = settings.ttl_ms;
+        let of_type = |task: &NewTask| settings.defaults_for(task).filter(|_| !self.is_importing);
+        let defaults = if let [task] = &tasks[..] { of_type(task).copied() } else { None };
         let ttl_ms =
             if matches!(&tasks[..], [task] if task.options.ttl_ms.is_none()) { ttl } else { None };
-        if ttl.is_some() {
-            tasks.iter_mut().for_each(|task| set_default_ttl(task, ttl));
+        if ttl.is_some() || settings.types.is_some() {
+            tasks.iter_mut().for_each(|task| set_defaults(task, of_type(task), ttl));
         }
         let has_dependencies = matches!(&tasks[..], [task] if !task.options.depends_on.is_empty());
         let (now, first_task) = (self.machine.now(), self.machine.counters.next_task);
@@ -88,7 +98,8 @@ impl ApplyContext<'_> {
             index: self.index.get(),
             state: state.into(),
             ttl_ms,
-            existing: self.existing_tasks(queue, owners, only_key.as_deref()),
+            existing: self.existing_tasks(queue, conflicts, only_key.as_deref()),
+            defaults: defaults.map(Box::new),
         })
     }
 
@@ -155,95 +166,6 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Returns the tasks that own a unique key of the batch, with the positions of these keys.
-    ///
-    /// # Errors
-    /// `AlreadyExists` if the enqueue may not use such a task, or two tasks of the batch have the
-    /// same key.
-    fn unique_key_owners(
-        &self,
-        queue: Option<u32>,
-        tasks: &[NewTask],
-    ) -> Result<Vec<(u32, TaskId)>, Rejection> {
-        let (mut owners, mut positions) = (Vec::new(), BTreeMap::new());
-        for (position, task) in tasks.iter().enumerate() {
-            let Some(unique) = &task.options.unique else { continue };
-            let sibling =
-                (tasks.len() > 1).then(|| positions.insert(&unique.key, position)).flatten();
-            let owner = queue.and_then(|queue| self.unique_key_owner(queue, &unique.key));
-            let owner = owner.filter(|_| sibling.is_none());
-            let is_usable = owner.is_some_and(|owner| self.is_usable(owner, queue, unique));
-            if (owner.is_some() && !is_usable) || sibling.is_some() {
-                return Err(Rejection::AlreadyExists(AlreadyExists {
-                    task: owner.map_or(0, TaskId::get),
-                    unique: unique.key.clone(),
-                    item: item(tasks, position),
-                    sibling: sibling.and_then(|first| item(tasks, first)),
-                }));
-            }
-            if let Some(owner) = owner.filter(|_| unique.on_conflict() == OnConflict::Replace) {
-                self.require_own_payload(owner)?;
-            }
-            let position = u32::try_from(position).expect("entries are smaller than 4 GiB");
-            owners.extend(owner.map(|owner| (position, owner)));
-        }
-        Ok(owners)
-    }
-
-    /// Returns true if an enqueue may return or change the existing owner of its unique key.
-    fn is_usable(&self, owner: TaskId, queue: Option<u32>, unique: &Unique) -> bool {
-        let waits_here =
-            |task: &Task| task.is_waiting() && task.is_replaceable() && Some(task.queue) == queue;
-        match unique.on_conflict() {
-            OnConflict::Reject => false,
-            OnConflict::Return => true,
-            OnConflict::Replace => self.machine.tasks.get(owner).is_some_and(waits_here),
-        }
-    }
-
-    /// Separates the new tasks of a batch from the changes of existing ones.
-    fn separate_existing(
-        &self,
-        tasks: Vec<NewTask>,
-        owners: &[(u32, TaskId)],
-    ) -> (Vec<NewTask>, Vec<ChangeTask>) {
-        if owners.is_empty() {
-            return (tasks, Vec::new());
-        }
-        let (mut new, mut replacements, mut owners) = (Vec::new(), Vec::new(), owners.iter());
-        let mut next = owners.next();
-        for (position, task) in (0..).zip(tasks) {
-            match next.filter(|(owned, _)| *owned == position) {
-                Some((_, owner)) => {
-                    replacements.extend(self.replacement(*owner, task));
-                    next = owners.next();
-                }
-                None => new.push(task),
-            }
-        }
-        (new, replacements)
-    }
-
-    /// Returns the change that an enqueue makes to the owner of its unique key, if any.
-    fn replacement(&self, owner: TaskId, new: NewTask) -> Option<ChangeTask> {
-        let unique = new.options.unique?;
-        if unique.on_conflict() != OnConflict::Replace {
-            return None;
-        }
-        let enqueued_at = self.machine.tasks.get(owner)?.enqueued_at.as_millis();
-        let latest = unique.max_delay_ms.map_or(u64::MAX, |max| enqueued_at.saturating_add(max));
-        let now = self.machine.now().as_millis();
-        let due = new.run_at_ms.unwrap_or_else(|| now.saturating_add(new.delay_ms));
-        Some(ChangeTask {
-            task: owner.get(),
-            payload: Some(new.payload),
-            payload_is_bytes: new.payload_is_bytes,
-            priority: Some(new.priority),
-            run_at_ms: Some(due.min(latest)),
-            delay_ms: None,
-        })
-    }
-
     /// Returns the bytes that a queue gains from `new` bytes and from replaced payloads.
     fn added_bytes(&self, new: u64, replacements: &[ChangeTask]) -> u64 {
         let payload = |change: &ChangeTask| change.payload.as_ref().map_or(0, Bytes::len) as u64;
@@ -259,15 +181,15 @@ impl ApplyContext<'_> {
     fn existing_tasks(
         &self,
         queue: u32,
-        owners: Vec<(u32, TaskId)>,
+        conflicts: Vec<Conflict>,
         only_key: Option<&str>,
     ) -> Vec<ExistingTask> {
-        let existing = |(position, owner): (u32, TaskId)| ExistingTask {
+        let existing = |(position, owner, _): Conflict| ExistingTask {
             position,
             task: owner.get(),
             row: only_key.and_then(|key| self.owner_row(queue, key, owner)).map(Box::new),
         };
-        owners.into_iter().map(existing).collect()
+        conflicts.into_iter().map(existing).collect()
     }
 }
 
@@ -288,7 +210,7 @@ impl Enqueued {
     /// Returns the only task of an enqueue: an existing one, or the one that was created from `new`
     /// in its initial state.
     pub fn task(&self, queue: QueueName, mut new: NewTask) -> TaskView {
-        set_default_ttl(&mut new, self.ttl_ms);
+        set_defaults(&mut new, self.defaults.as_deref(), self.ttl_ms);
         let (now, index) = (Timestamp::from_millis(self.at_ms), LogIndex::new(self.index));
         let task = Task::new(0, new, BTreeSet::new(), now, index);
         let mut row = task.to_row_without_history(TaskId::new(self.first_task));
@@ -299,9 +221,10 @@ impl Enqueued {
     }
 }
 
-/// Applies the queue's time to live to a task that has none.
-pub(crate) fn set_default_ttl(new: &mut NewTask, of_queue: Option<u64>) {
-    new.options.ttl_ms = new.options.ttl_ms.or(of_queue);
+/// Gives a task the options that it lacks: those of its type, then the time to live of its queue.
+pub(crate) fn set_defaults(new: &mut NewTask, of_type: Option<&TaskDefaults>, ttl_ms: Option<u64>) {
+    of_type.into_iter().for_each(|defaults| defaults.fill(&mut new.options));
+    new.options.ttl_ms = new.options.ttl_ms.or(ttl_ms);
 }
 
 /// Returns the position of a task in its batch, or `None` if it is the only one.

@@ -104,7 +104,8 @@ impl ApplyContext<'_> {
             let replayed = cached.is_ok();
             return Outcome { result: cached, replayed };
         }
-        let result = self.run_audited(command, proposal.audit);
+        let result = self.require_predecessors(&idempotency);
+        let result = result.and_then(|()| self.run_audited(command, proposal.audit));
         if let Ok(reply) = &result {
             self.cache_reply(idempotency, reply);
         }

@@ -32,6 +32,8 @@ impl ApplyContext<'_> {
         self.require_annotation(&name, command.if_annotation.as_deref())?;
         let stored = || self.machine.queue_settings(&name)?.declared.clone();
         settings.declared = settings.declared.or_else(stored);
+        let stored = || self.machine.queue_settings(&name)?.types.clone();
+        settings.types = settings.types.or_else(stored).filter(|types| !types.by_name.is_empty());
         self.require_room_for_annotations(&name, &settings)?;
         let Some(number) = self.machine.queues.number(&name) else {
             let number = self.create_queue(&name, settings)?;
@@ -96,7 +98,8 @@ impl ApplyContext<'_> {
         let mut all = 0;
         for (_, queue) in self.machine.queues.active() {
             all += counted(queue.settings.footprint());
-            self.work.add(1 + queue.settings.annotations.len() as u64 / 8);
+            let types = queue.settings.types.as_ref().map_or(0, |types| types.by_name.len());
+            self.work.add(1 + (queue.settings.annotations.len() + types) as u64 / 8);
         }
         self.require_room("annotations", all, old, new)
     }

@@ -1,7 +1,6 @@
 mod decline;
 mod late;
 mod start_over;
-mod wait;
 
 use std::time::Duration;
 
@@ -12,14 +11,16 @@ use super::task::wrong_state;
 use crate::command::{Ack, Action, Extend, Nack, Release, Report, Settle, Settlement};
 use crate::event::EventName;
 use crate::machine::Machine;
-use crate::machine::apply::{ApplyContext, require_room_for};
+use crate::machine::apply::{ApplyContext, Particulars, require_room_for};
 use crate::machine::stats::Count;
 use crate::machine::task::{CancelledLease, Task, TaskState, backoff_ms, truncated};
 use crate::rejection::{LeaseLost, LeaseNotFound};
 use crate::reply::{Accepted, Refused, SettleOutcome, Settled, SettledItem};
 use crate::row::ReportRow;
 use crate::state::StateName;
-use crate::{Feature, Rejection};
+use crate::{Feature, LeaseEnd, Rejection};
+
+const GIVEN_UP: &str = "lease given up";
 
 impl ApplyContext<'_> {
     /// Settles leases in order and independently of each other.
@@ -143,7 +144,8 @@ impl ApplyContext<'_> {
                 (attempt, self.late_token(lease))
             }
         };
-        self.succeed(id, token);
+        let particulars = Particulars { token: Some(token), ..Particulars::default() };
+        self.end_lease(id, LeaseEnd::Succeeded, particulars, |_| {});
         if !ack.result.is_empty() {
             self.changes.results.push((id, ack.result));
         }
@@ -167,7 +169,13 @@ impl ApplyContext<'_> {
         if let Some(state) = self.decline(lease.task, &nack) {
             return Ok(accepted(lease.task, state, attempt - 1));
         }
-        let state = self.fail(lease.task, EventName::Nacked, &nack);
+        let state = if nack.lost && !nack.dead {
+            self.note_failure(lease.task, nack.short_error());
+            let error = nack.short_error().unwrap_or(GIVEN_UP);
+            self.lose_lease(lease.task, error, Some(nack.delay_or(|| 0)))
+        } else {
+            self.fail(lease.task, EventName::Nacked, &nack)
+        };
         Ok(accepted(lease.task, state, attempt))
     }
 
@@ -175,41 +183,24 @@ impl ApplyContext<'_> {
     /// the last attempt or `nack.dead` is set, the task is dead. Returns the new state.
     pub(crate) fn fail(&mut self, id: TaskId, event: EventName, nack: &Nack) -> StateName {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        let settings = self.settings(task.queue);
-        let is_dead = nack.dead || task.is_out_of_attempts(settings);
-        let backoff_ms = || backoff_ms(&task.retry(settings), id, task.failures_without_progress());
-        let delay = Duration::from_millis(nack.delay_ms.unwrap_or_else(backoff_ms));
-
-        let (queue, started_at) = (task.queue, task.last_lease().map(|lease| lease.started_at()));
-        let due = self.machine.now() + delay;
-        let error = nack.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
-        self.count(queue, Count::Nacked { started_at });
-        self.note_failure(id, error);
-        let sets_error = error.is_some() || self.machine.has(Feature::ErrorHistory);
-        let keeps_token = self.machine.has(Feature::PastLeases);
-        let note = |task: &mut Task| {
-            if keeps_token {
-                task.keep_token();
-            }
+        let retry = task.retry(self.settings(task.queue));
+        let particulars = Particulars {
+            delay_ms: Some(
+                nack.delay_or(|| backoff_ms(&retry, id, task.failures_without_progress())),
+            ),
+            error: nack.short_error(),
+            event: Some(event),
+            is_fatal: nack.dead,
+            token: None,
+        };
+        let started_at = task.last_lease().map(|lease| lease.started_at());
+        self.count(task.queue, Count::Nacked { started_at });
+        self.note_failure(id, particulars.error);
+        self.end_lease(id, LeaseEnd::Failed, particulars, |task| {
             if nack.decline_ms.is_none() {
                 task.forget_declines();
             }
-            if sets_error {
-                task.set_error(error);
-            }
-        };
-        if is_dead {
-            self.mark_dead(id, event, note);
-            return StateName::Dead;
-        }
-        let state = if delay.is_zero() { TaskState::Ready } else { TaskState::Retrying };
-        let name = state.name();
-        self.change_task(id, event, |task| {
-            note(task);
-            task.set_due(due);
-            task.set_state(state);
-        });
-        name
+        })
     }
 
     /// Returns the time at which the current attempt of a task must end.
@@ -251,35 +242,46 @@ impl ApplyContext<'_> {
         release: Release,
     ) -> Result<Accepted, Rejection> {
         let attempt = self.machine.leased_task(lease)?.attempt;
+        let (id, Release { delay_ms, room, .. }) = (lease.task, release);
         if release.lost {
-            let state = self.expire_lease(lease.task, "lease given up");
-            return Ok(accepted(lease.task, state, attempt));
+            return Ok(accepted(id, self.lose_lease(id, GIVEN_UP, None), attempt));
         }
-        if let Some(wake) = release.wake {
-            return Ok(self.begin_wait(lease.task, release, wake));
-        }
-        if release.room.is_some() {
-            return Ok(self.back_off_for_room(lease.task, release));
-        }
-        let attempt = attempt.saturating_sub(1);
-        let now = self.machine.now();
-        let delay = Duration::from_millis(release.delay_ms);
-        let keeps_token = self.machine.has(Feature::PastLeases);
-        self.change_task(lease.task, EventName::Released, |task| {
-            if keeps_token {
-                task.keep_token();
-            }
-            task.attempt = attempt;
-            match delay.is_zero() {
-                true => task.set_state(TaskState::Ready),
-                false => {
-                    task.forget_declines();
-                    task.reschedule(TaskState::Scheduled, now + delay);
+        let delayed = Particulars::delayed(delay_ms);
+        let state = if let Some(wake) = release.wake {
+            let now = self.machine.now();
+            // A record that the worker has not seen wakes the task too (I14).
+            self.end_lease(id, LeaseEnd::Waiting, delayed, |task| {
+                task.forget_losses();
+                if !task.lacks_stored_death() {
+                    task.forget_passes();
                 }
-            }
-        });
-        let state = if delay.is_zero() { StateName::Ready } else { StateName::Scheduled };
-        Ok(accepted(lease.task, state, attempt))
+                task.set_wake(Some(wake));
+                task.durable_mut().room = room;
+                if delay_ms == 0 || task.is_woken() {
+                    task.reschedule(TaskState::Ready, now);
+                }
+            })
+        } else if room.is_some() {
+            self.end_lease(id, LeaseEnd::NoRoom, delayed, |task| {
+                task.set_state(TaskState::Retrying);
+                task.durable_mut().room = room;
+            })
+        } else if delay_ms > 0 {
+            self.end_lease(id, LeaseEnd::Snoozed, delayed, |_| {})
+        } else {
+            self.end_lease(id, LeaseEnd::Returned, Particulars::default(), |_| {})
+        };
+        Ok(accepted(id, state, self.find_task(id)?.attempt))
+    }
+}
+
+impl Nack {
+    fn short_error(&self) -> Option<&str> {
+        self.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX))
+    }
+
+    fn delay_or(&self, backoff_ms: impl FnOnce() -> u64) -> u64 {
+        self.delay_ms.unwrap_or_else(backoff_ms).max(self.min_delay_ms)
     }
 }
 

@@ -131,7 +131,7 @@ impl ApplyContext<'_> {
             let Some(task) = self.machine.known_task(*id) else { continue };
             match task.state() {
                 TaskState::Leased(_) if self.is_bystander(task, culprit) => self.spare(*id),
-                TaskState::Leased(_) => _ = self.expire_lease(*id, error),
+                TaskState::Leased(_) => _ = self.lose_lease(*id, error, None),
                 TaskState::Cancelled { .. } => self.end_cancelled_lease(*id),
                 TaskState::Scheduled
                 | TaskState::Blocked

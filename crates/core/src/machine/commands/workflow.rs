@@ -6,7 +6,7 @@ use ferry_types::TaskId;
 use ferry_types::limits::SWEPT_TASKS_PER_ENTRY_MAX;
 
 pub(super) use self::cycle::require_acyclic;
-use super::enqueue::set_default_ttl;
+use super::enqueue::set_defaults;
 use crate::Rejection;
 use crate::command::{CancelWorkflow, QueueSettings, SubmitWorkflow, Sweep, WorkflowTask};
 use crate::event::EventName;
@@ -90,7 +90,8 @@ impl ApplyContext<'_> {
         };
         let Dependencies { mut waits_for, failed } = self.dependencies(&new).map_err(missing)?;
         if let Some(unique) = &new.options.unique
-            && let Some(owner) = self.unique_key_owner(queue, &unique.key)
+            && let Some(owner) =
+                self.unique_key_owner_at(queue, &unique.key, new.requested_at(self.machine.now()))
         {
             let (task, unique) = (owner.get(), unique.key.clone());
             let exists = AlreadyExists { task, unique, ..AlreadyExists::default() };
@@ -109,7 +110,8 @@ impl ApplyContext<'_> {
         }
         waits_for.extend(after.iter().copied().map(TaskId::new));
         new.options.depends_on.extend(after);
-        set_default_ttl(&mut new, self.settings(queue).ttl_ms);
+        let of_type = self.settings(queue).defaults_for(&new).filter(|_| !self.is_importing);
+        set_defaults(&mut new, of_type, self.settings(queue).ttl_ms);
 
         let payload = new.payload.clone();
         self.changes.waits.extend(waits_for.iter().map(|dependency| (id, *dependency)));

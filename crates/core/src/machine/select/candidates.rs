@@ -243,8 +243,9 @@ fn ready_task(id: TaskId, task: &Task) -> ReadyTask<'_> {
         payload_bytes: task.payload_bytes.into(),
         resources: requirements.map(|requirements| &requirements.resources),
         selector: requirements.map(|requirements| &requirements.selector),
-        declined_token: task
-            .past_leases()
-            .and_then(|past| past.declined_token.filter(|token| past.tokens.last() == Some(token))),
+        lot: task.past_leases().and_then(|past| {
+            let token = past.declined_token.filter(|token| past.tokens.last() == Some(token))?;
+            Some(token.wrapping_add(task.due().as_millis()))
+        }),
     }
 }

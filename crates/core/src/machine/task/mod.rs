@@ -20,7 +20,6 @@ mod texts;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_types::{LogIndex, Priority, TaskId, Timestamp};
@@ -42,6 +41,9 @@ pub(crate) use relations::{Retention, WorkflowMembership};
 pub(crate) use requirements::RequirementsPool;
 pub(crate) use size::Size;
 pub(crate) use state::{CancelledLease, DispatchState, Lease, TaskState};
+
+/// Number of lost leases that make a suspect. Part of the format: a change needs a feature.
+const SUSPECT_LOSSES: u32 = 3;
 
 /// A task. Its payload, result and report are only on disk.
 #[derive(Clone, Debug, PartialEq)]
@@ -90,7 +92,7 @@ impl Task {
         now: Timestamp,
         index: LogIndex,
     ) -> Self {
-        let due = new.run_at_ms.map_or(now + millis(new.delay_ms), Timestamp::from_millis);
+        let (requested_at, due) = (new.requested_at(now), new.due(now));
         let state = match (waits_for.is_empty(), due <= now) {
             (false, _) => TaskState::Blocked,
             (true, true) => TaskState::Ready,
@@ -119,7 +121,7 @@ impl Task {
             options: PackedOptions::new(options),
             details: TaskDetails { extras, ..TaskDetails::new(state, due) }.boxed(now),
         };
-        task.set_ttl_end(task.ttl_end_from(due.max(now)));
+        task.set_ttl_end(task.ttl_end_from(due.max(requested_at)));
         task
     }
 
@@ -150,12 +152,21 @@ impl Task {
 
     /// Returns true if the task is dead when it loses its current lease.
     pub(crate) fn is_last_loss(&self, settings: &QueueSettings) -> bool {
-        let own = self.attempt_limits().and_then(|limits| limits.max_lost_leases);
-        let max = own.unwrap_or(settings.max_lost_leases);
-        max != 0 && self.lost_leases().saturating_add(1) >= max
+        self.dies_within(1, settings.max_lost_leases)
     }
 
-    fn lost_leases(&self) -> u32 {
+    /// Returns true if the task may be what crashes its workers.
+    pub(crate) fn is_suspect(&self, max_of_queue: u32) -> bool {
+        self.lost_leases() >= SUSPECT_LOSSES || self.dies_within(2, max_of_queue)
+    }
+
+    fn dies_within(&self, losses: u32, max_of_queue: u32) -> bool {
+        let own = self.attempt_limits().and_then(|limits| limits.max_lost_leases);
+        let max = own.unwrap_or(max_of_queue);
+        max != 0 && self.lost_leases().saturating_add(losses) >= max
+    }
+
+    pub(crate) fn lost_leases(&self) -> u32 {
         self.past().map_or(0, |past| past.lost)
     }
 
@@ -185,6 +196,12 @@ impl Task {
     pub(crate) fn set_due(&mut self, due: Timestamp) {
         self.leave_line();
         self.details_mut().due = ShortTime::new(due);
+    }
+
+    /// Makes the task wait until `due`, with its position and its key.
+    pub(crate) fn back_off(&mut self, due: Timestamp, now: Timestamp) {
+        self.set_due(due);
+        self.set_state(if due > now { TaskState::Retrying } else { TaskState::Ready });
     }
 
     /// Changes the earliest start, and the state accordingly. The time to live starts again at
@@ -258,11 +275,8 @@ impl Task {
     }
 
     /// Counts the current lease as lost.
-    pub(crate) fn lose_lease(&mut self, error: &str) {
-        self.change_past(|past| {
-            past.set_error(Some(error));
-            past.lost = past.lost.saturating_add(1);
-        });
+    pub(crate) fn lose_lease(&mut self) {
+        self.change_past(|past| past.lost = past.lost.saturating_add(1));
     }
 
     pub(crate) fn reset_attempts(&mut self) {
@@ -319,10 +333,6 @@ impl TaskDetails {
 
 pub(crate) fn payload_bytes(payload: &Bytes) -> u32 {
     u32::try_from(payload.len()).expect("payloads are smaller than 4 GiB")
-}
-
-fn millis(millis: u64) -> Duration {
-    Duration::from_millis(millis)
 }
 
 /// Limits a priority to the highest one. The API rejects higher priorities, but an entry in the log

@@ -191,7 +191,13 @@ impl Task {
     /// state.
     pub(crate) fn unique_until(&self) -> Option<Timestamp> {
         let until_ms = self.rules()?.unique.as_ref()?.until_ms?;
-        Some(self.enqueued_at + Duration::from_millis(until_ms))
+        Some(self.unique_since() + Duration::from_millis(until_ms))
+    }
+
+    /// Returns the time of the request that has taken the unique key.
+    pub(crate) fn unique_since(&self) -> Timestamp {
+        let age_ms = self.rules().and_then(|it| it.unique.as_ref()).map_or(0, |it| it.age_ms);
+        Timestamp::from_millis(self.enqueued_at.as_millis().saturating_sub(age_ms))
     }
 }
 

@@ -5,6 +5,7 @@
 //! session.
 
 mod requester;
+mod suspects;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,8 @@ pub(crate) struct Workers {
     sessions: BTreeMap<Box<str>, u64>,
     /// Sessions of workers with free slots.
     available: BTreeSet<u64>,
+    /// The leased tasks that have lost an earlier lease, by process.
+    losses: BTreeSet<(Box<str>, TaskId)>,
     /// Total size of the large registrations.
     bytes: u64,
 }
@@ -82,6 +85,8 @@ impl Workers {
     pub(crate) fn insert(&mut self, session: u64, worker: Worker) -> bool {
         let name_is_new = self.sessions.insert(worker.name.clone(), session).is_none();
         self.bytes += counted(worker.settings.footprint());
+        self.losses
+            .extend(worker.with_losses.iter().filter_map(|id| Some((worker.process()?, *id))));
         let is_new = self.by_session.insert(session, worker).is_none();
         self.change(session, |_| {});
         is_new && name_is_new
@@ -90,6 +95,9 @@ impl Workers {
     pub(crate) fn remove(&mut self, session: u64) -> Option<Worker> {
         let worker = self.by_session.remove(&session)?;
         self.bytes -= counted(worker.settings.footprint());
+        for loss in worker.with_losses.iter().filter_map(|id| Some((worker.process()?, *id))) {
+            self.losses.remove(&loss);
+        }
         self.available.remove(&session);
         self.sessions.remove(&worker.name);
         Some(worker)
@@ -103,6 +111,12 @@ impl Workers {
         let lease = task.lease()?;
         let session = self.session(lease.worker.as_deref()?)?;
         (lease.token.get() > session).then_some(session)
+    }
+
+    /// Returns a task that has lost a lease, and is leased to the process of a worker.
+    fn first_with_loss_beside(&self, worker: &str) -> Option<TaskId> {
+        let first = (self.by_name(worker)?.process()?, TaskId::new(0));
+        self.losses.range(&first..).next().filter(|it| it.0 == first.0).map(|it| it.1)
     }
 
     /// Moves the lease on a task from one session to another. `before` is `None` if the lease is
@@ -119,10 +133,22 @@ impl Workers {
         let requirements = task.requirements();
         let requirements = requirements.map(|requirements| &**requirements);
         if let Some(session) = before {
-            self.change(session, |worker| worker.remove_lease(id, requirements));
+            let mut process = None;
+            self.change(session, |worker| {
+                worker.remove_lease(id, requirements);
+                process = worker.with_losses.remove(&id).then(|| worker.process()).flatten();
+            });
+            process.map(|process| self.losses.remove(&(process, id)));
         }
         if let Some(session) = after {
-            self.change(session, |worker| worker.add_lease(id, requirements));
+            let mut process = None;
+            self.change(session, |worker| {
+                worker.add_lease(id, requirements);
+                if task.lost_leases() > 0 && worker.with_losses.insert(id) {
+                    process = worker.process();
+                }
+            });
+            self.losses.extend(process.map(|process| (process, id)));
         }
     }
 

@@ -17,14 +17,24 @@ pub(crate) struct Worker {
     pub(crate) owner: Box<str>,
     /// Leased tasks, including cancelled ones whose lease has not ended.
     held: BTreeSet<TaskId>,
+    /// Those that have lost an earlier lease.
+    pub(super) with_losses: BTreeSet<TaskId>,
     /// Used amount of each resource. Contains no zeros, so that equal workers compare equal.
     used: BTreeMap<String, u64>,
 }
 
 impl Worker {
     pub(crate) fn new(name: &str, settings: WorkerSettings, owner: String) -> Self {
-        let (held, used) = (BTreeSet::new(), BTreeMap::new());
-        Self { name: name.into(), settings, draining: false, owner: owner.into(), held, used }
+        let (held, with_losses, used) = Default::default();
+        Self {
+            name: name.into(),
+            settings,
+            draining: false,
+            owner: owner.into(),
+            held,
+            with_losses,
+            used,
+        }
     }
 
     /// Returns false for a worker that is only stored because it drains.
@@ -36,6 +46,12 @@ impl Worker {
     /// empty name.
     pub(crate) fn accepts(&self, caller: &str) -> bool {
         caller.is_empty() || *self.owner == *caller
+    }
+
+    /// Returns a name for its process that no other API key can choose.
+    pub(super) fn process(&self) -> Option<Box<str>> {
+        let process = &self.settings.process;
+        (!process.is_empty()).then(|| format!("{} {process}", self.owner).into())
     }
 
     pub(crate) const fn held(&self) -> &BTreeSet<TaskId> {

@@ -30,6 +30,7 @@ impl KnownSettings {
             queue.settings.dead_letter_queue = None;
             queue.settings.annotations.clear();
             queue.settings.key_rate = None;
+            queue.settings.types = None;
         }
         queue
     }
@@ -82,6 +83,8 @@ fn with_hidden(wanted: &QueueSettings, current: &QueueSettings) -> QueueSettings
     if settings.declared.is_none() {
         settings.declared.clone_from(&current.declared);
     }
+    settings.types =
+        settings.types.or_else(|| current.types.clone()).filter(|it| !it.by_name.is_empty());
     if settings.annotations.is_empty() {
         settings.annotations.clone_from(&current.annotations);
     }

@@ -14,7 +14,9 @@ use hyper::StatusCode;
 use serde::Serialize;
 
 use crate::operations::{LeaseHolders, TypedCommand, propose_with};
-use crate::request::{ApiRequest, PathParam, negotiation, parse_body, parse_body_or_default};
+use crate::request::{
+    ApiRequest, PathParam, Stored, negotiation, parse_body, parse_body_or_default,
+};
 use crate::response::{self, ApiError, Exit};
 use crate::routes::tasks::{changed_task, traceparent};
 use crate::state::Services;
@@ -66,9 +68,10 @@ impl Write {
         request: &ApiRequest,
     ) -> Result<Response, Exit> {
         let may_create = request.query.flag("create_queue", true)?;
+        let stored = request.stored()?;
         let build = || {
             let (mut command, pending) =
-                self.build(services, &request.body, traceparent(request))?;
+                self.build(services, &request.body, traceparent(request), stored.as_ref())?;
             if let Command::Enqueue(enqueue) = &mut command {
                 enqueue.create_queue &= may_create;
                 enqueue.if_annotation = request.query.if_annotation()?;
@@ -97,9 +100,10 @@ impl Write {
         services: &Services,
         body: &[u8],
         traceparent: Option<String>,
+        stored: Option<&Stored>,
     ) -> Result<(Command, Pending), ApiError> {
         let (lease, action) = match self {
-            Self::Enqueue(queue) => return enqueue(services, queue, body, traceparent),
+            Self::Enqueue(queue) => return enqueue(services, queue, body, traceparent, stored),
             Self::Settle => return settle(services, body),
             Self::Ack(lease) => {
                 (*lease, Action::Ack(parse_body_or_default::<AckRequest>(body)?.check()?))
@@ -128,9 +132,10 @@ fn enqueue(
     queue: &QueueName,
     body: &[u8],
     traceparent: Option<String>,
+    stored: Option<&Stored>,
 ) -> Result<(Command, Pending), ApiError> {
     let (now, offset) = (services.replica.real_now(), services.replica.time_offset());
-    let (tasks, pending) = match parse_body(body)? {
+    let (mut tasks, mut pending): (Vec<_>, _) = match parse_body(body)? {
         EnqueueRequest::One(task) => {
             let task = Box::new(translate::new_task(task.check(now)?, traceparent, offset));
             (vec![(*task).clone()], Pending::Task { queue: queue.clone(), task })
@@ -140,6 +145,11 @@ fn enqueue(
             (batch.check(now)?.into_iter().map(new_task).collect(), Pending::Batch)
         }
     };
+    if let Some(stored) = stored {
+        let is_single =
+            matches!(std::mem::replace(&mut pending, Pending::Batch), Pending::Task { .. });
+        tasks.iter_mut().for_each(|task| stored.mark(task, is_single));
+    }
     let create_queue = services.config.auto_create_queues;
     Ok((
         Command::Enqueue(Enqueue {

@@ -3,7 +3,7 @@
 //! A key with a time must outlast its task. If that task is removed earlier, the key is
 //! *held*: it is cached with a reply that names the task, and expires like an idempotency key.
 
-use ferry_types::{Priority, TaskId};
+use ferry_types::{Priority, TaskId, Timestamp};
 
 use crate::command::Idempotency;
 use crate::machine::apply::context::ApplyContext;
@@ -17,12 +17,22 @@ use crate::{Feature, Machine, Reply, StateName};
 impl ApplyContext<'_> {
     /// Returns the task that owns a unique key. It may have been removed.
     pub(crate) fn unique_key_owner(&self, queue: u32, key: &str) -> Option<TaskId> {
+        self.unique_key_owner_at(queue, key, self.machine.now())
+    }
+
+    /// Also returns a task whose time has ended after `at`.
+    pub(crate) fn unique_key_owner_at(
+        &self,
+        queue: u32,
+        key: &str,
+        at: Timestamp,
+    ) -> Option<TaskId> {
         let last =
             self.machine.queues.get(queue)?.last_with_unique_key(key, self.machine.tasks.table());
         let owns = |task: &Task| {
             // An import undoes a purge, and the cancellations that the purge has caused.
             let is_undone = self.is_importing && task.state().name() == StateName::Cancelled;
-            !is_undone && task.unique_until().is_none_or(|until| until > self.machine.now())
+            !is_undone && task.unique_until().is_none_or(|until| until > at)
         };
         let present = last.filter(|id| self.machine.tasks.get(*id).is_some_and(owns));
         let held = || self.holder(queue, key).filter(|_| !self.is_importing);
@@ -113,9 +123,17 @@ impl ApplyContext<'_> {
             && task.state().name() == StateName::Cancelled
             && task.unique_until() <= Some(until)
         {
-            self.work.add_task(former, task.footprint());
-            tasks.change(former, queues, Task::give_up_unique_key);
-            self.changes.tasks.push(former);
+            self.free_unique_key(former);
+        }
+    }
+
+    /// Takes the unique key from a task, unless that was removed.
+    pub(crate) fn free_unique_key(&mut self, id: TaskId) {
+        let Machine { tasks, queues, .. } = &mut *self.machine;
+        if let Some(task) = tasks.get(id) {
+            self.work.add_task(id, task.footprint());
+            tasks.change(id, queues, Task::give_up_unique_key);
+            self.changes.tasks.push(id);
         }
     }
 

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use ferry_types::TaskId;
-use ferry_types::limits::{DELAY_MAX, ERROR_BYTES_MAX};
+use ferry_types::limits::DELAY_MAX;
 
+use crate::LeaseEnd;
 use crate::command::Nack;
 use crate::event::EventName;
-use crate::machine::apply::ApplyContext;
+use crate::machine::apply::{ApplyContext, Particulars};
 use crate::machine::queue::TokenBucket;
-use crate::machine::task::{Task, TaskState, truncated};
+use crate::machine::task::Task;
 use crate::state::StateName;
 
 /// Bounds of the backoff, which is half of the time since the first decline.
@@ -28,31 +29,20 @@ impl ApplyContext<'_> {
         if waited_ms >= limit_ms {
             return None;
         }
-        let delay_ms =
-            nack.delay_ms.unwrap_or((waited_ms / 2).clamp(BACKOFF_MIN_MS, BACKOFF_MAX_MS));
-        let state = if delay_ms == 0 { TaskState::Ready } else { TaskState::Retrying };
-        let name = state.name();
-        let error = nack.error.as_deref().map(|error| truncated(error, ERROR_BYTES_MAX));
-        let event = if error.is_some() { EventName::Nacked } else { EventName::Released };
+        let delay_ms = nack.delay_or(|| (waited_ms / 2).clamp(BACKOFF_MIN_MS, BACKOFF_MAX_MS));
+        let error = nack.short_error();
         let is_limited = Duration::from_millis(limit_ms) < DELAY_MAX;
         if error.is_some() {
             self.note_failure(id, error);
         }
-        self.refund_tokens(id);
-        self.change_task(id, event, |task| {
-            task.keep_token();
+        let event = error.and(Some(EventName::Nacked));
+        let particulars = Particulars { error, event, ..Particulars::delayed(delay_ms) };
+        Some(self.end_lease(id, LeaseEnd::Declined, particulars, |task| {
             task.change_past_leases(|past| {
                 past.declined_token = past.tokens.last().copied();
                 past.declined_at_ms = past.declined_at_ms.or(is_limited.then_some(first_ms));
             });
-            task.attempt -= 1;
-            if error.is_some() {
-                task.set_error(error);
-            }
-            task.set_due(now + Duration::from_millis(delay_ms));
-            task.set_state(state);
-        });
-        Some(name)
+        }))
     }
 
     /// Returns true if a task would die with a worker that had no time to decline it. `culprit` is the
@@ -71,8 +61,8 @@ impl ApplyContext<'_> {
         );
     }
 
-    /// Returns the tokens of a lease to its rate limits. Declined tasks could otherwise take them all.
-    fn refund_tokens(&mut self, id: TaskId) {
+    /// Returns the tokens of a lease to its rate limits.
+    pub(crate) fn refund_tokens(&mut self, id: TaskId) {
         self.change_key_tokens(id, TokenBucket::refund);
         let Some(task) = self.machine.tasks.get(id) else { return };
         let is_exempt = self.is_exempt_from_rates(task);

@@ -63,10 +63,7 @@ impl ApplyContext<'_> {
         let reply = Accepted { expires_at_ms, ..accepted(id, state.name(), task.attempt) };
         if delay_ms > 0 || *task.state() != state {
             let event = if delay_ms == 0 { EventName::RunNow } else { EventName::Changed };
-            self.change_task(id, event, |task| {
-                task.set_due(due);
-                task.set_state(state);
-            });
+            self.change_task(id, event, |task| task.back_off(due, now));
         }
         Ok(reply)
     }

@@ -7,11 +7,11 @@ use ferry_types::{LeaseId, LeaseToken, TaskId};
 
 use super::accepted;
 use crate::command::{Nack, StartOver};
-use crate::machine::apply::{ApplyContext, ITEM_STEPS};
-use crate::machine::task::{Task, TaskState, payload_bytes};
+use crate::machine::apply::{ApplyContext, ITEM_STEPS, Particulars};
+use crate::machine::task::{Task, payload_bytes};
 use crate::reply::{Accepted, SettleOutcome, Settled, SettledItem};
 use crate::row::{Durable, Life, RecordSpan};
-use crate::{EventName, Rejection, StateName};
+use crate::{LeaseEnd, Rejection, StateName};
 
 impl ApplyContext<'_> {
     /// Needs no room in the queue, which the task has never left. It goes to the back, or an
@@ -32,11 +32,11 @@ impl ApplyContext<'_> {
         self.require_own_payload(id)?;
 
         let StartOver { payload, signals, .. } = command;
-        let (now, next_token) = (self.machine.now(), self.machine.counters.next_token);
+        let next_token = self.machine.counters.next_token;
         let place = self.machine.counters.next_task;
         self.machine.counters.next_task += 1;
         self.replace_records(id, deleted, signals);
-        self.change_task(id, EventName::Released, |task| {
+        self.end_lease(id, LeaseEnd::StartedOver, Particulars::default(), |task| {
             (task.payload_bytes, task.payload_is_bytes) = (payload_bytes(&payload), false);
             *task.durable_mut() = counts;
             task.reset_attempts();
@@ -51,7 +51,7 @@ impl ApplyContext<'_> {
             if !task.lacks_stored_death() {
                 task.forget_passes();
             }
-            task.reschedule(TaskState::Ready, now);
+            task.set_wake(None);
         });
         self.work.add_payload(payload.len() as u64);
         self.changes.payloads.push((id, payload));

@@ -1,0 +1,115 @@
+//! Applications: the queues and schedules that a program declares.
+
+use std::collections::BTreeMap;
+
+use ferry_types::limits::DELAY_MAX;
+use ferry_types::{QueueName, ScheduleName};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_with::skip_serializing_none;
+
+use crate::problem::invalid_field::millis;
+use crate::{Code, QueueSettings, ScheduleSettings, json};
+
+/// The body of `PUT /v1/applications/{application}`.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Declaration {
+    /// The purpose of the request.
+    #[serde(deserialize_with = "json::or_default")]
+    pub mode: DeclareMode,
+    /// Also overwrites the values that an operator has changed, and does not wait for a rollback.
+    #[serde(deserialize_with = "json::or_default")]
+    pub force: bool,
+    /// Deletes the schedules that only other versions declare.
+    #[serde(deserialize_with = "json::or_default")]
+    pub prune: bool,
+    /// The time without a worker of a newer version after which `start` and `rollback` apply an
+    /// earlier one, in milliseconds.
+    #[schemars(range(min = 0, max = millis(DELAY_MAX)), extend("default" = Declaration::ROLLBACK_AFTER_MS))]
+    pub rollback_after_ms: Option<u64>,
+    /// The settings that the code names, by queue. Dead-letter queues and the queues of schedules
+    /// are created too.
+    #[serde(deserialize_with = "json::or_default")]
+    #[schemars(with = "BTreeMap<String, QueueSettings>")]
+    pub queues: BTreeMap<QueueName, Box<RawValue>>,
+    /// The schedules, by name.
+    #[serde(deserialize_with = "json::or_default")]
+    #[schemars(with = "BTreeMap<String, ScheduleSettings>")]
+    pub schedules: BTreeMap<ScheduleName, Box<RawValue>>,
+}
+
+impl Declaration {
+    /// The default of `rollback_after_ms`.
+    pub const ROLLBACK_AFTER_MS: u64 = 60_000;
+    /// The label in which a worker shows the `version` of its declaration.
+    pub const LABEL: &str = "ferry.declared";
+}
+
+/// The purpose of a declaration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(extend("x-fallback" = DeclareMode::Check))]
+#[non_exhaustive]
+pub enum DeclareMode {
+    /// Makes this version current, even if it is an earlier one. Writes nothing if a permission is
+    /// missing.
+    #[default]
+    Deploy,
+    /// Writes nothing.
+    Check,
+    /// For a worker that starts. Applies what the API key may change, unless the version is an
+    /// earlier one.
+    Start,
+    /// The repetition of `start` after `repeat_ms`. Writes only if the newer workers are gone.
+    Rollback,
+}
+
+/// The result of a declaration.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Declared {
+    /// A digest of the declaration. A worker registers it as its label `ferry.declared`. Left out if
+    /// the application has never declared anything.
+    pub version: Option<String>,
+    /// True if this version is the one that was applied last.
+    pub current: bool,
+    /// The changes that the request has made.
+    pub changed: Vec<DeclaredItem>,
+    /// The values that stay as an operator has set them.
+    pub kept: Vec<DeclaredItem>,
+    /// The queues and schedules that are missing, differ, are paused, or are not declared.
+    pub unapplied: Vec<DeclaredItem>,
+    /// The time after which to send the declaration with the mode `rollback`, in milliseconds. Left
+    /// out if there is no newer version.
+    pub repeat_ms: Option<u64>,
+}
+
+/// A finding about a queue or a schedule.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct DeclaredItem {
+    /// The queue that it concerns.
+    pub queue: Option<QueueName>,
+    /// The schedule that it concerns.
+    pub schedule: Option<ScheduleName>,
+    /// The setting, or its part, such as `rate.burst`.
+    pub field: Option<String>,
+    /// The error that has prevented a change. `schedule_not_found` means that an operator has
+    /// deleted the schedule.
+    pub code: Option<Code>,
+    /// A sentence for a log, without payloads.
+    pub detail: String,
+}
+
+impl DeclaredItem {
+    /// Returns a finding without a subject.
+    pub fn new(detail: String) -> Self {
+        Self { detail, ..Self::default() }
+    }
+}

@@ -1,0 +1,146 @@
+//! Ends a lease, as its [`LeaseEnd`] says.
+
+use std::time::Duration;
+
+use ferry_types::{LeaseToken, TaskId};
+
+use super::context::ApplyContext;
+use crate::command::OnLoss;
+use crate::machine::task::{Task, TaskState};
+use crate::{CountsAs, EventName, Feature, LeaseEnd, NextState, StateName};
+
+/// The particulars of the end of a lease.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Particulars<'a> {
+    /// Without one, the task keeps its earliest start.
+    pub(crate) delay_ms: Option<u64>,
+    pub(crate) error: Option<&'a str>,
+    /// By default, that of a release.
+    pub(crate) event: Option<EventName>,
+    /// True if the task dies even if it has attempts left.
+    pub(crate) is_fatal: bool,
+    /// The token with which it succeeds.
+    pub(crate) token: Option<LeaseToken>,
+}
+
+impl Particulars<'_> {
+    pub(crate) fn delayed(delay_ms: u64) -> Self {
+        Self { delay_ms: Some(delay_ms), ..Self::default() }
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Returns the new state. `note` makes the last changes to a task that is not finished.
+    pub(crate) fn end_lease(
+        &mut self,
+        id: TaskId,
+        reason: LeaseEnd,
+        particulars: Particulars<'_>,
+        note: impl FnOnce(&mut Task),
+    ) -> StateName {
+        let Particulars { delay_ms, error, event, is_fatal, token } = particulars;
+        let (rule, event) = (reason.rule(), event.unwrap_or(EventName::Released));
+        if rule.next == NextState::Finished {
+            return self.finish_lease(id, token);
+        }
+        if rule.refunds_tokens {
+            self.refund_tokens(id);
+        }
+        let keeps_token = self.machine.has(Feature::PastLeases);
+        let counts_as = match rule.counts_as {
+            CountsAs::LostLease if !self.machine.has(Feature::LostLeases) => CountsAs::Failure,
+            other @ (CountsAs::Nothing | CountsAs::Failure | CountsAs::LostLease) => other,
+        };
+        let clears_error = reason == LeaseEnd::Failed && self.machine.has(Feature::ErrorHistory);
+        let count = |task: &mut Task| {
+            if keeps_token {
+                task.keep_token();
+            }
+            if error.is_some() || clears_error {
+                task.set_error(error);
+            }
+            match counts_as {
+                CountsAs::Nothing => task.attempt = task.attempt.saturating_sub(1),
+                CountsAs::Failure => {}
+                CountsAs::LostLease => task.lose_lease(),
+            }
+        };
+        if is_fatal || self.is_last_attempt(id, counts_as) {
+            self.mark_dead(id, event, |task| {
+                count(task);
+                note(task);
+            });
+            return StateName::Dead;
+        }
+        let now = self.machine.now();
+        let due = now + Duration::from_millis(delay_ms.unwrap_or(0));
+        let mut state = StateName::Unknown;
+        self.change_task(id, event, |task| {
+            count(task);
+            match rule.next {
+                NextState::Scheduled => {
+                    task.forget_declines();
+                    task.reschedule(TaskState::Scheduled, due);
+                }
+                NextState::Back => task.reschedule(TaskState::Ready, due),
+                NextState::InPlace if delay_ms.is_some() => task.back_off(due, now),
+                NextState::InPlace | NextState::Finished => task.set_state(TaskState::Ready),
+            }
+            note(task);
+            state = task.state().name();
+        });
+        state
+    }
+
+    fn finish_lease(&mut self, id: TaskId, token: Option<LeaseToken>) -> StateName {
+        if let Some(token) = token {
+            self.succeed(id, token);
+            return StateName::Succeeded;
+        }
+        self.change_task(id, EventName::Released, Task::end_cancelled_lease);
+        self.handle_cancellation(id);
+        self.evict_oldest_tasks();
+        StateName::Cancelled
+    }
+
+    fn is_last_attempt(&self, id: TaskId, counts_as: CountsAs) -> bool {
+        let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
+        match counts_as {
+            CountsAs::Nothing => false,
+            CountsAs::Failure => task.is_out_of_attempts(self.settings(task.queue)),
+            CountsAs::LostLease => {
+                let OnLoss { stay, .. } = task.on_loss().unwrap_or_default();
+                task.is_last_loss(self.settings(task.queue))
+                    && !(stay && self.is_dead_letter_queue_closed(task))
+            }
+        }
+    }
+
+    /// Ends the lease of a cancelled task. After that, the task counts as finished.
+    pub(crate) fn end_cancelled_lease(&mut self, id: TaskId) {
+        self.end_lease(id, LeaseEnd::Cancelled, Particulars::default(), |_| {});
+    }
+
+    /// Ends a lease whose attempt has no known outcome (I4). A task that loses too many leases is
+    /// dead, because it may be the reason why its workers die.
+    pub(crate) fn lose_lease(
+        &mut self,
+        id: TaskId,
+        error: &str,
+        delay_ms: Option<u64>,
+    ) -> StateName {
+        let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
+        let yield_after = task.on_loss().and_then(|rule| rule.yield_after);
+        let yields = yield_after.is_some_and(|attempt| task.attempt >= attempt)
+            && !self.is_last_attempt(id, CountsAs::LostLease);
+        let place = yields.then_some(self.machine.counters.next_task);
+        self.machine.counters.next_task += u64::from(yields);
+        let (error, event) = (Some(error), Some(EventName::LeaseExpired));
+        let particulars = Particulars { delay_ms, error, event, ..Particulars::default() };
+        self.end_lease(id, LeaseEnd::Lost, particulars, |task| {
+            if yields {
+                task.change_past_leases(|past| past.place = place);
+            }
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! Samples of what the cluster decides for its clients: suspects, defaults and stored requests.
+
+use ferry_core::command::{
+    Action, Enqueue, Idempotency, Nack, NewTask, PutQueue, PutWorker, Settle, Settlement,
+    TaskDefaults, TaskTypes, Unique,
+};
+use ferry_core::rejection::OutOfOrder;
+use ferry_core::reply::{Enqueued, Refused};
+use ferry_core::{Command, Entry, Proposal, Rejection};
+
+pub(super) fn check(golden: &mut crate::Golden) {
+    let defaults = TaskDefaults {
+        max_attempts: Some(1),
+        lease_ms: Some(2),
+        ttl_ms: Some(3),
+        retry: Some(super::RETRY),
+        max_lost_leases: Some(4),
+        time_limit_ms: Some(5),
+    };
+    let (mut queue, mut worker) = (Box::<PutQueue>::default(), Box::<PutWorker>::default());
+    queue.settings.types = Some(Box::new(TaskTypes { by_name: [("t".into(), defaults)].into() }));
+    worker.settings.process = "p".into();
+    let mut task = NewTask { age_ms: Some(6), ..NewTask::default() };
+    task.options.unique = Some(Box::new(Unique { age_ms: 7, ..Unique::default() }));
+    let action = Some(Action::Nack(Nack { lost: true, min_delay_ms: 8, ..Nack::default() }));
+    let items = vec![Settlement { action, ..Settlement::default() }];
+    let follows = Idempotency { after: vec!["k".into()], ..Idempotency::default() };
+    for (name, command, idempotency) in [
+        ("command-types", Command::PutQueue(queue), None),
+        ("command-process", Command::PutWorker(worker), None),
+        (
+            "command-stored",
+            Command::Enqueue(Enqueue { tasks: vec![task], ..Enqueue::default() }),
+            Some(follows),
+        ),
+        ("command-nack-options", Command::Settle(Settle { items }), None),
+    ] {
+        let proposals = vec![Proposal { command: Some(command), idempotency, audit: None }];
+        golden.check((name, Entry { proposals, ..super::tick().1 }));
+    }
+    golden.check((
+        "reply-defaults",
+        Enqueued { defaults: Some(Box::new(defaults)), ..Enqueued::default() },
+    ));
+    golden.check((
+        "rejection-out-of-order",
+        Refused { rejection: Some(Rejection::OutOfOrder(OutOfOrder {})) },
+    ));
+}
