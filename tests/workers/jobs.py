@@ -7,7 +7,8 @@
 Hooks, listeners, failure handlers and batches print a report: a line of JSON with a `kind`. The
 queue `QUEUE-side` has the task `side` with `SIDE_SLOTS`, and the task `bulk` with `BATCH_WAIT`.
 With `SIDE_SHARED`, `side` uses the shared slots, and declares the option with that name, if any.
-`DECLARED` has the queue settings and schedules as JSON.
+`DECLARED` has the queue settings and schedules as JSON. With `ONCE`, `obey` has one attempt, and
+`SHARE` stores the options of the tasks in the cluster.
 """
 
 import asyncio
@@ -28,7 +29,7 @@ from ferry_queue import (
     group,
 )
 
-app = App(queue=os.environ["QUEUE"])
+app = App(queue=os.environ["QUEUE"], share_options="SHARE" in os.environ)
 SIDE = f"{app.queue}-side"
 FLAGS = ["name", "grace", "session", "declare", "mode", "health", "prefetch"]
 workers = []
@@ -66,7 +67,7 @@ def echo(value):
     return value
 
 
-@app.task(retry_on=OSError)
+@app.task(retry_on=OSError, max_attempts=1 if "ONCE" in os.environ else None)
 async def obey(order):
     text = order["text"]
     match order["do"]:

@@ -13,6 +13,13 @@ VALUES = [
     [],
     0,
 ]
+FAILURES = [
+    ("fail", 3, "the disk is full"),
+    ("crash", 3, "the disk is full"),
+    ("give up", 1, "the disk is full"),
+    ("return too much", 1, "the limit is"),
+    ("return too deep", 1, "the result"),
+]
 
 
 def test_values_arrive_and_return_unchanged(queue):
@@ -23,14 +30,11 @@ def test_values_arrive_and_return_unchanged(queue):
 
 
 def test_every_failure_ends_its_attempt_once_with_its_reason(queue):
+    check_failures(queue, FAILURES)
+
+
+def check_failures(queue, expected):
     queue.start_worker(slots=1)
-    expected = [
-        ("fail", 3, "the disk is full"),
-        ("crash", 3, "the disk is full"),
-        ("give up", 1, "the disk is full"),
-        ("return too much", 1, "the limit is"),
-        ("return too deep", 1, "the result"),
-    ]
     for action, runs, reason in expected:
         task = queue.until(queue.order(action, "the disk is full", max_attempts=3), "dead")
         assert reason in task["last_error"].splitlines()[0], action

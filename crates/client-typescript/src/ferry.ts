@@ -37,7 +37,7 @@ import { Cluster, type ConnectionOptions } from "./transport/cluster.js";
 import { encode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
 import { type Method, pathOf, type Sender } from "./transport/request.js";
-import { Declaration } from "./worker/declare/declaration.js";
+import { Declaration } from "./worker/declaration.js";
 import { Journal } from "./worker/journal.js";
 import type { DeclareOptions, WorkerOptions } from "./worker/options.js";
 import { Worker } from "./worker/worker.js";
@@ -47,6 +47,11 @@ export interface FerryOptions extends ConnectionOptions {
   queue?: string | undefined;
   /** Options of all tasks. */
   defaults?: Options | undefined;
+  /**
+   * Stores the attempts, retries, lease, time limit and time to live of each task in the cluster, so that they also apply
+   * to the jobs of other programs. `named` then leaves them out of the defaults.
+   */
+  shareOptions?: boolean | undefined;
   /** Makes `undefined` remove an inherited option of a task, as in 0.1.0. By default, it counts as not given. */
   undefinedResets?: boolean | undefined;
 }
@@ -87,11 +92,11 @@ export class Ferry {
   #cluster: Cluster | undefined;
 
   constructor(options: FerryOptions = {}) {
-    checkNames(options, ["queue", "defaults", "servers", "apiKey", "authority", "timeout", "undefinedResets"]);
-    const { queue = "default", defaults = {}, undefinedResets = false, ...connection } = options;
+    checkNames(options, ["queue", "defaults", "servers", "apiKey", "authority", "timeout", "shareOptions", "undefinedResets"]);
+    const { queue = "default", defaults = {}, shareOptions = false, undefinedResets = false, ...connection } = options;
     this.queue = queue;
     this.undefinedResets = undefinedResets;
-    this.declarations = { home: queue, queues: new Map(), schedules: new Map() };
+    this.declarations = { home: queue, queues: new Map(), schedules: new Map(), sharesOptions: shareOptions };
     this.#defaults = merged({}, defaults, undefinedResets);
     this.connection = connection;
   }
@@ -178,7 +183,9 @@ export class Ferry {
 
   /** Returns the task with a name. If another program declares it, nothing is checked. */
   named(name: string): Task<unknown, unknown> {
-    return (this.tasks.get(name) as Task<unknown, unknown>) ?? new Task(this, split({ name })[0], this.#defaults);
+    const { retry, maxLostLeases, lease, timeLimit, ttl, ...others } = this.#defaults;
+    const defaults = this.declarations.sharesOptions ? others : this.#defaults;
+    return (this.tasks.get(name) as Task<unknown, unknown>) ?? new Task(this, split({ name })[0], defaults);
   }
 
   /** Selects jobs, to list or change them. */
@@ -196,15 +203,18 @@ export class Ferry {
     return handlerOf(new Receiver(this, tasks ?? this.#runnable(), options));
   }
 
-  /** Applies the declared queues and schedules now. Call it in each deploy of an application that has no worker. */
+  /** Applies the declared queues and schedules now. Call it in each deploy; workers then need only `consume`. */
   async declare(options: DeclareOptions = {}): Promise<void> {
     checkNames(options, ["declare", "pruneSchedules", "logger"]);
     checkValues(options);
     for (const { step } of this.declarations.schedules.values()) await step.check();
-    const queues = this.#runnable().map((task) => task.queue);
-    const declaration = new Declaration(this.sender, new Journal(options.logger), this.declarations, queues);
-    declaration.prunes = options.pruneSchedules === true;
-    await declaration.deploy(options.declare === "always");
+    const tasks = this.#runnable();
+    const queues = tasks.map((task) => task.queue);
+    await new Declaration(this.sender, new Journal(options.logger), this.declarations, queues, tasks, {
+      mode: "deploy",
+      force: options.declare === "always",
+      prune: options.pruneSchedules === true,
+    }).send();
   }
 
   /** Runs each attempt inside a hook, for example to report errors. The first hook is the outermost. */

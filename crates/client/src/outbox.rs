@@ -5,6 +5,7 @@
 //! few are in flight at once. Only single attempts are combined, so each write keeps its own
 //! idempotency key, time limit and retries.
 
+use std::borrow::Cow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use ferry_api::routes;
 use ferry_types::IdempotencyKey;
 use ferry_types::limits::{ENTRY_BYTES_MAX, WRITES_PER_REQUEST_MAX};
+use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
@@ -203,7 +205,7 @@ struct Writes<'a> {
 
 #[derive(Serialize)]
 struct Write<'a> {
-    path: &'a str,
+    path: Cow<'a, str>,
     idempotency_key: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     traceparent: Option<&'a str>,
@@ -256,7 +258,13 @@ fn write<'a>(prefix: &IdempotencyKey, (position, call): (u32, &'a Call)) -> Writ
     let Retry::WithKey(key) = &call.retry else { unreachable!("combinable writes have a key") };
     let numbered = || format!("{prefix}#{position}").parse().expect("generated keys are short");
     Write {
-        path: &call.path,
+        path: match call.query.is_empty() {
+            true => call.path.as_str().into(),
+            false => {
+                let url = Url::parse_with_params("ferry:", &call.query).expect("this URL is valid");
+                format!("{}?{}", call.path, url.query().unwrap_or_default()).into()
+            }
+        },
         idempotency_key: key.get_or_init(numbered).as_str(),
         traceparent: call.traceparent.as_deref(),
         body: call.body.as_deref(),

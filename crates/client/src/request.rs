@@ -103,6 +103,23 @@ impl<T: Response> Request<T> {
         self
     }
 
+    /// Marks an enqueue or a workflow as one that has waited in an outbox for `age`, and must follow
+    /// the writes with some keys. `unique_for` makes the key of a single task its unique key. Needs
+    /// format level 4.
+    pub fn stored(
+        mut self,
+        age: Duration,
+        after: &[&IdempotencyKey],
+        unique_for: Option<Duration>,
+    ) -> Self {
+        let after: Vec<_> = after.iter().map(|key| key.as_str()).collect();
+        let query = &mut self.call.query;
+        query.push(("age_ms".into(), age.as_millis().to_string()));
+        query.extend((!after.is_empty()).then(|| ("after".into(), after.join(","))));
+        query.extend(unique_for.map(|time| ("unique_for_ms".into(), time.as_millis().to_string())));
+        self
+    }
+
     /// Replaces the body of a write, for example to keep settings that this library does not know.
     pub fn json_body(mut self, body: Box<RawValue>) -> Self {
         (self.call.body, self.echo) = (Some(body), None);

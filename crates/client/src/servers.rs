@@ -10,11 +10,13 @@ pub(crate) struct Server {
     pub(crate) index: usize,
     pub(crate) url: Url,
     pub(crate) outbox: Outbox,
+    /// The format level in the last answer of any server.
+    pub(crate) level: Arc<Mutex<Option<u32>>>,
 }
 
 impl Server {
-    fn new((index, url): (usize, Url)) -> Arc<Self> {
-        Arc::new(Self { index, url, outbox: Outbox::default() })
+    fn new((index, url): (usize, Url), level: &Arc<Mutex<Option<u32>>>) -> Arc<Self> {
+        Arc::new(Self { index, url, outbox: Outbox::default(), level: level.clone() })
     }
 
     pub(crate) fn lost(&self) -> Cause {
@@ -50,7 +52,8 @@ impl Servers {
         if urls.is_empty() {
             return Err(Error::Invalid("no server URL is given".to_owned()));
         }
-        let servers = urls.into_iter().enumerate().map(Server::new).collect();
+        let level = Arc::default();
+        let servers = urls.into_iter().enumerate().map(|it| Server::new(it, &level)).collect();
         Ok(Self { state: Mutex::new(State { servers, preferred: 0, leader: None }) })
     }
 
@@ -118,7 +121,8 @@ impl Servers {
                 state.servers.iter().any(|known| known.url.scheme() == url.scheme());
             if has_known_scheme && state.servers.iter().all(|known| known.url != url) {
                 let index = state.servers.len();
-                state.servers.push(Server::new((index, url)));
+                let server = Server::new((index, url), &state.servers[0].level);
+                state.servers.push(server);
                 state.leader = None;
             }
         }

@@ -1,4 +1,4 @@
-"""Runs Debian's PostgreSQL on loopback, with a temporary data directory."""
+"""Runs PostgreSQL on loopback: Debian's, or that in the folder `FERRY_POSTGRES_BIN`."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ ACCESS = "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-
 
 
 def program(name: str) -> Path:
+    if folder := os.environ.get("FERRY_POSTGRES_BIN"):
+        return Path(folder, name)
     return max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).with_name(name)
 
 
@@ -42,12 +44,12 @@ class Postgres:
         assert self._spawn("initdb", "--no-locale", *options).wait() == 0
         for name, content in {"pg_hba.conf": ACCESS, **(files or {})}.items():
             self.write(name, content)
-        settings |= {
+        settings = {
             "listen_addresses": "127.0.0.1",
             "port": self.port,
             "unix_socket_directories": "",
             "log_min_messages": "fatal",
-        }
+        } | settings
         self._options = [f"--{name}={value}" for name, value in settings.items()]
         self.start()
 

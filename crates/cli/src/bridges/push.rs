@@ -25,8 +25,8 @@ use crate::worker::{Run, WorkerOptions, signals};
 Each request is a POST of the task as JSON, with the signature of Standard Webhooks. Any 2xx status \
 completes the task, and a JSON body becomes its result. Leases are extended while requests run.
 
-While the target cannot be reached, tasks wait and keep their attempts. That also holds for 502 \
-and 503; see --decline-for. Any other status fails the attempt. A target in trouble gets fewer requests.
+While the target cannot be reached, tasks wait and keep their attempts. A 502 or 503 counts as \
+a lost lease; see --decline-for. Any other status fails the attempt. A target in trouble gets fewer requests.
 
 Press Ctrl-C to stop once the running requests have finished. Press it again to close their \
 connections and release their tasks."
@@ -59,6 +59,9 @@ pub(crate) struct Push {
     /// Send only the payload
     #[arg(long)]
     raw: bool,
+    /// Fail an attempt whose response has no Ferry-Action, which the handlers of the libraries send
+    #[arg(long)]
+    require_action: bool,
     /// Maximum number of requests at once
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = value_parser!(u16).range(1..=10_000))]
     concurrency: u16,
@@ -68,7 +71,7 @@ pub(crate) struct Push {
     /// Statuses that make a task dead at once, separated by commas
     #[arg(long, value_name = "STATUS", value_delimiter = ',', value_parser = value_parser!(u16).range(300..=599))]
     dead_on: Vec<u16>,
-    /// Time for which 502 and 503 use no attempts of a task
+    /// Time for which 502 and 503 count as lost leases, not as failed attempts
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::<0>)]
     decline_for: u64,
     /// Longest pause between two tasks while the target keeps failing
@@ -91,6 +94,7 @@ impl Push {
         options.headers_file = self.headers_file;
         options.authority = self.target_authority;
         options.is_raw = self.raw;
+        options.requires_action = self.require_action;
         options.concurrency = self.concurrency.into();
         options.dead_on = self.dead_on;
         options.timeout_ms = self.timeout;

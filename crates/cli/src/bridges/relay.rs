@@ -34,7 +34,7 @@ A row is deleted once the cluster has its task. An invalid row stays, with the r
 `error`. Several relays may run; they must use the same API key.")]
 pub(crate) struct Relay {
     /// File with a URL such as postgresql://USER:PASSWORD@HOST/DATABASE [default: the URL in
-    /// FERRY_DATABASE_URL]
+    /// FERRY_DATABASE_URL, or PGHOST and the other variables of psql]
     #[arg(long, value_name = "FILE")]
     database_url_file: Option<PathBuf>,
     /// Name of the table, also as SCHEMA.TABLE
@@ -67,6 +67,9 @@ impl Relay {
             return Ok(std::io::stdout().write_all(self.table.schema().as_bytes())?);
         }
         let variable = std::env::var("FERRY_DATABASE_URL").ok().filter(|url| !url.is_empty());
+        let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        let has_variables = ["PGHOST", "PGDATABASE", "PGSERVICE"].into_iter().any(is_set);
+        let variable = variable.or(has_variables.then(String::new));
         let url = self.database_url_file.map(UrlSource::File).or(variable.map(UrlSource::Text));
         let url = url.ok_or_else(|| {
             Failure::new("name the database with --database-url-file or FERRY_DATABASE_URL")
@@ -111,6 +114,7 @@ struct Messages {
     duplicates: usize,
     failed: usize,
     last_failure: String,
+    has_warned: bool,
     /// The rows and queues that were named since `since`.
     named: BTreeSet<String>,
     since: Option<Instant>,
@@ -139,11 +143,15 @@ impl Messages {
             Event::Held { position, queue, reason } => {
                 self.name(output::cell(queue), &format!("row {position} is held: {reason}"));
             }
+            Event::OldCluster if !std::mem::replace(&mut self.has_warned, true) => say(
+                "below format level 4, times count from the relaying of a row, and the rows of a \
+                 key wait for each other and for a running task that they replace",
+            ),
             Event::DatabaseFailed(error) => self.retrying(error.to_string()),
             Event::ClusterFailed(error) => {
                 self.retrying(Failure::from(error.clone()).line().unwrap_or_default())
             }
-            _ => {}
+            Event::OldCluster | _ => {}
         }
     }
 

@@ -217,7 +217,8 @@ export class Recorder {
   }
 
   #rejected(error: RequestRejected): Halt {
-    if (hasCode(error, "unknown_field", "not_found") || error.message.includes("format level"))
+    // The other failed precondition is that of full records, which names their task.
+    if (hasCode(error, "unknown_field", "not_found") || (hasCode(error, "precondition_failed") && !error.problem.task))
       return new OldCluster(new FerryError(`durable steps need format level 3 on all nodes: ${error.message}`));
     if (hasCode(error, "lease_lost", "lease_not_found", "wrong_state"))
       return this.#lost(error.problem.state === "cancelled" ? "cancelled" : "lease_lost");

@@ -75,6 +75,8 @@ function serversOf(options: ConnectionOptions): ConnectionOptions["servers"] {
 
 export class Cluster implements Sender {
   readonly urls: readonly string[];
+  /** The format level in the last answer. */
+  formatLevel: number = 0;
   readonly #nodes: Node[];
   readonly #apiKey: ApiKey;
   readonly #lookout: Lookout;
@@ -212,7 +214,8 @@ export class Cluster implements Sender {
     for (;;) {
       const sent = this.#apiKey.secret;
       if (sent) message.headers.authorization = `Bearer ${sent}`;
-      const { status, node, text, location } = await this.#lookout.exchange(connection, message);
+      const { status, node, level, text, location } = await this.#lookout.exchange(connection, message);
+      this.formatLevel = level ?? this.formatLevel;
       if ((status === 401 || status === 403) && this.#apiKey.wasReplaced(sent)) continue;
       if ((status === 204 && !expects) || (status === 200 && message.onLine)) return { document: undefined, node };
       const document = decodeOrNot(text);

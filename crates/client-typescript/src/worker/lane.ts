@@ -1,5 +1,6 @@
 /** A lane is some queues with their slots. The cluster knows each lane as a worker of its own. */
 
+import { createHash } from "node:crypto";
 import { once, setMaxListeners } from "node:events";
 import { Collector } from "../tasks/batch.js";
 import { SLOTS_MAX } from "../tasks/checks.js";
@@ -8,7 +9,6 @@ import { NAME_LENGTH_MAX } from "../tasks/producer.js";
 import type { AnyTask, Declaration } from "../tasks/task.js";
 import { within } from "../time.js";
 import { Changes } from "./changes.js";
-import { digest } from "./declare/record.js";
 import { Dequeues } from "./dequeues.js";
 import type { Host } from "./host.js";
 import type { Journal } from "./journal.js";
@@ -69,7 +69,8 @@ export function planLanes(
 export function laneName(worker: string, queue: string | undefined): string {
   if (queue === undefined) return worker;
   const name = `${worker}.${queue}`;
-  return name.length > NAME_LENGTH_MAX ? `${name.slice(0, NAME_LENGTH_MAX - 11)}.${digest(name)}` : name;
+  const digest = createHash("sha256").update(JSON.stringify(name)).digest("hex").slice(0, 10);
+  return name.length > NAME_LENGTH_MAX ? `${name.slice(0, NAME_LENGTH_MAX - 11)}.${digest}` : name;
 }
 
 export class Lane {

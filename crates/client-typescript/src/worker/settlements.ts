@@ -26,8 +26,6 @@ const RETRY_DELAY_MS = 500;
 export class Settlements {
   /** The leases with a request of their own. Each still uses a slot. */
   readonly inFlight: Set<Lease> = new Set();
-  /** The last time at which the cluster was too old for a decline. */
-  lackedDeclinesAt: number = -Infinity;
   /** The number of jobs that are on their way back without having started. */
   returning: number = 0;
   readonly #sender: Sender;
@@ -99,7 +97,6 @@ export class Settlements {
       state instanceof RequestRejected &&
       !hasCode(state, "lease_lost")
     ) {
-      if (state.status !== 404 && state.problem.state !== "cancelled") this.lackedDeclinesAt = performance.now();
       outcome = outcome.delayMs !== undefined ? RELEASED : { ...outcome, declineMs: undefined };
       state = await this.#store(lease, outcome);
     }

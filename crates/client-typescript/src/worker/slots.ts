@@ -19,7 +19,6 @@ import { Lease } from "./lease.js";
 import { Prefetch } from "./prefetch.js";
 import type { Registration } from "./registration.js";
 import type { Settlements } from "./settlements.js";
-import { Suspects } from "./suspects.js";
 import { PATIENCE_FACTOR, startWaitMs } from "./watchdog/shared.js";
 import type { Watchdog } from "./watchdog/watchdog.js";
 
@@ -52,7 +51,6 @@ export class Slots {
   readonly running: Set<Lease> = new Set();
   readonly prefetch: Prefetch;
   readonly #setup: Setup;
-  readonly #suspects: Suspects;
   /** The timers of interrupted functions. Those that are no longer in `running` hang. */
   readonly #interrupted = new Map<Lease, NodeJS.Timeout>();
   readonly #parts: Parts;
@@ -65,7 +63,6 @@ export class Slots {
 
   constructor(setup: Setup, parts: Parts) {
     this.#setup = setup;
-    this.#suspects = new Suspects(parts.settlements);
     this.#parts = parts;
     this.prefetch = new Prefetch(
       setup.registration,
@@ -165,11 +162,8 @@ export class Slots {
 
   #start(lease: Lease): void {
     this.running.add(lease);
-    const { task } = lease.attempt;
-    const schedule = (): void => this.#setup.inContext(() => setImmediate(this.#call, lease, performance.now()));
-    const limit = task.max_lost_leases ?? this.#setup.registration.queues.get(task.queue)?.max_lost_leases ?? 0;
-    if (task.lost_leases) void this.#suspects.admit(lease, limit).then(schedule);
-    else schedule();
+    this.#parts.journal.checkOptions(lease.attempt.task);
+    this.#setup.inContext(() => setImmediate(this.#call, lease, performance.now()));
   }
 
   readonly #call = (lease: Lease, scheduledAt: number): void => {

@@ -10,6 +10,7 @@ import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { ClusterUnavailable, FerryError, OutcomeUnknown } from "../errors.js";
 import { checkInteger, SLOTS_MAX } from "../tasks/checks.js";
+import { sharedOptions } from "../tasks/declarations.js";
 import { areRunnable, withFailureHandlers } from "../tasks/definitions.js";
 import { checkNames } from "../tasks/options.js";
 import { safeName } from "../tasks/producer.js";
@@ -18,7 +19,7 @@ import { milliseconds, sleep, within } from "../time.js";
 import { freshBytes } from "../transport/random.js";
 import type { Sender } from "../transport/request.js";
 import { untraced } from "../transport/untraced.js";
-import { Declaration } from "./declare/declaration.js";
+import { Declaration, LABEL } from "./declaration.js";
 import { type Address, addressOf, serveHealth } from "./health.js";
 import type { Host } from "./host.js";
 import { EVENT_NAMES, type JobEvent, type JobEventName, Journal } from "./journal.js";
@@ -30,6 +31,8 @@ import { listen } from "./signals.js";
 // Time after which a worker that cannot reach the cluster says so.
 const PATIENCE_MS = 2_000;
 const RETRY_DELAY_MS = 500;
+// Number of sessions without a newer worker after which an earlier version counts as a rollback.
+const ROLLBACK_SESSIONS = 6;
 
 /** `ferry.worker` creates a worker. */
 export class Worker {
@@ -71,6 +74,7 @@ export class Worker {
     this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
     this.#health = options.health === undefined ? undefined : addressOf(options.health);
     this.#journal = new Journal(options.logger);
+    for (const task of ferry.declarations.sharesOptions ? [] : tasks) this.#journal.unshared.set(task.name, Object.keys(sharedOptions(task)));
     // A breakpoint looks like a function that hangs.
     const isDebugged = /--inspect(?!-p)|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
     this.#shared = {
@@ -164,8 +168,9 @@ export class Worker {
     try {
       const port = this.#health && (await serveHealth(this.#health, () => this.isReady, this.#closed.signal));
       for (const lane of this.#lanes) await lane.watch(this.#closed.signal);
-      if (!(await this.#connect())) return;
-      this.#introduce(port);
+      const declaration = await this.#connect();
+      if (!declaration) return;
+      this.#introduce(port, declaration);
       this.#onStart();
       await Promise.all(this.#lanes.map((lane) => lane.serve()));
       await within(RELEASE_MS, this.#journal.idle());
@@ -177,22 +182,29 @@ export class Worker {
     }
   }
 
-  /** Returns false if the worker was stopped before it has reached the cluster. */
-  async #connect(): Promise<boolean> {
+  /** Returns nothing if the worker was stopped before it has reached the cluster. */
+  async #connect(): Promise<Declaration | undefined> {
     const { signal } = this.#stopping;
-    const { cluster, declarations } = this.#shared.ferry;
+    const { cluster, declarations, tasks } = this.#shared.ferry;
     for (let timeoutMs = PATIENCE_MS; !signal.aborted; timeoutMs = Infinity) {
       try {
         const sender: Sender = { send: (request) => cluster.send({ ...request, signal, timeoutMs }) };
         for (const { step } of declarations.schedules.values()) await step.check();
-        const declaration = new Declaration(sender, this.#journal, declarations, this.#queues());
-        declaration.prunes = this.#options.pruneSchedules === true;
-        const labels = await declaration.start(this.#options.declare ?? "changes");
-        for (const settings of this.#settings.values()) settings.labels = { ...settings.labels, ...labels };
+        const { declare, pruneSchedules } = this.#options;
+        const runnable = [...tasks.values()].filter((task) => task.declaration.run);
+        const declaration = new Declaration(sender, this.#journal, declarations, this.#queues(), runnable, {
+          mode: declare === "never" ? "check" : "start",
+          force: declare === "always",
+          prune: pruneSchedules === true,
+          rollback_after_ms: ROLLBACK_SESSIONS * this.#sessionMs,
+        });
+        await declaration.send();
+        const { version } = declaration.report;
+        for (const settings of version ? this.#settings.values() : []) settings.labels = { ...settings.labels, [LABEL]: `${version}` };
         await Promise.all(this.#lanes.map(({ registration }) => registration.endEarlierSession(signal)));
         await Promise.all(this.#lanes.map(({ registration }) => registration.register(signal)));
-        void declaration.rollBack(this.#sessionMs, signal);
-        return true;
+        void declaration.repeat(signal);
+        return declaration;
       } catch (error) {
         if (signal.aborted) break;
         if (!(error instanceof ClusterUnavailable || error instanceof OutcomeUnknown)) throw error;
@@ -200,14 +212,14 @@ export class Worker {
         await sleep(RETRY_DELAY_MS, signal);
       }
     }
-    return false;
+    return undefined;
   }
 
   #queues(): string[] {
     return [...this.#settings.values()].flatMap(({ queues }) => queues);
   }
 
-  #introduce(healthPort: number | undefined): void {
+  #introduce(healthPort: number | undefined, { report }: Declaration): void {
     const { cluster, declarations } = this.#shared.ferry;
     const counts = Array.from(
       this.#settings,
@@ -219,7 +231,8 @@ export class Worker {
       `queues     ${this.#queues().join(", ")}`,
       `tasks      ${[...this.#shared.tasks.keys()].join(", ")}`,
     ];
-    if (declarations.schedules.size > 0) lines.push(`schedules  ${[...declarations.schedules.keys()].join(", ")}`);
+    const active = [...declarations.schedules.keys()].filter((name) => !report.unapplied.some(({ schedule }) => schedule === name));
+    if (active.length > 0) lines.push(`schedules  ${active.join(", ")}`);
     if (healthPort) lines.push(`health     port ${healthPort}`);
     this.#journal.write("info", lines.join("\n"));
   }

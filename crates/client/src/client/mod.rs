@@ -228,6 +228,18 @@ impl Client {
         ClientBuilder::default()
     }
 
+    /// Returns the format level that the cluster has last reported, or 0 if its nodes are too old to
+    /// report one. Returns `None` before its first answer.
+    pub fn format_level(&self) -> Option<u32> {
+        *self
+            .shared
+            .servers
+            .current()
+            .level
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
     /// Builds a request that only reads.
     pub(crate) fn read<T: DeserializeOwned + JsonSchema>(
         &self,

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::capture::Records;
 use super::definition::{DeclaredTask, Function};
 use super::errors::{invalid, invalid_option};
+use super::options::SHARED;
 use super::plan::Planned;
 use super::{
     Context, Definition, Options, QueueOptions, Run, Schedule, Step, TaskError, safe_name,
@@ -40,6 +41,7 @@ pub(super) struct Declared {
     /// The fields of the API that the code has set, by the name of a queue or schedule.
     pub(super) queues: BTreeMap<String, Value>,
     pub(super) schedules: BTreeMap<String, Value>,
+    pub(super) shares_options: bool,
     hooks: Vec<Hook>,
 }
 
@@ -83,6 +85,14 @@ impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
     /// Sets options of all tasks.
     pub fn defaults(mut self, options: Options) -> Self {
         self.declared.defaults = options;
+        self
+    }
+
+    /// Stores the attempts, retries, lease, time limit and time to live of each task in the cluster, so
+    /// that they also apply to the jobs of other programs. Tasks without a function then get
+    /// none of these from `defaults`. Needs format level 4.
+    pub fn share_options(mut self, shares: bool) -> Self {
+        self.declared.shares_options = shares;
         self
     }
 
@@ -185,6 +195,26 @@ impl Declared {
         let own = self.tasks.get(task).and_then(|task| task.options.fields["queue"].as_str());
         let name = own.or(self.defaults.fields["queue"].as_str()).unwrap_or(&self.home);
         name.parse().expect("`build` has checked the name")
+    }
+
+    /// Returns the options that the cluster can store, for the tasks that have a function.
+    pub(super) fn options_of_types(&self) -> impl Iterator<Item = (&String, Value)> {
+        let own = self
+            .tasks
+            .iter()
+            .filter(|(name, it)| it.function.is_some() && !name.ends_with(FAILURE_SUFFIX));
+        own.map(|(name, task)| {
+            let all = self.defaults.clone().with(&task.options).fields;
+            (
+                name,
+                Value::Object(
+                    SHARED
+                        .iter()
+                        .filter_map(|it| Some(((*it).into(), all.get(it)?.clone())))
+                        .collect(),
+                ),
+            )
+        })
     }
 
     pub(super) fn function(&self, name: &str) -> Result<Function, TaskError> {

@@ -8,6 +8,10 @@ use ferry_api::{
 use ferry_types::{IdempotencyKey, TaskId, Timestamp};
 use serde_json::{Value, json};
 
+/// The options of a task type that the cluster can store.
+pub(super) const SHARED: [&str; 6] =
+    ["max_attempts", "max_lost_leases", "retry", "lease_ms", "time_limit_ms", "ttl_ms"];
+
 /// Defines methods that set the field at a path.
 macro_rules! setters {
     ($($(#[$doc:meta])* $name:ident($($argument:ident: $kind:ty),*) $([$field:expr])+ = $value:expr;)*) => {$(

@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 
 use super::app::Declared;
 use super::errors::{invalid, invalid_option};
+use super::options::SHARED;
 use super::steps::{Call, Input};
 use super::{Options, Step};
 use crate::{Error, client};
@@ -81,9 +82,15 @@ impl Declared {
         own: &Options,
         payload: Box<RawValue>,
     ) -> Result<Planned, Error> {
-        let declared = self.tasks.get(name).map(|task| &task.options);
-        let mut options =
-            declared.into_iter().chain([own]).fold(self.defaults.clone(), Options::with);
+        let (declared, mut defaults) = (self.tasks.get(name), self.defaults.clone());
+        if self.shares_options && declared.is_none_or(|task| task.function.is_none()) {
+            SHARED.iter().for_each(|name| drop(defaults.take(name)));
+        }
+        let mut options = declared
+            .map(|task| &task.options)
+            .into_iter()
+            .chain([own])
+            .fold(defaults, Options::with);
         let [queue, idempotency_key, traceparent] =
             ["queue", "idempotency_key", "traceparent"].map(|name| options.take(name));
         let queue =

@@ -113,7 +113,7 @@ async fn send(worker: Arc<Worker>, mut request: DequeueRequest, place: usize) ->
             if request
                 .settle
                 .iter()
-                .any(|it| rejects_content(&problem) || declines(it) || is_wait(&it.action)) =>
+                .any(|it| rejects_content(&problem) || has_options(it) || is_wait(&it.action)) =>
         {
             dequeued.rejected = request.settle;
         }
@@ -131,8 +131,8 @@ async fn send(worker: Arc<Worker>, mut request: DequeueRequest, place: usize) ->
     dequeued
 }
 
-const fn declines(settlement: &Settlement) -> bool {
-    matches!(&settlement.action, Action::Nack(nack) if nack.decline_ms.is_some())
+const fn has_options(settlement: &Settlement) -> bool {
+    matches!(&settlement.action, Action::Nack(nack) if nack.decline_ms.is_some() || nack.lost || nack.min_delay_ms.is_some())
 }
 
 /// Returns the size of a settlement in a request. For a plain ack, this is an upper bound.

@@ -13,7 +13,6 @@ use super::assignment_stream::AssignmentStream;
 use super::dequeues::{Dequeued, Dequeues};
 use super::prefetch::Prefetch;
 use super::settling::unstarted;
-use super::suspects::Admission;
 use super::{Event, Outcome, RunningTask, Worker, joined};
 use crate::Error;
 
@@ -61,7 +60,6 @@ struct Handled {
     lease: LeaseId,
     started_at: Instant,
     keeps_slot: bool,
-    admission: Option<Admission>,
     /// `None` if the lease was lost.
     settlement: Option<Settlement>,
 }
@@ -146,7 +144,7 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         while wanted == 0
             && let Some(settlement) = self.dequeues.finished.pop_front()
         {
-            self.settle(settlement, None);
+            self.settle(settlement);
         }
         if self.failed_drains == 1 && self.is_idle() {
             // The cluster may have a leader again.
@@ -162,7 +160,7 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
             Input::Assigned(task) => self.receive(vec![*task]),
             Input::Dequeued(mut dequeued) => {
                 self.prefetch.is_busy = self.dequeues.end(&mut dequeued);
-                dequeued.rejected.into_iter().for_each(|it| self.settle(it, None));
+                dequeued.rejected.into_iter().for_each(|it| self.settle(it));
                 dequeued.outcome.into_iter().for_each(|it| self.stop(it));
                 self.receive(dequeued.tasks);
             }
@@ -224,26 +222,22 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         // itself waits for the ack.
         let keeps_slot =
             registration.is_some_and(|it| it.has_registered_extra_slots() && it.must_start(&task));
-        let admission = registration.and_then(|it| worker.suspects.admit(lease, &task, it));
         self.handlers.spawn(async move {
             let started_at = Instant::now();
-            let settlement = match async { admission.as_ref()?.wait().await }.await {
-                Some(action) => Some(Settlement { lease, action }),
-                // Spawning copies a future many times, and this one is large.
-                None => Box::pin(worker.handle(task, &*handler)).await,
-            };
-            Handled { lease, started_at, keeps_slot, admission, settlement }
+            // Spawning copies a future many times, and this one is large.
+            let settlement = Box::pin(worker.handle(task, &*handler)).await;
+            Handled { lease, started_at, keeps_slot, settlement }
         });
     }
 
     /// Frees the slot of a handler, and the slots of all handlers that finish at the same time.
     async fn collect(&mut self, first: Handled) {
         let mut next = Some(first);
-        while let Some(Handled { lease, started_at, keeps_slot, admission, settlement }) = next {
+        while let Some(Handled { lease, started_at, keeps_slot, settlement }) = next {
             self.prefetch.note_end(started_at);
             self.prefetch.keeping_slots.extend(keeps_slot.then_some(lease));
             match settlement {
-                Some(it) if self.worker.registration.is_some() => self.settle(it, admission),
+                Some(it) if self.worker.registration.is_some() => self.settle(it),
                 Some(it) => self.dequeues.finished.push_back(it),
                 None => self.forget(lease),
             }
@@ -256,12 +250,11 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
     }
 
     /// Sends a settlement as its own write, so that an invalid one does not affect others.
-    fn settle(&mut self, settlement: Settlement, admission: Option<Admission>) {
+    fn settle(&mut self, settlement: Settlement) {
         let (worker, is_stopping) = (self.worker.clone(), self.is_stopping.subscribe());
         self.settling += 1;
         self.requests.spawn(async move {
             let result = worker.settle_with_retries(&settlement, is_stopping).await;
-            drop(admission);
             Input::Settled(settlement.lease, result)
         });
     }
@@ -269,13 +262,13 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
     fn hand_back(&mut self, leases: Vec<LeaseId>) {
         for lease in leases {
             self.prefetch.returning.insert(lease);
-            self.settle(Settlement { lease, action: unstarted(0, None) }, None);
+            self.settle(Settlement { lease, action: unstarted(0, None) });
         }
     }
 
     fn release_if_new(&mut self, lease: LeaseId) {
         if self.is_new(lease) {
-            self.settle(Settlement { lease, action: Outcome::Released.into() }, None);
+            self.settle(Settlement { lease, action: Outcome::Released.into() });
         }
     }
 

@@ -1,7 +1,7 @@
 //! [`Worker`] runs a handler for each task of its queues.
 //!
 //! All workers run `main_loop`, which sends `dequeues`. A registration adds the tasks that the cluster
-//! assigns (`assignment_stream`), `prefetch` and `suspects`.
+//! assigns (`assignment_stream`) and `prefetch`.
 //!
 //! 1. A plain worker settles its finished tasks and fills all free slots with one dequeue. A
 //!    registered one settles each at once, because assignments and suspects wait for that.
@@ -26,7 +26,6 @@ mod queue_survey;
 mod registration;
 mod running_task;
 mod settling;
-mod suspects;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -46,7 +45,6 @@ use crate::{Client, Error};
 use main_loop::MainLoop;
 use missing_queues::MissingQueues;
 pub(crate) use registration::Registration;
-use suspects::Suspects;
 
 pub use running_task::RunningTask;
 pub(crate) use running_task::bounded_millis;
@@ -122,7 +120,6 @@ pub struct Worker {
     /// True if each dequeue of a registered worker begins with another queue.
     takes_turns: bool,
     missing_queues: Arc<MissingQueues>,
-    suspects: Arc<Suspects>,
     listener: Arc<dyn Fn(Event<'_>) + Send + Sync>,
 }
 
@@ -141,7 +138,6 @@ impl Worker {
             until_empty: false,
             takes_turns: false,
             missing_queues: Arc::default(),
-            suspects: Arc::default(),
             listener: Arc::new(|_| {}),
         }
     }
@@ -161,15 +157,9 @@ impl Worker {
         Self { registration: Some(Registration::new(name, settings)), ..self }
     }
 
-    /// Returns a worker for other queues, which keeps its suspects apart from those of this one.
-    pub(crate) fn lane(&self, registration: Registration) -> Self {
-        let new = Self::new(self.client.clone(), registration.settings.queues.clone());
-        Self {
-            registration: Some(registration),
-            takes_turns: true,
-            suspects: self.suspects.clone(),
-            ..new
-        }
+    pub(crate) fn lane(client: Client, registration: Registration) -> Self {
+        let new = Self::new(client, registration.settings.queues.clone());
+        Self { registration: Some(registration), takes_turns: true, ..new }
     }
 
     /// Sets how many handlers run at a time. The default is 1.

@@ -95,10 +95,7 @@ impl Worker {
                     self.report_settled(&response.settled);
                     return Ok(());
                 }
-                Err(Error::Refused(_)) if remove_decline(&mut settlement.action) => {
-                    self.suspects.turn_off();
-                    continue;
-                }
+                Err(Error::Refused(_)) if remove_option(&mut settlement.action) => continue,
                 Err(Error::Refused(problem)) if rejects_content(&problem) && !is_replaced => {
                     problem
                 }
@@ -191,9 +188,14 @@ pub(super) const fn is_wait(action: &Action) -> bool {
     matches!(action, Action::Release(release) if release.wake.is_some())
 }
 
-/// Replaces a decline, which an older cluster rejects. Returns false for other actions.
-fn remove_decline(action: &mut Action) -> bool {
+/// Replaces an option of a nack that an older cluster rejects. Returns false if there is none.
+fn remove_option(action: &mut Action) -> bool {
     let Action::Nack(nack) = action else { return false };
+    if nack.lost || nack.min_delay_ms.is_some() {
+        nack.delay_ms = nack.min_delay_ms.take().or(nack.delay_ms.filter(|_| !nack.lost));
+        nack.lost = false;
+        return true;
+    }
     let Some(limit_ms) = nack.decline_ms.take() else { return false };
     if limit_ms == bounded_millis(Duration::MAX) {
         *action = Outcome::Released.into();

@@ -3,9 +3,11 @@
 use ferry_client::api::routes::{self, Route};
 use ferry_client::api::{Code, MoveList, MoveStatus};
 use ferry_client::api::{RecordList, Settled, StartOver, TaskDocument};
-use ferry_client::tasks::{Options, RecordedRun, StepRetry};
+use ferry_client::tasks::{AppBuilder, Options, RecordedRun, StepRetry};
 use ferry_client::types::{LeaseId, QueueName, TaskId, Timestamp};
 use ferry_client::{Client, Request};
+
+type Builder = AppBuilder<()>;
 
 constants! {
     Route => { routes::LIST_MOVES }
@@ -28,6 +30,8 @@ methods! {
         failed_records(&Client, LeaseId) -> Request<RecordList>;
     }
     Options { on_cancel(Options, bool) -> Options; }
+    Client { format_level(&Client) -> Option<u32>; }
+    Builder { share_options(Builder, bool) -> Builder; }
     StepRetry { new() -> StepRetry; attempts(StepRetry, u32) -> StepRetry; }
     Client { moves(&Client, &QueueName) -> Request<MoveList>; }
 }

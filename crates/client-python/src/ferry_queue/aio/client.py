@@ -17,7 +17,6 @@ from ferry_queue.transport.attempt import (
     Answer,
     AttemptFailed,
     Request,
-    answer_from,
     api_path,
 )
 from ferry_queue.transport.cluster import (
@@ -123,7 +122,7 @@ class Client:
                 async for line in connection.lines(silence_max):
                     yield line
             elif not self.cluster.has_new_key(response, sent):
-                answer_from(response, request)
+                self.cluster.answer_from(response, request)
         finally:
             connection.close()
 
@@ -180,4 +179,4 @@ class Client:
             except OSError as error:
                 raise self.cluster.failure_at(url, error) from error
             if not self.cluster.has_new_key(response, sent):
-                return answer_from(response, request)
+                return self.cluster.answer_from(response, request)

@@ -6,13 +6,15 @@ import asyncio
 import contextlib
 import logging
 import math
+import secrets
 import time
 from collections.abc import Callable, Container
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 from ferry_queue.aio.client import Client
 from ferry_queue.errors import ClusterUnavailable, FerryError, OutcomeUnknown, RequestRejected
+from ferry_queue.process import PerProcess
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.documents import decode
 
@@ -29,6 +31,10 @@ EARLIER_INTERVAL = 0.5
 IDLE_LOOKS_MAX = 10
 # The cluster's limit on the leases of a worker.
 LEASES_MAX = 1_000
+# The first format level that keeps suspects apart.
+SUSPECTS_LEVEL = 4
+# All workers of a process share this, because a crash ends them all.
+PROCESS = PerProcess(partial(secrets.token_hex, 8))
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -50,8 +56,8 @@ class Registration:
         # The number of tasks that may wait for a slot.
         self.prefetch = 0
         self._is_leaving = False
-        # The last time at which the cluster has confirmed the session, and the slots that it knows.
-        self._confirmed_at, self._known_slots = -math.inf, settings.get("slots")
+        # The last time at which the cluster has confirmed the session, and the settings that it knows.
+        self._confirmed_at, self._known = -math.inf, settings.copy()
         # False once the leases under this name belong to this process.
         self.is_new = True
         # The settings of the queues that exist.
@@ -69,7 +75,9 @@ class Registration:
             self.is_new = False
         settings = self._document()
         await self._client.write("PUT", "workers", self.name, body=settings)
-        self._confirmed_at, self._known_slots = time.monotonic(), settings.get("slots")
+        self._confirmed_at, self._known = time.monotonic(), settings
+        if "process" not in settings:
+            warn_of_old_cluster()
 
     @property
     def has_session(self) -> bool:
@@ -86,7 +94,7 @@ class Registration:
     @property
     def has_registered_extra_slots(self) -> bool:
         """True if the cluster knows slots for waiting tasks."""
-        return bool(self.prefetch and self._known_slots > self.settings["slots"])
+        return bool(self.prefetch and self._known["slots"] > self.settings["slots"])
 
     @property
     def has_fatal_losses(self) -> bool:
@@ -153,9 +161,7 @@ class Registration:
                 is_drained = (answer.document or {}).get("draining", False)
                 self._confirmed_at = time.monotonic()
                 # A registration would end a drain.
-                if self._document().get("slots") != self._known_slots and not (
-                    is_drained or self._is_leaving
-                ):
+                if self._document() != self._known and not (is_drained or self._is_leaving):
                     await self.register()
                 if is_drained != was_drained and not self._is_leaving:
                     was_drained = is_drained
@@ -196,6 +202,8 @@ class Registration:
         settings = self.settings.copy()
         if extra := self.extra_slots:
             settings["slots"] += extra
+        if self._client.cluster.format_level >= SUSPECTS_LEVEL:
+            settings["process"] = PROCESS.get()
         return settings
 
     async def _read_stream(
@@ -243,6 +251,12 @@ class Registration:
     async def _register_again(self) -> None:
         log.warning("the session of worker %s has ended: registering again", self.name)
         await self.register()
+
+
+@cache
+def warn_of_old_cluster() -> None:
+    """Says once what the cluster lacks."""
+    log.warning("below format level 4, a task that crashes its worker can take others with it")
 
 
 def decode_assignment(line: bytes) -> dict[str, Any] | None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import math
-import time
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -26,8 +24,6 @@ class Settlements:
     def __init__(self, journal: Journal, on_change: Callable[[], None]) -> None:
         # While this is True, a settlement is repeated until the cluster is reachable again.
         self.keeps_trying = True
-        # The last time at which the cluster was too old for a decline.
-        self.lacked_declines_at = -math.inf
         # Requests in flight. The task of each still uses a slot.
         self.requests: set[asyncio.Task[None]] = set()
         self._journal = journal
@@ -92,10 +88,7 @@ class Settlements:
         state: str | FerryError
         while True:
             try:
-                wanted = outcome
-                outcome, state = await lease.settle(wanted)
-                if "decline_ms" in wanted.fields and outcome is not wanted:
-                    self.lacked_declines_at = time.monotonic()
+                outcome, state = await lease.settle(outcome)
             except LeaseLost as error:
                 if outcome.action != "nack":
                     self._journal.lost(lease)

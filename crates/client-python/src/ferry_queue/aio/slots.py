@@ -14,7 +14,6 @@ from ferry_queue.aio.lease import CANCELLED, Lease
 from ferry_queue.aio.prefetch import Prefetch
 from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.settlements import Settlements
-from ferry_queue.aio.suspects import Suspects
 from ferry_queue.errors import FerryError
 from ferry_queue.running.attempt import Attempt, Runner, unreadable_outcome
 from ferry_queue.running.outcome import Outcome
@@ -50,7 +49,8 @@ class Slots:
         self._runner = runner
         self._journal = journal
         self._registration = registration
-        self.suspects = Suspects(self.settlements)
+        # The last end of a task with a lost lease, for which the cluster may hold others back.
+        self.loss_ended_at = -math.inf
         self.prefetch: Prefetch | None = None
         if registration is not None and registration.prefetch:
             self.prefetch = Prefetch(registration, self.settlements)
@@ -116,9 +116,6 @@ class Slots:
             and self.prefetch.keep(lease, can_start=self._can_start())
         ):
             return
-        elif lease.task.get("lost_leases") and self._registration is not None:
-            if self.suspects.admit(lease, self._limit(lease, "max_lost_leases")):
-                self.settlements.track(self._start_or_release(lease))
         elif self._can_start():
             self._start(lease)
         else:
@@ -167,7 +164,6 @@ class Slots:
 
     async def _start_or_release(self, lease: Lease) -> None:
         """Starts a task that has to wait. The cluster assigns by leases, not by functions."""
-        await self.suspects.wait(lease)
         share = START_SHARE if self._limit(lease, "time_limit_ms") else 0.5
         await self.until(self._can_start, min(SLOT_WAIT_MAX, lease.seconds * share))
         if lease.is_held and self._can_start() and not self.is_closed:
@@ -181,6 +177,7 @@ class Slots:
 
     def _start(self, lease: Lease) -> None:
         attempt = self.running[lease] = Attempt(lease.task, lease.report)
+        self._journal.check_options(lease.task)
         # Older nodes do not say this, and newer ones leave it out while it is false.
         if (
             0
@@ -216,6 +213,8 @@ class Slots:
         self.running.pop(lease, None)
         self.abandoned.pop(lease, None)
         lease.on_lost = bool
+        if lease.task.get("lost_leases"):
+            self.loss_ended_at = time.monotonic()
         if timer is not None:
             timer.cancel()
         if attempt.is_interrupted:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import importlib
 import inspect
 import json
@@ -12,14 +13,15 @@ from os import PathLike
 from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
 from ferry_queue import threads
-from ferry_queue.aio.declare import Declaration
+from ferry_queue.aio.declare import Declaration, DeclarationRejected
 from ferry_queue.app.batch import BatchDecorator, batch_of, for_one_item
-from ferry_queue.app.context import Context
+from ferry_queue.app.context import CANCELLED, FAILED, Context
 from ferry_queue.app.handler import DEPLOY_WAIT
 from ferry_queue.app.hooks import EventName, Hooks, JobEvent, RunningWorker, checked
 from ferry_queue.app.job import Job
 from ferry_queue.app.jobs import JobFilter, Jobs
 from ferry_queue.app.options import (
+    SHARED,
     Options,
     QueueOptions,
     ScheduleOptions,
@@ -69,6 +71,7 @@ class App:
         timeout: float = 30.0,
         module_names: bool = False,
         legacy_calls: bool = False,
+        share_options: bool = False,
     ) -> None:
         """Creates an application without tasks.
 
@@ -85,6 +88,8 @@ class App:
             module_names: Names each task with its module, as in `shop.tasks.welcome`.
             legacy_calls: Sends calls as 0.1.0 does: by position where possible, without the names
                 of unset fields, and even if a worker in Python would change them.
+            share_options: Stores the attempts, retries, lease, time limit and time to live of
+                each task in the cluster, so that they also apply to the jobs of other programs.
         """
         warn_of_values({"queue": queue})
         self.queue = queue
@@ -98,6 +103,7 @@ class App:
         warn_of_values(self._defaults)
         self._module_names = module_names
         self._legacy_calls = legacy_calls
+        self._shares_options = share_options
         self._origins: dict[str, Origin] = {}
         self._queues: dict[str, dict[str, Any]] = {}
         # Each with its step, which is made when the annotations of the function can be read.
@@ -159,18 +165,24 @@ class App:
         warn_of_values({"queue": name})
         self._queues[name] = queue_fields(settings)
 
-    def declare(self, *, always: bool = False, prune_schedules: bool = False) -> None:
+    def declare(
+        self, *, always: bool = False, prune_schedules: bool = False, current: bool = False
+    ) -> None:
         """Creates and updates the queues and schedules now, as the start of a worker does.
 
-        The options stand for its flags `--declare always` and `--prune-schedules`.
+        The options stand for its flags `--declare always`, `--prune-schedules` and
+        `--declare only`. With `current`, even earlier code applies while newer workers run.
         """
         self._load_for_deploy()
-        queues, schedules = self._queue_documents(), self._schedule_documents()
+        mode = "deploy" if current else "start"
+        body = self._declaration((), mode=mode, force=always, prune=prune_schedules, rollback_after_ms=0)
 
         async def apply() -> None:
-            declaration = Declaration(self._producer.client(), self.queue, queues, schedules)
-            declaration.prunes = prune_schedules
-            await declaration.apply_once(always)
+            declaration = Declaration(self._producer.client(), self.queue, body)
+            await declaration.send()
+            for item in declaration.report["unapplied"]:
+                if item.get("code") not in (None, "schedule_not_found"):
+                    raise DeclarationRejected(item["detail"])
 
         threads.run_alone(apply())
 
@@ -222,7 +234,10 @@ class App:
         def elsewhere(*args: Any, **kwargs: Any) -> Any:
             raise LookupError(f"this process has no task named {name!r}")
 
-        return self.tasks.get(name) or TaskFunction(self, elsewhere, name, self._defaults, False)
+        # The cluster has the options of the program that declares it.
+        left_out = SHARED if self._shares_options else ()
+        defaults: Any = {key: it for key, it in self._defaults.items() if key not in left_out}
+        return self.tasks.get(name) or TaskFunction(self, elsewhere, name, defaults, False)
 
     def jobs(self, **conditions: Unpack[JobFilter]) -> Jobs:
         """Selects jobs. The default queue is that of the task `name`, or of the application."""
@@ -321,6 +336,21 @@ class App:
         names = {self.queue, *self._queues, *(it.queue for it in self.tasks.values())}
         names |= {it["queue"] for it in schedules if it["task"]["type"] in self.tasks}
         return [it for it in self._queue_documents() if it in names]
+
+    def _options_of_types(self) -> dict[str, dict[str, Any]]:
+        """Returns the options that the cluster can store, by the name of a task."""
+        return {
+            name: {field: task.fields[field] for field in SHARED.values() if field in task.fields}
+            for name, task in self.tasks.items()
+            if not name.endswith((FAILED, CANCELLED))
+        }
+
+    def _declaration(self, served: Iterable[str], **options: Any) -> dict[str, Any]:
+        """Returns the body of `PUT /v1/applications/{application}`."""
+        queues = {**{name: {} for name in served}, **copy.deepcopy(self._queue_documents())}
+        for name, fields in self._options_of_types().items() if self._shares_options else ():
+            queues[self.tasks[name].queue].setdefault("types", {})[name] = fields
+        return {**options, "queues": queues, "schedules": self._schedule_documents()}
 
     def _queue_documents(self) -> dict[str, dict[str, Any]]:
         """Returns the declared settings of all queues that tasks or schedules use."""

@@ -26,6 +26,11 @@ RANGES: dict[str, tuple[float, float]] = {
     **dict.fromkeys(["burst", "key_burst", "max_concurrency", "key_concurrency"], (1, math.inf)),
     **dict.fromkeys(["max_tasks", "max_bytes"], (1, math.inf)),
 }
+# The options of a task that the cluster can store, with their fields.
+SHARED = {
+    **{name: name for name in ("max_attempts", "max_lost_leases", "retry")},
+    **{name: f"{name}_ms" for name in ("lease", "time_limit", "ttl")},
+}
 CHOICES = {
     "on_conflict": ("reject", "return", "replace"),
     "on_dependency_failure": ("cancel", "run"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 import logging
 import math
 import sys
@@ -10,7 +12,6 @@ from collections.abc import Sequence
 from ferry_queue.aio.client import Client
 from ferry_queue.aio.consumer import Consumer
 from ferry_queue.aio.journal import Journal
-from ferry_queue.aio.record import digest
 from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.worker import Worker
 from ferry_queue.app import App
@@ -79,7 +80,8 @@ def name_of(worker: str, queue: str | None) -> str:
     """Returns the name under which a lane is registered."""
     name = f"{worker}.{queue}"
     if len(name) > NAME_CHARACTERS_MAX:
-        name = f"{name[: NAME_CHARACTERS_MAX - 11]}.{digest(name)}"
+        digest = hashlib.sha256(json.dumps(name).encode()).hexdigest()
+        name = f"{name[: NAME_CHARACTERS_MAX - 11]}.{digest[:10]}"
     return worker if queue is None else name
 
 
@@ -117,6 +119,7 @@ class Lane:
             BatchRunner(self.caller, batches, settings.slots, share) if batches else self.caller
         )
         self.journal = Journal(client, logging.INFO)
+        self.journal.unshared = {} if app._shares_options else app._options_of_types()
         consumer = Consumer(client, settings.name, None, is_watched=True)
         self.worker = Worker(
             consumer, self._runner, self.journal, settings.queues, self.registration

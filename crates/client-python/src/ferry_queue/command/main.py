@@ -66,6 +66,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return fail(error)
     service, settings, code = None, settings_from(options), 0
     try:
+        if settings.declare == "only":
+            app.declare(current=True, prune_schedules=settings.prune_schedules)
+            return 0
         service = Service(app, settings)
         with service.hooks:
             stop_on_signals(service.ended, service.stop, settings.grace, SIGNAL_ECHO)
@@ -184,8 +187,9 @@ def parser() -> argparse.ArgumentParser:
         add(f"--{flag}", type=parse, metavar="SECONDS", help=f"{text} (default: {default:g})")
     add(
         "--declare",
-        choices=["changes", "always", "never"],
-        help="apply the queue settings and schedules of the code (default: changes)",
+        choices=["changes", "always", "never", "only"],
+        help="apply the queue settings and schedules of the code; `only` does so for a deploy, and "
+        "exits (default: changes)",
     )
     add(
         "--log-level",

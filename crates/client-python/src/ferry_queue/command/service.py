@@ -35,6 +35,10 @@ from ferry_queue.transport.attempt import Request
 PATIENCE = 2.0
 # Seconds between checks for the end of the tasks, with `drain`.
 DRAIN_INTERVAL = 0.1
+# Longest time for which the cluster holds a task back beside a suspect, in seconds.
+APART_TIME = 45.0
+# Number of sessions without a newer worker after which an earlier version counts as a rollback.
+ROLLBACK_SESSIONS = 6
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -51,11 +55,16 @@ class Service:
         self._settings = settings
         self._queues = list(dict.fromkeys(settings.queues or app._served_queues()))
         self._client = Client(app._producer.cluster)
-        queues = {**{name: {} for name in self._queues}, **app._queue_documents()}
-        self._declaration = declare.Declaration(
-            self._client, app.queue, queues, app._schedule_documents()
+        # A worker that ends soon cannot wait for a rollback.
+        sessions = 0 if settings.drain or settings.reload else ROLLBACK_SESSIONS
+        body = app._declaration(
+            self._queues,
+            mode="check" if settings.declare == "never" else "start",
+            force=settings.declare == "always",
+            prune=settings.prune_schedules,
+            rollback_after_ms=int(sessions * settings.session * 1000),
         )
-        self._declaration.prunes = settings.prune_schedules
+        self._declaration = declare.Declaration(self._client, app.queue, body)
         self._plan = lanes.plan(app, settings, self._queues)
         self._failure: BaseException | None = None
         self._is_stopping = False
@@ -115,8 +124,7 @@ class Service:
         for key, (queues, slots) in self._plan.items():
             name = lanes.name_of(self._settings.name, key)
             settings = dataclasses.replace(self._settings, name=name, queues=queues, slots=slots)
-            lane = created[key] = Lane(self._app, self._client, settings, self._background)
-            lane.worker.slots.suspects.join(next(iter(created.values())).worker.slots.suspects)
+            created[key] = Lane(self._app, self._client, settings, self._background)
         return created
 
     async def _run(self) -> None:
@@ -130,7 +138,7 @@ class Service:
                 await self._connect()
                 connected.set()
                 helpers.add(
-                    asyncio.create_task(self._declaration.roll_back(self._settings.session))
+                    asyncio.create_task(self._declaration.repeat())
                 )
                 if self._settings.drain:
                     helpers.add(asyncio.create_task(self._stop_when_drained()))
@@ -192,10 +200,11 @@ class Service:
         try:
             while not self.started.done():
                 try:
-                    is_brief = self._settings.drain or self._settings.reload
-                    labels = await self._declaration.start(self._settings.declare, is_brief)
+                    if not self._declaration.report:
+                        await self._declaration.send()
                     for lane in self._lanes.values():
-                        lane.registration.settings["labels"].update(labels)
+                        if version := self._declaration.report.get("version"):
+                            lane.registration.settings["labels"][declare.LABEL] = version
                         await lane.registration.register()
                     self._introduce()
                     self.started.set_result(None)
@@ -217,11 +226,12 @@ class Service:
         for queue in self._queues:
             names = sorted(name for name, task in self._app.tasks.items() if task.queue == queue)
             lines.append(f"  queue     {queue}: {', '.join(names) or 'no task names it'}")
+        inactive = {it.get("schedule") for it in self._declaration.report["unapplied"]}
         for name, schedule in self._app._schedule_documents().items():
             when = f"every {schedule.get('every_ms', 0) / 1000:g} s"
             if "cron" in schedule:
                 when = f"{schedule['cron']} ({schedule.get('timezone', 'UTC')})"
-            lines.append(f"  schedule  {name}: {when}")
+            lines.append(f"  schedule  {name}: {'not as declared' if name in inactive else when}")
         for listener in self._probe.sockets if self._probe else ():
             lines.append(f"  health    port {listener.getsockname()[1]}")
         log.info("%s", "\n".join(lines))
@@ -235,10 +245,10 @@ class Service:
             self.stop()
 
     async def _is_drained(self) -> bool:
+        ended_at = max(it.worker.slots.loss_ended_at for it in self._lanes.values())
+        states = ["ready", "leased"] + ["retrying"] * (time.monotonic() < ended_at + APART_TIME)
         for queue in self._queues:
             document = await declare.read(self._client, "queues", queue)
-            if document and document["counts"]["ready"] + document["counts"]["leased"]:
+            if document and any(document["counts"][state] for state in states):
                 return False
-        return all(
-            time.monotonic() > it.worker.slots.suspects.waiting_until for it in self._lanes.values()
-        )
+        return True

@@ -29,6 +29,7 @@ class BackendOptions(TypedDict, total=False):
     timeout: float
     include: Sequence[str]
     defaults: Options
+    share_options: bool
     tasks: dict[str, Options]
     """Options by the module path of a task."""
     queues: dict[str, QueueOptions]

@@ -247,4 +247,7 @@ def children_fields(call: StepId, children: Mapping[int, NewChild]) -> dict[str,
 
 def is_too_old(error: FerryError) -> bool:
     """Returns True if the nodes or their format level do not support a request."""
-    return getattr(error, "code", "") in TOO_OLD or "format level" in str(error)
+    problem = getattr(error, "problem", {})
+    # The other failed precondition is that of full records, which names their task.
+    lacks_level = problem.get("code") == "precondition_failed" and "task" not in problem
+    return lacks_level or problem.get("code") in TOO_OLD

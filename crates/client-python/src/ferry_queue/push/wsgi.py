@@ -50,6 +50,9 @@ class WsgiHandler(Endpoint):
             self._open()
         except Refusal as refusal:
             return refusal.response
+        # The request may have waited for a thread until the pusher has given it up.
+        if is_closed(environ):
+            return STOPPED
         future = BackgroundLoop.shared().start(run(self._receiver.get(), task))
         try:
             while True:

@@ -73,6 +73,8 @@ class Cluster:
         """`timeout` limits all attempts of a request together, in seconds."""
         self.servers = Servers(servers)
         self.timeout = timeout
+        # The level in the last answer, or 0 if the nodes are too old to report one.
+        self.format_level = 0
         self.node_share = 1.0 if environ.get("FERRY_WHOLE_TIMEOUT") == "1" else NODE_SHARE
         self.response_delay = min(max(timeout / 10, RESPONSE_DELAY / 2), RESPONSE_DELAY)
         self.api_key = ApiKey(api_key)
@@ -192,7 +194,14 @@ class Cluster:
             except OSError as error:
                 raise self.failure_at(url, error) from error
             if not self.has_new_key(response, sent):
-                return answer_from(response, request)
+                return self.answer_from(response, request)
+
+    def answer_from(self, response: Response, request: Request) -> Answer:
+        """Notes the format level, and returns the answer or raises its error."""
+        if response.status < 300 or b"ferry-index" in response.headers:
+            level = response.headers.get(b"ferry-format-level", b"")
+            self.format_level = int(level) if level.isdigit() else 0
+        return answer_from(response, request)
 
 
 def drive(operation: Operation[T], send: Callable[..., Answer], *arguments: Any) -> T:

@@ -194,8 +194,9 @@ impl Pass {
 }
 
 fn is_too_old(problem: &Problem) -> bool {
+    // The other failed precondition is that of full records, which names their task.
     matches!(problem.code, Code::UnknownField | Code::NotFound)
-        || problem.detail.contains("format level")
+        || problem.code == Code::PreconditionFailed && problem.task.is_none()
 }
 
 fn rejected(error: Error) -> TaskError {

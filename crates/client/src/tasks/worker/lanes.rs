@@ -7,10 +7,10 @@ use std::time::Instant;
 use ferry_api::WorkerSettings;
 use ferry_types::limits::{FAILURE_SUFFIX, WORKER_SLOTS_MAX};
 use ferry_types::{QueueName, WorkerName};
+use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 use super::Worker;
-use crate::tasks::declare::digest;
 use crate::tasks::errors::{invalid, invalid_option};
 use crate::tasks::lock;
 use crate::worker::Registration;
@@ -159,8 +159,9 @@ impl Worker {
         let mut name =
             queue.map_or_else(|| self.name.clone(), |queue| format!("{}.{queue}", self.name));
         if name.len() > WorkerName::BYTES_MAX {
-            name =
-                format!("{name:.*}.{}", WorkerName::BYTES_MAX - 11, digest(name.as_str().into()));
+            let digest = Sha256::digest(format!("\"{name}\""));
+            let digest: String = digest[..5].iter().map(|byte| format!("{byte:02x}")).collect();
+            name = format!("{name:.*}.{digest}", WorkerName::BYTES_MAX - 11);
         }
         let prefetch = if self.allows_prefetch(&settings.queues) { self.prefetch } else { 0 };
         let name = name.parse().map_err(|rule| invalid("the worker", rule))?;

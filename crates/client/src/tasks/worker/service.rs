@@ -13,7 +13,7 @@ use super::attempts::Attempts;
 use super::journal::Journal;
 use super::lanes::{Lanes, is_registered};
 use super::{Worker, health};
-use crate::tasks::declare::{Declaration, LABEL};
+use crate::tasks::declare::Declaration;
 use crate::tasks::errors::invalid;
 use crate::{Error, worker};
 
@@ -78,7 +78,7 @@ impl Worker {
             () = &mut stop => return Ok(()),
             declaration = self.declaration(&mut lanes) => declaration?,
         };
-        helpers.spawn(declaration.roll_back(Duration::from_millis(self.settings.session_ms)));
+        helpers.spawn(declaration.repeat());
         let phase = watch::Sender::new(Phase::Running);
         let mut running = self.start(lanes, &phase, &mut helpers);
         let first = tokio::select! {
@@ -105,24 +105,36 @@ impl Worker {
     /// Declares the application, however long the cluster is unreachable, and labels the lanes.
     async fn declaration(&self, lanes: &mut Lanes) -> Result<Declaration, Error> {
         let queues: Vec<_> = lanes.values().flat_map(|lane| lane.settings.queues.clone()).collect();
-        let mut declaration = Declaration::new(self.app.clone(), &queues, self.prunes);
+        let mut declaration = Declaration::new(
+            self.app.clone(),
+            &queues,
+            self.declare,
+            self.prunes,
+            self.settings.session_ms,
+        );
         let mut complaint = JoinSet::new();
         complaint.spawn(async {
             sleep(PATIENCE).await;
             warn!("waiting for the cluster");
         });
-        let version = loop {
-            match declaration.start(self.declare).await {
-                Ok(version) => break version,
+        loop {
+            match declaration.send().await {
+                Ok(()) => break,
                 Err(error) => match error.last_failure() {
                     Some(cause) => warn!(%cause, "cannot reach the cluster"),
                     None => return Err(error),
                 },
             }
             sleep(RETRY_DELAY).await;
-        };
+        }
         for lane in lanes.values_mut() {
-            lane.settings.labels.extend(version.clone().map(|version| (LABEL.into(), version)));
+            lane.settings.labels.extend(
+                declaration
+                    .report
+                    .version
+                    .clone()
+                    .map(|it| (ferry_api::Declaration::LABEL.into(), it)),
+            );
         }
         Ok(declaration)
     }
@@ -135,12 +147,12 @@ impl Worker {
     ) -> JoinSet<Result<(), Error>> {
         let (client, mut running) = (&self.app.client, JoinSet::new());
         let journal = Arc::new(Journal::new(client.clone(), self.listeners.clone()));
-        let base = worker::Worker::new(client.clone(), Vec::new());
         for (key, lane) in &lanes {
             helpers.spawn(self.handle().follow(client.clone(), key.clone(), lane.clone()));
             let attempts = Arc::new(Attempts::new(self, journal.clone(), lane, phase.subscribe()));
             let journal = journal.clone();
-            let worker = base.lane(lane.clone()).listener(move |event| journal.note(&event));
+            let worker = worker::Worker::lane(client.clone(), lane.clone())
+                .listener(move |event| journal.note(&event));
             running.spawn(worker.run(
                 move |task| attempts.clone().run(task),
                 reached(phase.subscribe(), Phase::Stopping),

@@ -11,7 +11,7 @@ CREATE TABLE ferry_outbox (
   queue       text,
   body        json NOT NULL,
   traceparent text,
-  created_at  timestamptz NOT NULL DEFAULT now(),
+  created_at  timestamptz NOT NULL DEFAULT clock_timestamp(),
   error       text
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000,
   vacuum_truncate = false);
