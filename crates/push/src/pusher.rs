@@ -1,6 +1,7 @@
+mod outcome;
+
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::error::Error;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
@@ -8,7 +9,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use ferry_api::{NackRequest, TaskDocument, headers};
 use ferry_client::worker::{Outcome, RunningTask};
 use ferry_tls::Authorities;
-use ferry_types::limits::DELAY_MAX;
 use ferry_types::values::format_duration;
 use reqwest::RequestBuilder;
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -16,6 +16,7 @@ use ring::hmac;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::outcome::nack;
 use crate::credentials::{read_headers, read_keys, sign};
 use crate::response::Response;
 use crate::target::Target;
@@ -34,6 +35,7 @@ pub struct Options {
     pub headers_file: Option<PathBuf>,
     pub authority: Option<PathBuf>,
     pub is_raw: bool,
+    pub requires_action: bool,
     pub concurrency: usize,
     pub dead_on: Vec<u16>,
     pub timeout_ms: u64,
@@ -201,9 +203,9 @@ impl Pusher {
             never = become_long => match never {},
         };
         let (health, outcome) = match result {
-            Ok(Ok(response)) if response.status.is_success() => accepted(task, &response),
-            Ok(Ok(response)) => self.refused(&response),
-            Ok(Err(error)) => self.disconnected(error, is_probe),
+            Ok(Ok(response)) if response.status.is_success() => self.accepted(task, &response),
+            Ok(Ok(response)) => self.refused(task, &response),
+            Ok(Err(error)) => self.disconnected(task, error, is_probe),
             Err(_) => {
                 let limit = format_duration(self.options.timeout_ms);
                 let error = format!("no response within {limit}, the --timeout of `ferry push`");
@@ -244,63 +246,6 @@ impl Pusher {
             .body(body))
     }
 
-    fn refused(&self, response: &Response) -> (Health, Outcome) {
-        let status = response.status.as_u16();
-        let mut secrets = self.target.secrets();
-        let headers = self.state().headers.clone();
-        // The words include the token of `Bearer TOKEN`, and the values of cookies.
-        let values = headers.values().filter_map(|value| value.to_str().ok());
-        secrets.extend(values.flat_map(|value| value.split([' ', ';', ',', '='])).map(Into::into));
-        let failure = nack(response.error(&secrets));
-        if self.options.dead_on.contains(&status) {
-            return (Health::Unknown, Outcome::Failed(NackRequest { dead: true, ..failure }));
-        }
-        if let Some(advice) = advice(status).filter(|_| self.state().advised.insert(status)) {
-            (self.notify)(&format!("{} answers with HTTP {status}; {advice}", self.origin()));
-        }
-        let health = match status {
-            429 | 502..=504 => Health::Overloaded,
-            300..=399 | 401 | 403 => Health::Misconfigured,
-            _ => Health::Failing,
-        };
-        // Not 429: a decline returns its token, so the target would get more than the rate of the queue.
-        let decline_ms = self.decline_ms(matches!(status, 502 | 503));
-        (
-            health,
-            Outcome::Failed(NackRequest {
-                delay_ms: response.retry_after_ms(),
-                decline_ms,
-                ..failure
-            }),
-        )
-    }
-
-    fn disconnected(&self, error: reqwest::Error, is_probe: bool) -> (Health, Outcome) {
-        let (origin, error) = (self.origin(), error.without_url());
-        let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
-        let cause = causes.last().map(ToString::to_string).unwrap_or_default();
-        if !error.is_connect() {
-            // A balancer without a server accepts connections, and closes them.
-            let failure = nack(format!("the connection to {origin} was lost: {cause}"));
-            return (
-                Health::Failing,
-                Outcome::Failed(NackRequest { decline_ms: self.decline_ms(is_probe), ..failure }),
-            );
-        }
-        let advice = if cause.contains("UnknownIssuer") { "; set --target-authority" } else { "" };
-        let failure = nack(format!("cannot connect to {origin}: {cause}{advice}"));
-        // Unlike a release, a decline records the error, and returns the tokens of rate limits.
-        let decline_ms = Some(DELAY_MAX.as_secs() * 1_000);
-        (
-            Health::Unreachable,
-            Outcome::Failed(NackRequest { delay_ms: Some(0), decline_ms, ..failure }),
-        )
-    }
-
-    fn decline_ms(&self, is_outage: bool) -> Option<u64> {
-        Some(self.options.decline_ms).filter(|limit| is_outage && *limit > 0)
-    }
-
     /// Uses the throttle, and tells the worker its result.
     fn adjust<T>(&self, change: impl FnOnce(&mut Throttle) -> T) -> T {
         let throttle = &mut self.state().throttle;
@@ -324,7 +269,7 @@ impl Drop for Delivery<'_> {
             let before = throttle.pause_end();
             throttle.long_requests -= usize::from(self.is_long);
             throttle.note(
-                (self.task.id, self.task.task_type.as_deref()),
+                (self.task.id, self.task.task_type.is_some()),
                 self.health,
                 self.start,
                 Instant::now(),
@@ -340,31 +285,4 @@ impl Drop for Delivery<'_> {
         };
         (self.pusher.notify)(&format!("{} {news}", self.pusher.origin()));
     }
-}
-
-fn accepted(task: &RunningTask, response: &Response) -> (Health, Outcome) {
-    let invalid = |rule| {
-        Outcome::Failed(nack(format!("the Ferry-Action of the response is invalid: {rule}")))
-    };
-    let outcome = response.outcome(task).unwrap_or_else(invalid);
-    let health = match &outcome {
-        Outcome::Done(_) | Outcome::Released => Health::Working,
-        Outcome::Failed(nack) if nack.dead || nack.decline_ms.is_some() => Health::Unknown,
-        Outcome::Failed(_) => Health::Failing,
-    };
-    (health, outcome)
-}
-
-const fn advice(status: u16) -> Option<&'static str> {
-    match status {
-        300..=399 => Some("no redirect is followed, so check the URL, also its last slash"),
-        401 | 403 => Some("check the secret, the headers and the clocks of both sides"),
-        404 | 405 => Some("check that the path of the URL takes a POST"),
-        413 => Some("raise its limit for the size of a body"),
-        _ => None,
-    }
-}
-
-fn nack(error: String) -> NackRequest {
-    NackRequest { error: Some(error), ..NackRequest::default() }
 }

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+const ACTION: &str = "ferry-action";
 /// Enough for the largest result and a report.
 const BODY_BYTES_MAX: usize = PAYLOAD_BYTES_MAX + (64 << 10);
 /// Time for the body of a failure, which only explains its status.
@@ -30,6 +31,8 @@ pub(crate) struct Response {
     headers: HeaderMap,
     /// The body, or its beginning.
     body: Vec<u8>,
+    /// True if the connection has ended before the body.
+    is_cut: bool,
 }
 
 #[derive(Deserialize)]
@@ -67,11 +70,17 @@ impl Response {
             }
             reqwest::Result::Ok(())
         };
+        let mut is_cut = false;
         match status.is_success() {
-            true => read(BODY_BYTES_MAX).await?,
+            true if headers.contains_key(ACTION) => read(BODY_BYTES_MAX).await?,
+            true => is_cut = read(BODY_BYTES_MAX).await.is_err(),
             false => _ = tokio::time::timeout(ERROR_BODY_TIME, read(ERROR_BYTES_MAX)).await,
         }
-        Ok(Self { status, headers, body })
+        Ok(Self { status, headers, body, is_cut })
+    }
+
+    pub(crate) fn has_action(&self) -> bool {
+        self.headers.contains_key(ACTION)
     }
 
     /// Returns the outcome of a 2xx response.
@@ -79,7 +88,7 @@ impl Response {
     /// # Errors
     /// Its action is invalid.
     pub(crate) fn outcome(&self, task: &RunningTask) -> Result<Outcome, String> {
-        let Some(action) = self.headers.get("ferry-action") else {
+        let Some(action) = self.headers.get(ACTION) else {
             let result = self.result().unwrap_or_else(|reason| {
                 task.log(format!("the response was dropped, and is not the result: {reason}"));
                 None
@@ -123,6 +132,9 @@ impl Response {
         let body = self.body.trim_ascii();
         if body.len() > PAYLOAD_BYTES_MAX || self.body.len() > BODY_BYTES_MAX {
             return Err(format!("it has more than {PAYLOAD_BYTES_MAX} bytes"));
+        }
+        if self.is_cut {
+            return Err("the connection has ended before it".into());
         }
         if body.is_empty() {
             return Ok(None);

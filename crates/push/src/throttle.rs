@@ -1,14 +1,12 @@
 //! Decides how many requests the target gets at a time.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::HashSet;
 use std::time::Duration;
 
 use ferry_types::TaskId;
 use tokio::time::Instant;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// Longest pause while tasks of a single type fail, unless others are known. They may wait behind.
-const TYPE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Number of different tasks that must fail in a row before the pauses begin.
 const FAILURES_MAX: usize = 10;
 /// Number of successes for each further request, after an overload.
@@ -25,6 +23,7 @@ pub(crate) enum Health {
     /// The outcome concerns only its task.
     Unknown,
     Failing,
+    Disconnecting,
     /// It would refuse any task, for example because of a wrong secret.
     Misconfigured,
     Overloaded,
@@ -41,10 +40,10 @@ pub(crate) struct Throttle {
     /// Number of running requests that do not count towards the window. One slow task would
     /// otherwise hold up all others.
     pub(crate) long_requests: usize,
-    /// The types of the last tasks that have failed for the first time, since the last success.
-    failures: VecDeque<Option<String>>,
-    /// The first two types of any tasks.
-    types: BTreeSet<Option<String>>,
+    /// Number of tasks that have failed for the first time, since the last success.
+    failures: usize,
+    /// True once a task had a type. A failure may then concern only that, and must not hold up others.
+    has_types: bool,
     /// The retries of these tasks cause no pause. They are first in their queue, so a few that always
     /// fail would otherwise take every turn.
     failed: HashSet<TaskId>,
@@ -60,8 +59,8 @@ impl Throttle {
             window: 1,
             careful: None,
             long_requests: 0,
-            failures: VecDeque::new(),
-            types: BTreeSet::new(),
+            failures: 0,
+            has_types: false,
             failed: HashSet::new(),
             pause: None,
         }
@@ -86,24 +85,22 @@ impl Throttle {
 
     /// Returns true after `FAILURES_MAX` consecutive failures, which suggest an outage.
     pub(crate) fn is_failing(&self) -> bool {
-        self.failures.len() >= FAILURES_MAX
+        self.failures >= FAILURES_MAX
     }
 
     /// Notes the end of a request that began at `start`.
     pub(crate) fn note(
         &mut self,
-        (task, task_type): (TaskId, Option<&str>),
+        (task, has_type): (TaskId, bool),
         health: Health,
         start: Instant,
         now: Instant,
     ) {
-        if self.types.len() < 2 {
-            self.types.insert(task_type.map(Into::into));
-        }
+        self.has_types |= has_type;
         match health {
             Health::Working => {
                 self.failed.remove(&task);
-                self.failures.clear();
+                self.failures = 0;
                 self.pause = None;
                 self.careful = self.careful.map(|successes| successes + 1);
                 if self.careful.is_none_or(|successes| successes.is_multiple_of(CAREFUL_SUCCESSES))
@@ -111,12 +108,16 @@ impl Throttle {
                     self.window = self.concurrency.min(self.window + 1);
                 }
             }
+            Health::Failing if self.has_types => {}
             Health::Unknown => {}
             Health::Unreachable => {
                 self.careful = None;
-                self.begin_pause(self.pause_max, start, now);
+                self.begin_pause(start, now);
             }
-            Health::Failing | Health::Overloaded | Health::Misconfigured => {
+            Health::Failing
+            | Health::Disconnecting
+            | Health::Overloaded
+            | Health::Misconfigured => {
                 if health == Health::Overloaded {
                     (self.window, self.careful) = (self.window.div_ceil(2), Some(0));
                 }
@@ -124,33 +125,21 @@ impl Throttle {
                     self.failed.clear();
                 }
                 if self.failed.insert(task) {
-                    self.failures.push_front(task_type.map(Into::into));
-                    self.failures.truncate(FAILURES_MAX);
+                    self.failures += 1;
                     if self.is_failing() {
-                        self.begin_pause(self.pause_limit(health, task_type), start, now);
+                        self.begin_pause(start, now);
                     }
                 }
             }
         }
     }
 
-    /// A bug in one type must not hold up the others for hours.
-    fn pause_limit(&self, health: Health, task_type: Option<&str>) -> Duration {
-        let of_type =
-            self.failures.iter().flatten().filter(|name| Some(name.as_str()) == task_type).count();
-        match health == Health::Failing && of_type > FAILURES_MAX * 3 / 4 {
-            true if self.types.len() > 1 => self.pause_max.min(PAUSE_MIN),
-            true => self.pause_max.min(TYPE_PAUSE_MAX),
-            false => self.pause_max,
-        }
-    }
-
-    fn begin_pause(&mut self, limit: Duration, start: Instant, now: Instant) {
+    fn begin_pause(&mut self, start: Instant, now: Instant) {
         let pause = match self.pause {
             // The request was on its way already, so it is no news.
             Some((_, end)) if start < end => return,
-            Some((pause, _)) => limit.min(2 * pause),
-            None => limit.min(PAUSE_MIN),
+            Some((pause, _)) => self.pause_max.min(2 * pause),
+            None => self.pause_max.min(PAUSE_MIN),
         };
         (self.window, self.pause) = (1, Some((pause, now + pause)));
     }
@@ -169,7 +158,7 @@ mod tests {
     ) -> Vec<u128> {
         let request = |task| {
             let now = throttle.pause_end().unwrap_or_else(Instant::now);
-            throttle.note((TaskId::new(task), (task >= 100).then_some("mail")), health, now, now);
+            throttle.note((TaskId::new(task), task >= 100), health, now, now);
             throttle.pause_end().map_or(0, |end| (end - now).as_millis())
         };
         tasks.map(request).collect()
@@ -186,12 +175,11 @@ mod tests {
     }
 
     #[test]
-    fn the_failures_of_one_type_cause_short_pauses() {
+    fn failures_of_typed_tasks_cause_no_pause_unless_the_target_is_in_trouble() {
         let throttle = &mut Throttle::new(8, Duration::from_secs(30));
-        assert_eq!(pauses(throttle, 100..130, Health::Failing).last(), Some(&1_000));
-        pauses(throttle, 1..2, Health::Working);
-        assert_eq!(pauses(throttle, 130..160, Health::Failing).last(), Some(&100));
-        assert_eq!(pauses(throttle, 2..20, Health::Failing).last(), Some(&30_000));
+        assert_eq!(pauses(throttle, 100..130, Health::Failing), [0; 30]);
+        assert_eq!(pauses(throttle, 1..31, Health::Failing), [0; 30]);
+        assert_eq!(pauses(throttle, 130..160, Health::Overloaded).last(), Some(&30_000));
     }
 
     #[test]

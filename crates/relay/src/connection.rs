@@ -1,22 +1,28 @@
 //! Connects to PostgreSQL, and explains its failures. No message quotes the URL.
 
+use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fmt, io};
+use std::{env, fmt, io};
 
 use ferry_types::encoding;
-use percent_encoding::percent_decode_str;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_postgres::config::{Host, TargetSessionAttrs};
+use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use crate::tls::TlsOptions;
+use crate::parameters::Parameters;
+use crate::tls;
 
-const FORM: &str = "it must be one line of the form postgresql://USER:PASSWORD@HOST:PORT/DATABASE";
+/// The parameters that the driver reads itself.
+const PASSED_ON: &str = "user dbname options application_name sslnegotiation channel_binding connect_timeout \
+    tcp_user_timeout keepalives keepalives_idle keepalives_interval keepalives_retries target_session_attrs \
+    load_balance_hosts";
+const SOCKET_FOLDERS: [&str; 2] = ["/var/run/postgresql", "/tmp"];
 /// Time for TCP to each address. The handshake gets as much again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -38,6 +44,7 @@ pub struct DatabaseError {
 
 pub(crate) struct Connection {
     pub(crate) client: Client,
+    pub(crate) search_path: Option<String>,
     /// Dropping this closes the socket, even while a query waits.
     _socket: JoinSet<Result<(), tokio_postgres::Error>>,
 }
@@ -54,27 +61,44 @@ impl UrlSource {
                         .into(),
                 );
             }
-            Self::File(path) => File::open(path).and_then(encoding::decode).map_err(|error| {
-                format!("cannot read the database URL in {}: {error}", path.display())
-            })?,
+            Self::File(path) => match File::open(path).and_then(encoding::decode) {
+                // The defaults would name another database.
+                Ok(url) if url.trim().is_empty() => "?".into(),
+                read => read.map_err(|error| {
+                    format!("cannot read the database URL in {}: {error}", path.display())
+                })?,
+            },
         };
-        let (configs, tls) =
-            parse(url.trim()).map_err(|rule| format!("the database URL is invalid: {rule}"))?;
-        let (mode, tls) = tls.load()?;
+        let invalid = |rule| format!("the database URL is invalid: {rule}");
+        let parameters = Parameters::read(url.trim()).map_err(invalid)?;
+        let configs = configs(&parameters).map_err(invalid)?;
+        let (mode, tls) = tls::load(&parameters)?;
         let mut failures = Vec::new();
         for mut config in configs {
             // The library limits only the time of TCP, which a frozen server still accepts.
             let limit = 2 * config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
-            let failure = match timeout(
-                limit,
-                config.ssl_mode(mode).connect(MakeRustlsConnect::new(tls.clone())),
-            )
-            .await
-            {
+            let is_local = matches!(config.get_hosts(), [Host::Unix(_)]);
+            let mode = if is_local { SslMode::Disable } else { mode };
+            let connect = async {
+                let tls = || MakeRustlsConnect::new(tls.clone());
+                match config.ssl_mode(mode).connect(tls()).await {
+                    // `pg_hba.conf` may allow only connections without TLS.
+                    Err(error)
+                        if mode == SslMode::Prefer
+                            && error.code()
+                                == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION) =>
+                    {
+                        config.ssl_mode(SslMode::Disable).connect(tls()).await.map_err(|_| error)
+                    }
+                    other => other,
+                }
+            };
+            let failure = match timeout(limit, Box::pin(connect)).await {
                 Ok(Ok((client, connection))) => {
                     let mut socket = JoinSet::new();
                     socket.spawn(connection);
-                    return Ok(Connection { client, _socket: socket });
+                    let search_path = parameters.get("search_path").map(Into::into);
+                    return Ok(Connection { client, search_path, _socket: socket });
                 }
                 Ok(Err(error)) => DatabaseError::new(&error),
                 Err(_) => DatabaseError { message: "no response".into(), is_temporary: true },
@@ -91,55 +115,38 @@ impl UrlSource {
 }
 
 /// Returns the settings for each host.
-fn parse(url: &str) -> Result<(Vec<Config>, TlsOptions), String> {
-    // SQLAlchemy adds its driver to the scheme.
-    let is_known =
-        |scheme: &str| matches!(scheme.split('+').next(), Some("postgres" | "postgresql"));
-    let (_, rest) = url
-        .split_once("://")
-        .filter(|it| is_known(it.0) && !url.contains(char::is_control))
-        .ok_or(FORM)?;
-    // Otherwise, a part of the password would become a name, which messages show.
-    if rest.rsplit_once('@').is_some_and(|(credentials, _)| credentials.contains(['@', '?'])) {
-        return Err("in a user or password, write @ as %40 and ? as %3F".into());
+fn configs(parameters: &Parameters) -> Result<Vec<Config>, String> {
+    let list =
+        |name| parameters.get(name).map_or_else(Vec::new, |it| it.split(',').collect::<Vec<_>>());
+    let (mut hosts, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+    if hosts.is_empty() {
+        let folder =
+            SOCKET_FOLDERS.into_iter().find(|it| Path::new(it).is_dir()).unwrap_or_default();
+        hosts = if addresses.is_empty() { vec![folder] } else { addresses.clone() };
     }
-    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (mut tls, mut others) = (TlsOptions::default(), Vec::new());
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        match pair.split_once('=').and_then(|(name, value)| Some((tls.option(name)?, value))) {
-            Some((option, value)) => {
-                *option = Some(percent_decode_str(value).decode_utf8_lossy().into())
-            }
-            None => others.push(pair),
+    let user =
+        parameters.get("user").map_or_else(|| env::var("USER").unwrap_or_default(), Into::into);
+    let config = |(index, host): (usize, &&str)| {
+        let port =
+            ports.get(index).or(ports.first()).filter(|it| !it.is_empty()).map_or("5432", |it| it);
+        let password = parameters.password(host, port, &user);
+        let mut pairs = BTreeMap::from([("application_name", "ferry relay")]);
+        pairs.extend(PASSED_ON.split(' ').filter_map(|name| Some((name, parameters.get(name)?))));
+        pairs.extend([("host", *host), ("port", port)]);
+        pairs.extend(addresses.get(index).map(|address| ("hostaddr", *address)));
+        pairs.extend(password.as_deref().map(|password| ("password", password)));
+        pairs.extend((hosts.len() > 1).then_some(("target_session_attrs", "read-write")));
+        let quoted = |(name, value): (&str, &str)| {
+            format!("{name}='{}' ", value.replace('\\', "\\\\").replace('\'', "\\'"))
+        };
+        let config = pairs.into_iter().map(quoted).collect::<String>().parse::<Config>();
+        let mut config = config.map_err(|error| DatabaseError::new(&error).message)?;
+        if config.get_connect_timeout().is_none() {
+            config.connect_timeout(CONNECT_TIMEOUT);
         }
-    }
-    let (credentials, rest) = address.split_at(address.find('@').map_or(0, |at| at + 1));
-    let (hosts, database) = rest.split_once('/').unwrap_or((rest, ""));
-    let of_host = |host| {
-        settings(&format!("{credentials}{host}/{database}"), &others.join("&"), hosts.contains(','))
+        Ok(config)
     };
-    Ok((hosts.split(',').map(of_host).collect::<Result<_, _>>()?, tls))
-}
-
-fn settings(address: &str, query: &str, has_other_hosts: bool) -> Result<Config, String> {
-    let config = format!("postgresql://{address}?{query}").parse::<Config>();
-    let mut config = config.map_err(|error| match query.contains("password=") {
-        // The name of an unknown option may be the rest of the password.
-        true => "check its port and options; in a password, write & as %26".into(),
-        false => DatabaseError::new(&error).message,
-    })?;
-    match config.get_hosts().len() {
-        0 => return Err(FORM.into()),
-        1 if !has_other_hosts => {}
-        _ => _ = config.target_session_attrs(TargetSessionAttrs::ReadWrite),
-    }
-    if config.get_connect_timeout().is_none() {
-        config.connect_timeout(CONNECT_TIMEOUT);
-    }
-    if config.get_application_name().is_none() {
-        config.application_name("ferry relay");
-    }
-    Ok(config)
+    hosts.iter().enumerate().map(config).collect()
 }
 
 fn place(config: &Config) -> String {

@@ -60,6 +60,7 @@ pub async fn status(url: &UrlSource, table: &Table) -> Result<Status, DatabaseEr
     let connection = url.connect().await?;
     in_time(async {
         connection.client.batch_execute("BEGIN; SET LOCAL row_security = off").await?;
+        connection.set_search_path().await?;
         let row = connection.client.query_typed_one(&query, &[]).await?;
         connection.commit().await?;
         let number = |column: usize| row.try_get(column).map(i64::unsigned_abs);
@@ -99,7 +100,16 @@ impl Connection {
              SET LOCAL enable_bitmapscan = off;
              SET LOCAL jit = off"
         );
-        Ok(self.client.batch_execute(&statements).await?)
+        self.client.batch_execute(&statements).await?;
+        self.set_search_path().await
+    }
+
+    async fn set_search_path(&self) -> Result<(), DatabaseError> {
+        if let Some(path) = &self.search_path {
+            let query = "SELECT set_config('search_path', concat_ws(',', $1, nullif(current_setting('search_path'), '')), true)";
+            self.client.query_typed(query, &[(path, Type::TEXT)]).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn commit(&self) -> Result<(), DatabaseError> {
@@ -127,15 +137,18 @@ impl Connection {
         // The recursion stops at the limit of the bytes, while a window would unpack all bodies.
         // Texts travel as bytes, because one invalid text in SQL_ASCII would fail the whole query.
         let query = format!(
-            "WITH RECURSIVE {PAGE} (number, bytes, position, version, fingerprint, id, queue, body, traceparent) AS (
-               SELECT 0, 0::int8, '{}'::int8, '', 0::int8, '', ''::bytea, ''::bytea, ''::bytea
+            "WITH RECURSIVE {PAGE} (number, bytes, position, version, fingerprint, id, queue, body, traceparent, age_ms) AS (
+               SELECT 0, 0::int8, '{}'::int8, '', 0::int8, '', ''::bytea, ''::bytea, ''::bytea, 0::int8
                UNION ALL
                SELECT number + 1, bytes + coalesce(length(next.body), 0), next.*
                FROM {PAGE} AS page, LATERAL (
                  SELECT outbox.position::int8, ctid::text, {FINGERPRINT}, outbox.id::text,
                         convert_to(left(outbox.queue, 512), {ENCODING}),
                         substr(convert_to(outbox.body::text, {ENCODING}), 1, {BODY_BYTES_MAX} + 1) AS body,
-                        convert_to(left(outbox.traceparent, 512), {ENCODING})
+                        convert_to(left(outbox.traceparent, 512), {ENCODING}),
+                        CASE WHEN isfinite(created_at)
+                          THEN greatest(0, 1000 * extract(epoch FROM clock_timestamp() - created_at))
+                          ELSE 0 END::int8
                  FROM {} AS outbox
                  WHERE position > page.position AND error IS NULL
                    AND coalesce(queue, '') <> ALL ($1) AND position <> ALL ($2)
@@ -170,6 +183,7 @@ impl Connection {
                 bytes("queue")?,
                 bytes("body")?.unwrap_or_default(),
                 bytes("traceparent")?,
+                Duration::from_millis(row.try_get::<_, i64>("age_ms")?.unsigned_abs()),
             );
             page.rows.push(Row { id, write, is_busy });
             page.is_full |=

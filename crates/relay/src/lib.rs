@@ -4,13 +4,14 @@
 //!    and deletes those that the cluster has confirmed.
 //! 2. Each pass begins at the lowest position. Positions do not commit in order, so a cursor would
 //!    lose rows.
-//! 3. A row is sent only after the earlier rows of its keys have their answers.
+//! 3. A row is accepted only after the earlier rows of its keys. The cluster decides the rest.
 //! 4. Nothing outlasts a transaction in the database, because a pooler may change the session.
 
 mod connection;
 mod database;
 mod delivery;
 mod holds;
+mod parameters;
 mod pass;
 mod relay;
 mod results;

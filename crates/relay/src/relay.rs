@@ -9,13 +9,16 @@ use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::database::{Page, in_time};
+use crate::delivery::Sender;
 use crate::holds::Holds;
-use crate::row::{Remainder, RowId};
+use crate::row::RowId;
 use crate::{DatabaseError, Table, UrlSource, pass};
 
 /// Bounds of the pause after a failure, which doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The first format level that takes the age and the order of rows.
+const DECISIONS_LEVEL: u32 = 4;
 
 /// Something that a relay reports.
 #[derive(Debug)]
@@ -39,6 +42,8 @@ pub enum Event<'a> {
         queue: Option<&'a QueueName>,
         reason: &'a str,
     },
+    /// The cluster knows neither the age nor the order of rows.
+    OldCluster,
     DatabaseFailed(&'a DatabaseError),
     ClusterFailed(&'a Error),
 }
@@ -60,8 +65,6 @@ pub struct Relay {
     holds: Holds,
     /// Rows whose deletion is not confirmed. Sending them again after a long outage would add copies.
     undeleted: Vec<RowId>,
-    /// Rows that were accepted in part, and whose change is not confirmed.
-    remainders: Vec<Remainder>,
 }
 
 enum Failure {
@@ -81,7 +84,6 @@ impl Relay {
             connection: None,
             holds: Holds::default(),
             undeleted: Vec::new(),
-            remainders: Vec::new(),
         }
     }
 
@@ -146,7 +148,7 @@ impl Relay {
     }
 
     async fn read(&mut self, connection: &Connection) -> Result<Option<Page>, DatabaseError> {
-        if !self.undeleted.is_empty() || !self.remainders.is_empty() {
+        if !self.undeleted.is_empty() {
             connection.begin().await?;
             self.commit(connection).await?;
         }
@@ -172,12 +174,22 @@ impl Relay {
         let is_empty =
             self.holds.is_empty() && page.as_ref().is_some_and(|page| page.rows.is_empty());
         let Page { rows, is_full } = page.unwrap_or_default();
-        let sent = pass::send(&self.client, &rows, &mut self.holds, self.unique_ms).await;
-        report(Event::Relayed { rows: sent.confirmed.len(), duplicates: sent.duplicates });
-        for Remainder { id, error, .. } in &sent.remainders {
-            report(Event::Invalid { position: id.position, error });
+        if !rows.is_empty()
+            && self.client.format_level().is_none()
+            && let Err(error) = self.client.cluster().await
+            && !matches!(error, Error::Refused(_))
+        {
+            return Err(Failure::Cluster(error));
         }
-        (self.undeleted, self.remainders) = (sent.confirmed, sent.remainders);
+        let level = self.client.format_level();
+        if level.is_some_and(|level| level < DECISIONS_LEVEL) {
+            report(Event::OldCluster);
+        }
+        let decides = level >= Some(DECISIONS_LEVEL);
+        let sender = Sender { client: &self.client, unique_ms: self.unique_ms, decides };
+        let sent = pass::send(sender, &rows, &mut self.holds).await;
+        report(Event::Relayed { rows: sent.confirmed.len(), duplicates: sent.duplicates });
+        self.undeleted = sent.confirmed;
         let store = async {
             connection.set_errors(&self.table, &sent.invalid).await?;
             self.commit(&connection).await
@@ -204,10 +216,8 @@ impl Relay {
 
     async fn commit(&mut self, connection: &Connection) -> Result<(), DatabaseError> {
         connection.delete(&self.table, &self.undeleted).await?;
-        connection.store_remainders(&self.table, &self.remainders).await?;
         connection.commit().await?;
         self.undeleted.clear();
-        self.remainders.clear();
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ CREATE TABLE ferry_outbox (
   queue       text,
   body        json NOT NULL,
   traceparent text,
-  created_at  timestamptz NOT NULL DEFAULT now(),
+  created_at  timestamptz NOT NULL DEFAULT clock_timestamp(),
   error       text
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = false);
 CREATE INDEX ON ferry_outbox (position) WHERE error IS NULL;

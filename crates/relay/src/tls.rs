@@ -13,70 +13,58 @@ use ferry_tls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, Un
 use ferry_tls::rustls::server::ParsedCertificate;
 use ferry_tls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use ferry_tls::rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, client,
+    ClientConfig, DigitallySignedStruct, Error, InconsistentKeys, RootCertStore, SignatureScheme,
+    client,
 };
 use ferry_types::encoding;
 use tokio_postgres::config::SslMode;
 
-#[derive(Default)]
-pub(crate) struct TlsOptions {
-    mode: Option<String>,
-    authority: Option<String>,
-    certificate: Option<String>,
-    key: Option<String>,
-}
+use crate::parameters::Parameters;
 
-impl TlsOptions {
-    /// Returns the place of an option, if it concerns TLS.
-    pub(crate) fn option(&mut self, name: &str) -> Option<&mut Option<String>> {
-        match name {
-            "sslmode" => Some(&mut self.mode),
-            "sslrootcert" => Some(&mut self.authority),
-            "sslcert" => Some(&mut self.certificate),
-            "sslkey" => Some(&mut self.key),
-            _ => None,
+pub(crate) fn load(parameters: &Parameters) -> Result<(SslMode, ClientConfig), String> {
+    let file = parameters.get("sslrootcert").filter(|file| *file != "system");
+    let names_system = parameters.get("sslrootcert") == Some("system");
+    let name =
+        parameters.get("sslmode").unwrap_or(if names_system { "verify-full" } else { "prefer" });
+    let mode = match name {
+        "disable" => SslMode::Disable,
+        "allow" | "prefer" => SslMode::Prefer,
+        "require" | "verify-ca" | "verify-full" => SslMode::Require,
+        _ => {
+            return Err("sslmode must be disable, prefer, require, verify-ca or verify-full".into());
         }
-    }
-
-    pub(crate) fn load(&self) -> Result<(SslMode, ClientConfig), String> {
-        let file = self.authority.as_deref().filter(|file| *file != "system");
-        let names_system = self.authority.is_some() && file.is_none();
-        let name =
-            self.mode.as_deref().unwrap_or(if names_system { "verify-full" } else { "prefer" });
-        let mode = match name {
-            "disable" => SslMode::Disable,
-            "allow" | "prefer" => SslMode::Prefer,
-            "require" | "verify-ca" | "verify-full" => SslMode::Require,
-            _ => {
-                return Err(
-                    "sslmode must be disable, prefer, require, verify-ca or verify-full".into()
-                );
-            }
+    };
+    let uses_system = names_system || file.is_none() && name.starts_with("verify-");
+    let authorities = if uses_system { Authorities::System } else { Authorities::None };
+    let mut config = authorities.client_config().map_err(
+        |_| "the certificates of the system cannot be loaded; install them, or set sslrootcert",
+    )?;
+    if !uses_system {
+        let verifier = Verifier {
+            authorities: file.map(|file| read(file, "certificate")).transpose()?,
+            checks_name: name == "verify-full",
+            checks_signature: file.is_some()
+                || parameters.get("channel_binding") == Some("require"),
+            algorithms: config.crypto_provider().signature_verification_algorithms,
         };
-        let uses_system = names_system || file.is_none() && name.starts_with("verify-");
-        let authorities = if uses_system { Authorities::System } else { Authorities::None };
-        let mut config = authorities.client_config().map_err(
-            |_| "the certificates of the system cannot be loaded; install them, or set sslrootcert",
-        )?;
-        if !uses_system {
-            let verifier = Verifier {
-                authorities: file.map(|file| read(file, "certificate")).transpose()?,
-                checks_name: name == "verify-full",
-                algorithms: config.crypto_provider().signature_verification_algorithms,
-            };
-            config.dangerous().set_certificate_verifier(Arc::new(verifier));
-        }
-        if let Some(file) = &self.certificate {
-            let key =
-                read::<PrivateKeyDer>(self.key.as_ref().unwrap_or(file), "private key")?.remove(0);
-            let identity =
-                CertifiedKey::from_der(read(file, "certificate")?, key, config.crypto_provider())
-                    .map_err(|error| format!("cannot use sslcert with sslkey: {error}"))?;
-            config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
-        }
-        config.alpn_protocols = vec![b"postgresql".into()];
-        Ok((mode, config))
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
     }
+    if let Some(file) = parameters.get("sslcert") {
+        let key = read::<PrivateKeyDer>(parameters.get("sslkey").unwrap_or(file), "private key")?
+            .remove(0);
+        let key = config.crypto_provider().key_provider.load_private_key(key);
+        let unusable = |error| format!("cannot use sslcert with sslkey: {error}");
+        let identity = CertifiedKey::new(read(file, "certificate")?, key.map_err(unusable)?);
+        // A certificate of version 1 cannot be compared with its key.
+        if let Err(error @ Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) =
+            identity.keys_match()
+        {
+            return Err(unusable(error));
+        }
+        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
+    }
+    config.alpn_protocols = vec![b"postgresql".into()];
+    Ok((mode, config))
 }
 
 /// Reads at least one item from a file.
@@ -94,6 +82,8 @@ struct Verifier {
     /// Without them, the connection is encrypted, but any server is accepted.
     authorities: Option<Vec<CertificateDer<'static>>>,
     checks_name: bool,
+    /// Without it, the certificate is not parsed, so any version and kind of key is accepted.
+    checks_signature: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -134,6 +124,9 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if !self.checks_signature {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
@@ -143,10 +136,15 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if !self.checks_signature {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        let others = [SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::ED448];
+        let others = others.into_iter().filter(|_| !self.checks_signature);
+        self.algorithms.supported_schemes().into_iter().chain(others).collect()
     }
 }

@@ -103,6 +103,11 @@ impl AuthorityFile {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).verifier.clone()
     }
 
+    fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
+        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        CertificateDer::pem_slice_iter(&current.pem).flatten().any(|it| it == *certificate)
+    }
+
     /// Reads the file again. If it cannot be used, for example because it is being replaced, the
     /// previous authorities stay in use.
     fn reload(&self) {
@@ -133,7 +138,17 @@ impl ServerCertVerifier for AuthorityFile {
     ) -> Result<ServerCertVerified, rustls::Error> {
         self.reload();
         let verifier = self.verifier();
-        verifier.verify_server_cert(certificate, intermediates, server, ocsp_response, now)
+        match verifier.verify_server_cert(certificate, intermediates, server, ocsp_response, now) {
+            // `openssl req -x509` marks a self-signed certificate as an authority. Its time was checked.
+            Err(error)
+                if format!("{error:?}").contains("CaUsedAsEndEntity")
+                    && self.contains(certificate) =>
+            {
+                rustls::client::verify_server_name(&certificate.try_into()?, server)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            result => result,
+        }
     }
 
     fn verify_tls12_signature(

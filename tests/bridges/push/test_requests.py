@@ -3,6 +3,7 @@
 import base64
 import json
 import ssl
+import subprocess
 from urllib.parse import unquote
 
 import pytest
@@ -107,6 +108,21 @@ def test_no_proxy_is_used(cluster, queue, target, push):
         push(url=f"http://localhost:{target.port}", **variables)
         queue.until(task, "succeeded")
     assert not proxy.requests
+
+
+def test_a_self_signed_certificate_can_be_its_own_authority(queue, push, tmp_path):
+    command = "openssl req -x509 -nodes -subj /CN=own -addext subjectAltName=IP:127.0.0.1"
+    command += " -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout own.key -out own.crt"
+    subprocess.run(command.split(), cwd=tmp_path, check=True, capture_output=True)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "own.crt", tmp_path / "own.key")
+    task, options = queue.enqueue(), ["--target-authority", tmp_path / "own.crt"]
+    with Target(tls) as target:
+        wrong = push(*options, url=f"https://localhost:{target.port}")
+        wrong.until_printed("certificate")
+        wrong.stop()
+        push(*options, url=target.url)
+        queue.until(task, "succeeded")
 
 
 def test_https_needs_a_trusted_certificate_for_the_host(cluster, push, certificates):

@@ -60,6 +60,19 @@ def test_an_endless_body_ends(status, state, target, outcome):
     assert outcome()["state"] == state
 
 
+def test_a_body_that_is_cut_off_is_dropped(target, outcome):
+    target.always(200, b'"hel', {"Content-Length": 7})
+    task = outcome()
+    assert (task["state"], task["attempt"], "result" in task) == ("succeeded", 1, False)
+
+
+def test_an_action_can_be_required(target, outcome):
+    target.always(200, b"<p>The start page")
+    assert "without Ferry-Action" in outcome("--require-action")["last_error"]
+    target.always(200, {}, {"Ferry-Action": "ack"})
+    assert outcome("--require-action")["state"] == "succeeded"
+
+
 REPORT = {"report": {"log": ["halfway"]}}
 
 

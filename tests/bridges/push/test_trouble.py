@@ -1,12 +1,12 @@
 """How it slows down. A busy machine only delays requests, so most bounds are lower ones."""
 
 import time
-from itertools import pairwise
+from itertools import count, pairwise
 
 import pytest
 
 from cluster import wait_until
-from queues import Queue, seconds
+from queues import HTTP, Queue, seconds
 from targets import Request, Target
 
 
@@ -61,7 +61,7 @@ def test_a_broken_deploy_cannot_use_up_the_attempts_of_a_backlog(queue, target, 
     assert queue.count("dead") == 13
 
 
-def test_a_connection_that_is_lost_during_a_pause_is_declined(queue, target, push):
+def test_a_connection_that_is_lost_during_a_pause_uses_no_attempt(queue, target, push):
     queue.configure(max_attempts=1)
     queue.fill(15)
     target.answer = lambda request: len(target.requests) > 13 and request.reply()
@@ -102,6 +102,46 @@ def test_a_broken_type_does_not_stall_the_others(first, queue, target, push):
     target.answer = lambda request: request.reply(request.task["payload"])
     push()
     target.until_requests(21)
+
+
+@pytest.mark.parametrize("response", [[500], [200, {"error": "no"}, {"Ferry-Action": "nack"}]])
+def test_several_broken_types_do_not_stall_the_others(response, queue, target, push):
+    queue.configure(max_attempts=1)
+    queue.post({"tasks": [{"payload": 0, "type": it} for it in ["welcome", "receipt"] * 25]})
+    healthy = queue.enqueue(1, type="healthy")
+    target.answer = lambda it: it.reply(200) if it.task["payload"] else it.reply(*response)
+    push()
+    queue.until(healthy, "succeeded")
+
+
+@pytest.mark.parametrize("status", [502, 503])
+def test_a_request_that_may_have_arrived_counts(status, queue, target, push):
+    task = queue.enqueue(max_attempts=1, max_lost_leases=1)
+    target.always(status)
+    push("--drain").succeeds()
+    assert (queue.task(task)["state"], len(target.requests)) == ("dead", 1)
+
+
+def test_an_outage_of_an_hour_behind_a_proxy_kills_no_task(queue, target, push):
+    task, waited = queue.enqueue(max_attempts=1), 0
+    target.answer = Request.hold
+    push()
+    for request in count(1):
+        target.until_requests(request)[-1].reply(503)
+        wait_until(lambda: queue.task(task)["state"] != "leased" or len(target.requests) > request, "it has ended")  # noqa: B023
+        document = queue.task(task)
+        if document["state"] == "dead":
+            break
+        waited += max(seconds(document["run_at"]) - seconds(document["started_at"]), 0)
+        HTTP.post(f"{queue.cluster.url(1)}/v1/tasks/{task}/run-now")
+    assert waited > 3600 and document["lost_leases"] == request - 1
+
+
+def test_retry_after_never_shortens_the_backoff(queue, target, push):
+    task = queue.enqueue(retry={"initial_ms": 600_000, "jitter": 0})
+    target.always(429, b"", {"Retry-After": 1})
+    push()
+    assert seconds(queue.until(task, "retrying")["run_at"]) - time.time() > 500
 
 
 def test_a_wrong_secret_cannot_use_up_a_backlog_of_one_type(queue, target, push):

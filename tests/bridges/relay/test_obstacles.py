@@ -48,15 +48,6 @@ def test_a_trigger_that_keeps_rows_is_reported(database, queue, relay):
     assert "\n1 relayed" in process.stop().messages
 
 
-@pytest.mark.parametrize("on_conflict", ["reject", "return"])
-def test_a_row_is_not_dropped_for_a_dead_task(on_conflict, database, queue, relay):
-    queue.enqueue(unique={"key": "u"})
-    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
-    database.fill(queue.name, 1, unique={"key": "u", "on_conflict": on_conflict})
-    relay("--drain").succeeds()
-    assert len(database.errors()) == 1
-
-
 def test_a_field_that_an_older_node_lacks_holds_its_key(cluster, database, queue, target, relay):
     def answer(request):
         if not is_upgraded:
@@ -83,15 +74,3 @@ def test_a_replacement_does_not_await_a_task_that_has_ended(database, queue, rel
     process = relay("--drain")
     wait_until(lambda: process.poll() == 0 or "held" in process.messages, "it has decided")
     assert queue.payloads() == [0, "later"]
-
-
-@pytest.mark.parametrize("on_conflict", ["reject", "return"])
-def test_a_row_can_be_retried_once_the_dead_task_is_gone(on_conflict, database, queue, relay):
-    queue.enqueue("dead", unique={"key": "u"})
-    queue.request("POST", f"/v1/leases/{queue.lease()}/nack", {"dead": True})
-    database.fill(queue.name, 1, unique={"key": "u", "on_conflict": on_conflict})
-    relay("--drain").succeeds()
-    queue.request("POST", f"{queue.path}/purge", {"state": "dead"})
-    database.execute("UPDATE ferry_outbox SET error = NULL")
-    relay("--drain").succeeds()
-    assert (database.errors(), queue.payloads()) == ({}, [0])

@@ -9,7 +9,9 @@ import pytest
 from cluster import Cluster, wait_until
 from databases import insert
 from processes import SEEDS, TASKS
-from queues import Queue, by_key
+from queues import HTTP, Queue, by_key
+
+CONFLICTS = ["reject", "return", "replace"]
 
 
 def test_tasks_equal_the_commits_of_many_transactions(postgres, database, relay, spawn):
@@ -89,3 +91,33 @@ def test_each_valid_commit_is_one_task_in_the_order_of_its_key(seed, cluster, da
     for queue in queues:
         expected = [number for it, number in committed if it is queue]
         assert by_key(queue.payloads(), keys) == by_key(expected, keys)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_rows_with_unique_keys_equal_direct_enqueues_at_their_commits(seed, cluster, database, relay):
+    """The relay is late, and may be killed. Workers act only once it has caught up."""
+    chance, relayed, direct = random.Random(seed), Queue(cluster), Queue(cluster)
+    process = relay("--interval=5ms")
+    for step in range(200):
+        dice = chance.random()
+        if dice < 0.8:
+            unique = {"key": chance.choice("abcd"), "on_conflict": chance.choice(CONFLICTS)}
+            unique |= {"until": 3_600_000} if unique["key"] == "d" else {}
+            task = {"payload": step, "unique": unique, "key": "k" if dice < 0.4 else None}
+            body = chance.choice([task, {"tasks": [task]}])
+            database.insert(relayed.name, body)
+            answer = HTTP.post(f"{cluster.url(1)}{direct.path}/tasks", json=body)
+            assert answer.is_success or answer.json()["code"] == "already_exists"
+        elif dice < 0.85:
+            process.kill()
+            process = relay("--interval=5ms")
+        else:
+            database.until_waiting(0)
+            for queue in (relayed, direct):
+                # Rows with different keys may overtake each other, so all tasks run.
+                while leases := queue.request("POST", f"{queue.path}/dequeue", {"max": 9}).json()["tasks"]:
+                    for task in leases:
+                        queue.request("POST", f"/v1/leases/{task['lease']['id']}/ack")
+    database.until_waiting(0)
+    ends = [sorted((it["payload"], it["state"]) for it in queue.tasks()) for queue in (relayed, direct)]
+    assert ends[0] == ends[1] and not database.errors()
