@@ -39,6 +39,8 @@ def random_change(chance):
 
 def state_of(cluster, queue):
     """Returns the settings and schedules of an application, without its name."""
-    own = [it for it in cluster.get("/v1/schedules?limit=1000")["schedules"] if it["queue"] == queue]
+    own = [
+        it for it in cluster.get("/v1/schedules?limit=1000")["schedules"] if it["queue"] == queue
+    ]
     schedules = {it["schedule"].split(".")[1]: (it["cron"], it["task"], it["paused"]) for it in own}
     return cluster.get(f"/v1/queues/{queue}")["settings"], schedules

@@ -93,7 +93,13 @@ const follow = ferry.task({
   },
 });
 const echo = ferry.task({ name: "echo", run: (value) => value });
-const obey = ferry.task({ name: "obey", run, retryOn: [ConnectionError], onFailure, retry: env.ONCE && { attempts: 1 } });
+const obey = ferry.task({
+  name: "obey",
+  run,
+  retryOn: [ConnectionError],
+  onFailure,
+  retry: env.ONCE && { attempts: 1 },
+});
 const undo = ferry.task({ name: "undo", run: onFailure });
 if (env.SIDE_SLOTS) ferry.task({ name: "side", queue: side, run });
 const sideOptions = { unique_ends: { uniqueEnds: "start" }, max_lost_leases: { maxLostLeases: 1 } };

@@ -3,8 +3,8 @@
 import sys
 
 import pytest
-import test_contract as contract
 
+import test_contract as contract
 from cluster import wait_until
 from conftest import Queue
 from from_the_manual import SOURCE

@@ -24,7 +24,8 @@ class Application:
             f"{self.name}.{name}": {
                 "cron": it["cron"],
                 "queue": self.name,
-                "task": {"payload": it["input"]} | ({"priority": it["priority"]} if it["priority"] else {}),
+                "task": {"payload": it["input"]}
+                | ({"priority": it["priority"]} if it["priority"] else {}),
             }
             for name, it in code["schedules"].items()
         }
@@ -42,7 +43,11 @@ class Application:
 
     def writes(self):
         rows = self.cluster.get("/v1/audit?limit=1000")
-        return [it for it in next(iter(rows.values())) if self.name in str(it) and "applications" in str(it)]
+        return [
+            it
+            for it in next(iter(rows.values()))
+            if self.name in str(it) and "applications" in str(it)
+        ]
 
     def key(self, *permissions):
         secret = uuid.uuid4().hex
@@ -96,7 +101,9 @@ def test_a_deploy_repairs_one_that_the_death_of_the_leader_has_interrupted():
             pid = next(it["pid"] for it in status["nodes"] if it["id"] == leader)
 
             def index(leader=leader):
-                return int(httpx.get(f"{cluster.url(leader)}/livez", verify=TLS).headers["ferry-index"])
+                return int(
+                    httpx.get(f"{cluster.url(leader)}/livez", verify=TLS).headers["ferry-index"]
+                )
 
             def deploy(leader=leader):
                 with pytest.raises(httpx.TransportError):

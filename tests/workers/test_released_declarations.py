@@ -6,6 +6,7 @@ import random
 import subprocess
 import sys
 import uuid
+from pathlib import Path
 
 import pytest
 
@@ -18,19 +19,21 @@ from ferry_queue import App
 app, code = App(os.environ["QUEUE"]), json.loads(sys.argv[1])
 app.declare_queue(app.queue, **code["settings"])
 for name, it in code["schedules"].items():
-    app.schedule(name, it["cron"], app.named("t").options(priority=it["priority"]).step(it["input"]))
+    step = app.named("t").options(priority=it["priority"]).step(it["input"])
+    app.schedule(name, it["cron"], step)
 app.declare(always=code["force"], prune_schedules=code["prune"])
 """
 TYPESCRIPT = """
 const { Ferry } = await import(process.env.PACKAGE);
 const [ferry, code] = [new Ferry({ queue: process.env.QUEUE }), JSON.parse(process.argv[1])];
-const { max_concurrency: maxConcurrency, max_lost_leases: maxLostLeases, max_tasks: maxTasks } = code.settings;
+const { max_concurrency: maxConcurrency, max_lost_leases: maxLostLeases } = code.settings;
+const maxTasks = code.settings.max_tasks;
 ferry.declareQueue(ferry.queue, { maxConcurrency, maxLostLeases, maxTasks });
 for (const [name, { cron, priority, input }] of Object.entries(code.schedules))
   ferry.schedule(name, ferry.named("t").step(input, { priority: priority ?? undefined }), { cron });
 await ferry.declare({ declare: code.force ? "always" : "changes", pruneSchedules: code.prune });
 """
-NEW = {"PACKAGE": os.path.abspath("crates/client-typescript/dist/index.js")}
+NEW = {"PACKAGE": str(Path("crates/client-typescript/dist/index.js").resolve())}
 
 
 @pytest.mark.parametrize("seed", range(2))
@@ -51,7 +54,9 @@ def test_old_libraries_new_ones_and_a_mix_leave_the_same_state(program, seed, cl
             subprocess.run([*program, json.dumps(code)], env=variables, check=True)
         first, *others = (state_of(cluster, queue) for queue in queues)
         assert others == [first] * 2, step
-        record = json.loads(cluster.get(f"/v1/queues/{queues[2]}?declared=true")["settings"]["declared"])
+        record = json.loads(
+            cluster.get(f"/v1/queues/{queues[2]}?declared=true")["settings"]["declared"]
+        )
         assert len(record["versions"]) <= len(versions) + 1
         for queue in queues:
             change(cluster.url(1), queue)

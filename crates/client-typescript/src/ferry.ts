@@ -92,7 +92,16 @@ export class Ferry {
   #cluster: Cluster | undefined;
 
   constructor(options: FerryOptions = {}) {
-    checkNames(options, ["queue", "defaults", "servers", "apiKey", "authority", "timeout", "shareOptions", "undefinedResets"]);
+    checkNames(options, [
+      "queue",
+      "defaults",
+      "servers",
+      "apiKey",
+      "authority",
+      "timeout",
+      "shareOptions",
+      "undefinedResets",
+    ]);
     const { queue = "default", defaults = {}, shareOptions = false, undefinedResets = false, ...connection } = options;
     this.queue = queue;
     this.undefinedResets = undefinedResets;

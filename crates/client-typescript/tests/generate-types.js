@@ -15,6 +15,8 @@ const source = join(import.meta.dirname, "../src");
 const files = readdirSync(source, { recursive: true }).filter((file) => /(?<!openapi)\.ts$/.test(file));
 const matches = (text, pattern) => Array.from(text.matchAll(pattern), (match) => match[1]);
 const names = new Set(files.flatMap((file) => matches(readFileSync(join(source, file), "utf8"), /Api\["(\w+)"\]/g)));
+// A release has exported it.
+names.add("WorkerList");
 for (const name of names) {
   for (const other of matches(JSON.stringify(document.components.schemas[name]), /schemas\/(\w+)"/g)) names.add(other);
 }

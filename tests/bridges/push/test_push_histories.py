@@ -54,7 +54,12 @@ def test_only_its_responses_decide_the_end_of_a_task(seed, queue, target, push):
     stopped.terminate()
     for pusher in pushers:
         pusher.succeeds()
-    assert tuple((task["state"], task["attempt"] - task.get("lost_leases", 0)) for task in queue.tasks()) == ends
+    assert (
+        tuple(
+            (task["state"], task["attempt"] - task.get("lost_leases", 0)) for task in queue.tasks()
+        )
+        == ends
+    )
     expected = [number for number, script in enumerate(responses) for _ in script]
     assert by_key([it.task["payload"] for it in target.requests], keys) == by_key(expected, keys)
     assert len({it.headers["webhook-id"] for it in target.requests}) == len(ends)

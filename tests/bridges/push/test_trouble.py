@@ -128,7 +128,10 @@ def test_an_outage_of_an_hour_behind_a_proxy_kills_no_task(queue, target, push):
     push()
     for request in count(1):
         target.until_requests(request)[-1].reply(503)
-        wait_until(lambda: queue.task(task)["state"] != "leased" or len(target.requests) > request, "it has ended")  # noqa: B023
+        wait_until(
+            lambda n=request: queue.task(task)["state"] != "leased" or len(target.requests) > n,
+            "it has ended",
+        )
         document = queue.task(task)
         if document["state"] == "dead":
             break

@@ -18,7 +18,7 @@ host all secret 127.0.0.1/32 scram-sha-256
 
 @pytest.fixture(scope="module", params=["P-256", "P-521"])
 def secure(request, certificates):
-    """A server with certificates as the manual of PostgreSQL makes them: version 1 with OpenSSL 3.0."""
+    """Has certificates as the manual of PostgreSQL makes them: version 1 with OpenSSL 3.0."""
     name = f"old-{request.param}"
     for file, curve in [(name, request.param), ("old-client", "P-256")]:
         for command in [
@@ -26,11 +26,16 @@ def secure(request, certificates):
             f" -keyout {file}.key -out {file}.csr",
             f"x509 -req -in {file}.csr -CA authority.crt -CAkey authority.key -out {file}.crt",
         ]:
-            subprocess.run(["openssl", *command.split()], cwd=certificates, check=True, capture_output=True)
+            subprocess.run(
+                ["openssl", *command.split()], cwd=certificates, check=True, capture_output=True
+            )
     names = {"server.crt": f"{name}.crt", "server.key": f"{name}.key", "root.crt": "authority.crt"}
     files = {own: (certificates / it).read_text() for own, it in names.items()}
     options = {"ssl": "on", "ssl_ca_file": "root.crt", "unix_socket_directories": "."}
-    with Postgres(files | {"pg_hba.conf": ACCESS}, **options) as server, Database(server) as database:
+    with (
+        Postgres(files | {"pg_hba.conf": ACCESS}, **options) as server,
+        Database(server) as database,
+    ):
         database.execute("CREATE ROLE plain LOGIN SUPERUSER; CREATE ROLE client LOGIN SUPERUSER")
         database.execute(f"CREATE ROLE secret LOGIN SUPERUSER PASSWORD '{PRIVATE}: x'")
         yield database
@@ -59,17 +64,33 @@ def test_it_connects_exactly_if_psql_does(secure, database, certificates, relay,
         (secure.url_of("plain"), {}, True),
         (secure.url_of("plain") + "?sslmode=require", {}, False),
         (f"{secure.url_of('client')}?{client}", {}, True),
-        (f"postgresql://postgres@:{port}/{name}?host={secure.server.folder}&sslmode=require", {}, True),
+        (
+            f"postgresql://postgres@:{port}/{name}?host={secure.server.folder}&sslmode=require",
+            {},
+            True,
+        ),
         (secure.url_of("secret"), {}, False),
-        (secure.url_of("secret") + "?channel_binding=disable", {"PGPASSWORD": f"{PRIVATE}: x"}, True),
+        (
+            secure.url_of("secret") + "?channel_binding=disable",
+            {"PGPASSWORD": f"{PRIVATE}: x"},
+            True,
+        ),
         (secure.url_of("secret"), {"PGPASSFILE": passwords}, True),
-        (f"host=127.0.0.1 port = {port} user=secret dbname={name} password='{PRIVATE}: x'", {}, True),
+        (
+            f"host=127.0.0.1 port = {port} user=secret dbname={name} password='{PRIVATE}: x'",
+            {},
+            True,
+        ),
         ("", variables, True),
         ("service=shop user=postgres", {"PGSERVICEFILE": services}, True),
     ]:
         psql = spawn(program("psql"), "-wc", "SELECT 1", *[text][: bool(text)], **environment)
         process = relay("--status", url=text, **environment)
-        assert (psql.wait() == 0, process.wait() == 0) == (works, works), (text, environment, process.messages)
+        assert (psql.wait() == 0, process.wait() == 0) == (works, works), (
+            text,
+            environment,
+            process.messages,
+        )
         assert PRIVATE not in process.messages
 
 

@@ -94,7 +94,9 @@ def test_each_valid_commit_is_one_task_in_the_order_of_its_key(seed, cluster, da
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_rows_with_unique_keys_equal_direct_enqueues_at_their_commits(seed, cluster, database, relay):
+def test_rows_with_unique_keys_equal_direct_enqueues_at_their_commits(
+    seed, cluster, database, relay
+):
     """The relay is late, and may be killed. Workers act only once it has caught up."""
     chance, relayed, direct = random.Random(seed), Queue(cluster), Queue(cluster)
     process = relay("--interval=5ms")
@@ -115,9 +117,13 @@ def test_rows_with_unique_keys_equal_direct_enqueues_at_their_commits(seed, clus
             database.until_waiting(0)
             for queue in (relayed, direct):
                 # Rows with different keys may overtake each other, so all tasks run.
-                while leases := queue.request("POST", f"{queue.path}/dequeue", {"max": 9}).json()["tasks"]:
+                while leases := queue.request("POST", f"{queue.path}/dequeue", {"max": 9}).json()[
+                    "tasks"
+                ]:
                     for task in leases:
                         queue.request("POST", f"/v1/leases/{task['lease']['id']}/ack")
     database.until_waiting(0)
-    ends = [sorted((it["payload"], it["state"]) for it in queue.tasks()) for queue in (relayed, direct)]
+    ends = [
+        sorted((it["payload"], it["state"]) for it in queue.tasks()) for queue in (relayed, direct)
+    ]
     assert ends[0] == ends[1] and not database.errors()

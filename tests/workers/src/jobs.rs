@@ -57,12 +57,15 @@ pub(crate) fn variable<T: FromStr>(name: &str) -> Option<T> {
 
 fn tasks(queue: &str, state: State) -> AppBuilder<State> {
     let in_side_queue = Options::new().queue(&format!("{queue}-side"));
-    let once = variable::<u32>("ONCE").map_or_else(Options::new, |it| Options::new().max_attempts(it));
+    let once =
+        variable::<u32>("ONCE").map_or_else(Options::new, |it| Options::new().max_attempts(it));
     let mut app = App::builder(queue, state)
-.share_options(variable::<u32>("SHARE").is_some())
+        .share_options(variable::<u32>("SHARE").is_some())
         .around(report_attempt)
         .task(ECHO.run(|_, value| async { Outcome::Ok(value) }))
-        .task(OBEY.run(obey).options(once).retry_on(|error| error.is::<io::Error>()).on_failure(undo))
+        .task(
+            OBEY.run(obey).options(once).retry_on(|error| error.is::<io::Error>()).on_failure(undo),
+        )
         // Only the jobs that ask for it have the handler, so that the others run on old clusters.
         .task(FOLLOW.run(follow).on_cancel(report_runs).options(Options::new().on_cancel(false)))
         .task(UNDO.run(undo));

@@ -10,6 +10,7 @@ import hmac
 import io
 import json
 import queue
+import socket
 import threading
 import time
 
@@ -96,6 +97,19 @@ def test_refusals(post):
     ]:
         assert (response.status_code, response.text.count("\n")) == (status, 1)
         assert reason in response.text and "ferry-action" not in response.headers
+
+
+def test_request_that_was_given_up_starts_no_job(app, monkeypatch):
+    monkeypatch.setattr("ferry_queue.push.wsgi.run", pytest.fail)
+    body, statuses = document("echo", 1), []
+    environ = {f"HTTP_{it.upper().replace('-', '_')}": value for it, value in signed(body).items()}
+    environ.update(REQUEST_METHOD="POST", CONTENT_LENGTH=str(len(body)))
+    server, pusher = socket.socketpair()
+    pusher.close()
+    with server:
+        environ.update({"wsgi.input": io.BytesIO(body), "gunicorn.socket": server})
+        app.wsgi(secret=SECRET)(environ, lambda status, _: statuses.append(status[:3]))
+    assert statuses == ["503"]
 
 
 def test_body_that_was_read_is_named(app):

@@ -50,7 +50,9 @@ const SHARED = ["max_attempts", "max_lost_leases", "retry", "lease_ms", "time_li
 
 /** Returns the options of a task that the cluster can store. */
 export function sharedOptions(task: { fields: string }): Api["TaskDefaults"] {
-  return Object.fromEntries(Object.entries(JSON.parse(task.fields)).filter(([name, value]) => SHARED.includes(name) && value !== null));
+  return Object.fromEntries(
+    Object.entries(JSON.parse(task.fields)).filter(([name, value]) => SHARED.includes(name) && value !== null),
+  );
 }
 
 export async function listSchedules(sender: Sender): Promise<Api["ScheduleDocument"][]> {

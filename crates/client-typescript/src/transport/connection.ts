@@ -124,7 +124,10 @@ export class Connection {
           resolve({
             status,
             node: response.headers["ferry-node"]?.toString(),
-            level: status < 300 || response.headers["ferry-index"] ? Number(response.headers["ferry-format-level"] ?? 0) : undefined,
+            level:
+              status < 300 || response.headers["ferry-index"]
+                ? Number(response.headers["ferry-format-level"] ?? 0)
+                : undefined,
             text,
             location: response.headers.location,
           });

@@ -56,6 +56,63 @@ export interface Api {
         /** @description The value of the record: any JSON value of up to 1 MiB. */
         value?: unknown;
     };
+    /** @description The body of `PUT /v1/applications/{application}`. */
+    Declaration: {
+        /** @description Also overwrites the values that an operator has changed, and does not wait for a rollback. Default: `false`. */
+        force?: boolean | null;
+        /** @description The purpose of the request. Default: `"deploy"`. */
+        mode?: Api["DeclareMode"] | null;
+        /** @description Deletes the schedules that only other versions declare. Default: `false`. */
+        prune?: boolean | null;
+        /** @description The settings that the code names, by queue. Dead-letter queues and the queues of schedules are created too. */
+        queues?: {
+            [key: string]: Api["QueueSettings"];
+        } | null;
+        /** @description The time without a worker of a newer version after which `start` and `rollback` apply an earlier one, in milliseconds. Default: `60000`. */
+        rollback_after_ms?: number | null;
+        /** @description The schedules, by name. */
+        schedules?: {
+            [key: string]: Api["ScheduleSettings"];
+        } | null;
+    };
+    /**
+     * @description The purpose of a declaration.
+     *
+     *     - `deploy`: Makes this version current, even if it is an earlier one. Writes nothing if a permission is missing.
+     *     - `check`: Writes nothing.
+     *     - `start`: For a worker that starts. Applies what the API key may change, unless the version is an earlier one.
+     *     - `rollback`: The repetition of `start` after `repeat_ms`. Writes only if the newer workers are gone.
+     * @enum {string}
+     */
+    DeclareMode: "deploy" | "check" | "start" | "rollback";
+    /** @description The result of a declaration. */
+    Declared: {
+        /** @description The changes that the request has made. */
+        changed: Api["DeclaredItem"][];
+        /** @description True if this version is the one that was applied last. */
+        current: boolean;
+        /** @description The values that stay as an operator has set them. */
+        kept: Api["DeclaredItem"][];
+        /** @description The time after which to send the declaration with the mode `rollback`, in milliseconds. Left out if there is no newer version. */
+        repeat_ms?: number;
+        /** @description The queues and schedules that are missing, differ, are paused, or are not declared. */
+        unapplied: Api["DeclaredItem"][];
+        /** @description A digest of the declaration. A worker registers it as its label `ferry.declared`. Left out if the application has never declared anything. */
+        version?: string;
+    };
+    /** @description A finding about a queue or a schedule. */
+    DeclaredItem: {
+        /** @description The error that has prevented a change. `schedule_not_found` means that an operator has deleted the schedule. */
+        code?: Api["ProblemCode"];
+        /** @description A sentence for a log, without payloads. */
+        detail: string;
+        /** @description The setting, or its part, such as `rate.burst`. */
+        field?: string;
+        /** @description The queue that it concerns. */
+        queue?: Api["QueueName"];
+        /** @description The schedule that it concerns. */
+        schedule?: Api["ScheduleName"];
+    };
     /** @description The body of `POST /v1/dequeue` and, without `queues`, of `POST /v1/queues/{queue}/dequeue`. */
     DequeueFromRequest: {
         /** @description Ends the wait when one of the queues is deleted, and never waits for the creation of one. */
@@ -227,6 +284,10 @@ export interface Api {
         /** @description The error message. Only the first 4,096 bytes are kept. The first line should describe the error, because histories contain only this line. */
         error?: string | null;
         lease: Api["LeaseId"];
+        /** @description Reports that the outcome is unknown. The attempt counts towards `max_lost_leases`, and has no backoff by default. Excludes `dead` and `decline_ms`, and needs format level 4. */
+        lost?: boolean | null;
+        /** @description The least backoff, in milliseconds, as a `Retry-After` asks for it. Needs format level 4. */
+        min_delay_ms?: number | null;
         /** @description The last progress and log of the attempt. */
         report?: Api["Report"] | null;
     };
@@ -458,7 +519,7 @@ export interface Api {
         dead_letter_queue?: Api["QueueName"] | null;
         /** @description The time for which dead tasks are kept, in milliseconds. By default, they are kept forever. */
         dead_retention_ms?: number | null;
-        /** @description A text of up to 64 KiB in which task libraries record what their code has declared. It stays unless a request replaces it, and only a read with `declared=true` returns it. */
+        /** @description A text of up to 64 KiB that records what applications have declared. It stays unless a request replaces it, and only a read with `declared=true` returns it. */
         declared?: string | null;
         /** @description Refuses a `rate` that the cluster would round, which it does below format level 2. Never part of a response. */
         exact_rate?: boolean | null;
@@ -490,6 +551,10 @@ export interface Api {
         time_limit_ms?: number | null;
         /** @description The time to live of tasks, in milliseconds, counted from the end of their delay. After that, a task expires unless it is leased. By default, there is no limit. */
         ttl_ms?: number | null;
+        /** @description The defaults of up to 500 task types, by name. An enqueue copies those that its task lacks. They stay unless a request names this setting. `null` removes one, or all. Needs format level 4. */
+        types?: {
+            [key: string]: Api["TaskDefaults"];
+        } | null;
     };
     /** @description A rate limit: a token bucket from which each lease takes a token. */
     Rate: {
@@ -794,6 +859,21 @@ export interface Api {
      * @enum {string}
      */
     TaskAction: "cancel" | "retry" | "run_now" | "delete";
+    /** @description The options that a new task of a type gets, unless it has its own. */
+    TaskDefaults: {
+        /** @description The duration of a lease, in milliseconds. */
+        lease_ms?: number | null;
+        /** @description The maximum number of failed attempts; 0 means no limit. */
+        max_attempts?: number | null;
+        /** @description The maximum number of lost leases; 0 means no limit. */
+        max_lost_leases?: number | null;
+        /** @description The backoff after a failed attempt. */
+        retry?: Api["RetryPolicy"] | null;
+        /** @description The maximum duration of an attempt, in milliseconds. */
+        time_limit_ms?: number | null;
+        /** @description The time to live, in milliseconds. */
+        ttl_ms?: number | null;
+    };
     /** @description A task. Fields that are not set are left out. */
     TaskDocument: {
         /** @description The number of attempts since the task was enqueued or an operator last retried it. Released leases do not count. */
@@ -1082,6 +1162,8 @@ export interface Api {
     WorkerSettings: {
         /** @description The labels by which tasks select their worker. */
         labels?: Api["Labels"] | null;
+        /** @description A random text of up to 64 bytes that all workers of one process share. The process then gets no suspect beside another task that has lost a lease. Needs format level 4. */
+        process?: string | null;
         /** @description The queues from which tasks are assigned to the worker, without duplicates. The worker can dequeue from any queue. */
         queues?: Api["QueueName"][] | null;
         /** @description The resources that the worker has for its tasks. */

@@ -27,14 +27,24 @@ export class Declaration {
   readonly #queues: Map<string, Api["QueueSettings"]>;
   #options: Options;
 
-  constructor(sender: Sender, journal: Journal, code: Declarations, served: readonly string[], tasks: readonly AnyTask[], options: Options) {
+  constructor(
+    sender: Sender,
+    journal: Journal,
+    code: Declarations,
+    served: readonly string[],
+    tasks: readonly AnyTask[],
+    options: Options,
+  ) {
     this.#sender = sender;
     this.#journal = journal;
     this.#code = code;
     this.#options = options;
     const scheduled = Array.from(code.schedules.values(), ({ step }) => step.task.queue);
     const targets = [...code.queues.values()].flatMap((settings) => settings.dead_letter_queue ?? []);
-    this.#queues = new Map([...[...targets, ...served, ...scheduled].map((name) => [name, {}] as const), ...code.queues]);
+    this.#queues = new Map([
+      ...[...targets, ...served, ...scheduled].map((name) => [name, {}] as const),
+      ...code.queues,
+    ]);
     for (const task of code.sharesOptions ? tasks : []) {
       const settings = this.#queues.get(task.queue);
       this.#queues.set(task.queue, { ...settings, types: { ...settings?.types, [task.name]: sharedOptions(task) } });
@@ -52,7 +62,8 @@ export class Declaration {
       this.#options = { ...this.#options, mode: "rollback", force: false };
     } catch (error) {
       if (!(error instanceof RequestRejected) || hasCode(error, "unauthorized")) throw error;
-      if (!hasCode(error, "not_found", "body_too_large")) throw new FerryError(`${error.problem.detail}`, { cause: error });
+      if (!hasCode(error, "not_found", "body_too_large"))
+        throw new FerryError(`${error.problem.detail}`, { cause: error });
       report = await this.#sendSingly();
     }
     for (const { detail } of report.changed) this.#journal.write("info", detail);

@@ -76,9 +76,10 @@ export class Journal {
     this.#warned.add(message);
   }
 
-  checkOptions(task: Api["Task"]): void {
+  checkOptions(task: Api["TaskDocument"]): void {
     const missing = this.unshared.get(task.type ?? "")?.find((option) => !(option in task));
-    if (missing) this.warnOnce(`a job of ${task.type} lacks its ${missing}; shareOptions applies it to the jobs of all programs`);
+    if (missing)
+      this.warnOnce(`a job of ${task.type} lacks its ${missing}; shareOptions applies it to the jobs of all programs`);
   }
 
   /** Reports an outcome, with the new state of the task or the reason why it was not stored. */

@@ -152,7 +152,8 @@ export class Registration {
         wasDrained = draining;
         this.#confirmedAt = performance.now();
         // A registration would end a drain.
-        const isKnown = this.#settings.slots + this.extraSlots === this.#knownSlots && this.#process() === this.#knownProcess;
+        const isKnown =
+          this.#settings.slots + this.extraSlots === this.#knownSlots && this.#process() === this.#knownProcess;
         if (!isKnown && !draining && !this.#isLeaving) await this.register(signal);
         if (performance.now() - this.#settingsReadAt > SETTINGS_INTERVAL_MS) await this.#readPolicies(signal);
       } catch (error) {

@@ -1,6 +1,5 @@
 /** Sends the outcomes of a worker: acks with its next dequeue if it is busy, others at once. */
 
-import { performance } from "node:perf_hooks";
 import { hasCode, RequestRejected } from "../errors.js";
 import { bodyOf, type Outcome, RELEASED, unstorable } from "../tasks/outcome.js";
 import { sleep } from "../time.js";

@@ -74,7 +74,8 @@ export class Worker {
     this.#graceMs = milliseconds(options.grace ?? "25s", "grace");
     this.#health = options.health === undefined ? undefined : addressOf(options.health);
     this.#journal = new Journal(options.logger);
-    for (const task of ferry.declarations.sharesOptions ? [] : tasks) this.#journal.unshared.set(task.name, Object.keys(sharedOptions(task)));
+    for (const task of ferry.declarations.sharesOptions ? [] : tasks)
+      this.#journal.unshared.set(task.name, Object.keys(sharedOptions(task)));
     // A breakpoint looks like a function that hangs.
     const isDebugged = /--inspect(?!-p)|js-debug/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
     this.#shared = {
@@ -200,7 +201,8 @@ export class Worker {
         });
         await declaration.send();
         const { version } = declaration.report;
-        for (const settings of version ? this.#settings.values() : []) settings.labels = { ...settings.labels, [LABEL]: `${version}` };
+        for (const settings of version ? this.#settings.values() : [])
+          settings.labels = { ...settings.labels, [LABEL]: `${version}` };
         await Promise.all(this.#lanes.map(({ registration }) => registration.endEarlierSession(signal)));
         await Promise.all(this.#lanes.map(({ registration }) => registration.register(signal)));
         void declaration.repeat(signal);
@@ -231,7 +233,9 @@ export class Worker {
       `queues     ${this.#queues().join(", ")}`,
       `tasks      ${[...this.#shared.tasks.keys()].join(", ")}`,
     ];
-    const active = [...declarations.schedules.keys()].filter((name) => !report.unapplied.some(({ schedule }) => schedule === name));
+    const active = [...declarations.schedules.keys()].filter(
+      (name) => !report.unapplied.some(({ schedule }) => schedule === name),
+    );
     if (active.length > 0) lines.push(`schedules  ${active.join(", ")}`);
     if (healthPort) lines.push(`health     port ${healthPort}`);
     this.#journal.write("info", lines.join("\n"));

@@ -172,7 +172,10 @@ test("declare applies changes and rollbacks, and keeps the values of an operator
   assert.deepEqual(await deploy(1), [7, "mail.v1"]);
   assert.deepEqual(await deploy(1, { declare: "always" }), [1, "mail.v1"]);
 
-  const forbidden = { status: 403, text: '{"status":403,"code":"forbidden"}' };
+  const forbidden = {
+    status: 403,
+    text: '{"status":403,"code":"forbidden","detail":"it lacks the permission manage"}',
+  };
   const proxy = await startProxy(context, cluster.urls[0], ({ method }, forward) =>
     method === "GET" ? forward() : forbidden,
   );

@@ -74,7 +74,10 @@ class Declaration:
                 settings = {key: value for key, value in wanted.items() if key != "types"}
                 if item := await self._send_one(kind, name, settings):
                     item["detail"] = f"cannot declare the {kind} {name}: {item['detail']}"
-                    if self._body["mode"] == "deploy" or item.get("code", "forbidden") != "forbidden":
+                    if (
+                        self._body["mode"] == "deploy"
+                        or item.get("code", "forbidden") != "forbidden"
+                    ):
                         raise DeclarationRejected(item["detail"])
                     unapplied.append({**item, kind: name})
         return {"unapplied": unapplied, "repeat_ms": UPGRADE_MS}

@@ -56,7 +56,7 @@ class Registration:
         # The number of tasks that may wait for a slot.
         self.prefetch = 0
         self._is_leaving = False
-        # The last time at which the cluster has confirmed the session, and the settings that it knows.
+        # The last confirmation of the session, and the settings that the cluster knows.
         self._confirmed_at, self._known = -math.inf, settings.copy()
         # False once the leases under this name belong to this process.
         self.is_new = True

@@ -175,7 +175,9 @@ class App:
         """
         self._load_for_deploy()
         mode = "deploy" if current else "start"
-        body = self._declaration((), mode=mode, force=always, prune=prune_schedules, rollback_after_ms=0)
+        body = self._declaration(
+            (), mode=mode, force=always, prune=prune_schedules, rollback_after_ms=0
+        )
 
         async def apply() -> None:
             declaration = Declaration(self._producer.client(), self.queue, body)

@@ -137,9 +137,7 @@ class Service:
             if not unopened:
                 await self._connect()
                 connected.set()
-                helpers.add(
-                    asyncio.create_task(self._declaration.repeat())
-                )
+                helpers.add(asyncio.create_task(self._declaration.repeat()))
                 if self._settings.drain:
                     helpers.add(asyncio.create_task(self._stop_when_drained()))
             await connected.wait()
