@@ -58,7 +58,10 @@ def test_each_route_and_field_is_generated_or_exempt(clock, tmp_path):
                 used = paths_of(request.body, route) | {f"{route}?{name}" for name in query}
                 if (
                     used & paths
-                    and subject.send(request.method, request.path, request.body).status != 400
+                    and subject.send(
+                        request.method, request.path, request.body, key=request.key
+                    ).status
+                    != 400
                 ):
                     paths -= used
         assert not set().union(*missing.values()), "no valid request has these"

@@ -29,10 +29,10 @@ FREQUENCIES = {
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {
-    "queue to moved_from": ["a", "a", "b", "failed"],
+    "queue to moved_from /application": ["a", "a", "b", "failed"],
     "dead_letter_queue": ["failed", "failed", "failed", "b"],
     "queues consume manage produce read": [["a"], ["b", "a"], QUEUES],
-    "worker": ["w1", "w2"],
+    "worker process": ["w1", "w2"],
     "schedule": ["s1", "s2", "s3"],
     "overlap": ["skip", "skip", "allow"],
     "/limit api_key digest from name ref spread": ["one", "two"],
@@ -69,7 +69,13 @@ CHOICES = {
     "session_ms": [600_000],
     "lease_ms ttl_ms time_limit_ms max_delay_ms max_ms min_age_ms max_age_ms slo_ms": DURATIONS,
     "declared": ["record"],
+    "types": [{"mail": {"max_attempts": 1}}, {"mail": None, "sms": {"ttl_ms": DURATIONS[1]}}],
+    "?age_ms": [0, HOUR],
+    "?unique_for_ms": DURATIONS,
+    "?after": ["k1"],
+    "rollback_after_ms": [0],
     "?declared": [True, False],
+    "min_delay_ms": [0, *DURATIONS],
     "decline_ms delay_ms initial_ms result_retention_ms dead_retention_ms": [0, *DURATIONS],
     "until": ["done", *DURATIONS, 201 * HOUR // 2],
     "every_ms": [HOUR + 60_000],
@@ -86,6 +92,7 @@ CHOICES = {
 }
 EXCLUSIVE = [("payload_base64", "payload"), ("run_at", "delay_ms"), ("lost", "delay_ms")]
 EXCLUSIVE += [("decline_ms", "dead"), ("late", "records"), ("late", "wake"), ("lost", "wake")]
+EXCLUSIVE += [("lost", "dead"), ("lost", "decline_ms")]
 
 
 class Values:
@@ -102,6 +109,8 @@ class Values:
             "/workflow": lambda: self.task("workflow").get("workflow", "w1"),
             "value": lambda: self.serial("~v") + "~",
             "tasks.records": self.exported_records,
+            "{application}.queues": lambda: self.named("queue", "PUT /v1/queues/{queue}"),
+            "schedules": lambda: self.named("schedule", "PUT /v1/schedules/{schedule}"),
             "original": self.identity,
             "original_dependencies": lambda: [self.identity()],
             "lease": self.lease,
@@ -117,6 +126,9 @@ class Values:
         names = [parent + separator + name, separator + name, name]
         is_field = separator != "/" or " " not in path
         return next((self.draws[it] for it in names if it in self.draws and is_field), None)
+
+    def named(self, kind, route):
+        return {self.draws[kind](): self.history.generator.request(route).body}
 
     def serial(self, prefix):
         return f"{prefix}{next(self.numbers)}"

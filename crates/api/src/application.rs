@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ferry_types::limits::DELAY_MAX;
+use ferry_types::limits::{DELAY_MAX, QUEUES_MAX, SCHEDULES_MAX};
 use ferry_types::{QueueName, ScheduleName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use serde_with::skip_serializing_none;
 
 use crate::problem::invalid_field::millis;
-use crate::{Code, QueueSettings, ScheduleSettings, json};
+use crate::{Code, InvalidField, QueueSettings, ScheduleSettings, json};
 
 /// The body of `PUT /v1/applications/{application}`.
 #[skip_serializing_none]
@@ -28,8 +28,8 @@ pub struct Declaration {
     #[serde(deserialize_with = "json::or_default")]
     pub prune: bool,
     /// The time without a worker of a newer version after which `start` and `rollback` apply an
-    /// earlier one, in milliseconds.
-    #[schemars(range(min = 0, max = millis(DELAY_MAX)), extend("default" = Declaration::ROLLBACK_AFTER_MS))]
+    /// earlier one, in milliseconds. By default, a minute.
+    #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub rollback_after_ms: Option<u64>,
     /// The settings that the code names, by queue. Dead-letter queues and the queues of schedules
     /// are created too.
@@ -47,6 +47,17 @@ impl Declaration {
     pub const ROLLBACK_AFTER_MS: u64 = 60_000;
     /// The label in which a worker shows the `version` of its declaration.
     pub const LABEL: &str = "ferry.declared";
+
+    /// Checks the fields, apart from the settings themselves.
+    ///
+    /// # Errors
+    /// The first field that is out of range.
+    pub fn check(&self) -> Result<(), InvalidField> {
+        let after_ms = self.rollback_after_ms.unwrap_or(0);
+        InvalidField::check_millis("rollback_after_ms", after_ms, 0, DELAY_MAX)?;
+        InvalidField::check_length("queues", self.queues.len(), QUEUES_MAX, "items")?;
+        InvalidField::check_length("schedules", self.schedules.len(), SCHEDULES_MAX, "items")
+    }
 }
 
 /// The purpose of a declaration.

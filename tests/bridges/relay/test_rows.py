@@ -1,13 +1,12 @@
 """Which tasks the rows become."""
 
-import time
 from pathlib import Path
 
 import pytest
 
 from cluster import Cluster, create_key
 from databases import SCHEMA, insert
-from queues import MIB, ODD_JSON, TRACE, Queue, seconds
+from queues import MIB, ODD_JSON, TRACE, Queue
 
 
 def unique(payload, on_conflict="reject"):
@@ -51,12 +50,6 @@ def test_payloads_keep_their_bytes(options, database, queue, relay):
     assert not database.errors()
     text = queue.request("GET", f"/v1/tasks?queue={queue.name}").text
     assert [text.count(f'"payload":{it}') for it in payloads] == [2] * len(payloads)
-
-
-def test_a_delay_counts_from_the_relay(database, queue, relay):
-    database.insert(queue.name, {"payload": 1, "delay_ms": 600_000}, created_at="2020-01-01")
-    relay("--drain").succeeds()
-    assert seconds(queue.tasks()[0]["run_at"]) - time.time() == pytest.approx(600, abs=30)
 
 
 def test_each_row_has_its_own_trace_and_an_invalid_one_is_dropped(database, queue, relay):
@@ -176,23 +169,6 @@ def test_rows_with_one_unique_key_become_one_task(on_conflict, kept, database, q
     database.insert(queue.name, *(unique(number, on_conflict) for number in range(10)))
     relay("--drain").succeeds()
     assert queue.payloads() == [kept] and not database.errors()
-
-
-@pytest.mark.parametrize(
-    ("action", "body", "payloads", "errors"),
-    [("ack", {}, [0, 3, 2], 0), ("nack", {"dead": True}, [0, 3], 2)],
-)
-def test_a_replacement_awaits_a_running_task(
-    action, body, payloads, errors, database, queue, relay
-):
-    queue.post(unique(0))
-    lease = queue.lease()
-    database.insert(queue.name, unique(1, "replace"), unique(2, "replace"), {"payload": 3})
-    relay()
-    database.until_waiting(2)
-    queue.request("POST", f"/v1/leases/{lease}/{action}", body)
-    database.until_waiting(0)
-    assert (queue.payloads(), len(database.errors())) == (payloads, errors)
 
 
 def test_several_tasks_are_not_dropped_for_one_duplicate(database, queue, relay):

@@ -108,7 +108,7 @@ pub struct QueueSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub declared: Option<String>,
     /// The defaults of up to 500 task types, by name. An enqueue copies those that its task lacks.
-    /// They stay unless a request names this setting. `null` removes one, or all. Needs format level 4.
+    /// They stay unless a request replaces them. In a `PATCH`, `null` removes one, or all. Needs format level 4.
     #[serde(deserialize_with = "types::read")]
     pub types: Option<BTreeMap<String, TaskDefaults>>,
 }

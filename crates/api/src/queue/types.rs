@@ -65,9 +65,11 @@ pub(super) fn check(types: &Types) -> Result<(), InvalidField> {
     })
 }
 
-/// Reads `null` as no types, and leaves out those without options.
+/// Leaves out the types without options.
 pub(super) fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Types>, D::Error> {
+    let has_options = |(name, defaults): (_, Option<_>)| {
+        Some((name, defaults.filter(|it| *it != TaskDefaults::default())?))
+    };
     let all = Option::<BTreeMap<String, Option<TaskDefaults>>>::deserialize(from)?;
-    let all = all.into_iter().flatten().filter_map(|(name, defaults)| Some((name, defaults?)));
-    Ok(Some(all.filter(|(_, defaults)| *defaults != TaskDefaults::default()).collect()))
+    Ok(all.map(|all| all.into_iter().filter_map(has_options).collect()))
 }

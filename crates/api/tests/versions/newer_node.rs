@@ -30,7 +30,7 @@ fn response_reader(name: &str) -> Reader {
         ScheduleDocument ScheduleList SettleResponse Settled SubmittedWorkflow TaskDocument
         TaskHistory TaskList TransactionResponse WorkerDocument WorkerList WorkflowDocument
         WorkflowList WorkflowResults WorkflowStatus WritesResponse ImportResponse Moved RecordList
-        MoveList
+        MoveList Declared
     }
 }
 
@@ -42,7 +42,7 @@ fn request_reader(name: &str) -> Reader {
         AckRequest AddNode ApiKeySettings ChangeTaskRequest ChangeTasksRequest DequeueFromRequest
         DequeueRequest ExtendRequest LimitSettings NackRequest NewTask PurgeRequest QueueSettings
         MoveRequest RedriveRequest ReleaseRequest ScheduleSettings SettleRequest TaskBatch TransactionRequest
-        SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest ImportRequest
+        SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest ImportRequest Declaration
         StoredBackup SignalRequest ChildrenRequest RetryRequest RetryChildrenRequest
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct Stored {
     leaders: Option<LeadersRow>,
     /// The tasks whose payloads were deleted after them, with a failure task.
     pub(super) freed_payloads: BTreeSet<TaskId>,
-    /// The tasks whose last change affected at most their time to live and their records.
+    /// The tasks whose last change affected at most their time to live, unique key and records.
     pub(super) retimed: BTreeSet<TaskId>,
     limits: BTreeMap<String, LimitRow>,
     key_turns: BTreeMap<(u32, String), KeyTurnRow>,
@@ -84,6 +84,7 @@ impl Stored {
                     (old.options.ttl_ms, old.ttl_ends_at_ms) =
                         (row.options.ttl_ms, row.ttl_ends_at_ms);
                     old.durable.clone_from(&row.durable);
+                    old.options.unique.take_if(|_| row.options.unique.is_none());
                     if let Some(new) = &row.past_leases {
                         old.past_leases.get_or_insert_default().overcome_failures =
                             new.overcome_failures;

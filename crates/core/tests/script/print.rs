@@ -17,9 +17,8 @@ use crate::checked_machine::CheckedMachine;
 
 /// Formats the results of an entry.
 pub(crate) fn applied(applied: &Applied, deadline: Option<Timestamp>) -> String {
-    let mut text: Vec<String> = Vec::new();
-    let outcomes: Vec<String> = applied.outcomes.iter().map(outcome).collect();
-    text.push(if outcomes.is_empty() { "no commands".into() } else { outcomes.join(" & ") });
+    let all: Vec<String> = applied.outcomes.iter().map(outcome).collect();
+    let mut text = vec![if all.is_empty() { "no commands".into() } else { all.join(" & ") }];
     for effect in &applied.effects {
         text.push(match effect {
             Effect::TasksAvailable { queue, tasks } => format!("wake {queue} {tasks}"),

@@ -11,7 +11,6 @@ use axum::response::Response;
 use ferry_api::{Declaration, DeclareMode, Declared};
 use ferry_core::{Proposal, Rejection};
 use ferry_types::QueueName;
-use ferry_types::limits::{DELAY_MAX, QUEUES_MAX, SCHEDULES_MAX};
 use futures::stream::{self, StreamExt};
 use hyper::StatusCode;
 use serde_json::json;
@@ -97,17 +96,7 @@ pub(super) async fn put(
 /// Returns the declaration with all queues that it needs, and its version.
 fn read(request: &ApiRequest, home: &QueueName) -> Result<(Declaration, String), ApiError> {
     let mut code: Declaration = request.json()?;
-    if code.rollback_after_ms.is_some_and(|ms| u128::from(ms) > DELAY_MAX.as_millis()) {
-        return Err(ApiError::invalid("rollback_after_ms", "must be at most ten years"));
-    }
-    for (field, count, max) in [
-        ("queues", code.queues.len(), QUEUES_MAX),
-        ("schedules", code.schedules.len(), SCHEDULES_MAX),
-    ] {
-        if count > max {
-            return Err(ApiError::invalid(field, format!("must have at most {max} items")));
-        }
-    }
+    code.check()?;
     let version = version_of(&code);
     let targets = code.queues.values().map(|it| (it, "dead_letter_queue"));
     let named = targets.chain(code.schedules.values().map(|it| (it, "queue")));

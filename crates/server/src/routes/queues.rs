@@ -50,7 +50,9 @@ pub(super) async fn change(
         // This node may not have applied the creation of the queue yet. If the queue does not exist
         // or has other settings, the state machine rejects the command.
         let current = current.unwrap_or_else(command::QueueSettings::standard);
-        let settings = request.merge_into(&translate::settings_document(current.clone()))?;
+        let mut settings = request.merge_into(&translate::settings_document(current.clone()))?;
+        // Only `null` can have removed them.
+        settings.types = settings.types.or(current.types.as_ref().map(|_| Default::default()));
         Ok((settings, Some(current)))
     };
     put_settings(&services, &request, &queue, merge).await

@@ -19,6 +19,7 @@ mod moves;
 mod records;
 mod retiming;
 mod spill;
+mod suspects;
 mod undo_log;
 mod wakeups;
 mod work;

@@ -5,7 +5,6 @@
 //! session.
 
 mod requester;
-mod suspects;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,6 +12,11 @@ pub(super) fn cases() -> Vec<Case> {
         case("QueueSettings", "{FIELDS}", "", "", queue),
         case("RetryPolicy", r#"{"retry": {FIELDS}}"#, RETRY, "retry.", queue),
         case("Rate", r#"{"rate": {FIELDS}}"#, r#""per_second": 1"#, "rate.", queue),
+        case("TaskDefaults", r#"{"types": {"a": {FIELDS}}}"#, "", "types.a.", queue),
+        case("Declaration", "{FIELDS}", "", "", |body| {
+            let declaration: api::Declaration = parse(body)?;
+            debug_text(declaration.check().map(|()| declaration))
+        }),
         case("LimitSettings", "{FIELDS}", LIMIT, "", limit),
         case("RedriveRequest", "{FIELDS}", "", "", redrive),
         case("MoveRequest", "{FIELDS}", "", "", |body| {

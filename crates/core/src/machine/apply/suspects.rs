@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use ferry_types::TaskId;
 
+use super::ApplyContext;
 use crate::EventName;
-use crate::machine::apply::ApplyContext;
 use crate::machine::task::Task;
 
 /// Bounds of the backoff, which grows with the age of the obstacle's lease.
