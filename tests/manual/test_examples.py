@@ -158,31 +158,31 @@ def test_a_wrong_example_fails(shell):
 WORKER_FAULTS = r"""$ result() { curl -s localhost:$PORT/v1/tasks/$1/result -H 'Prefer: wait=30'; }
 $ until_leased() { until ferry tasks show $1 | grep -q '"leased"'; do sleep 0.1; done; }
 $ until_logged() { until grep -q "$1" worker.log; do sleep 0.1; done; }
-$ LEASE_SECONDS=9 python3 worker.py 2> worker.log &
-$ ferry enqueue jobs '{}' --max-attempts 1
+$ python3 worker.py 2> worker.log &
+$ ferry enqueue jobs --type sleep --lease 9s '{}' --max-attempts 1
 t1
 $ result t1 | jq -c '[.state, .last_error]'
-["dead","KeyError: 'seconds'"]
-$ ferry enqueue jobs '{"seconds": 600}'
+["dead","KeyError('seconds')"]
+$ ferry enqueue jobs --type sleep --lease 9s '{"seconds": 600}'
 t2
 $ until_leased t2
 $ ferry tasks cancel t2 > /dev/null
 $ until_logged 't2: cancelled'
-$ ferry enqueue jobs '{"seconds": 600}'
+$ ferry enqueue jobs --type sleep --lease 9s '{"seconds": 600}'
 t3
 $ until_leased t3
 $ ferry release "$(ferry tasks show t3 | jq -r .lease.id)" --delay 1h
 t3: scheduled (attempt 0)
 $ until_logged 't3: lease_lost'
 $ ferry cluster transfer 1 > /dev/null
-$ ferry enqueue jobs '{"seconds": 1}'
+$ ferry enqueue jobs --type sleep --lease 9s '{"seconds": 1}'
 t4
 $ until ferry tasks show t4 | grep -q started_at; do sleep 0.1; done
 $ ferry dev kill 1
 killed node 1 (process ...)
 $ result t4 | jq -c '[.state, .attempt]'
 ["succeeded",1]
-$ ferry enqueue jobs '{"seconds": 0}'
+$ ferry enqueue jobs --type sleep --lease 9s '{"seconds": 0}'
 t5
 $ result t5 | jq -c '[.state, .attempt]'
 ["succeeded",1]
@@ -197,11 +197,11 @@ def test_the_worker_survives_errors_cancellation_a_lost_lease_and_a_killed_leade
 
 
 LARGE_RESULT = r"""$ sed -i 's/"slept": /"large": "x" * 1_100_000, &/' worker.py
-$ ferry enqueue jobs '{"seconds": 0}' --max-attempts 1
+$ ferry enqueue jobs --type sleep --lease 9s '{"seconds": 0}' --max-attempts 1
 t1
 $ python3 worker.py 2> worker.log &
 $ curl -s localhost:7101/v1/tasks/t1/result -H 'Prefer: wait=20' | jq -c '[.state, .last_error]'
-["dead","invalid_argument: ..."]
+["dead","`result` must have at most ..."]
 $ kill -TERM $!; wait $!
 """
 
@@ -217,13 +217,14 @@ class LossyProxy(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         node = http.client.HTTPConnection("127.0.0.1", self.server.node_port)
-        node.request("POST", self.path, body, dict(self.headers))
+        node.request(self.command, self.path, body, dict(self.headers))
         response = node.getresponse()
         status = response.status
         document = response.read()
         node.close()
-        self.server.keys.append(self.headers["Idempotency-Key"])
-        tries = self.server.keys.count(self.headers["Idempotency-Key"])
+        key = self.headers["Idempotency-Key"]
+        self.server.keys += [key] * bool(key)
+        tries = self.server.keys.count(key)
         if tries == 1:
             return
         if tries == 2:
@@ -233,17 +234,19 @@ class LossyProxy(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(document)
 
+    do_PUT = do_DELETE = do_POST
 
-LOST_RESPONSES = r"""$ printf '{"seconds": 0}\n{"seconds": 0}\n' | ferry enqueue jobs -
+
+LOST_RESPONSES = r"""$ yes '{"seconds": 0}' | head -2 | ferry enqueue jobs --type sleep -
 enqueued 2 tasks in jobs
-$ FERRY_SERVER=$PROXY python3 worker.py 2> worker.log &
-$ until grep -qs 't2: ack' worker.log; do sleep 0.1; done
+$ SLOTS=1 FERRY_SERVER=$PROXY python3 worker.py 2> worker.log &
+$ until grep -qs 't2: succeeded' worker.log; do sleep 0.1; done
 $ ferry tasks --json | jq -c '[.id, .state, .attempt]'
 ["t1","succeeded",1]
 ["t2","succeeded",1]
-$ head -2 worker.log
-t1: ack
-t2: ack
+$ grep ^t worker.log
+t1: succeeded
+t2: succeeded
 """
 
 

@@ -128,6 +128,7 @@ if (command === "work") {
   for (const name of ["succeeded", "failed", "dead", "released", "lost"]) worker.on(name, reportEvent);
   await worker.run();
 }
+if (command === "deploy") await ferry.declare({ pruneSchedules: true });
 if (command === "enqueue") console.log((await obey.enqueue(JSON.parse(argument))).id);
 if (command === "workflow") {
   const last = echo.step(JSON.parse(argument)).pipe(obey).pipe(echo);

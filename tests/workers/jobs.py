@@ -192,6 +192,9 @@ if __name__ == "__main__":
             if "PRUNE" in os.environ:
                 command.append("--prune-schedules")
             os.execv(sys.executable, command)
+        case ["deploy"]:
+            command = [sys.executable, "-m", "ferry_queue", "jobs", "--declare", "only"]
+            os.execv(sys.executable, [*command, "--prune-schedules"])
         case ["enqueue", order]:
             print(obey.enqueue(json.loads(order)).id)
         case ["workflow", order]:

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from cluster import wait_until
+from cluster import Cluster, create_key, wait_until
 from conftest import only_pull
 
 pytestmark = [only_pull, pytest.mark.usefixtures("typed_tasks")]
@@ -68,6 +68,28 @@ def test_old_code_changes_nothing_until_the_newer_workers_are_gone(queue):
     assert state(queue) == (8, 60, {"digest": TEN, "legacy": NINE})
     straggler.terminate()
     wait_until(lambda: state(queue)[1] == 30, "the rollback applies again")
+
+
+def test_a_deploy_applies_at_once_and_its_workers_only_check(queue):
+    key = create_key(queue.cluster, queue.name, "consume")
+    deploy(queue, NEW, DECLARE="never", FERRY_API_KEY=key)
+    missing = f"the schedule {queue.name}.digest is missing"
+    assert missing in queue.errors.read_text() and TEN not in queue.errors.read_text()
+    for declared in (OLD, NEW, OLD):
+        queue.run(queue.language, "deploy", DECLARED=json.dumps(declared))
+        crons = {name: cron for name, (cron, _) in declared["schedules"].items()}
+        assert state(queue) == (8, declared["lease"], crons)
+    forbidden = {"DECLARED": json.dumps(NEW), "FERRY_API_KEY": key}
+    assert queue.start(queue.language, ["deploy"], forbidden).wait(60) and state(queue)[1] == 30
+
+
+def test_below_level_4_jobs_run_and_a_worker_says_once_what_is_lacking(queue):
+    with Cluster(nodes=1, format_level_max="3") as queue.cluster:
+        queue.environment["FERRY_SERVER"] = queue.cluster.url(1)
+        deploy(queue, OLD, ONCE=1, SHARE=1, SIDE_SLOTS=1)
+        queue.until(queue.enqueue("echo", 1), "succeeded")
+        assert state(queue) == (8, 30, {"digest": NINE, "legacy": NINE})
+    assert queue.errors.read_text().count("below format level 4, a task that crashes") == 1
 
 
 def test_old_code_is_recognized_without_declarations_and_with_a_random_payload(queue):

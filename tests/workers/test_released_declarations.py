@@ -10,7 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from cluster import Cluster
+from conftest import only_pull
 from declaring import random_change, random_code, state_of
+from test_declarations import NINE, deploy, state
 from test_releases import OLD
 
 PYTHON = """
@@ -60,3 +63,18 @@ def test_old_libraries_new_ones_and_a_mix_leave_the_same_state(program, seed, cl
         assert len(record["versions"]) <= len(versions) + 1
         for queue in queues:
             change(cluster.url(1), queue)
+
+
+@only_pull
+@pytest.mark.usefixtures("typed_tasks")
+def test_on_released_nodes_a_worker_creates_what_is_missing(queue, monkeypatch):
+    monkeypatch.setenv("FERRY_BIN", f"{os.environ['FERRY_RELEASE']}/ferry")
+    code = {"limit": 8, "lease": 30, "schedules": {"digest": [NINE, 1]}}
+    with Cluster(nodes=1) as queue.cluster:
+        queue.environment["FERRY_SERVER"] = queue.cluster.url(1)
+        for changes, mode, lease in [(30, "changes", 30), (60, "changes", 30), (60, "always", 60)]:
+            deploy(queue, code | {"lease": changes}, DECLARE=mode, ONCE=1, SHARE=1)
+            assert state(queue) == (8, lease, {"digest": NINE})
+        queue.until(queue.enqueue("echo", 1), "succeeded")
+        assert queue.errors.read_text().count("the cluster is too old") == 1
+        assert queue.start(queue.language, ["deploy"], {"DECLARED": json.dumps(code)}).wait(60)

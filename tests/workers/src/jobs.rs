@@ -36,6 +36,7 @@ pub(crate) async fn main(queue: &str, arguments: &[&str]) -> Result<(), BoxError
             state.get_or_init(|| worker.handle());
             return Ok(worker.on(report_event).run().await?);
         }
+        ["deploy"] => return Ok(app.declare(Declare::Changes, true).await.map(drop)?),
         ["enqueue", order] => OBEY.step(order.parse()?),
         ["workflow", order] => {
             ECHO.step(order.parse()?).then(OBEY).then(ECHO).on_failure(UNDO.step(json!("all")))
@@ -45,7 +46,7 @@ pub(crate) async fn main(queue: &str, arguments: &[&str]) -> Result<(), BoxError
             println!("{by_id} {}", app.signal(FOLLOW, unique, "go", 2).await?);
             return Ok(());
         }
-        _ => return Err("expected work, enqueue, signal or workflow".into()),
+        _ => return Err("expected work, deploy, enqueue, signal or workflow".into()),
     };
     println!("{}", app.enqueue(step).await?.id());
     Ok(())

@@ -113,7 +113,7 @@ impl Workers {
     }
 
     /// Returns a task that has lost a lease, and is leased to the process of a worker.
-    fn first_with_loss_beside(&self, worker: &str) -> Option<TaskId> {
+    pub(crate) fn first_with_loss_beside(&self, worker: &str) -> Option<TaskId> {
         let first = (self.by_name(worker)?.process()?, TaskId::new(0));
         self.losses.range(&first..).next().filter(|it| it.0 == first.0).map(|it| it.1)
     }
