@@ -93,7 +93,7 @@ def test_a_deploy_repairs_one_that_the_death_of_the_leader_has_interrupted():
     first, second = many("0 9 1 1 *", None), many("0 10 1 1 *", 7, 300)
     with Cluster() as cluster:
         app = Application(cluster)
-        app.declare(first)
+        wait_until(lambda: app.send(app.body(first)).is_success, "it is deployed")
         expected = state_of(cluster, app.name)
         for entries in (1, 2, 3, 5):
             status = cluster.get("/v1/cluster")
@@ -144,6 +144,15 @@ def test_a_worker_needs_only_consume_and_learns_no_secret(app):
         assert (answer["version"], answer["current"], answer["unapplied"]) == (version, True, [])
     answer = app.declare(many("0 10 1 1 *", 3, 1), mode="check", key=key)
     assert "differs in cron, task.payload" in str(answer) and "a secret" not in str(answer)
+
+
+def test_a_schedule_in_a_hidden_queue_counts_as_deleted_only_if_it_is(app):
+    body, key = app.body(many("0 9 1 1 *", 3, 1)), app.key("consume")
+    body["schedules"][f"{app.name}.s0"]["queue"] = f"{app.name}-reports"
+    app.send(body).raise_for_status()
+    assert app.send(body, mode="check", key=key).json()["unapplied"] == []
+    httpx.delete(f"{app.cluster.url(1)}/v1/schedules/{app.name}.s0", verify=TLS)
+    assert "was deleted" in app.send(body, mode="check", key=key).text
 
 
 def test_each_type_is_one_declared_field(app):

@@ -79,6 +79,8 @@ def test_a_deploy_applies_at_once_and_its_workers_only_check(queue):
         queue.run(queue.language, "deploy", DECLARED=json.dumps(declared))
         crons = {name: cron for name, (cron, _) in declared["schedules"].items()}
         assert state(queue) == (8, declared["lease"], crons)
+    deploy(queue, OLD)
+    deploy(queue, NEW)
     forbidden = {"DECLARED": json.dumps(NEW), "FERRY_API_KEY": key}
     assert queue.start(queue.language, ["deploy"], forbidden).wait(60) and state(queue)[1] == 30
 
@@ -89,7 +91,7 @@ def test_below_level_4_jobs_run_and_a_worker_says_once_what_is_lacking(queue):
         deploy(queue, OLD, ONCE=1, SHARE=1, SIDE_SLOTS=1)
         queue.until(queue.enqueue("echo", 1), "succeeded")
         assert state(queue) == (8, 30, {"digest": NINE, "legacy": NINE})
-    assert queue.errors.read_text().count("below format level 4, a task that crashes") == 1
+    assert queue.errors.read_text().count("crashes its worker can take others") == 1
 
 
 def test_old_code_is_recognized_without_declarations_and_with_a_random_payload(queue):

@@ -77,4 +77,7 @@ def test_on_released_nodes_a_worker_creates_what_is_missing(queue, monkeypatch):
             assert state(queue) == (8, lease, {"digest": NINE})
         queue.until(queue.enqueue("echo", 1), "succeeded")
         assert queue.errors.read_text().count("the cluster is too old") == 1
+        assert "shared options need format level 4" in queue.errors.read_text()
+        deploy(queue, {"schedules": {"new": [NINE, 1]}}, DECLARE="never")
+        assert f"{queue.name}.new: it may be missing" in queue.errors.read_text()
         assert queue.start(queue.language, ["deploy"], {"DECLARED": json.dumps(code)}).wait(60)

@@ -16,7 +16,7 @@ use ring::hmac;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use self::outcome::nack;
+use self::outcome::{nack, unsent};
 use crate::credentials::{read_headers, read_keys, sign};
 use crate::response::Response;
 use crate::target::Target;
@@ -36,6 +36,7 @@ pub struct Options {
     pub authority: Option<PathBuf>,
     pub is_raw: bool,
     pub requires_action: bool,
+    pub drains: bool,
     pub concurrency: usize,
     pub dead_on: Vec<u16>,
     pub timeout_ms: u64,
@@ -179,6 +180,13 @@ impl Pusher {
 
     /// Sends a task. Dropping the future closes its connection.
     pub async fn deliver(&self, task: &RunningTask) -> Outcome {
+        let task_type = task.task_type.as_deref().unwrap_or_default();
+        // A drain would end before a declined task is back.
+        if let Some(pause) = self.adjust(|it| it.admit(task_type, Instant::now()))
+            && !self.options.drains
+        {
+            return unsent(None, pause);
+        }
         let request = match self.request(task) {
             Ok(request) => request,
             Err(error) => return Outcome::Failed(NackRequest { dead: true, ..nack(error) }),
@@ -266,21 +274,21 @@ impl Drop for Delivery<'_> {
             self.health = Health::Unknown;
         }
         let pauses = self.pusher.adjust(|throttle| {
-            let before = throttle.pause_end();
+            let before = throttle.is_in_trouble();
             throttle.long_requests -= usize::from(self.is_long);
             throttle.note(
-                (self.task.id, self.task.task_type.is_some()),
+                (self.task.id, self.task.task_type.as_deref().unwrap_or_default()),
                 self.health,
                 self.start,
                 Instant::now(),
             );
-            (before, throttle.pause_end())
+            (before, throttle.is_in_trouble())
         });
         let news = match pauses {
-            (None, Some(_)) if self.health != Health::Unreachable => {
+            (false, true) if self.health != Health::Unreachable => {
                 "keeps failing; slowing down until a task succeeds (see --max-pause)"
             }
-            (Some(_), None) => "works again",
+            (true, false) => "works again",
             _ => return,
         };
         (self.pusher.notify)(&format!("{} {news}", self.pusher.origin()));

@@ -1,6 +1,6 @@
 //! Decides how many requests the target gets at a time.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use ferry_types::TaskId;
@@ -42,13 +42,22 @@ pub(crate) struct Throttle {
     pub(crate) long_requests: usize,
     /// Number of tasks that have failed for the first time, since the last success.
     failures: usize,
-    /// True once a task had a type. A failure may then concern only that, and must not hold up others.
+    /// True once a task had a type. Failures may then concern only that, so they pause only that.
     has_types: bool,
+    /// The pauses of the types that have had no success since.
+    types: HashMap<String, TypePause>,
     /// The retries of these tasks cause no pause. They are first in their queue, so a few that always
     /// fail would otherwise take every turn.
     failed: HashSet<TaskId>,
     /// The length and the end of the last pause, unless a success has followed.
     pause: Option<(Duration, Instant)>,
+}
+
+struct TypePause {
+    length: Duration,
+    /// A request that began earlier is no news.
+    start: Instant,
+    end: Instant,
 }
 
 impl Throttle {
@@ -61,6 +70,7 @@ impl Throttle {
             long_requests: 0,
             failures: 0,
             has_types: false,
+            types: HashMap::new(),
             failed: HashSet::new(),
             pause: None,
         }
@@ -88,17 +98,37 @@ impl Throttle {
         self.failures >= FAILURES_MAX
     }
 
-    /// Notes the end of a request that began at `start`.
+    pub(crate) fn is_in_trouble(&self) -> bool {
+        self.pause.is_some() || !self.types.is_empty()
+    }
+
+    /// Returns the time for which a task must stay away. After a pause, one task of its type may go.
+    pub(crate) fn admit(&mut self, task_type: &str, now: Instant) -> Option<Duration> {
+        let pause = self.types.get_mut(task_type)?;
+        if now < pause.end {
+            return Some(pause.length);
+        }
+        pause.end = now + pause.length.max(LONG_REQUEST);
+        None
+    }
+
+    /// Notes the end of a request that began at `start`. A task without a type has the empty one.
     pub(crate) fn note(
         &mut self,
-        (task, has_type): (TaskId, bool),
+        (task, task_type): (TaskId, &str),
         health: Health,
         start: Instant,
         now: Instant,
     ) {
-        self.has_types |= has_type;
+        self.has_types |= !task_type.is_empty();
+        let pause = self.types.get_mut(task_type).filter(|pause| start >= pause.start);
+        let last_length = pause.map(|pause| {
+            pause.end = now;
+            pause.length
+        });
         match health {
             Health::Working => {
+                self.types.remove(task_type);
                 self.failed.remove(&task);
                 self.failures = 0;
                 self.pause = None;
@@ -108,7 +138,6 @@ impl Throttle {
                     self.window = self.concurrency.min(self.window + 1);
                 }
             }
-            Health::Failing if self.has_types => {}
             Health::Unknown => {}
             Health::Unreachable => {
                 self.careful = None;
@@ -123,14 +152,29 @@ impl Throttle {
                 }
                 if self.failed.len() >= FAILED_MAX {
                     self.failed.clear();
+                    self.types.clear();
                 }
-                if self.failed.insert(task) {
-                    self.failures += 1;
-                    if self.is_failing() {
-                        self.begin_pause(start, now);
-                    }
+                if !self.failed.insert(task) {
+                    return;
+                }
+                self.failures += 1;
+                if self.has_types && health != Health::Misconfigured {
+                    self.pause_type(task_type, last_length, now);
+                } else if self.is_failing() {
+                    self.begin_pause(start, now);
                 }
             }
+        }
+    }
+
+    fn pause_type(&mut self, task_type: &str, last_length: Option<Duration>, now: Instant) {
+        if self.is_failing() {
+            self.window = 1;
+        }
+        if last_length.is_some() || self.is_failing() && !self.types.contains_key(task_type) {
+            let length = self.pause_max.min(last_length.map_or(PAUSE_MIN, |last| 2 * last));
+            self.types
+                .insert(task_type.into(), TypePause { length, start: now, end: now + length });
         }
     }
 
@@ -150,7 +194,6 @@ mod tests {
     use super::*;
 
     /// Ends one request after another, each as early as allowed. Returns the pauses in milliseconds.
-    /// Tasks from 100 on have a type.
     fn pauses(
         throttle: &mut Throttle,
         tasks: impl Iterator<Item = u64>,
@@ -158,7 +201,7 @@ mod tests {
     ) -> Vec<u128> {
         let request = |task| {
             let now = throttle.pause_end().unwrap_or_else(Instant::now);
-            throttle.note((TaskId::new(task), task >= 100), health, now, now);
+            throttle.note((TaskId::new(task), ""), health, now, now);
             throttle.pause_end().map_or(0, |end| (end - now).as_millis())
         };
         tasks.map(request).collect()
@@ -175,11 +218,21 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_typed_tasks_cause_no_pause_unless_the_target_is_in_trouble() {
-        let throttle = &mut Throttle::new(8, Duration::from_secs(30));
-        assert_eq!(pauses(throttle, 100..130, Health::Failing), [0; 30]);
-        assert_eq!(pauses(throttle, 1..31, Health::Failing), [0; 30]);
-        assert_eq!(pauses(throttle, 130..160, Health::Overloaded).last(), Some(&30_000));
+    fn a_failing_type_gets_one_request_per_pause_and_pauses_no_other() {
+        let (mut throttle, mut now) = (Throttle::new(8, Duration::from_secs(30)), Instant::now());
+        let mut lengths = Vec::new();
+        for task in 0..13 {
+            assert_eq!(throttle.admit("a", now), None);
+            assert_eq!(throttle.admit("a", now).is_some(), task >= 10);
+            throttle.note((TaskId::new(task), "a"), Health::Overloaded, now, now);
+            assert_eq!((throttle.admit("b", now), throttle.slots(now)), (None, 1));
+            let pause = throttle.admit("a", now);
+            lengths.extend(pause.map(|it| it.as_millis()));
+            now += pause.unwrap_or_default();
+        }
+        assert_eq!(lengths, [100, 200, 400, 800]);
+        throttle.note((TaskId::new(13), "a"), Health::Working, now, now);
+        assert!(!throttle.is_in_trouble());
     }
 
     #[test]

@@ -104,7 +104,9 @@ def test_a_broken_type_does_not_stall_the_others(first, queue, target, push):
     target.until_requests(21)
 
 
-@pytest.mark.parametrize("response", [[500], [200, {"error": "no"}, {"Ferry-Action": "nack"}]])
+@pytest.mark.parametrize(
+    "response", [[500], [502], [504], [200, {"error": "no"}, {"Ferry-Action": "nack"}]]
+)
 def test_several_broken_types_do_not_stall_the_others(response, queue, target, push):
     queue.configure(max_attempts=1)
     queue.post({"tasks": [{"payload": 0, "type": it} for it in ["welcome", "receipt"] * 25]})
@@ -112,6 +114,19 @@ def test_several_broken_types_do_not_stall_the_others(response, queue, target, p
     target.answer = lambda it: it.reply(200) if it.task["payload"] else it.reply(*response)
     push()
     queue.until(healthy, "succeeded")
+
+
+def test_a_broken_deploy_reaches_few_tasks_of_a_type_and_a_drain_tries_all(queue, target, push):
+    queue.configure(max_attempts=1)
+    queue.post({"tasks": [{"payload": 0, "type": "mail"}] * 100})
+    target.always(500)
+    pusher = push("--concurrency=1")
+    *_, before, last = target.until_requests(15)
+    assert last.time - before.time > 0.7
+    pusher.stop()
+    wait_until(lambda: not queue.count("retrying"), "the declined tasks are back")
+    push("--drain").succeeds()
+    assert queue.count("dead") == len(target.requests) == 100
 
 
 @pytest.mark.parametrize("status", [502, 503])

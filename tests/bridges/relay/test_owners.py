@@ -68,6 +68,25 @@ def test_replacements_collapse_behind_a_running_task(database, queue, relay):
     queue.until(task["id"], "ready")
 
 
+@pytest.mark.parametrize(
+    ("action", "body"),
+    [("nack", {}), ("nack", {"lost": True}), ("release", {}), ("release", {"delay_ms": 10**8})],
+)
+def test_no_retry_delays_a_replacement(action, body, database, queue, relay):
+    _, lease = add_owner(queue, "leased", {})
+    database.fill(queue.name, 2, unique={"key": "u", "on_conflict": "replace"})
+    relay("--drain").succeeds()
+    queue.request("POST", f"/v1/leases/{lease}/{action}", body)
+    assert [it["state"] for it in queue.tasks()] == ["cancelled", "ready"]
+
+
+def test_a_task_never_gets_the_payload_of_another_type(database, queue, relay):
+    unique = {"key": "u", "on_conflict": "replace"}
+    database.insert(queue.name, *({"payload": it, "type": it, "unique": unique} for it in "ab"))
+    relay("--drain").succeeds()
+    assert [it["type"] for it in queue.tasks()] == queue.payloads() == ["a", "b"]
+
+
 def test_times_count_from_the_row(database, queue, relay):
     unique = {"key": "u", "until": 300_000}
     for age, task in [

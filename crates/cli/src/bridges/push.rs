@@ -95,6 +95,7 @@ impl Push {
         options.authority = self.target_authority;
         options.is_raw = self.raw;
         options.requires_action = self.require_action;
+        options.drains = self.options.drain;
         options.concurrency = self.concurrency.into();
         options.dead_on = self.dead_on;
         options.timeout_ms = self.timeout;

@@ -25,7 +25,7 @@ pub(crate) struct WorkerOptions {
     queues: Vec<QueueName>,
     /// Exit when the queues have no unfinished tasks
     #[arg(long)]
-    drain: bool,
+    pub(crate) drain: bool,
     /// Lease duration, such as 30s [default: the task's]
     #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     lease_ms: Option<u64>,

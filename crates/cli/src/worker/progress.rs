@@ -105,7 +105,7 @@ impl Progress {
                 self.await_confirmation(task, Some(line));
             }
             Event::Handled(task, Outcome::Failed(nack)) if nack.decline_ms.is_some() => {
-                let error = nack.error.as_deref().unwrap_or_default();
+                let Some(error) = nack.error.as_deref() else { return };
                 let line = format!("{} declined: {}", task.id, error_summary(error));
                 if std::mem::replace(&mut self.counts().last_decline, line.clone()) != line {
                     self.limited_message(|counts| &mut counts.released_lines, &line);

@@ -87,13 +87,13 @@ export class Declaration {
   /** Creates what an older cluster lacks, and overwrites only if it is forced to. */
   async #sendSingly(): Promise<Api["Declared"]> {
     const report = { ...this.report, unapplied: [] as Api["DeclaredItem"][] };
-    if (this.#options.mode === "check") return report;
     const all = [
       ...Array.from(this.#queues, ([name, each]) => ["queue", name, encode({ ...each, types: undefined })] as const),
       ...Array.from(this.#code.schedules, ([name, each]) => ["schedule", name, each.settings] as const),
     ];
     for (const [kind, name, body] of all) {
-      const reason = await this.#sendOne(kind, name, body);
+      const unshared = kind === "queue" && this.#queues.get(name)?.types ? "shared options need format level 4" : undefined;
+      const reason = (await this.#sendOne(kind, name, body)) ?? unshared;
       if (reason === undefined) continue;
       const detail = `cannot declare the ${kind} ${name}: ${reason}`;
       if (this.#options.mode === "deploy") throw new FerryError(detail);
@@ -107,6 +107,7 @@ export class Declaration {
     const path = pathOf(`${kind}s`, name);
     const stored = await read<Fields>(this.#sender, path);
     if (stored && contains(stored.settings ?? stored, decode(body))) return;
+    if (this.#options.mode === "check") return "it may be missing or differ; the cluster is too old to check";
     if (stored && !this.#options.force) return `it differs, and the cluster is too old to say why; ${ADVICE}`;
     const wanted = kind === "schedule" ? withField(body, "paused", String(stored?.paused === true)) : body;
     try {

@@ -121,7 +121,7 @@ impl Declaration {
     /// Creates what an older cluster lacks, and overwrites only if it is forced to.
     async fn send_singly(&self) -> Result<Declared, Error> {
         let (mut report, mode) = (Declared::default(), &self.body["mode"]);
-        report.repeat_ms = (mode != "check").then_some(UPGRADE_MS);
+        report.repeat_ms = Some(UPGRADE_MS);
         let all = |kind| serde_json::from_value::<BTreeMap<String, Value>>(self.body[kind].clone());
         let (mut queues, schedules) =
             (all("queues").unwrap_or_default(), all("schedules").unwrap_or_default());
@@ -133,8 +133,10 @@ impl Declaration {
             queues.entry(name).or_insert_with(|| json!({}));
         }
         for (get, items) in [(routes::GET_QUEUE, queues), (routes::GET_SCHEDULE, schedules)] {
-            for (name, wanted) in items.into_iter().filter(|_| mode != "check") {
-                if let Some(reason) = self.send_one(get, &name, wanted).await? {
+            for (name, mut wanted) in items {
+                let types = wanted.as_object_mut().and_then(|fields| fields.remove("types"));
+                let unshared = types.map(|_| "shared options need format level 4".into());
+                if let Some(reason) = self.send_one(get, &name, wanted).await?.or(unshared) {
                     if mode == "deploy" {
                         return Err(invalid(&format!("cannot declare {name}"), reason));
                     }
@@ -155,7 +157,6 @@ impl Declaration {
         mut wanted: Value,
     ) -> Result<Option<String>, Error> {
         let (client, is_queue) = (&self.app.client, get == routes::GET_QUEUE);
-        wanted.as_object_mut().and_then(|fields| fields.remove("types"));
         let (route, stored) = match client.read::<Value>(get, Some(name), &json!({})).await {
             Err(Error::Refused(it)) if matches!(it.status, 403 | 404) && is_queue => {
                 (routes::PUT_QUEUE, Value::Null)
@@ -168,6 +169,8 @@ impl Declaration {
         };
         if !stored.is_null() && contains(&stored, &wanted) {
             return Ok(None);
+        } else if self.body["mode"] == "check" {
+            return Ok(Some("it may be missing or differ; the cluster is too old to check".into()));
         } else if !stored.is_null() && self.body["force"] != true {
             return Ok(Some(format!(
                 "it differs, and the cluster is too old to say why; {ADVICE}"

@@ -196,6 +196,9 @@ pub struct Unique {
     /// with an age.
     #[prost(uint64, tag = "6")]
     pub age_ms: u64,
+    /// True if the task depends on the one that it could not replace. That gets no further attempt.
+    #[prost(bool, tag = "7")]
+    pub supersedes: bool,
 }
 
 /// An event at which a task gives up its unique key for good.

@@ -50,6 +50,7 @@ impl Reference {
                 && self.find_task(*owner).is_ok_and(Task::is_unfinished)
             {
                 (options.depends_on, options.run_on_dependency_failure) = (vec![*owner], true);
+                options.unique.iter_mut().for_each(|unique| unique.supersedes = true);
             }
         }
         let is_stored = tasks.iter().any(|task| task.age_ms.is_some());
@@ -64,7 +65,7 @@ impl Reference {
             existing.push(ExistingTask { position, task, row: None });
             if new.options.unique.as_ref().map(|unique| unique.on_conflict())
                 == Some(OnConflict::Replace)
-                && self.can_replace(task, &queue)
+                && self.can_replace(task, &queue, &new)
             {
                 replaced_bytes += self.find_task(task)?.row.payload_bytes;
                 replacements.push((task, new));

@@ -40,6 +40,9 @@ impl Reference {
     /// Ends the lease, if there is one, and changes the state.
     pub(crate) fn change_state(&mut self, id: u64, event: EventName, state: StateName) {
         let index = self.index;
+        if self.task(id).is(StateName::Leased) && state != StateName::Dead {
+            self.unleased.insert(id);
+        }
         let row = &mut self.task_mut(id).row;
         let worker = row.worker.take();
         if let Some(token) = row.token.filter(|_| state != StateName::Succeeded) {

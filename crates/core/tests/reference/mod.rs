@@ -18,7 +18,7 @@ mod suspects;
 pub(crate) mod workers;
 mod workflows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ferry_core::command::{
@@ -42,6 +42,8 @@ pub(crate) struct Reference {
     pub(crate) tasks: Vec<Task>,
     /// Events of the last entry.
     pub(crate) events: Vec<TaskEvent>,
+    /// The tasks whose leases have ended in it.
+    pub(crate) unleased: BTreeSet<u64>,
     cached_replies: Vec<CachedReply>,
     held_keys: Vec<held_keys::HeldKey>,
     /// All tasks that have finished or were removed; true if the task did not succeed.
@@ -155,6 +157,7 @@ impl Reference {
             let (request, audit) = (proposal.idempotency.clone(), proposal.audit.clone());
             outcomes.push(self.propose(command, request, audit));
         }
+        self.cancel_superseded();
         self.unblock(|_| true);
         self.begin_retentions();
         self.evict();
@@ -254,7 +257,6 @@ impl Reference {
         }
     }
 
-    /// Handles an expired lease or a removed worker.
     fn propose(
         &mut self,
         command: Command,

@@ -58,8 +58,28 @@ impl Reference {
             .or_else(|| self.holder(queue, key))
     }
 
-    pub(crate) fn can_replace(&self, owner: u64, queue: &str) -> bool {
-        self.find_task(owner).is_ok_and(|it| it.is_waiting() && it.queue == queue)
+    pub(crate) fn can_replace(&self, owner: u64, queue: &str, new: &NewTask) -> bool {
+        self.find_task(owner).is_ok_and(|it| {
+            let (old, new) = (&it.row.options.task_type, &new.options.task_type);
+            it.is_waiting() && it.queue == queue && (old.is_none() || new.is_none() || old == new)
+        })
+    }
+
+    pub(crate) fn cancel_superseded(&mut self) {
+        for id in std::mem::take(&mut self.unleased) {
+            let follows = |it: &&Task| {
+                it.is(StateName::Blocked)
+                    && it.waits.iter().chain(&it.row.waits_for).any(|it| *it == id)
+            };
+            let followers: Vec<_> = self.tasks.iter().filter(follows).collect();
+            if self.find_task(id).is_ok_and(|it| it.is_waiting() && it.row.workflow.is_none())
+                && let [only] = followers[..]
+                && !only.is_queue_deleted()
+                && only.row.options.unique.as_ref().is_some_and(|it| it.supersedes)
+            {
+                self.finish(id, StateName::Cancelled);
+            }
+        }
     }
 
     /// Returns the tasks that an enqueue returns or changes, and those that give up their keys.
@@ -80,15 +100,14 @@ impl Reference {
             let (mut owner, is_stored) =
                 (owner.filter(|_| sibling.is_none()), task.age_ms.is_some());
             let gives_up = |owner: &mut u64| {
+                let can_replace = self.can_replace(*owner, queue, task);
                 let task = self.tasks.iter().find(|it| it.row.id == *owner);
                 let has_time = task.is_none_or(|it| {
                     it.row.options.unique.as_ref().is_some_and(|it| it.until_ms.is_some())
                 });
                 match unique.on_conflict() {
                     _ if !is_stored => false,
-                    OnConflict::Replace => {
-                        !(self.can_replace(*owner, queue) || has_time && unique.until_ms.is_some())
-                    }
+                    OnConflict::Replace => !(can_replace || has_time && unique.until_ms.is_some()),
                     OnConflict::Reject | OnConflict::Return => {
                         !has_time && task.is_some_and(|it| it.is(StateName::Dead))
                     }
@@ -98,7 +117,7 @@ impl Reference {
             let may_exist = |owner: u64| match unique.on_conflict() {
                 OnConflict::Reject => is_stored && tasks.len() == 1,
                 OnConflict::Return => true,
-                OnConflict::Replace => is_stored || self.can_replace(owner, queue),
+                OnConflict::Replace => is_stored || self.can_replace(owner, queue, task),
             };
             if sibling.is_some() || owner.is_some_and(|owner| !may_exist(owner)) {
                 return Err(Rejection::AlreadyExists(AlreadyExists {

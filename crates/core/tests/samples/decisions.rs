@@ -21,7 +21,8 @@ pub(super) fn check(golden: &mut crate::Golden) {
     queue.settings.types = Some(Box::new(TaskTypes { by_name: [("t".into(), defaults)].into() }));
     worker.settings.process = "p".into();
     let mut task = NewTask { age_ms: Some(6), ..NewTask::default() };
-    task.options.unique = Some(Box::new(Unique { age_ms: 7, ..Unique::default() }));
+    task.options.unique =
+        Some(Box::new(Unique { age_ms: 7, supersedes: true, ..Unique::default() }));
     let action = Some(Action::Nack(Nack { lost: true, min_delay_ms: 8, ..Nack::default() }));
     let items = vec![Settlement { action, ..Settlement::default() }];
     let follows = Idempotency { after: vec!["k".into()], ..Idempotency::default() };

@@ -68,8 +68,7 @@ pub(super) fn relations() -> TaskOptions {
             until_ms: Some(144),
             on_conflict: OnConflict::Replace.into(),
             max_delay_ms: Some(145),
-            ends: 0,
-            age_ms: 0,
+            ..Unique::default()
         })),
         depends_on: vec![142, 143],
         run_on_dependency_failure: true,

@@ -141,7 +141,7 @@ fn unique(key: String, words: &mut Words) -> Unique {
         Some(other) => panic!("unknown reaction to a conflict: {other}"),
     };
     let (until_ms, max_delay_ms) = (words.duration("until"), words.duration("max_delay"));
-    Unique { key, until_ms, on_conflict: on_conflict.into(), max_delay_ms, ends: 0, age_ms: 0 }
+    Unique { key, until_ms, on_conflict: on_conflict.into(), max_delay_ms, ..Unique::default() }
 }
 
 fn dequeue(words: &mut Words) -> Dequeue {

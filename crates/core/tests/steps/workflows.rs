@@ -92,7 +92,7 @@ pub(super) fn relations() -> impl Strategy<Value = (Option<Unique>, Vec<u64>, bo
             on_conflict: on_conflict.into(),
             max_delay_ms,
             ends: 0,
-            age_ms: 0,
+            ..Unique::default()
         },
     );
     let depends_on = prop_oneof![4 => Just(Vec::new()), 1 => vec(0..6_u64, 1..3)];

@@ -1,6 +1,7 @@
 //! Decides what the end of a request means for its task, and what it says about the target.
 
 use std::error::Error;
+use std::time::Duration;
 
 use ferry_api::{NackRequest, TaskDocument};
 use ferry_client::worker::{Outcome, RunningTask};
@@ -71,13 +72,8 @@ impl Pusher {
             return (Health::Disconnecting, self.lost_if(is_probe, task, failure));
         }
         let advice = if cause.contains("UnknownIssuer") { "; set --target-authority" } else { "" };
-        let failure = nack(format!("cannot connect to {origin}: {cause}{advice}"));
-        // Unlike a release, a decline records the error, and returns the tokens of rate limits.
-        let decline_ms = Some(DELAY_MAX.as_secs() * 1_000);
-        (
-            Health::Unreachable,
-            Outcome::Failed(NackRequest { delay_ms: Some(0), decline_ms, ..failure }),
-        )
+        let error = format!("cannot connect to {origin}: {cause}{advice}");
+        (Health::Unreachable, unsent(Some(error), Duration::ZERO))
     }
 
     /// The request may have arrived, so it counts even in an outage: as a lost lease, until the backoffs
@@ -103,6 +99,12 @@ const fn advice(status: u16) -> Option<&'static str> {
         413 => Some("raise its limit for the size of a body"),
         _ => None,
     }
+}
+
+/// Unlike a release, a decline keeps the order of a key, and returns the tokens of rate limits.
+pub(super) fn unsent(error: Option<String>, delay: Duration) -> Outcome {
+    let [delay_ms, decline_ms] = [delay, DELAY_MAX].map(|it| it.as_millis().try_into().ok());
+    Outcome::Failed(NackRequest { error, delay_ms, decline_ms, ..NackRequest::default() })
 }
 
 pub(super) fn nack(error: String) -> NackRequest {

@@ -155,7 +155,7 @@ fn unique(unique: Unique, ends: Option<api::UniqueEnd>) -> command::Unique {
         on_conflict,
         max_delay_ms,
         ends: ends.into(),
-        age_ms: 0,
+        ..command::Unique::default()
     }
 }
 

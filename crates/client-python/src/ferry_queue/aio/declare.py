@@ -16,6 +16,7 @@ LABEL = "ferry.declared"
 # Time after which an old cluster may have been upgraded.
 UPGRADE_MS = 60_000
 ADVICE = "--declare always applies the code"
+UNSHARED = "shared options need format level 4"
 
 log = logging.getLogger("ferry_queue.worker")
 
@@ -66,13 +67,12 @@ class Declaration:
 
     async def _send_singly(self) -> Document:
         """Creates what an older cluster lacks, and overwrites only if it is forced to."""
-        if self._body["mode"] == "check":
-            return {"unapplied": []}
         unapplied = []
         for kind in ("queue", "schedule"):
             for name, wanted in self._body[f"{kind}s"].items():
                 settings = {key: value for key, value in wanted.items() if key != "types"}
-                if item := await self._send_one(kind, name, settings):
+                unshared = {"detail": UNSHARED} if "types" in wanted else None
+                if item := await self._send_one(kind, name, settings) or unshared:
                     item["detail"] = f"cannot declare the {kind} {name}: {item['detail']}"
                     if (
                         self._body["mode"] == "deploy"
@@ -87,6 +87,8 @@ class Declaration:
         stored = await read(self._client, f"{kind}s", name)
         if stored and contains(stored.get("settings", stored), wanted):
             return None
+        if self._body["mode"] == "check":
+            return {"detail": "it may be missing or differ; the cluster is too old to check"}
         if stored and not self._body["force"]:
             return {"detail": f"it differs, and the cluster is too old to say why; {ADVICE}"}
         if stored and kind == "schedule":

@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use ferry_types::limits::{DUE_PER_ENTRY_MAX, WORK_STEPS_MAX};
 use ferry_types::{LogIndex, QueueName, TaskId};
 
@@ -32,6 +34,8 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) deleted_queues: Vec<QueueName>,
     pub(crate) work: Work,
     pub(super) numbered: NewNumberedReplies,
+    /// The tasks with dependants whose leases have ended without an outcome.
+    pub(super) interrupted: BTreeSet<TaskId>,
     /// True while an import with [`Feature::WholeImports`] adds its tasks.
     pub(crate) is_importing: bool,
     /// True while a task adds children to its own queue, or retries them there.
@@ -56,6 +60,7 @@ impl<'a> ApplyContext<'a> {
             deleted_queues: Vec::new(),
             work: Work::default(),
             numbered: NewNumberedReplies::default(),
+            interrupted: BTreeSet::new(),
             is_importing: false,
             ignores_bounds: false,
             has_new_leader,
@@ -64,6 +69,7 @@ impl<'a> ApplyContext<'a> {
 
     /// Updates the tasks that wait for finished ones, in a new part of the entry.
     pub(crate) fn continue_dependents(&mut self) {
+        self.cancel_superseded();
         self.begin_part();
         self.run_bounded(&mut DUE_PER_ENTRY_MAX.clone(), Self::resolve_next_dependent);
     }

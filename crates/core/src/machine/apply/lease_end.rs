@@ -89,7 +89,23 @@ impl ApplyContext<'_> {
             note(task);
             state = task.state().name();
         });
+        self.interrupted.extend(self.machine.tasks.first_dependent(id).map(|_| id));
         state
+    }
+
+    /// Cancels the tasks whose retry would only delay their replacement. One that has begun its durable
+    /// steps, or for which others wait, goes on.
+    pub(super) fn cancel_superseded(&mut self) {
+        for id in std::mem::take(&mut self.interrupted) {
+            let may_end =
+                |it: &Task| it.is_waiting() && it.is_replaceable() && it.workflow().is_none();
+            let follower = self.machine.tasks.waits.only_dependent(id);
+            if self.machine.known_task(id).is_some_and(may_end)
+                && follower.and_then(|it| self.machine.known_task(it)).is_some_and(Task::supersedes)
+            {
+                self.finish_cancelled(id);
+            }
+        }
     }
 
     fn finish_lease(&mut self, id: TaskId, token: Option<LeaseToken>) -> StateName {

@@ -22,6 +22,13 @@ pub(crate) struct Waits {
 }
 
 impl Waits {
+    /// Returns the task that waits for `dependency`, if there is exactly one.
+    pub(crate) fn only_dependent(&self, dependency: TaskId) -> Option<TaskId> {
+        let range = (dependency, TaskId::new(0))..=(dependency, TaskId::new(u64::MAX));
+        let mut all = self.plain.range(range.clone()).chain(self.for_retry.range(range));
+        all.next().filter(|_| all.next().is_none()).map(|(_, id)| *id)
+    }
+
     /// Returns the first task that waits for `dependency`. If that `is_dead`, leaves out the tasks
     /// that wait for its retry.
     pub(crate) fn first_dependent(&self, dependency: TaskId, is_dead: bool) -> Option<TaskId> {

@@ -178,6 +178,10 @@ impl Task {
         Some(self.rules()?.unique.as_ref()?.ends())
     }
 
+    pub(crate) fn supersedes(&self) -> bool {
+        self.rules().and_then(|rules| rules.unique.as_ref()).is_some_and(|it| it.supersedes)
+    }
+
     /// Returns the unique key if the task may still own it, without checking the time.
     pub(crate) fn active_unique_key(&self) -> Option<&str> {
         let unique = self.rules()?.unique.as_deref()?;

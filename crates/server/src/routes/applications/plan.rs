@@ -91,6 +91,9 @@ impl Planner<'_> {
         let applies = self.restraint.is_none();
         if let Some(version) = version.filter(|_| applies && self.is_complete) {
             done.set_version(&version, is_declared, |name| others.contains_key(name));
+            if code.mode == DeclareMode::Deploy {
+                done.promote(&version);
+            }
         }
         let mut prunes = Vec::new();
         for (name, _) in others.iter().filter(|(name, is_seen)| **is_seen && !is_declared(name)) {
@@ -164,14 +167,15 @@ impl Planner<'_> {
     ) -> Result<Option<Step>, ApiError> {
         let (subject, key, wanted) =
             (Subject::Schedule(name.clone()), name.to_string(), flattened(settings));
-        let (stored, may_read) =
+        let (stored, may_read, exists) =
             access::view(self.services, self.request, |_, machine, grants| {
                 let stored = machine.schedule(&key).map(|view| view.settings);
+                let exists = stored.is_some();
                 let stored = stored.filter(|stored| grants.knows(&stored.queue));
                 let allows =
                     |it| stored.as_ref().is_some_and(|stored| grants.allows(it, &stored.queue));
                 let may_read = allows(Permission::Read) || allows(Permission::Manage);
-                Ok((stored, may_read))
+                Ok((stored, may_read, exists))
             })?;
         let is_restored = stored.is_none() && record.dropped.contains(&key);
         let earlier = record.schedules.get(&key).filter(|_| !self.code.force && !is_restored);
@@ -184,7 +188,10 @@ impl Planner<'_> {
             self.report.unapplied.push(item);
         };
         if stored.is_none() && merged.command.is_none() {
-            note(Some(Code::ScheduleNotFound), "was deleted");
+            // The record shows it to a caller who may not know its queue.
+            if !exists {
+                note(Some(Code::ScheduleNotFound), "was deleted");
+            }
             return Ok(None);
         } else if stored.as_ref().is_some_and(|stored| stored.paused) {
             note(None, "is paused");

@@ -56,6 +56,11 @@ impl Record {
         Some(self.later_than(version)).filter(|it| it.contains(&self.current)).unwrap_or_default()
     }
 
+    /// Makes a known version the newest. Workers of the others then count as old code.
+    pub(super) fn promote(&mut self, version: &str) {
+        self.versions.sort_by_key(|it| it == version);
+    }
+
     /// Notes the version that was applied.
     pub(super) fn set_version(
         &mut self,

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use ferry_types::TaskId;
 
 use super::item;
-use crate::Rejection;
 use crate::command::{ChangeTask, NewTask, OnConflict, Unique};
 use crate::machine::apply::ApplyContext;
 use crate::machine::task::Task;
 use crate::rejection::AlreadyExists;
+use crate::{Feature, Rejection};
 
 /// The fate of the task that owns the unique key of a new one.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,14 @@ impl ApplyContext<'_> {
             let Some(owner) = owner else { continue };
             let waits_here =
                 |it: &Task| it.is_waiting() && it.is_replaceable() && Some(it.queue) == queue;
-            let can_replace = self.machine.tasks.get(owner).is_some_and(waits_here);
+            // A handler must not get the payload of another.
+            let has_same_type = |it: &Task| {
+                let types = it.task_type().zip(task.options.task_type.as_deref());
+                types.is_none_or(|(old, new)| old == new)
+                    || !self.machine.has(Feature::StoredRequests)
+            };
+            let can_replace =
+                self.machine.tasks.get(owner).is_some_and(|it| waits_here(it) && has_same_type(it));
             let decision = match unique.on_conflict() {
                 _ if task.age_ms.is_some() => self.decide(owner, unique, can_replace, tasks.len()),
                 OnConflict::Return => Some(Decision::Return),
@@ -113,6 +120,7 @@ impl ApplyContext<'_> {
                     if runs && options.depends_on.is_empty() {
                         options.depends_on.push(owner.get());
                         options.run_on_dependency_failure = true;
+                        options.unique.iter_mut().for_each(|unique| unique.supersedes = true);
                     }
                     new.push(task);
                 }
