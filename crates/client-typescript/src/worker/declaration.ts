@@ -92,7 +92,8 @@ export class Declaration {
       ...Array.from(this.#code.schedules, ([name, each]) => ["schedule", name, each.settings] as const),
     ];
     for (const [kind, name, body] of all) {
-      const unshared = kind === "queue" && this.#queues.get(name)?.types ? "shared options need format level 4" : undefined;
+      const unshared =
+        kind === "queue" && this.#queues.get(name)?.types ? "shared options need format level 4" : undefined;
       const reason = (await this.#sendOne(kind, name, body)) ?? unshared;
       if (reason === undefined) continue;
       const detail = `cannot declare the ${kind} ${name}: ${reason}`;
