@@ -182,8 +182,8 @@ impl Pusher {
     pub async fn deliver(&self, task: &RunningTask) -> Outcome {
         let task_type = task.task_type.as_deref().unwrap_or_default();
         // A drain would end before a declined task is back.
-        if let Some(pause) = self.adjust(|it| it.admit(task_type, Instant::now()))
-            && !self.options.drains
+        if !self.options.drains
+            && let Some(pause) = self.adjust(|it| it.admit(task_type, Instant::now()))
         {
             return unsent(None, pause);
         }

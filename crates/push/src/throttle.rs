@@ -13,6 +13,12 @@ const FAILURES_MAX: usize = 10;
 const CAREFUL_SUCCESSES: usize = 10;
 /// Time after which a request to a healthy target lets another one start.
 const LONG_REQUEST: Duration = Duration::from_secs(1);
+/// The longest pause of a type whose handler fails. Its other tasks may well succeed.
+const FAILING_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The declined tasks of a type return one by one, so that the pusher gets past a large backlog.
+const RETURN_INTERVAL: Duration = Duration::from_millis(50);
+/// Number of longest pauses for which a task can be declined.
+const DECLINE_PAUSES_MAX: u32 = 10;
 /// Number of failed tasks that are remembered.
 const FAILED_MAX: usize = 100_000;
 
@@ -46,6 +52,8 @@ pub(crate) struct Throttle {
     has_types: bool,
     /// The pauses of the types that have had no success since.
     types: HashMap<String, TypePause>,
+    /// Number of tasks that were declined since the last request. Each adds a slot.
+    declined: usize,
     /// The retries of these tasks cause no pause. They are first in their queue, so a few that always
     /// fail would otherwise take every turn.
     failed: HashSet<TaskId>,
@@ -58,6 +66,7 @@ struct TypePause {
     /// A request that began earlier is no news.
     start: Instant,
     end: Instant,
+    last_return: Instant,
 }
 
 impl Throttle {
@@ -71,6 +80,7 @@ impl Throttle {
             failures: 0,
             has_types: false,
             types: HashMap::new(),
+            declined: 0,
             failed: HashSet::new(),
             pause: None,
         }
@@ -79,7 +89,9 @@ impl Throttle {
     pub(crate) fn slots(&self, now: Instant) -> usize {
         match self.pause {
             Some((_, end)) if now < end => 0,
-            Some(_) | None => self.concurrency.min(self.window + self.long_requests),
+            Some(_) | None => {
+                self.concurrency.min(self.window + self.long_requests + self.declined)
+            }
         }
     }
 
@@ -104,9 +116,13 @@ impl Throttle {
 
     /// Returns the time for which a task must stay away. After a pause, one task of its type may go.
     pub(crate) fn admit(&mut self, task_type: &str, now: Instant) -> Option<Duration> {
+        let declined = std::mem::take(&mut self.declined);
         let pause = self.types.get_mut(task_type)?;
         if now < pause.end {
-            return Some(pause.length);
+            self.declined = self.concurrency.min(declined + 1);
+            let latest = now + self.pause_max * DECLINE_PAUSES_MAX;
+            pause.last_return = pause.end.max(pause.last_return + RETURN_INTERVAL).min(latest);
+            return Some(pause.last_return - now);
         }
         pause.end = now + pause.length.max(LONG_REQUEST);
         None
@@ -159,7 +175,7 @@ impl Throttle {
                 }
                 self.failures += 1;
                 if self.has_types && health != Health::Misconfigured {
-                    self.pause_type(task_type, last_length, now);
+                    self.pause_type(task_type, health, last_length, now);
                 } else if self.is_failing() {
                     self.begin_pause(start, now);
                 }
@@ -167,14 +183,26 @@ impl Throttle {
         }
     }
 
-    fn pause_type(&mut self, task_type: &str, last_length: Option<Duration>, now: Instant) {
+    /// `last` is the length of the pause after which the request was sent.
+    fn pause_type(
+        &mut self,
+        task_type: &str,
+        health: Health,
+        last: Option<Duration>,
+        now: Instant,
+    ) {
         if self.is_failing() {
             self.window = 1;
         }
-        if last_length.is_some() || self.is_failing() && !self.types.contains_key(task_type) {
-            let length = self.pause_max.min(last_length.map_or(PAUSE_MIN, |last| 2 * last));
-            self.types
-                .insert(task_type.into(), TypePause { length, start: now, end: now + length });
+        let earlier = self.types.get(task_type).map(|pause| pause.last_return);
+        if last.is_some() || self.is_failing() && earlier.is_none() {
+            let longest = if health == Health::Failing { FAILING_PAUSE_MAX } else { Duration::MAX };
+            let length = last.map_or(PAUSE_MIN, |last| 2 * last).min(self.pause_max).min(longest);
+            // The failing types share their requests, because all may have the same cause.
+            let types = u32::try_from(self.types.len()).unwrap_or(u32::MAX).max(1);
+            let end = now + self.pause_max.min(length.saturating_mul(types));
+            let last_return = earlier.unwrap_or(now);
+            self.types.insert(task_type.into(), TypePause { length, start: now, end, last_return });
         }
     }
 
@@ -223,7 +251,6 @@ mod tests {
         let mut lengths = Vec::new();
         for task in 0..13 {
             assert_eq!(throttle.admit("a", now), None);
-            assert_eq!(throttle.admit("a", now).is_some(), task >= 10);
             throttle.note((TaskId::new(task), "a"), Health::Overloaded, now, now);
             assert_eq!((throttle.admit("b", now), throttle.slots(now)), (None, 1));
             let pause = throttle.admit("a", now);
@@ -231,6 +258,9 @@ mod tests {
             now += pause.unwrap_or_default();
         }
         assert_eq!(lengths, [100, 200, 400, 800]);
+        assert_eq!(throttle.admit("a", now), None);
+        let delays: Vec<_> = (0..40_000).filter_map(|_| throttle.admit("a", now)).collect();
+        assert_eq!([0, 100, 39_999].map(|it| delays[it].as_secs()), [1, 6, 300]);
         throttle.note((TaskId::new(13), "a"), Health::Working, now, now);
         assert!(!throttle.is_in_trouble());
     }

@@ -109,11 +109,21 @@ def test_a_broken_type_does_not_stall_the_others(first, queue, target, push):
 )
 def test_several_broken_types_do_not_stall_the_others(response, queue, target, push):
     queue.configure(max_attempts=1)
-    queue.post({"tasks": [{"payload": 0, "type": it} for it in ["welcome", "receipt"] * 25]})
+    queue.post({"tasks": [{"payload": 0, "type": it} for it in ["welcome", "receipt"] * 500]})
     healthy = queue.enqueue(1, type="healthy")
     target.answer = lambda it: it.reply(200) if it.task["payload"] else it.reply(*response)
     push()
     queue.until(healthy, "succeeded")
+
+
+def test_a_broken_deploy_reaches_about_one_task_of_each_type(queue, target, push):
+    queue.configure(max_attempts=1)
+    queue.post({"tasks": [{"payload": 0, "type": f"t{it % 50}"} for it in range(1000)]})
+    last = queue.enqueue(type="last")
+    target.always(500)
+    push()
+    queue.until(last, "dead")
+    assert len(target.requests) < 200
 
 
 def test_a_broken_deploy_reaches_few_tasks_of_a_type_and_a_drain_tries_all(queue, target, push):

@@ -85,6 +85,8 @@ def test_a_task_never_gets_the_payload_of_another_type(database, queue, relay):
     database.insert(queue.name, *({"payload": it, "type": it, "unique": unique} for it in "ab"))
     relay("--drain").succeeds()
     assert [it["type"] for it in queue.tasks()] == queue.payloads() == ["a", "b"]
+    queue.request("POST", f"/v1/leases/{queue.lease()}/release")
+    assert [it["state"] for it in queue.tasks()] == ["ready", "blocked"]
 
 
 def test_times_count_from_the_row(database, queue, relay):

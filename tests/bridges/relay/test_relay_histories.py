@@ -107,7 +107,12 @@ def test_rows_with_unique_keys_equal_direct_enqueues_at_their_commits(
             unique |= {"until": 3_600_000} if unique["key"] == "d" else {}
             task = {"payload": step, "unique": unique, "key": "k" if dice < 0.4 else None}
             body = chance.choice([task, {"tasks": [task]}])
-            database.insert(relayed.name, body)
+            with database.connect() as connection:
+                # A direct enqueue would have expired long before the other one.
+                if dice < 0.2 and unique["key"] != "d":
+                    stale = {"payload": step, "unique": {"key": unique["key"]}, "ttl_ms": 1000}
+                    insert(connection, relayed.name, stale, created_at="2020-01-01")
+                insert(connection, relayed.name, body)
             answer = HTTP.post(f"{cluster.url(1)}{direct.path}/tasks", json=body)
             assert answer.is_success or answer.json()["code"] == "already_exists"
         elif dice < 0.85:
@@ -115,6 +120,7 @@ def test_rows_with_unique_keys_equal_direct_enqueues_at_their_commits(
             process = relay("--interval=5ms")
         else:
             database.until_waiting(0)
+            wait_until(lambda: not relayed.count("blocked"), "the stale rows have expired")
             for queue in (relayed, direct):
                 # Rows with different keys may overtake each other, so all tasks run.
                 while leases := queue.request("POST", f"{queue.path}/dequeue", {"max": 9}).json()[
@@ -123,7 +129,9 @@ def test_rows_with_unique_keys_equal_direct_enqueues_at_their_commits(
                     for task in leases:
                         queue.request("POST", f"/v1/leases/{task['lease']['id']}/ack")
     database.until_waiting(0)
+    wait_until(lambda: not relayed.count("blocked"), "the stale rows have expired")
     ends = [
-        sorted((it["payload"], it["state"]) for it in queue.tasks()) for queue in (relayed, direct)
+        sorted((it["payload"], it["state"]) for it in queue.tasks() if "ttl_ms" not in it)
+        for queue in (relayed, direct)
     ]
     assert ends[0] == ends[1] and not database.errors()

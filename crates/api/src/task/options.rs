@@ -213,7 +213,8 @@ pub enum OnConflict {
     /// The response contains the existing task, whatever its state. Nothing is stored.
     Return,
     /// The payload, priority and time of the existing task are replaced. Its other fields stay. If
-    /// the task is leased or dead, the request is rejected with `already_exists`.
+    /// the task is leased or dead, or has another type, the request is rejected with
+    /// `already_exists`.
     Replace,
 }
 

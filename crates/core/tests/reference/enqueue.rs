@@ -45,12 +45,13 @@ impl Reference {
         }
         let (owners, followed) = self.existing_tasks(&queue, &tasks)?;
         for (position, owner) in &followed {
+            let fits = self.find_task(*owner).is_ok_and(|it| it.fits(&tasks[*position as usize]));
             let options = &mut tasks[*position as usize].options;
             if options.depends_on.is_empty()
                 && self.find_task(*owner).is_ok_and(Task::is_unfinished)
             {
                 (options.depends_on, options.run_on_dependency_failure) = (vec![*owner], true);
-                options.unique.iter_mut().for_each(|unique| unique.supersedes = true);
+                options.unique.iter_mut().for_each(|unique| unique.supersedes = fits);
             }
         }
         let is_stored = tasks.iter().any(|task| task.age_ms.is_some());

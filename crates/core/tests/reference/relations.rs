@@ -17,6 +17,11 @@ use super::{Reference, Task};
 type Owners = Vec<(u32, u64)>;
 
 impl Task {
+    pub(crate) fn fits(&self, new: &NewTask) -> bool {
+        let (old, new) = (&self.row.options.task_type, &new.options.task_type);
+        old.is_none() || new.is_none() || old == new
+    }
+
     pub(crate) fn unique_since(&self) -> u64 {
         self.row
             .enqueued_at_ms
@@ -59,10 +64,7 @@ impl Reference {
     }
 
     pub(crate) fn can_replace(&self, owner: u64, queue: &str, new: &NewTask) -> bool {
-        self.find_task(owner).is_ok_and(|it| {
-            let (old, new) = (&it.row.options.task_type, &new.options.task_type);
-            it.is_waiting() && it.queue == queue && (old.is_none() || new.is_none() || old == new)
-        })
+        self.find_task(owner).is_ok_and(|it| it.is_waiting() && it.queue == queue && it.fits(new))
     }
 
     pub(crate) fn cancel_superseded(&mut self) {
@@ -77,6 +79,9 @@ impl Reference {
                 && !only.is_queue_deleted()
                 && only.row.options.unique.as_ref().is_some_and(|it| it.supersedes)
             {
+                let row = &mut self.task_mut(id).row;
+                row.last_error = Some("replaced by a newer task with its unique key".into());
+                self.record_event(id, EventName::Changed, None);
                 self.finish(id, StateName::Cancelled);
             }
         }
@@ -105,8 +110,12 @@ impl Reference {
                 let has_time = task.is_none_or(|it| {
                     it.row.options.unique.as_ref().is_some_and(|it| it.until_ms.is_some())
                 });
+                let is_too_late = |it: &Task| {
+                    it.is_waiting() && it.row.ttl_ends_at_ms.is_some_and(|end| end <= self.now)
+                };
                 match unique.on_conflict() {
                     _ if !is_stored => false,
+                    _ if !has_time && task.is_some_and(is_too_late) => true,
                     OnConflict::Replace => !(can_replace || has_time && unique.until_ms.is_some()),
                     OnConflict::Reject | OnConflict::Return => {
                         !has_time && task.is_some_and(|it| it.is(StateName::Dead))

@@ -57,7 +57,8 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
                 }
                 None => {
                     let advice = "use another key, or wait until this one is free; a dead task \
-                                  keeps it until it is retried or deleted, and a key with a time lasts that long";
+                                  keeps it until it is retried or deleted, a key with a time lasts that long, \
+                                  and no task replaces one of another type";
                     let problem = with(Code::AlreadyExists, advice);
                     Problem { field, task: Some(TaskId::new(*task)), ..problem }
                 }

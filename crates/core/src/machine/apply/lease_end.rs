@@ -9,6 +9,8 @@ use crate::command::OnLoss;
 use crate::machine::task::{Task, TaskState};
 use crate::{CountsAs, EventName, Feature, LeaseEnd, NextState, StateName};
 
+const SUPERSEDED: &str = "replaced by a newer task with its unique key";
+
 /// The particulars of the end of a lease.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Particulars<'a> {
@@ -103,6 +105,7 @@ impl ApplyContext<'_> {
             if self.machine.known_task(id).is_some_and(may_end)
                 && follower.and_then(|it| self.machine.known_task(it)).is_some_and(Task::supersedes)
             {
+                self.change_task(id, EventName::Changed, |task| task.set_error(Some(SUPERSEDED)));
                 self.finish_cancelled(id);
             }
         }

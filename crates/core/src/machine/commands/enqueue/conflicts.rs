@@ -48,14 +48,10 @@ impl ApplyContext<'_> {
             let Some(owner) = owner else { continue };
             let waits_here =
                 |it: &Task| it.is_waiting() && it.is_replaceable() && Some(it.queue) == queue;
-            // A handler must not get the payload of another.
-            let has_same_type = |it: &Task| {
-                let types = it.task_type().zip(task.options.task_type.as_deref());
-                types.is_none_or(|(old, new)| old == new)
-                    || !self.machine.has(Feature::StoredRequests)
-            };
+            let fits =
+                |it: &Task| has_type_of(it, task) || !self.machine.has(Feature::StoredRequests);
             let can_replace =
-                self.machine.tasks.get(owner).is_some_and(|it| waits_here(it) && has_same_type(it));
+                self.machine.tasks.get(owner).is_some_and(|it| waits_here(it) && fits(it));
             let decision = match unique.on_conflict() {
                 _ if task.age_ms.is_some() => self.decide(owner, unique, can_replace, tasks.len()),
                 OnConflict::Return => Some(Decision::Return),
@@ -83,7 +79,12 @@ impl ApplyContext<'_> {
     ) -> Option<Decision> {
         let task = self.machine.tasks.get(owner);
         let has_time = task.is_none_or(|task| task.unique_until().is_some());
+        // An old row can have outlived its time before its deadline is processed.
+        let is_too_late = task.is_some_and(|it| {
+            it.is_waiting() && it.ttl_end().is_some_and(|end| end <= self.machine.now())
+        });
         Some(match unique.on_conflict() {
+            _ if is_too_late && !has_time => Decision::Follow,
             OnConflict::Replace if can_replace && self.require_own_payload(owner).is_ok() => {
                 Decision::Replace
             }
@@ -115,12 +116,13 @@ impl ApplyContext<'_> {
                     replacements.extend(self.replacement(*owner, task));
                 }
                 Some((_, owner, Decision::Follow)) => {
+                    let unfinished = self.machine.tasks.get(*owner).filter(|it| it.is_unfinished());
+                    let supersedes = unfinished.is_some_and(|it| has_type_of(it, &task));
                     let options = &mut task.options;
-                    let runs = self.machine.tasks.get(*owner).is_some_and(Task::is_unfinished);
-                    if runs && options.depends_on.is_empty() {
+                    if unfinished.is_some() && options.depends_on.is_empty() {
                         options.depends_on.push(owner.get());
                         options.run_on_dependency_failure = true;
-                        options.unique.iter_mut().for_each(|unique| unique.supersedes = true);
+                        options.unique.iter_mut().for_each(|unique| unique.supersedes = supersedes);
                     }
                     new.push(task);
                 }
@@ -143,4 +145,9 @@ impl ApplyContext<'_> {
             delay_ms: None,
         })
     }
+}
+
+/// Returns false if the tasks have different handlers, so that neither can stand for the other.
+fn has_type_of(owner: &Task, new: &NewTask) -> bool {
+    owner.task_type().zip(new.options.task_type.as_deref()).is_none_or(|(old, new)| old == new)
 }
