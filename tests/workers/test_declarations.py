@@ -77,8 +77,10 @@ def test_a_deploy_applies_at_once_and_its_workers_only_check(queue):
     assert missing in queue.errors.read_text() and TEN not in queue.errors.read_text()
     for declared in (OLD, NEW, OLD):
         queue.run(queue.language, "deploy", DECLARED=json.dumps(declared))
+        queue.workers.pop()
         crons = {name: cron for name, (cron, _) in declared["schedules"].items()}
         assert state(queue) == (8, declared["lease"], crons)
+    # A straggler of the version that was rolled back changes nothing.
     deploy(queue, OLD)
     deploy(queue, NEW)
     forbidden = {"DECLARED": json.dumps(NEW), "FERRY_API_KEY": key}
