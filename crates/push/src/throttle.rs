@@ -13,12 +13,10 @@ const FAILURES_MAX: usize = 10;
 const CAREFUL_SUCCESSES: usize = 10;
 /// Time after which a request to a healthy target lets another one start.
 const LONG_REQUEST: Duration = Duration::from_secs(1);
-/// The longest pause of a type whose handler fails. Its other tasks may well succeed.
-const FAILING_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The declined tasks of a type return one by one, so that the pusher gets past a large backlog.
-const RETURN_INTERVAL: Duration = Duration::from_millis(50);
-/// Number of longest pauses for which a task can be declined.
-const DECLINE_PAUSES_MAX: u32 = 10;
+/// The longest pause of a single failing type. Its other tasks may well succeed.
+const TYPE_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Number of different delays of declined tasks. Some task is thus back whenever a pause ends.
+const DELAYS: u32 = 16;
 /// Number of failed tasks that are remembered.
 const FAILED_MAX: usize = 100_000;
 
@@ -62,11 +60,13 @@ pub(crate) struct Throttle {
 }
 
 struct TypePause {
+    /// The beginning of the first one.
+    since: Instant,
     length: Duration,
     /// A request that began earlier is no news.
     start: Instant,
     end: Instant,
-    last_return: Instant,
+    declines: u32,
 }
 
 impl Throttle {
@@ -120,11 +120,12 @@ impl Throttle {
         let pause = self.types.get_mut(task_type)?;
         if now < pause.end {
             self.declined = self.concurrency.min(declined + 1);
-            let latest = now + self.pause_max * DECLINE_PAUSES_MAX;
-            pause.last_return = pause.end.max(pause.last_return + RETURN_INTERVAL).min(latest);
-            return Some(pause.last_return - now);
+            // The delay outlasts the trouble by no more than a pause of the whole target would.
+            let longest = (now - pause.since).max(PAUSE_MIN).min(self.pause_max);
+            pause.declines = pause.declines % DELAYS + 1;
+            return Some(longest * pause.declines / DELAYS);
         }
-        pause.end = now + pause.length.max(LONG_REQUEST);
+        pause.end = now + LONG_REQUEST;
         None
     }
 
@@ -144,7 +145,9 @@ impl Throttle {
         });
         match health {
             Health::Working => {
-                self.types.remove(task_type);
+                if self.types.remove(task_type).is_some() {
+                    self.types.values_mut().for_each(|other| other.end = now);
+                }
                 self.failed.remove(&task);
                 self.failures = 0;
                 self.pause = None;
@@ -174,8 +177,8 @@ impl Throttle {
                     return;
                 }
                 self.failures += 1;
-                if self.has_types && health != Health::Misconfigured {
-                    self.pause_type(task_type, health, last_length, now);
+                if self.has_types && health == Health::Failing {
+                    self.pause_type(task_type, last_length, now);
                 } else if self.is_failing() {
                     self.begin_pause(start, now);
                 }
@@ -184,25 +187,19 @@ impl Throttle {
     }
 
     /// `last` is the length of the pause after which the request was sent.
-    fn pause_type(
-        &mut self,
-        task_type: &str,
-        health: Health,
-        last: Option<Duration>,
-        now: Instant,
-    ) {
+    fn pause_type(&mut self, task_type: &str, last: Option<Duration>, now: Instant) {
         if self.is_failing() {
             self.window = 1;
         }
-        let earlier = self.types.get(task_type).map(|pause| pause.last_return);
+        let earlier = self.types.get(task_type).map(|pause| (pause.since, pause.declines));
         if last.is_some() || self.is_failing() && earlier.is_none() {
-            let longest = if health == Health::Failing { FAILING_PAUSE_MAX } else { Duration::MAX };
-            let length = last.map_or(PAUSE_MIN, |last| 2 * last).min(self.pause_max).min(longest);
+            let longest = self.pause_max.min(TYPE_PAUSE_MAX);
+            let length = last.map_or(PAUSE_MIN, |last| 2 * last).min(longest);
             // The failing types share their requests, because all may have the same cause.
             let types = u32::try_from(self.types.len()).unwrap_or(u32::MAX).max(1);
-            let end = now + self.pause_max.min(length.saturating_mul(types));
-            let last_return = earlier.unwrap_or(now);
-            self.types.insert(task_type.into(), TypePause { length, start: now, end, last_return });
+            let ((since, declines), end) = (earlier.unwrap_or((now, 0)), now + length * types);
+            let pause = TypePause { since, length, start: now, end, declines };
+            self.types.insert(task_type.into(), pause);
         }
     }
 
@@ -246,22 +243,22 @@ mod tests {
     }
 
     #[test]
-    fn a_failing_type_gets_one_request_per_pause_and_pauses_no_other() {
-        let (mut throttle, mut now) = (Throttle::new(8, Duration::from_secs(30)), Instant::now());
-        let mut lengths = Vec::new();
-        for task in 0..13 {
-            assert_eq!(throttle.admit("a", now), None);
-            throttle.note((TaskId::new(task), "a"), Health::Overloaded, now, now);
-            assert_eq!((throttle.admit("b", now), throttle.slots(now)), (None, 1));
-            let pause = throttle.admit("a", now);
-            lengths.extend(pause.map(|it| it.as_millis()));
-            now += pause.unwrap_or_default();
+    fn a_failing_type_gets_a_request_per_second_and_is_declined_no_longer_than_it_has_failed() {
+        let (mut throttle, start) = (Throttle::new(8, Duration::from_secs(30)), Instant::now());
+        let mut requests = 0;
+        for step in 0..6_000 {
+            let now = start + Duration::from_millis(10 * step);
+            assert!(throttle.admit("b", now).is_none() && throttle.slots(now) > 0);
+            if let Some(delay) = throttle.admit("a", now) {
+                assert!(delay <= (now - start).clamp(PAUSE_MIN, Duration::from_secs(30)));
+            } else {
+                requests += 1;
+                throttle.note((TaskId::new(step), "a"), Health::Failing, now, now);
+            }
         }
-        assert_eq!(lengths, [100, 200, 400, 800]);
-        assert_eq!(throttle.admit("a", now), None);
-        let delays: Vec<_> = (0..40_000).filter_map(|_| throttle.admit("a", now)).collect();
-        assert_eq!([0, 100, 39_999].map(|it| delays[it].as_secs()), [1, 6, 300]);
-        throttle.note((TaskId::new(13), "a"), Health::Working, now, now);
+        assert_eq!(requests, 72);
+        let end = start + Duration::from_secs(60);
+        throttle.note((TaskId::new(0), "a"), Health::Working, end, end);
         assert!(!throttle.is_in_trouble());
     }
 

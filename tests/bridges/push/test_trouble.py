@@ -105,7 +105,7 @@ def test_a_broken_type_does_not_stall_the_others(first, queue, target, push):
 
 
 @pytest.mark.parametrize(
-    "response", [[500], [502], [504], [200, {"error": "no"}, {"Ferry-Action": "nack"}]]
+    "response", [[500], [200, {"error": "no"}, {"Ferry-Action": "nack"}]]
 )
 def test_several_broken_types_do_not_stall_the_others(response, queue, target, push):
     queue.configure(max_attempts=1)
@@ -124,6 +124,16 @@ def test_a_broken_deploy_reaches_about_one_task_of_each_type(queue, target, push
     push()
     queue.until(last, "dead")
     assert len(target.requests) < 200
+
+
+@pytest.mark.parametrize("status", [500, 503])
+def test_a_backlog_goes_on_soon_after_short_trouble(status, queue, target, push):
+    queue.post({"tasks": [{"payload": 0, "type": "mail"}] * 1000})
+    target.always(status)
+    push()
+    target.until_requests(14)
+    target.always(200)
+    queue.until_count("succeeded", 1000)
 
 
 def test_a_broken_deploy_reaches_few_tasks_of_a_type_and_a_drain_tries_all(queue, target, push):
