@@ -104,9 +104,7 @@ def test_a_broken_type_does_not_stall_the_others(first, queue, target, push):
     target.until_requests(21)
 
 
-@pytest.mark.parametrize(
-    "response", [[500], [200, {"error": "no"}, {"Ferry-Action": "nack"}]]
-)
+@pytest.mark.parametrize("response", [[500], [200, {"error": "no"}, {"Ferry-Action": "nack"}]])
 def test_several_broken_types_do_not_stall_the_others(response, queue, target, push):
     queue.configure(max_attempts=1)
     queue.post({"tasks": [{"payload": 0, "type": it} for it in ["welcome", "receipt"] * 500]})
