@@ -135,6 +135,10 @@ def test_a_storm_of_handshakes_leaves_the_leader_its_majority():
         for client in clients:
             client.send(hello)
         for client in clients:
+            # The router can drop packets, and a node ends such a connection without a word.
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 5)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
             with suppress(ConnectionError):
                 client.recv(1)
         enqueue(machines, leader)

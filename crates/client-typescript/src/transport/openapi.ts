@@ -68,7 +68,7 @@ export interface Api {
         queues?: {
             [key: string]: Api["QueueSettings"];
         } | null;
-        /** @description The time without a worker of a newer version after which `start` and `rollback` apply an earlier one, in milliseconds. Default: `60000`. */
+        /** @description The time without a worker of a newer version after which `start` and `rollback` apply an earlier one, in milliseconds. By default, a minute. */
         rollback_after_ms?: number | null;
         /** @description The schedules, by name. */
         schedules?: {
@@ -363,7 +363,7 @@ export interface Api {
      *
      *     - `reject`: The request is rejected with `already_exists`.
      *     - `return`: The response contains the existing task, whatever its state. Nothing is stored.
-     *     - `replace`: The payload, priority and time of the existing task are replaced. Its other fields stay. If the task is leased or dead, the request is rejected with `already_exists`.
+     *     - `replace`: The payload, priority and time of the existing task are replaced. Its other fields stay. If the task is leased or dead, or has another type, the request is rejected with `already_exists`.
      * @enum {string}
      */
     OnConflict: "reject" | "return" | "replace";
@@ -551,7 +551,7 @@ export interface Api {
         time_limit_ms?: number | null;
         /** @description The time to live of tasks, in milliseconds, counted from the end of their delay. After that, a task expires unless it is leased. By default, there is no limit. */
         ttl_ms?: number | null;
-        /** @description The defaults of up to 500 task types, by name. An enqueue copies those that its task lacks. They stay unless a request names this setting. `null` removes one, or all. Needs format level 4. */
+        /** @description The defaults of up to 500 task types, by name. An enqueue copies those that its task lacks. They stay unless a request replaces them. In a `PATCH`, `null` removes one, or all. Needs format level 4. */
         types?: {
             [key: string]: Api["TaskDefaults"];
         } | null;
