@@ -7,6 +7,7 @@ import argparse
 import contextlib
 import json
 import os
+import re
 import signal
 import statistics
 import subprocess
@@ -26,6 +27,11 @@ FERRY = "ferry_queue with_ferry --log-level warning"
 # The name of each case, its producer, and the arguments of `python -m` for its worker.
 CASES = [
     ("Ferry, 10 threads", "with_ferry:produce", f"{FERRY} --slots 10"),
+    (
+        "Ferry, futures, 10 threads, time limit, prefetch 100",
+        "with_ferry:produce_with_futures",
+        f"{FERRY} --slots 10 --prefetch 100",
+    ),
     (
         "Ferry, bulk, 10 coroutines",
         "with_ferry:produce_async_jobs",
@@ -105,9 +111,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench python")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--jobs", type=int, default=10_000)
-    parser.add_argument("--only", default="", metavar="TEXT", help="run the rows with this text")
+    parser.add_argument("--only", default="", metavar="REGEX", help="run the rows that match")
     options = parser.parse_args()
-    cases = [case for case in CASES if options.only in case[0]]
+    cases = [case for case in CASES if re.search(options.only, case[0])]
     if not cases:
         parser.error(f"no row has {options.only!r} in its name")
     results: dict[tuple[str, str], list[float]] = defaultdict(list)

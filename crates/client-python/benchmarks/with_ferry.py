@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from marks import mark
 
-from ferry_queue import App, DistributedQueue
+from ferry_queue import App, DistributedQueue, EnqueueBuffer
 
 app = App(os.environ["BENCH_QUEUE"])
 queue = DistributedQueue(app.queue)
@@ -31,6 +31,14 @@ def produce(numbers: Iterable[int]) -> None:
     """Enqueues one job after another."""
     for number in numbers:
         job.enqueue(number)
+
+
+def produce_with_futures(numbers: Iterable[int]) -> None:
+    """Adds one job with a time limit after another to a buffer, and waits for all."""
+    limited = job.options(time_limit=30)
+    with EnqueueBuffer() as buffer:
+        for number in numbers:
+            buffer.enqueue(limited.step(number))
 
 
 def produce_in_bulk(numbers: Iterable[int]) -> None:

@@ -24,7 +24,7 @@ def write_examples(page: str, folder: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "page", ["../README.md", "app.md", "workflows.md", "durable-steps.md", GUIDE]
+    "page", ["../README.md", "app.md", "many-jobs.md", "workflows.md", "durable-steps.md", GUIDE]
 )
 def test_examples_with_a_worker(ferry_node, tmp_path, page):
     write_examples(page, tmp_path)

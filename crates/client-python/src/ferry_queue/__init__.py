@@ -11,6 +11,7 @@ from ferry_queue.aio.report import TaskLogHandler, report_progress
 from ferry_queue.app import (
     App,
     Context,
+    EnqueueBuffer,
     Failure,
     Group,
     GroupJob,
@@ -42,6 +43,7 @@ from ferry_queue.errors import (
     Snooze,
     TaskCancelled,
     TaskFailed,
+    UnconfirmedJobs,
 )
 from ferry_queue.executor import Executor
 from ferry_queue.future import TaskFuture
@@ -57,6 +59,7 @@ __all__ = [
     "Context",
     "DistributedQueue",
     "DistributedTaskScheduler",
+    "EnqueueBuffer",
     "Executor",
     "Failure",
     "FerryError",
@@ -90,6 +93,7 @@ __all__ = [
     "TaskFuture",
     "TaskLogHandler",
     "TaskOptions",
+    "UnconfirmedJobs",
     "group",
     "report_progress",
 ]

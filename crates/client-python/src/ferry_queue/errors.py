@@ -69,6 +69,14 @@ class PartlyEnqueued(FerryError):
         super().__init__(f"the first {count} items were enqueued, then: {cause}")
 
 
+class UnconfirmedJobs(FerryError):
+    """The cluster has not confirmed `count` jobs of a buffer. `__cause__` is the first error."""
+
+    def __init__(self, count: int, cause: Exception) -> None:
+        self.count = count
+        super().__init__(f"{count} of the buffered jobs were not confirmed, the first: {cause}")
+
+
 class NonRetryableError(Exception):
     """Raise this exception, or a subclass, in a task that must not be retried."""
 

@@ -11,7 +11,7 @@ from functools import partial
 from os import PathLike
 from typing import Any, TypeVar
 
-from ferry_queue.aio.outbox import Outbox, SendAlone, is_combinable
+from ferry_queue.aio.outbox import Outbox, SendAlone
 from ferry_queue.errors import FerryError, RequestRejected
 from ferry_queue.transport.attempt import (
     Answer,
@@ -27,6 +27,7 @@ from ferry_queue.transport.cluster import (
     Operation,
     Retries,
 )
+from ferry_queue.transport.combined import is_combinable
 from ferry_queue.transport.connections import Connections
 from ferry_queue.transport.lookout import LINGER
 from ferry_queue.transport.servers import Servers as Servers

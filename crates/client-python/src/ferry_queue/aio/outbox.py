@@ -10,30 +10,14 @@ from __future__ import annotations
 
 import asyncio
 import math
-import re
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from ferry_queue.errors import RequestRejected
-from ferry_queue.transport.attempt import (
-    RESPONSE_DELAY,
-    Answer,
-    AttemptFailed,
-    Request,
-    error_from,
-    new_key,
-)
-from ferry_queue.transport.documents import encode
+from ferry_queue.transport.attempt import RESPONSE_DELAY, Answer, AttemptFailed, Request
+from ferry_queue.transport.combined import REQUEST_BYTES_MAX, WRITES_MAX, combine, results_in
 
-COMBINABLE = re.compile(r"/v1/(queues/[\w.-]{1,80}/tasks|leases/[\w./]+(?<!/children))")
-# The only header that a combined write can have.
-TRACE = {"traceparent"}
-# Size above which a write is sent separately, so that it does not delay others.
-WRITE_BYTES_MAX = 64 << 10
-# Limits of a request with combined writes. With their keys, they fit in one log entry.
-REQUEST_BYTES_MAX = 128 << 10
-WRITES_MAX = 1_000
 IN_FLIGHT_MAX = 4
 # Time after which the next request no longer waits for a response, in seconds. A cluster nearby
 # answers sooner, and so gets fewer and larger requests.
@@ -43,12 +27,6 @@ SEND_INTERVAL = 0.005
 def closed(*, maybe_written: bool) -> AttemptFailed:
     """Returns a failure that is never retried."""
     return AttemptFailed("the client was closed", maybe_written=maybe_written, retry_after=math.inf)
-
-
-def is_combinable(request: Request) -> bool:
-    """Returns True if a request may be sent together with others."""
-    is_plain = len(request.content) <= WRITE_BYTES_MAX and request.headers.keys() <= TRACE
-    return request.has_key and is_plain and bool(COMBINABLE.fullmatch(request.path))
 
 
 class SendAlone(Exception):
@@ -63,33 +41,10 @@ class Write:
     deadline: float
     result: asyncio.Future[Answer | Exception]
 
-    def encode(self) -> bytes:
-        """Returns the write as an item of `POST /v1/writes`. Paths need no escaping."""
-        request = self.request
-        trace = b"%s," % encode(request.headers)[1:-1] if request.headers else b""
-        fields = request.path.encode(), encode(request.key), trace, request.content or b"null"
-        return b'{"path":"%s","idempotency_key":%s,%s"body":%s}' % fields
-
     def finish(self, result: Answer | Exception) -> None:
         """Passes the result to the caller, unless it has stopped waiting."""
         if not self.result.done():
             self.result.set_result(result)
-
-
-def combine(writes: list[Write]) -> Request:
-    """Returns one request for several writes, and gives the new ones the keys `PREFIX#POSITION`.
-
-    The cluster stores one compact response for all keys of a request that have the same prefix.
-    """
-    prefix, is_minimal = f"{new_key()}#", True
-    for position, write in enumerate(writes):
-        request = write.request
-        if request.chosen_key is None:
-            request.use_key(f"{prefix}{position}")
-        # Only enqueues return payloads.
-        is_minimal &= request.is_minimal or request.path.startswith("/v1/leases/")
-    content = b'{"writes":[%s]}' % b",".join(write.encode() for write in writes)
-    return Request("POST", "/v1/writes", content, is_minimal=is_minimal, expects="results")
 
 
 class Outbox:
@@ -210,10 +165,8 @@ class Outbox:
             writes[0].finish(await self._send(writes[0].request, limit))
             return
         try:
-            answer = await self._send(combine(writes), limit)
+            answer = await self._send(combine([write.request for write in writes]), limit)
         except RequestRejected:
             raise SendAlone from None
-        for write, result in zip(writes, answer.document["results"], strict=True):
-            status, body = result["status"], result.get("body")
-            own = Answer(body, answer.index, answer.node)
-            write.finish(own if status < 300 else error_from(status, body))
+        for write, result in zip(writes, results_in(answer), strict=True):
+            write.finish(result)

@@ -1,6 +1,7 @@
 """Applications: declared functions, their jobs and their workflows."""
 
 from ferry_queue.app.app import App
+from ferry_queue.app.buffer import EnqueueBuffer
 from ferry_queue.app.context import Context, Failure
 from ferry_queue.app.hooks import JobEvent, RunningWorker
 from ferry_queue.app.job import GroupJob, Job, JobStatus
@@ -12,6 +13,7 @@ from ferry_queue.app.task import TaskFunction
 __all__ = [
     "App",
     "Context",
+    "EnqueueBuffer",
     "Failure",
     "Group",
     "GroupJob",

@@ -65,6 +65,8 @@ class Request:
     expects: str | None = None
     # The idempotency key, once somebody has set or read it.
     chosen_key: str | None = None
+    # True after an attempt with an unknown outcome.
+    maybe_written: bool = False
 
     @classmethod
     def read(cls, *path: str, query: dict[str, Any] | None = None, wait: int = 0) -> Request:

@@ -240,7 +240,6 @@ class Retries:
         # Number of attempts in a row that a proxy has refused.
         self._blocked = 0
         self._first = self._index = cluster.servers.preferred
-        self._maybe_written = False
         # The last failure of each node.
         self._causes: dict[str, str] = {}
 
@@ -257,7 +256,7 @@ class Retries:
     def answered(self, answer: Answer, search_wait: float = 0.0) -> Answer:
         """Remembers the node that has answered, and returns its answer."""
         self._stay()
-        if self._request.has_key:
+        if self._request.has_key or self._request.path == "/v1/writes":
             self._cluster.follow(answer.node, search_wait)
         return answer
 
@@ -266,10 +265,10 @@ class Retries:
         key, servers = self._request.key, self._cluster.servers
         if isinstance(error, RequestRejected):
             self._stay()
-            if key is not None and self._maybe_written and error.code not in CONCLUSIVE:
+            if key is not None and self._request.maybe_written and error.code not in CONCLUSIVE:
                 raise OutcomeUnknown(f"{self.url}: {error}", key) from error
             raise error
-        self._maybe_written |= error.maybe_written
+        self._request.maybe_written |= error.maybe_written
         self._causes[self.url] = f"{self.url}: {error}"
         self._blocked = self._blocked + 1 if isinstance(error, Blocked) else 0
         if not error.retry_after:
@@ -289,7 +288,7 @@ class Retries:
         self._index = self._first + 1
         self._stay()
         cause = "; ".join(self._causes.values())
-        if key is not None and self._maybe_written:
+        if key is not None and self._request.maybe_written:
             raise OutcomeUnknown(cause, key) from None
         hint = "; start a cluster with `ferry dev`, or set FERRY_SERVER"
         raise ClusterUnavailable(cause + hint * servers.are_default) from None

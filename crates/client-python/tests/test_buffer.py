@@ -1,0 +1,195 @@
+"""Enqueues that return futures."""
+
+import json
+import os
+import random
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from cluster import TIMEOUT, wait_until
+from ferry_queue import (
+    App,
+    ClusterUnavailable,
+    EnqueueBuffer,
+    OutcomeUnknown,
+    RequestRejected,
+    UnconfirmedJobs,
+)
+from ferry_queue.testing import capture
+from ferry_queue.transport.http import NotConnected
+from ferry_queue.transport.sockets import Sockets
+from workers import all_tasks
+
+
+class Wire:
+    """Calls `fault` before each blocking enqueue. It can return "refuse" or "lose"."""
+
+    def __init__(self):
+        self.fault = lambda: None
+        self.requests = 0
+
+
+@pytest.fixture
+def wire(monkeypatch):
+    wire, exchange = Wire(), Sockets.exchange
+
+    def disturb(sockets, message, *limits):
+        is_write = message.startswith(b"POST")
+        wire.requests += is_write
+        fault = is_write and wire.fault()
+        if fault == "refuse":
+            raise NotConnected("refused")
+        response = exchange(sockets, message, *limits)
+        if fault == "lose":
+            raise ConnectionError("the response was lost")
+        return response
+
+    monkeypatch.setattr(Sockets, "exchange", disturb)
+    return wire
+
+
+def task_of(cluster, name, **options):
+    return App(name, servers=cluster.servers, **options).named("note")
+
+
+def numbers(cluster, name):
+    return [task["payload"]["args"][0] for task in all_tasks(cluster, name)]
+
+
+def test_a_loop_shares_requests_and_survives_a_killed_leader(own_cluster, name, wire):
+    note, futures = task_of(own_cluster, name), []
+    with EnqueueBuffer(500) as buffer:
+        for number in range(3_000):
+            futures.append(buffer.enqueue(note.step(number)))
+            if number == 1_000:
+                own_cluster.kill_leader()
+    stored = {task["payload"]["args"][0]: task["id"] for task in all_tasks(own_cluster, name)}
+    assert [future.result(0).id for future in futures] == [stored[it] for it in range(3_000)]
+    assert sorted(numbers(own_cluster, name)) == list(range(3_000))
+    assert wire.requests < 1_000
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_each_future_tells_the_truth_and_no_failure_is_silent(cluster, name, wire, seed):
+    chance, faults = random.Random(seed), random.Random(seed)
+    note, futures, raised = task_of(cluster, name, timeout=0.3), {}, 0
+    note.enqueue(-1)
+    wire.fault = lambda: faults.choice([None] * (seed % 3 + 1) + ["refuse", "lose"] * 4)
+    buffer, steps = EnqueueBuffer(chance.choice([1, 7, 100])), []
+    for number in range(60):
+        options = chance.choice(
+            [
+                {},
+                {"key": "k"},
+                {"unique": "u"},
+                {"priority": 99},
+                {"idempotency_key": f"{name}{number}"},
+            ]
+        )
+        steps.append(note.options(**options).step(number, "x" * chance.choice([0, 0, 70_000])))
+        try:
+            futures[number] = buffer.enqueue(steps[-1])
+            if chance.random() < 0.05:
+                buffer.flush()
+        except UnconfirmedJobs as error:
+            raised += error.count
+    try:
+        buffer.flush()
+    except UnconfirmedJobs as error:
+        raised += error.count
+    wire.fault = lambda: None
+    errors = {number: future.exception(0) for number, future in futures.items()}
+    assert raised == sum(error is not None for error in errors.values())
+    stored = numbers(cluster, name)[1:]
+    assert len(set(stored)) == len(stored) and set(stored) <= futures.keys()
+    keyed = [number for number in stored if steps[number].task.settings.get("key")]
+    assert keyed == sorted(keyed)
+    for number, error in errors.items():
+        if not isinstance(error, OutcomeUnknown):
+            assert (number in stored) == (error is None), (number, error)
+        elif not steps[number].task.settings.keys() & {"unique", "priority"}:
+            step = steps[number]
+            step.task.options(idempotency_key=error.key).enqueue(*step.args)
+            assert numbers(cluster, name).count(number) == 1
+
+
+def test_a_refused_job_harms_no_other_and_is_logged(cluster, name, caplog):
+    note = task_of(cluster, name)
+    with pytest.raises(UnconfirmedJobs) as raised, EnqueueBuffer() as buffer:
+        futures = [buffer.enqueue(note.options(unique=str(it % 3)).step(it)) for it in range(4)]
+        workflow = buffer.enqueue(note.step(5).after(note.step(4)))
+    assert raised.value.count == 1 and raised.value.__cause__ is futures[3].exception()
+    assert isinstance(futures[3].exception(), RequestRejected) and "already_exists" in caplog.text
+    assert workflow.result().status().state == "blocked"
+    assert sorted(numbers(cluster, name)) == [0, 1, 2, 4, 5]
+
+
+def test_a_full_buffer_makes_the_caller_wait(cluster, name, wire):
+    note, gate, futures, buffer = task_of(cluster, name), threading.Event(), [], EnqueueBuffer(3)
+    wire.fault = lambda: not gate.wait(TIMEOUT)
+    unconfirmed = []
+
+    def produce():
+        for number in range(20):
+            futures.append(buffer.enqueue(note.step(number)))
+            unconfirmed.append(sum(not it.done() for it in futures))
+
+    producer = threading.Thread(target=produce)
+    producer.start()
+    wait_until(lambda: len(unconfirmed) >= 3, "the buffer is full")
+    gate.set()
+    producer.join()
+    buffer.flush()
+    assert max(unconfirmed) == 3 and len(numbers(cluster, name)) == 20
+
+
+def test_an_outage_ends_the_loop(cluster, name, wire):
+    note, futures = task_of(cluster, name, timeout=0.2), []
+    wire.fault = lambda: "refuse"
+    with pytest.raises(UnconfirmedJobs) as raised, EnqueueBuffer(10) as buffer:
+        futures.extend(buffer.enqueue(note.step(number)) for number in range(1_000))
+    assert raised.value.count == len(futures) <= 10
+    assert all(isinstance(it.exception(TIMEOUT), ClusterUnavailable) for it in futures)
+
+
+def test_a_callback_can_add_a_job_to_a_full_buffer(cluster, name):
+    note, buffer = task_of(cluster, name), EnqueueBuffer(1)
+    buffer.enqueue(note.step(0)).add_done_callback(lambda _: buffer.enqueue(note.step(1)))
+    buffer.flush()
+    buffer.flush()
+    assert numbers(cluster, name) == [0, 1]
+
+
+def test_a_capture_gets_the_jobs(cluster, name):
+    note = task_of(cluster, name)
+    with capture(note.app) as captured, EnqueueBuffer() as buffer:
+        assert buffer.enqueue(note.step(1)).result(0).id
+    assert captured == [note.step(1)]
+
+
+PROGRAM = """
+import atexit, json, os, sys
+from ferry_queue import App, EnqueueBuffer
+
+note, buffer = App(sys.argv[1], servers=json.loads(sys.argv[2])).named("note"), EnqueueBuffer()
+for number in range(300):
+    buffer.enqueue(note.step(number))
+if os.fork():
+    os.wait()
+    atexit.register(lambda: buffer.enqueue(note.step(1_000)))
+    for number in range(600, 1_000):
+        buffer.enqueue(note.step(number))
+else:
+    for number in range(300, 600):
+        buffer.enqueue(note.step(number))
+"""
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+def test_each_process_sends_its_own_jobs_before_it_exits(cluster, name):
+    command = [sys.executable, "-c", PROGRAM, name, json.dumps(cluster.servers)]
+    subprocess.run(command, check=True, timeout=TIMEOUT)
+    assert sorted(numbers(cluster, name)) == list(range(1_001))
