@@ -51,7 +51,7 @@ def ending(shape: str) -> dict[str, object]:
 class Node:
     """A cluster of one node, which can be started several times."""
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, executable: str = "") -> None:
         with (
             socket.create_server(("127.0.0.1", 0)) as first,
             socket.create_server(("127.0.0.1", 0)) as second,
@@ -59,7 +59,7 @@ class Node:
             http, peer = (f"127.0.0.1:{listener.getsockname()[1]}" for listener in (first, second))
         self.connection = HTTPConnection(http, timeout=TIMEOUT_SECONDS)
         self.command = [
-            os.environ["FERRY_BIN"],
+            executable or os.environ["FERRY_BIN"],
             "serve",
             "--cluster=bench",
             "--node=1",

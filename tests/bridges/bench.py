@@ -25,9 +25,9 @@ def figure(pattern, text):
     return float(re.search(pattern, text)[1])
 
 
-def ferry(queue, *arguments, **variables):
+def ferry(queue, *arguments, executable=None, **variables):
     servers = ",".join(queue.cluster.servers)
-    return Process(binary(), *arguments, "--quiet", FERRY_SERVER=servers, **variables)
+    return Process(executable or binary(), *arguments, "--quiet", FERRY_SERVER=servers, **variables)
 
 
 def cpu_seconds(pid):
@@ -101,21 +101,30 @@ def push(queue, url, options):
     document = queue.request("GET", f"/v1/tasks/{task['id']}").text
     # Lets Node.js compile the handler.
     wrk(url, document, 10, options.seconds, folder)
-    for concurrency in (10, 32, 128):
-        references, runs = [], []
+    for concurrency in options.concurrency:
+        variants = {"push": (None, [])}
+        if concurrency == 10:
+            variants["push --prefetch 100"] = None, ["--prefetch=100"]
+        if baseline := os.environ["FERRY_BENCH_BASELINE"]:
+            variants["the baseline's push"] = baseline, []
+        references, runs = [], {name: [] for name in variants}
         for _ in range(options.rounds):
             references.append(wrk(url, document, concurrency, options.seconds, folder))
-            with ferry(queue, *command, "--concurrency", concurrency) as process:
-                run = measure(process, queue, "succeeded", lambda it: it >= options.seconds)
-            assert queue.count("ready"), "the backlog is too small"
-            runs.append(run)
-        print_row(f"push with concurrency {concurrency}, beside wrk", references, runs)
+            for name, (executable, flags) in variants.items():
+                arguments = [*command, *flags, "--concurrency", concurrency]
+                with ferry(queue, *arguments, executable=executable) as process:
+                    run = measure(process, queue, "succeeded", lambda it: it >= options.seconds)
+                assert queue.count("ready"), "the backlog is too small"
+                runs[name].append(run)
+        for name in variants:
+            print_row(f"{name} with concurrency {concurrency}, beside wrk", references, runs[name])
 
 
 def main():
     parser = argparse.ArgumentParser()
     for name, default in {"--backlog": 1_000_000, "--seconds": 5, "--rounds": 3}.items():
         parser.add_argument(name, type=int, default=default)
+    parser.add_argument("--concurrency", type=int, nargs="+", default=[10, 32, 128])
     options = parser.parse_args()
     print("| | tasks/s | reference/s | ratio | CPU µs per task | of the nodes | peak MB |")
     print("|---|---:|---:|---:|---:|---:|---:|")

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use serde::Serialize;
 
 use crate::{Latencies, Pause, Percentiles, Plan, Records, ServerCost, TICK};
@@ -62,6 +64,21 @@ pub struct CurvePoint {
 }
 
 impl Measurement {
+    /// Describes enqueues that one caller has made without this crate, one after another.
+    pub fn of_times(target: &str, plan: &Plan, times: &[Duration]) -> Self {
+        let mut latencies = Latencies::new();
+        times.iter().for_each(|time| latencies.add(*time, 1));
+        let (tasks, seconds) = (latencies.count(), times.iter().sum::<Duration>().as_secs_f64());
+        Self {
+            seconds,
+            tasks,
+            tasks_in_all: tasks,
+            rate: tasks as f64 / seconds,
+            latency_us: latencies.percentiles(),
+            ..Self::new(target, "enqueue", plan, &Records::default())
+        }
+    }
+
     pub(crate) fn new(target: &str, scenario: &str, plan: &Plan, records: &Records) -> Self {
         let tasks = records.latencies.count();
         let seconds = records.duration().as_secs_f64();

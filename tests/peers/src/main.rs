@@ -6,12 +6,13 @@
 //! 2. The protocols are implemented here. The usual client libraries need several times the CPU
 //!    time, which would slow down the servers on the same machine.
 //! 3. Values are medians of several rounds, in which the systems take turns. Another build of Ferry
-//!    can take part as a baseline.
+//!    can take part as a baseline, and `floor` shows what the machine allows.
 //! 4. All server processes are killed when this process ends.
 
 mod case;
 mod connection;
 mod ferry;
+mod floor;
 mod nats;
 mod nodes;
 mod rabbitmq;

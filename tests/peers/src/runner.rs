@@ -4,9 +4,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ferry_bench::{Bench, RequestError, SharedClient, Target, Usage};
+use ferry_bench::{Bench, Outcome, RequestError, SharedClient, Target, Usage};
 
-use crate::Arguments;
 use crate::case::{Case, Mode};
 use crate::ferry::{FerryCluster, Probe};
 use crate::nats::Nats;
@@ -14,6 +13,7 @@ use crate::rabbitmq::RabbitMq;
 use crate::report::{Observation, Results, headline};
 use crate::selection::Session;
 use crate::system::System;
+use crate::{Arguments, floor};
 
 /// Time limit for the other phases of a scenario than its measurement, such as filling a queue.
 const CASE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -71,6 +71,13 @@ impl<'a> Runner<'a> {
                 } else {
                     self.run_cases(session, ferry).await;
                 }
+            }
+            System::Floor => {
+                let (plan, _) = first.plan(session.system, arguments.size());
+                let measurement = floor::measure(folder, &plan).map_err(RequestError::new)?;
+                let findings = Outcome::Measured(vec![measurement]).into();
+                let observation = Observation { findings, round_trip_ms: None };
+                self.record(session.system, first, Ok(observation));
             }
             System::Rabbitmq => {
                 let cluster = RabbitMq::start(&arguments.rabbitmq, folder, port, first.nodes);

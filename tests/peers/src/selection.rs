@@ -62,7 +62,11 @@ pub(crate) fn sessions(suite: Option<Suite>, systems: &[System], names: &[String
     let is_named = |case: &&Case| names.is_empty() || names.iter().any(|name| name == case.name);
     for case in Case::all().filter(is_named) {
         for &system in systems {
-            let can_run = system.is_ferry() || is_common(case);
+            let can_run = match system {
+                System::Ferry | System::Baseline => true,
+                System::Floor => case.name == "enqueue-1",
+                System::Rabbitmq | System::Nats | System::NatsDefault => is_common(case),
+            };
             if !can_run || suite.is_some_and(|suite| !suite.contains(system, case)) {
                 continue;
             }

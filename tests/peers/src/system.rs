@@ -8,6 +8,8 @@ pub(crate) enum System {
     Ferry,
     /// Another build of Ferry, usually of an earlier commit.
     Baseline,
+    /// A program that only replicates and syncs.
+    Floor,
     Rabbitmq,
     /// NATS with a sync before each response.
     Nats,
@@ -17,8 +19,8 @@ pub(crate) enum System {
 
 impl System {
     /// All systems, in the order in which a round measures them.
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Ferry, Self::Baseline, Self::Rabbitmq, Self::Nats, Self::NatsDefault];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Ferry, Self::Baseline, Self::Floor, Self::Rabbitmq, Self::Nats, Self::NatsDefault];
 
     pub(crate) const fn is_ferry(self) -> bool {
         matches!(self, Self::Ferry | Self::Baseline)
@@ -28,6 +30,7 @@ impl System {
         match self {
             Self::Ferry => "Ferry",
             Self::Baseline => "baseline",
+            Self::Floor => "floor",
             Self::Rabbitmq => "RabbitMQ",
             Self::Nats => "NATS, sync always",
             Self::NatsDefault => "NATS, default",
@@ -37,7 +40,9 @@ impl System {
     /// Describes what a response to an enqueue guarantees.
     pub(crate) const fn durability(self) -> &'static str {
         match self {
-            Self::Ferry | Self::Baseline => "synced on a majority of nodes before the response",
+            Self::Ferry | Self::Baseline | Self::Floor => {
+                "synced on a majority of nodes before the response"
+            }
             Self::Rabbitmq => {
                 "quorum queue on all nodes, publisher confirms, persistent messages: synced on a \
                  majority of nodes before the response"
@@ -57,6 +62,7 @@ impl System {
         match (self, is_batched) {
             (Self::Ferry | Self::Baseline, false) => 50_000,
             (Self::Ferry | Self::Baseline, true) => 200_000,
+            (Self::Floor, _) => 0,
             (Self::Rabbitmq, false) => 18_000,
             (Self::Rabbitmq, true) => 100_000,
             (Self::Nats, false) => 20_000,

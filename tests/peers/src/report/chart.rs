@@ -48,7 +48,9 @@ fn bars(canvas: &mut Canvas, (x, mut y): (f64, f64), rates: [Option<f64>; 4]) {
         let rate = rate.filter(|rate| *rate > 0.0);
         let (colour, stripes) = match system {
             System::Ferry => ("#1f6feb", "none"),
-            System::Baseline | System::Rabbitmq | System::Nats => ("#8c959f", "none"),
+            System::Baseline | System::Floor | System::Rabbitmq | System::Nats => {
+                ("#8c959f", "none")
+            }
             System::NatsDefault => ("#8c959f", "2 3"),
         };
         let start = x + LABEL_WIDTH;

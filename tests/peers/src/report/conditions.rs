@@ -68,6 +68,7 @@ fn version(arguments: &Arguments, system: System) -> Option<String> {
             let revision = revision.as_ref().filter(|revision| !version.contains(*revision));
             Some(revision.map_or(version.clone(), |revision| format!("{version} ({revision})")))
         }
+        System::Floor => Some("a program that only replicates and syncs one write".to_owned()),
         System::Rabbitmq => {
             // Read from a folder's name: running RabbitMQ to get its version would start a name
             // server, which nothing stops.
