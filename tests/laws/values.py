@@ -25,7 +25,7 @@ FREQUENCIES = {
     ),
     **dict.fromkeys(["on_loss", "retroactive_ttl", "stay", "yield_after"], (0.1, 0.6)),
     **dict.fromkeys(["outcomes", "records", "signals", "value", "wake"], (0.4, 0.8)),
-    **dict.fromkeys(["free_unique_keys", "start_over"], (0.1, 0.6)),
+    **dict.fromkeys(["ahead", "free_unique_keys", "running_ms", "start_over"], (0.1, 0.6)),
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {
@@ -75,7 +75,7 @@ CHOICES = {
     "?after": ["k1"],
     "rollback_after_ms": [0],
     "?declared": [True, False],
-    "min_delay_ms": [0, *DURATIONS],
+    "min_delay_ms running_ms": [0, *DURATIONS],
     "decline_ms delay_ms initial_ms result_retention_ms dead_retention_ms": [0, *DURATIONS],
     "until": ["done", *DURATIONS, 201 * HOUR // 2],
     "every_ms": [HOUR + 60_000],

@@ -156,6 +156,8 @@ pub enum Feature {
     StoredRequests,
     /// A nack can count as a lost lease, or have a least delay.
     NackOptions,
+    /// The time limit of a task that is leased ahead begins when its worker starts it.
+    LeasesAhead,
 }
 
 impl Feature {
@@ -227,7 +229,8 @@ impl Feature {
             | Self::Processes
             | Self::TaskTypes
             | Self::StoredRequests
-            | Self::NackOptions => 4,
+            | Self::NackOptions
+            | Self::LeasesAhead => 4,
         }
     }
 }
@@ -300,6 +303,7 @@ impl fmt::Display for Feature {
             Self::TaskTypes => "giving options to task types",
             Self::StoredRequests => "a request with an age",
             Self::NackOptions => "a nack with `lost` or `min_delay_ms`",
+            Self::LeasesAhead => "a dequeue with `ahead`, or an extension with `running_ms`",
             Self::Spilling => "keeping errors on disk",
             Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })

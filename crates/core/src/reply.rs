@@ -183,6 +183,9 @@ pub struct Lease {
     /// Number of the queue, or 0 below format level 3.
     #[prost(uint32, tag = "6")]
     pub queue: u32,
+    /// The time limit if it has not begun, because the task was leased ahead. Otherwise 0.
+    #[prost(uint64, tag = "7")]
+    pub time_limit_ms: u64,
 }
 
 /// The outcomes of all settlements.

@@ -246,6 +246,9 @@ pub struct TaskRow {
     /// Number of rows with the events before `history`. After 199, it continues with 100.
     #[prost(uint32, tag = "43")]
     pub spilled_histories: u32,
+    /// True while the time limit of its lease waits for the worker to report the start.
+    #[prost(bool, tag = "44")]
+    pub is_ahead: bool,
 }
 
 impl TaskRow {

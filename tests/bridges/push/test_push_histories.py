@@ -39,15 +39,17 @@ def plan(chance):
     return responses, (state or "dead", attempts)
 
 
+@pytest.mark.parametrize("prefetch", [0, 20])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_only_its_responses_decide_the_end_of_a_task(seed, queue, target, push):
+def test_only_its_responses_decide_the_end_of_a_task(seed, prefetch, queue, target, push):
     chance = random.Random(seed)
     responses, ends = zip(*(plan(chance) for _ in range(120)), strict=True)
     keys, scripts = chance.randint(10, 40), list(map(iter, responses))
-    queue.configure(max_attempts=ATTEMPTS)
+    queue.configure(max_attempts=ATTEMPTS, time_limit_ms=600_000)
     queue.fill(len(ends), keys)
     target.answer = lambda request: request.reply(*next(scripts[request.task["payload"]]))
-    options = ["--drain", "--dead-on=422", "--max-pause=100ms", "--concurrency"]
+    options = [f"--prefetch={prefetch}", "--drain", "--dead-on=422", "--max-pause=100ms"]
+    options.append("--concurrency")
     stopped = push(*options, chance.randint(1, 16))
     target.until_requests(chance.randint(1, 30))
     pushers = [push(*options, chance.randint(1, 16)) for _ in range(chance.randint(1, 3))]
@@ -73,6 +75,7 @@ def test_many_tasks_keep_their_order_while_processes_are_killed(push, spawn, tmp
         queue.fill(tasks, keys)
         server = application.start("fastapi")
         options = ["--drain", "--quiet", "--concurrency=128", "--lease=4s", "--max-pause=200ms"]
+        options.append("--prefetch=100")
         killed, survivor = (push(*options, queue=queue, url=application.url) for _ in range(2))
         queue.until_count("succeeded", tasks * 3 // 20)
         killed.kill()

@@ -4,8 +4,8 @@ from itertools import pairwise
 
 import pytest
 
-from cluster import wait_until
-from conftest import Queue, only_pull
+from cluster import Cluster, wait_until
+from conftest import APPS, Queue, only_pull, parse_time
 
 pytestmark = pytest.mark.usefixtures("typed_tasks")
 
@@ -35,7 +35,7 @@ def assert_returned(queue, tasks):
 
 
 @only_pull
-@pytest.mark.parametrize("fields", [{}, {"time_limit_ms": 60_000}])
+@pytest.mark.parametrize("fields", [{}, {"time_limit_ms": 60_000}, {"max_lost_leases": 1}])
 def test_jobs_behind_a_slow_one_return_once_and_a_cancelled_one_never_starts(queue, fields):
     _, slow, (cancelled, *tasks) = start_behind_slow_job(queue, **fields)
     fetched_at = queue.task(tasks[0])["started_at"]
@@ -66,19 +66,42 @@ def test_waiting_jobs_return_without_using_an_attempt(queue, action):
 
 
 @only_pull
+@pytest.mark.parametrize("limit_ms", [1, 1_500])
 @pytest.mark.parametrize("owner", ["job", "queue"])
-def test_a_job_with_a_time_limit_is_leased_only_when_it_can_start(queue, owner):
-    limit = {"time_limit_ms": 60_000}
+def test_a_job_that_has_waited_gets_its_whole_time_limit_and_no_more(queue, owner, limit_ms):
+    limit = {"time_limit_ms": limit_ms}
     if owner == "queue":
         queue.request("PUT", f"/v1/queues/{queue.name}", limit)
-    slow = queue.order_to_wait()
-    # Takes the slot if the slow job ends before the others arrive.
-    queue.enqueue("echo", 0)
-    limited = queue.enqueue("echo", 1, **(limit if owner == "job" else {}))
+    queue.order_to_wait(time_limit_ms=600_000)
+    limited = queue.order("wait", "/nowhere", max_attempts=1, **(limit if owner == "job" else {}))
     queue.start_worker(slots=1, PREFETCH=5)
-    until_fetched(queue, limited if owner == "job" else slow)
+    until_fetched(queue, limited)
+    # No worker serves this job. It expires once the other one has waited for a while.
+    clock = queue.until(queue.enqueue("echo", 0, queue=queue.side, ttl_ms=300), "expired")
     queue.gate.touch()
-    assert queue.until(limited, "succeeded")["started_at"] >= queue.task(slow)["finished_at"]
+    task = queue.until(limited, "dead")
+    assert (task["attempt"], task["last_error"]) == (1, "time limit exceeded")
+    seconds = (parse_time(task["finished_at"]) - parse_time(clock["finished_at"])).total_seconds()
+    assert limit_ms / 1000 - 0.01 <= seconds < 20
+
+
+@only_pull
+def test_below_format_level_4_a_job_with_a_time_limit_does_not_wait(language, tmp_path):
+    with Cluster(1, format_level_max="3") as cluster:
+        queue = Queue(cluster, language, tmp_path)
+        queue.programs = APPS
+        slow = queue.order_to_wait()
+        # Takes the slot if the slow job ends before the others arrive.
+        queue.enqueue("echo", 0)
+        limited = queue.enqueue("echo", 1, time_limit_ms=60_000)
+        try:
+            queue.start_worker(slots=1, PREFETCH=5)
+            until_fetched(queue, limited)
+            queue.gate.touch()
+            started_at = queue.until(limited, "succeeded")["started_at"]
+        finally:
+            queue.close()
+        assert started_at >= queue.task(slow)["finished_at"]
 
 
 @only_pull
@@ -138,21 +161,19 @@ def test_a_setting_or_a_declared_option_prevents_fetching_ahead(queue: Queue, ca
 
 
 @only_pull
-def test_a_queue_of_jobs_with_a_time_limit_keeps_its_turns(queue: Queue) -> None:
+def test_a_queue_of_jobs_that_must_not_wait_keeps_its_turns(queue: Queue) -> None:
     for number in range(40):
         queue.enqueue("echo", number)
-    limited = [
-        queue.enqueue("echo", it, queue=queue.side, time_limit_ms=600_000) for it in range(8)
-    ]
+    limited = [queue.enqueue("echo", it, queue=queue.side, max_lost_leases=1) for it in range(8)]
     queue.start_worker(slots=1, PREFETCH=10, SIDE_SHARED="none")
     queue.until(limited[-1], "succeeded")
-    # One dequeue can fetch ahead before the worker sees a time limit.
+    # One dequeue can fetch ahead before the worker sees such a job.
     assert started(queue).index(limited[-1]) < 32
 
 
 @only_pull
 def test_later_jobs_do_not_overtake_one_that_returns(queue: Queue) -> None:
-    tasks = [queue.order_to_wait(), queue.enqueue("echo", 0, time_limit_ms=600_000)]
+    tasks = [queue.order_to_wait(), queue.enqueue("echo", 0, max_lost_leases=1)]
     tasks += [queue.enqueue("echo", number, priority=0) for number in range(3)]
     queue.start_worker(slots=1, PREFETCH=5)
     until_fetched(queue, tasks[-1])
@@ -177,11 +198,12 @@ def test_a_job_does_not_start_after_its_time_to_live(queue: Queue) -> None:
 
 
 @only_pull
-def test_jobs_with_a_long_time_to_live_are_fetched_ahead(queue: Queue) -> None:
-    queue.request("PUT", f"/v1/queues/{queue.name}", {"ttl_ms": 3_600_000})
+@pytest.mark.parametrize("setting", ["ttl_ms", "time_limit_ms"])
+def test_jobs_with_a_long_time_to_live_or_a_time_limit_are_fetched_ahead(queue, setting):
+    queue.request("PUT", f"/v1/queues/{queue.name}", {setting: 3_600_000})
     tasks = [queue.enqueue("echo", number) for number in range(30)]
     queue.start_worker(slots=1, PREFETCH=5)
-    pairs = pairwise(queue.until(task, "succeeded") for task in tasks)
+    pairs = pairwise(queue.until(task, "succeeded") for task in tasks[15:])
     assert any(later["started_at"] < earlier["finished_at"] for earlier, later in pairs)
 
 

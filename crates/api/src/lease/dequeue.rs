@@ -51,6 +51,10 @@ pub struct DequeueRequest {
     /// Ends the wait when one of the queues is deleted, and never waits for the creation of one.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub ends_on_delete: bool,
+    /// The tasks may wait in the worker. If a lease then has `time_limit_ms`, that limit begins only
+    /// with the `running_ms` of an extension. Needs format level 4.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub ahead: bool,
 }
 
 /// Rules for a task that loses its lease.
@@ -110,6 +114,8 @@ pub struct CheckedDequeue {
     pub on_loss: Option<OnLoss>,
     /// True to end the wait when a queue is deleted.
     pub ends_on_delete: bool,
+    /// True if the tasks may wait in the worker.
+    pub ahead: bool,
 }
 
 /// The leased tasks, and the results of the settlements in the request.
@@ -152,6 +158,7 @@ impl DequeueRequest {
             key_batch: self.key_batch,
             on_loss: self.on_loss,
             ends_on_delete: self.ends_on_delete,
+            ahead: self.ahead,
         })
     }
 }
@@ -168,6 +175,7 @@ impl Default for DequeueRequest {
             key_batch: false,
             ends_on_delete: false,
             on_loss: None,
+            ahead: false,
         }
     }
 }

@@ -33,6 +33,8 @@ pub(super) struct Item {
     #[serde(default)]
     lease_ms: Option<u64>,
     #[serde(default)]
+    running_ms: Option<u64>,
+    #[serde(default)]
     report: Option<Report>,
     #[serde(default)]
     late: Option<bool>,
@@ -67,6 +69,7 @@ impl TryFrom<Item> for Settlement {
             decline_ms,
             min_delay_ms,
             lease_ms,
+            running_ms,
             report,
             ..
         } = item;
@@ -84,6 +87,7 @@ impl TryFrom<Item> for Settlement {
             ("wake", wake.is_some(), &[ActionName::Release]),
             ("records", !records.is_empty(), &[ActionName::Extend]),
             ("lease_ms", lease_ms.is_some(), &[ActionName::Extend]),
+            ("running_ms", running_ms.is_some(), &[ActionName::Extend]),
             ("report", report.is_some(), &[ActionName::Ack, ActionName::Nack, ActionName::Extend]),
         ] {
             if is_given && !owners.contains(&action) {
@@ -103,7 +107,9 @@ impl TryFrom<Item> for Settlement {
                 min_delay_ms,
                 report,
             }),
-            ActionName::Extend => Action::Extend(ExtendRequest { lease_ms, report, late, records }),
+            ActionName::Extend => {
+                Action::Extend(ExtendRequest { lease_ms, report, late, records, running_ms })
+            }
             ActionName::Release => Action::Release(ReleaseRequest {
                 delay_ms: delay_ms.unwrap_or(0),
                 lost,
@@ -127,6 +133,7 @@ impl From<Settlement> for Item {
             decline_ms: None,
             min_delay_ms: None,
             lease_ms: None,
+            running_ms: None,
             report: None,
             late: None,
             lost: None,
@@ -158,10 +165,11 @@ impl From<Settlement> for Item {
                     ..bare(ActionName::Nack)
                 }
             }
-            Action::Extend(ExtendRequest { lease_ms, report, late, records }) => {
+            Action::Extend(ExtendRequest { lease_ms, report, late, records, running_ms }) => {
                 let records = Some(records).filter(|records| !records.is_empty());
                 Self {
                     lease_ms,
+                    running_ms,
                     report,
                     records,
                     late: late.then_some(true),

@@ -104,6 +104,10 @@ pub struct ExtendRequest {
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = RECORDS_PER_REQUEST_MAX))]
     pub records: Vec<NewRecord>,
+    /// The milliseconds since the worker has started the task. For a lease with `time_limit_ms`, the
+    /// first such extension moves `started_at` there, and the limit begins. Needs format level 4.
+    #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
+    pub running_ms: Option<u64>,
 }
 
 /// The body of `POST /v1/leases/{lease}/release`. It may be left out.
@@ -212,6 +216,7 @@ impl ExtendRequest {
         if let Some(lease) = self.lease_ms {
             InvalidField::check_millis("lease_ms", lease, 1, LEASE_MAX)?;
         }
+        InvalidField::check_millis("running_ms", self.running_ms.unwrap_or(0), 0, DELAY_MAX)?;
         if self.late && !self.records.is_empty() {
             return Err(InvalidField::new("records", "cannot be set together with `late`"));
         }

@@ -36,17 +36,8 @@ pub(crate) struct Dequeue {
 impl Dequeue {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { queues, max, wait_ms, lease_ms, worker } = self;
-        let request = DequeueRequest {
-            queues,
-            max,
-            wait_ms,
-            lease_ms,
-            worker,
-            settle: Vec::new(),
-            key_batch: false,
-            ends_on_delete: false,
-            on_loss: None,
-        };
+        let request =
+            DequeueRequest { queues, max, wait_ms, lease_ms, worker, ..DequeueRequest::default() };
         let response = fetch(global.client()?.dequeue(&request)).await?;
         global.output().show_all(&response.items("tasks")?, "no task is ready", table)
     }
@@ -131,12 +122,7 @@ pub(crate) struct Extend {
 
 impl Extend {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let request = ExtendRequest {
-            lease_ms: self.lease_ms,
-            report: None,
-            late: false,
-            records: Default::default(),
-        };
+        let request = ExtendRequest { lease_ms: self.lease_ms, ..ExtendRequest::default() };
         let extended = fetch(global.client()?.extend(self.lease, &request)).await?;
         let text = |_: &_| match extended.cancelled {
             true => format!("{} was cancelled", extended.task),

@@ -115,6 +115,8 @@ export interface Api {
     };
     /** @description The body of `POST /v1/dequeue` and, without `queues`, of `POST /v1/queues/{queue}/dequeue`. */
     DequeueFromRequest: {
+        /** @description The tasks may wait in the worker. If a lease then has `time_limit_ms`, that limit begins only with the `running_ms` of an extension. Needs format level 4. */
+        ahead?: boolean | null;
         /** @description Ends the wait when one of the queues is deleted, and never waits for the creation of one. */
         ends_on_delete?: boolean | null;
         /** @description Leases the following tasks of a key too, in order, although the key has one lease at a time. Its other tasks wait until all of these leases have ended. */
@@ -166,6 +168,8 @@ export interface Api {
         records?: Api["NewRecord"][] | null;
         /** @description The progress and log of the attempt so far. */
         report?: Api["Report"] | null;
+        /** @description The milliseconds since the worker has started the task. For a lease with `time_limit_ms`, the first such extension moves `started_at` there, and the limit begins. Needs format level 4. */
+        running_ms?: number | null;
     };
     /** @description The task and its lease after an extend. */
     Extended: {
@@ -261,6 +265,8 @@ export interface Api {
         expires_at: string;
         /** @description The id with which the lease is settled. */
         id: Api["LeaseId"];
+        /** @description A time limit that has not begun, in milliseconds; only in the response to a dequeue with `ahead`. Send `running_ms` with each extension after the start, first within this time. */
+        time_limit_ms?: number;
         /** @description The fencing token: every later lease has a larger one. */
         token: number;
         /** @description The name of the worker, if it gave one. */

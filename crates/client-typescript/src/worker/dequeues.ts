@@ -19,6 +19,10 @@ import type { Parts, Slots } from "./slots.js";
 // Short, because a node that has lost its network is noticed only after this time.
 const WAIT_MS = 3_000;
 const RETRY_DELAY_MS = 500;
+// Longest delay of a dequeue while more than half of the jobs that were fetched ahead are left.
+const REFILL_MS = 20;
+// The first format level at which a time limit can begin after its lease.
+const AHEAD_LEVEL = 4;
 
 export class Dequeues {
   readonly #registration: Registration;
@@ -69,6 +73,8 @@ export class Dequeues {
       this.#parts.settlements.confirm(this.#parts.settlements.take(), []);
       return stopping.aborted;
     });
+    const isWorthwhile = (): boolean => stopping.aborted || this.#slots.prefetch.length <= this.#ahead() / 2;
+    if (!isWorthwhile()) await this.#parts.changes.until(isWorthwhile, REFILL_MS);
     // Functions that end in the same turn of the event loop share the request.
     await nextTurn();
     const max = this.#room();
@@ -83,7 +89,8 @@ export class Dequeues {
     const { sender, settlements } = this.#parts;
     const acks = settlements.take();
     const waitMs = this.#isBusy ? 0 : WAIT_MS;
-    const fields = { queues, max, wait_ms: waitMs, worker: this.#registration.name };
+    const ahead = this.#registration.extraSlots > 0 && this.#registration.formatLevel >= AHEAD_LEVEL;
+    const fields = { queues, max, wait_ms: waitMs, worker: this.#registration.name, ...(ahead && { ahead }) };
     let body = JSON.stringify(fields satisfies Api["DequeueFromRequest"]);
     if (acks.length > 0) body = withField(body, "settle", `[${acks.map((ack) => ack.item).join(",")}]`);
     let response: Api["DequeueResponse"] = { tasks: [] };
@@ -108,7 +115,12 @@ export class Dequeues {
 
   /** Returns the size of the next dequeue. */
   #room(): number {
-    return this.#slots.room(this.#isBusy ? this.#slots.prefetch.size : 0);
+    return this.#slots.room(this.#ahead());
+  }
+
+  /** Returns the number of jobs that may wait. */
+  #ahead(): number {
+    return this.#isBusy ? this.#slots.prefetch.size : 0;
   }
 
   /** Each dequeue begins with another queue, so that none of them starves. */

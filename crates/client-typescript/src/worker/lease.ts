@@ -4,8 +4,9 @@ import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
 import { FerryError, hasCode, Interrupted, RequestRejected } from "../errors.js";
 import { sleep, TIMER_MAX_MS } from "../time.js";
+import { withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
-import { pathOf, type Sender } from "../transport/request.js";
+import { pathOf, type Request, type Sender } from "../transport/request.js";
 import { Attempt, type LeasedTask } from "./attempt.js";
 
 // Fraction of its duration after which a lease is extended.
@@ -28,6 +29,8 @@ export class Lease {
   /** False once the lease is being settled or is lost. */
   isHeld: boolean = true;
   hasStarted: boolean = false;
+  /** A time limit that the cluster enforces only once it knows the start. */
+  laterLimitMs: number | undefined;
 
   /** Returns true if the watchdog has stored the outcome. */
   wasSettledAside: (() => boolean) | undefined;
@@ -35,19 +38,23 @@ export class Lease {
   onEnd: (() => void) | undefined;
   readonly #sender: Sender | undefined;
   readonly #onLost: (lease: Lease) => void;
+  readonly #leasedAt: number;
   #extendedAt = this.receivedAt;
   #expiresAt = Infinity;
   /** Undefined after the end. */
   #timer: NodeJS.Timeout | undefined;
   #limitTimer: NodeJS.Timeout | undefined;
 
-  /** Without a sender, another program extends the lease. */
-  constructor(sender: Sender | undefined, task: LeasedTask, onLost: (lease: Lease) => void) {
+  /** Without a sender, another program extends the lease. `leasedAt` is for a task that has waited. */
+  constructor(sender: Sender | undefined, task: LeasedTask, onLost: (lease: Lease) => void, leasedAt?: number) {
     this.id = task.lease.id;
     this.attempt = new Attempt(task, this);
     this.#sender = sender;
     this.#onLost = onLost;
-    this.durationMs = this.#sinceStart(task.lease.expires_at) || DURATION_DEFAULT_MS;
+    this.#leasedAt = leasedAt ?? this.receivedAt;
+    this.laterLimitMs = (sender && task.lease.time_limit_ms) ?? undefined;
+    const durationMs = this.#sinceStart(task.lease.expires_at) || DURATION_DEFAULT_MS;
+    this.durationMs = Math.min(durationMs, this.laterLimitMs ?? Infinity);
     if (sender) this.#schedule(sender);
     // The cluster enforces the limit too, but it may be unreachable.
     const limitMs = task.time_limit_ms;
@@ -70,7 +77,7 @@ export class Lease {
     for (const delayMs of [0, 100, 400, 1_500]) {
       await sleep(delayMs);
       try {
-        await this.#sender?.send({ method: "POST", path: pathOf("leases", this.id, "extend"), timeoutMs: INQUIRY_MS });
+        await this.#sender?.send({ ...this.#extension(), timeoutMs: INQUIRY_MS });
       } catch (error) {
         if (!(error instanceof RequestRejected)) break;
         const { state, attempt } = error.problem;
@@ -93,9 +100,15 @@ export class Lease {
   /** Extends a cancelled lease while steps run, so that the handler gets their results. */
   async #delayCancelHandler(): Promise<void> {
     while (this.attempt.hasRunningSteps) {
-      await this.#sender?.send({ method: "POST", path: pathOf("leases", this.id, "extend") }).catch(() => {});
+      await this.#sender?.send(this.#extension()).catch(() => {});
       await new Promise((resolve) => setTimeout(resolve, this.durationMs * EXTEND_AFTER).unref());
     }
+  }
+
+  #extension(fields = "{}"): Request {
+    const runningMs = Math.floor(performance.now() - this.receivedAt);
+    const body = this.laterLimitMs ? withField(fields, "running_ms", String(runningMs)) : fields;
+    return { method: "POST", path: pathOf("leases", this.id, "extend"), body };
   }
 
   #exceed(limitMs: number): void {
@@ -126,14 +139,11 @@ export class Lease {
     this.#expiresAt = Infinity;
     try {
       const body = hasNews ? attempt.withReport("{}") : "{}";
-      const extended = await sender.send<Api["Extended"]>({
-        method: "POST",
-        path: pathOf("leases", this.id, "extend"),
-        body,
-      });
+      const extended = await sender.send<Api["Extended"]>(this.#extension(body));
+      this.laterLimitMs = undefined;
       if (extended.cancelled) return this.lose("cancelled", "was cancelled");
       // The clock of the cluster stands still while it has no leader.
-      const end = this.receivedAt + this.#sinceStart(extended.expires_at);
+      const end = this.#leasedAt + this.#sinceStart(extended.expires_at);
       if (end > performance.now()) this.#expiresAt = end + EXPIRY_MARGIN_MS;
     } catch (error) {
       if (hasCode(error, "lease_lost", "lease_not_found", "wrong_state")) {

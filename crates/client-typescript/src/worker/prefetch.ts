@@ -76,11 +76,11 @@ export class Prefetch {
     return true;
   }
 
-  /** Removes the next job that may start. */
-  pop(): LeasedTask | undefined {
+  /** Removes the next job that may start. It has waited `since` then. */
+  pop(): { task: LeasedTask; since: number } | undefined {
     // The timer is late if a function has blocked the event loop.
     if (this.#waiting[0] && this.#waiting[0].deadline <= performance.now()) this.#releaseOverdue();
-    return this.#waiting.shift()?.task;
+    return this.#waiting.shift();
   }
 
   noteEnd(startedAt: number): void {
@@ -106,7 +106,8 @@ export class Prefetch {
 
   #mustStart(task: LeasedTask): boolean {
     const queue = this.#registration.queues.get(task.queue);
-    if (task.lost_leases || (task.time_limit_ms ?? queue?.time_limit_ms)) return true;
+    if (task.lost_leases) return true;
+    if ((task.time_limit_ms ?? queue?.time_limit_ms) && !task.lease.time_limit_ms) return true;
     if ((task.max_lost_leases ?? queue?.max_lost_leases) === 1) return true;
     if (!task.ttl_ms) return false;
     // Both times are the cluster's. A retry or a release moves `run_at`, but not the end of the time to live.

@@ -64,6 +64,10 @@ export class Registration {
     return performance.now() - this.#confirmedAt < this.#settings.session_ms;
   }
 
+  get formatLevel(): number {
+    return this.#cluster.formatLevel;
+  }
+
   /** The slots to register for waiting jobs. Assignments would keep them filled. */
   get extraSlots(): number {
     const { queues, slots } = this.#settings;

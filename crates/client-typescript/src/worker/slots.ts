@@ -46,6 +46,7 @@ const SEEN_MAX = 10_000;
 const SLOT_WAIT_MS = 1_000;
 // Time after which a function that ignores its signal is reported.
 const WARN_AFTER_MS = 5_000;
+const OVERDUE: Outcome = { action: "nack", error: "time limit exceeded", dead: false };
 
 export class Slots {
   readonly running: Set<Lease> = new Set();
@@ -111,17 +112,17 @@ export class Slots {
   /** Starts the jobs that were fetched ahead, after a slot may have become free. */
   fill(): void {
     while (this.running.size < this.#setup.settings.slots) {
-      const task = this.prefetch.pop();
-      if (task === undefined) return;
-      this.#accept(task);
+      const next = this.prefetch.pop();
+      if (next === undefined) return;
+      this.#accept(next.task, next.since);
     }
   }
 
-  #accept(task: LeasedTask): void {
-    const lease = new Lease(this.#parts.sender, task, this.#onLost);
+  #accept(task: LeasedTask, leasedAt?: number): void {
+    const lease = new Lease(this.#parts.sender, task, this.#onLost, leasedAt);
     const queue = this.#setup.registration.queues.get(task.queue);
     lease.attempt.attemptsOfQueue = queue?.max_attempts ?? undefined;
-    lease.attempt.limitMs = task.time_limit_ms ?? queue?.time_limit_ms ?? Infinity;
+    lease.attempt.limitMs = lease.laterLimitMs ?? task.time_limit_ms ?? queue?.time_limit_ms ?? Infinity;
     if (this.#isClosed) this.#release(lease);
     else if (this.running.size < this.#setup.settings.slots) this.#start(lease);
     else
@@ -180,7 +181,9 @@ export class Slots {
     void this.#setup.run(attempt).then(end);
   };
 
-  #onEnded(lease: Lease, outcome: Outcome): void {
+  #onEnded(lease: Lease, result: Outcome): void {
+    const isOverdue = lease.hasStarted && performance.now() > lease.receivedAt + (lease.laterLimitMs ?? Infinity);
+    const outcome = isOverdue ? OVERDUE : result;
     clearTimeout(this.#interrupted.get(lease));
     this.#interrupted.delete(lease);
     const key = this.#setup.watchdog.end(lease, outcome);

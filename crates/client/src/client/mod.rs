@@ -7,7 +7,7 @@ mod records;
 mod tasks;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use ferry_api::Secret;
@@ -25,7 +25,7 @@ use crate::api_key::ApiKey;
 use crate::call::{Call, Retry};
 use crate::lookout::Lookout;
 use crate::retries::share_of;
-use crate::servers::Servers;
+use crate::servers::{Server, Servers};
 use crate::{Error, Request};
 use connections::Connections;
 
@@ -231,13 +231,11 @@ impl Client {
     /// Returns the format level that the cluster has last reported, or 0 if its nodes are too old to
     /// report one. Returns `None` before its first answer.
     pub fn format_level(&self) -> Option<u32> {
-        *self
-            .shared
-            .servers
-            .current()
-            .level
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+        let servers = &self.shared.servers;
+        let level = |it: Arc<Server>| *it.level.lock().unwrap_or_else(PoisonError::into_inner);
+        // A new leader may not have answered yet.
+        level(servers.current())
+            .or_else(|| (0..servers.count()).filter_map(|index| level(servers.get(index))).max())
     }
 
     /// Builds a request that only reads.

@@ -11,6 +11,9 @@ use super::settling::{is_wait, rejects_content};
 use super::{RETRY_PAUSE, Worker, bounded_millis};
 use crate::Error;
 
+/// The first format level at which a time limit can begin after its lease.
+const AHEAD_LEVEL: u32 = 4;
+
 #[derive(Default)]
 pub(super) struct Dequeues {
     /// Settlements for the next dequeue, oldest first.
@@ -72,6 +75,7 @@ impl Dequeues {
             lease_ms: lease.map(bounded_millis),
             worker: name,
             settle,
+            ahead: worker.fetches_ahead() && worker.client.format_level() >= Some(AHEAD_LEVEL),
             ..DequeueRequest::default()
         };
         Some(send(worker.clone(), request, place))

@@ -1,9 +1,9 @@
 use std::time::Duration;
 
-use ferry_api::{ExtendRequest, LeaseDocument};
+use ferry_api::{ExtendRequest, LeaseDocument, NackRequest};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
-use super::running_task::lease_duration;
+use super::running_task::{bounded_millis, later_time_limit, lease_duration};
 use super::settling::rejects_content;
 use super::{Outcome, RunningTask};
 use crate::{Client, Error};
@@ -14,6 +14,13 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// of a lease of 30 seconds, so only longer leases are extended more often because of reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A time limit that the cluster does not enforce yet, because it does not know its start.
+#[derive(Clone, Copy)]
+struct Limit {
+    length: Duration,
+    start: Instant,
+}
+
 /// Runs `work` and extends the lease each time a third of its duration has passed. Adds the last
 /// report to the outcome. If the lease is lost, drops `work` and returns `None`.
 pub(super) async fn run(
@@ -22,20 +29,30 @@ pub(super) async fn run(
     work: impl Future<Output = Outcome>,
 ) -> Option<Outcome> {
     let lease = task.lease.as_ref()?;
-    let outcome = tokio::select! {
+    let mut limit = later_time_limit(task).map(|length| Limit { length, start: Instant::now() });
+    let mut outcome = tokio::select! {
         // Handlers that finish at once need no timers.
         biased;
         outcome = work => outcome,
-        () = renew_until_lost(client, task, lease) => {
+        () = renew_until_lost(client, task, lease, &mut limit) => {
             // The handler of the cancellation starts once the lease is settled.
             return (task.on_cancel && task.was_cancelled()).then_some(Outcome::Released);
         }
     };
+    if limit.is_some_and(|limit| limit.start.elapsed() > limit.length) {
+        let error = Some("time limit exceeded".into());
+        outcome = Outcome::Failed(NackRequest { error, ..NackRequest::default() });
+    }
     Some(outcome.with_report(task.whole_report(client).await))
 }
 
-async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocument) {
-    let duration = lease_duration(task);
+async fn renew_until_lost(
+    client: &Client,
+    task: &RunningTask,
+    lease: &LeaseDocument,
+    limit: &mut Option<Limit>,
+) {
+    let duration = lease_duration(task).min(limit.map_or(Duration::MAX, |limit| limit.length));
     let interval = (duration / 3).max(INTERVAL_MIN);
     let mut ticks = interval_at(Instant::now() + interval, interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -55,7 +72,8 @@ async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocu
         };
         reports.mark_unchanged();
         let report = if has_new_report { task.whole_report(client).await } else { None };
-        let request = ExtendRequest { report, ..ExtendRequest::default() };
+        let running_ms = limit.map(|limit| bounded_millis(limit.start.elapsed()));
+        let request = ExtendRequest { report, running_ms, ..ExtendRequest::default() };
         match client.extend(lease.id, &request).timeout(duration).await {
             Ok(extended) if extended.cancelled => {
                 task.note_cancellation();
@@ -71,7 +89,7 @@ async fn renew_until_lost(client: &Client, task: &RunningTask, lease: &LeaseDocu
                 ticks.reset_immediately();
             }
             Err(Error::Refused(_)) => return,
-            Ok(_) => {}
+            Ok(_) => *limit = None,
             // Other errors do not mean that the lease is lost: without a leader, the cluster's time
             // does not advance and no lease expires.
             Err(

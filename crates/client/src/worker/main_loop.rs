@@ -106,6 +106,14 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         } else if let Some(throttle) = worker.throttle.clone() {
             self.background.spawn(follow(throttle, inputs));
         }
+        if worker.registration.is_none() && worker.fetches_ahead() {
+            tokio::select! {
+                () = &mut stop => return Ok(()),
+                surveyed = worker.update_survey() => surveyed?,
+            }
+            let worker = worker.clone();
+            self.background.spawn(async move { Input::Stop(worker.follow_queues().await) });
+        }
         while self.advance() {
             let due_at = self.prefetch.due_at();
             tokio::select! {
@@ -129,17 +137,18 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
 
     /// Starts the handlers and requests that are due. Returns false if the worker has stopped.
     fn advance(&mut self) -> bool {
-        let mut wanted = 0;
+        let (mut wanted, mut ahead) = (0, 0);
         if !self.is_stopping() {
             self.serve_waiting();
-            let ahead = self.prefetch.size(&self.worker);
+            ahead = self.prefetch.size(&self.worker);
             let held = self.handlers.len() + self.settling + self.prefetch.len();
             wanted = self.dequeues.wanted(self.worker.slots() + ahead, held);
-            if self.prefetch.returning.is_empty()
-                && let Some(dequeue) = self.dequeues.start(&self.worker, wanted, ahead > 0)
-            {
-                self.requests.spawn(async { Input::Dequeued(dequeue.await) });
-            }
+        }
+        if !self.prefetch.postpones(wanted, ahead)
+            && self.prefetch.returning.is_empty()
+            && let Some(dequeue) = self.dequeues.start(&self.worker, wanted, ahead > 0)
+        {
+            self.requests.spawn(async { Input::Dequeued(dequeue.await) });
         }
         while wanted == 0
             && let Some(settlement) = self.dequeues.finished.pop_front()
@@ -192,12 +201,11 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
             return leased.for_each(|it| self.release_if_new(it.0));
         }
         let tasks: Vec<_> = leased.filter(|it| self.is_new(it.0)).collect();
-        match self.worker.registration.as_ref().filter(|it| it.prefetch > 0) {
-            Some(registration) => {
-                let refused = self.prefetch.admit(tasks, self.free_slots(), registration);
-                self.hand_back(refused);
-            }
-            None => tasks.into_iter().for_each(|(lease, task)| self.start(lease, task)),
+        if self.worker.fetches_ahead() {
+            let refused = self.prefetch.admit(tasks, self.free_slots(), &self.worker);
+            self.hand_back(refused);
+        } else {
+            tasks.into_iter().for_each(|(lease, task)| self.start(lease, task));
         }
     }
 
@@ -220,8 +228,9 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         let registration = worker.registration.as_ref();
         // The next task could crash the worker before the ack. Without extra slots, the cluster
         // itself waits for the ack.
-        let keeps_slot =
-            registration.is_some_and(|it| it.has_registered_extra_slots() && it.must_start(&task));
+        let has_extra_slots =
+            registration.map_or(worker.fetches_ahead(), |it| it.has_registered_extra_slots());
+        let keeps_slot = has_extra_slots && worker.must_start(&task);
         self.handlers.spawn(async move {
             let started_at = Instant::now();
             // Spawning copies a future many times, and this one is large.
@@ -237,7 +246,7 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
             self.prefetch.note_end(started_at);
             self.prefetch.keeping_slots.extend(keeps_slot.then_some(lease));
             match settlement {
-                Some(it) if self.worker.registration.is_some() => self.settle(it),
+                Some(it) if keeps_slot || self.worker.registration.is_some() => self.settle(it),
                 Some(it) => self.dequeues.finished.push_back(it),
                 None => self.forget(lease),
             }

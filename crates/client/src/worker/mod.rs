@@ -1,7 +1,7 @@
 //! [`Worker`] runs a handler for each task of its queues.
 //!
 //! All workers run `main_loop`, which sends `dequeues`. A registration adds the tasks that the cluster
-//! assigns (`assignment_stream`) and `prefetch`.
+//! assigns (`assignment_stream`), and `prefetch` those that wait for a slot.
 //!
 //! 1. A plain worker settles its finished tasks and fills all free slots with one dequeue. A
 //!    registered one settles each at once, because assignments and suspects wait for that.
@@ -44,6 +44,7 @@ use tokio::task::JoinError;
 use crate::{Client, Error};
 use main_loop::MainLoop;
 use missing_queues::MissingQueues;
+use queue_survey::QueueSurvey;
 pub(crate) use registration::Registration;
 
 pub use running_task::RunningTask;
@@ -114,6 +115,9 @@ pub struct Worker {
     registration: Option<Registration>,
     concurrency: usize,
     throttle: Option<watch::Receiver<usize>>,
+    /// A registration replaces these two.
+    prefetch: usize,
+    survey: watch::Sender<QueueSurvey>,
     lease: Option<Duration>,
     wait: Duration,
     until_empty: bool,
@@ -133,6 +137,8 @@ impl Worker {
             registration: None,
             concurrency: 1,
             throttle: None,
+            prefetch: 0,
+            survey: watch::Sender::default(),
             lease: None,
             wait: Duration::from_secs(3),
             until_empty: false,
@@ -173,6 +179,13 @@ impl Worker {
     #[must_use]
     pub fn throttle(self, slots: watch::Receiver<usize>) -> Self {
         Self { throttle: Some(slots), ..self }
+    }
+
+    /// Lets a busy worker lease this many more tasks, which wait up to a second for a slot. It does
+    /// not do so while it is throttled. A registered worker ignores this.
+    #[must_use]
+    pub fn prefetch(self, tasks: usize) -> Self {
+        Self { prefetch: tasks, ..self }
     }
 
     /// Sets the duration of the leases. By default, the task or its queue determines it.

@@ -1,10 +1,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ferry_api::{AssignPolicy, Code, TaskState};
+use ferry_api::{AssignPolicy, Code, TaskDocument, TaskState};
 use ferry_types::QueueName;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use tokio::sync::watch;
 
 use super::{Worker, bounded_millis};
 use crate::Error;
@@ -23,10 +24,36 @@ pub(super) struct QueueSurvey {
     /// True if no queue has unfinished tasks.
     pub(super) are_empty: bool,
     pub(super) max_lost_leases: BTreeMap<QueueName, u32>,
-    pub(super) time_limits_ms: BTreeMap<QueueName, u64>,
+    time_limits_ms: BTreeMap<QueueName, u64>,
+}
+
+impl QueueSurvey {
+    pub(super) fn time_limit_ms(&self, task: &TaskDocument) -> Option<u64> {
+        task.time_limit_ms.or_else(|| self.time_limits_ms.get(&task.queue).copied())
+    }
 }
 
 impl Worker {
+    /// Returns the last survey. A plain worker has one only if it fetches ahead.
+    pub(super) fn survey(&self) -> &watch::Sender<QueueSurvey> {
+        self.registration.as_ref().map_or(&self.survey, |it| &it.survey)
+    }
+
+    /// Surveys the queues of a plain worker, until that succeeds or cannot.
+    pub(super) async fn update_survey(&self) -> Result<(), Error> {
+        let update =
+            || async { self.survey_queues().await.map(|it| _ = self.survey.send_replace(it)) };
+        self.retrying(update).await
+    }
+
+    /// Does so at intervals.
+    pub(super) async fn follow_queues(&self) -> Result<(), Error> {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            self.update_survey().await?;
+        }
+    }
+
     /// Requests the state of each queue that this worker serves. A queue that does not exist counts
     /// as the empty queue that its first enqueue would create.
     ///

@@ -46,12 +46,7 @@ impl Registration {
 
     /// Returns the time limit of a task, or else that of its queue.
     pub(crate) fn time_limit(&self, task: &TaskDocument) -> Duration {
-        let of_queue = || self.survey.borrow().time_limits_ms.get(&task.queue).copied();
-        task.time_limit_ms.or_else(of_queue).map_or(Duration::MAX, Duration::from_millis)
-    }
-
-    pub(super) fn max_lost_leases(&self, task: &TaskDocument) -> Option<u32> {
-        task.max_lost_leases.or(self.survey.borrow().max_lost_leases.get(&task.queue).copied())
+        self.survey.borrow().time_limit_ms(task).map_or(Duration::MAX, Duration::from_millis)
     }
 
     /// Returns the slots to register for waiting tasks. Assignments would keep them filled.

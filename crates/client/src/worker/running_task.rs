@@ -183,3 +183,8 @@ pub(super) fn lease_duration(task: &TaskDocument) -> Duration {
     let start = task.started_at.unwrap_or(task.enqueued_at);
     task.lease.as_ref().map_or(Duration::ZERO, |lease| lease.expires_at.saturating_since(start))
 }
+
+/// Returns the time limit of a task that was leased ahead. It begins with the worker's report.
+pub(super) fn later_time_limit(task: &TaskDocument) -> Option<Duration> {
+    task.lease.as_ref()?.time_limit_ms.map(Duration::from_millis)
+}

@@ -157,6 +157,7 @@ fn extend(backlog: &mut Backlog) -> Entry {
     settle_each(
         backlog,
         &Action::Extend(Extend {
+            running_ms: None,
             lease_ms: Some(60_000),
             late: false,
             records: Default::default(),

@@ -28,6 +28,9 @@ pub struct Dequeue {
     /// Rules for the loss of the new leases.
     #[prost(message, optional, tag = "8")]
     pub on_loss: Option<OnLoss>,
+    /// True if the tasks may wait in the worker. Their time limits begin with `running_ms`.
+    #[prost(bool, tag = "9")]
+    pub ahead: bool,
 }
 
 /// Rules for a task that loses its lease.

@@ -120,6 +120,9 @@ pub struct Extend {
     /// Records to append: all of them or none. Never set together with `late`.
     #[prost(message, repeated, tag = "3")]
     pub records: Vec<Record>,
+    /// Time since the start of a task that was leased ahead. Only the first one counts.
+    #[prost(uint64, optional, tag = "4")]
+    pub running_ms: Option<u64>,
 }
 
 /// Returns a task to its position in the queue. The attempt does not count.

@@ -83,6 +83,12 @@ impl Command {
             {
                 Some(Feature::NackOptions)
             }
+            Self::Dequeue(dequeue) if dequeue.ahead => Some(Feature::LeasesAhead),
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().any(reports_start) =>
+            {
+                Some(Feature::LeasesAhead)
+            }
             Self::PutWorker(put) if !put.settings.process.is_empty() => Some(Feature::Processes),
             Self::PutQueue(put) if put.settings.types.is_some() => Some(Feature::TaskTypes),
             Self::RetryChildren(_) => Some(Feature::Revivals),
@@ -248,6 +254,10 @@ fn declines(settlement: &Settlement) -> bool {
 
 fn has_nack_options(settlement: &Settlement) -> bool {
     matches!(&settlement.action, Some(Action::Nack(nack)) if nack.lost || nack.min_delay_ms > 0)
+}
+
+const fn reports_start(settlement: &Settlement) -> bool {
+    matches!(&settlement.action, Some(Action::Extend(extend)) if extend.running_ms.is_some())
 }
 
 fn has_options(settlement: &Settlement) -> bool {

@@ -7,7 +7,8 @@ use super::{Reference, Task, not_found};
 
 impl Reference {
     pub(crate) fn dequeue(&mut self, dequeue: Dequeue) -> Result<Reply, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch, .. } = dequeue;
+        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch, ahead, .. } =
+            dequeue;
         for queue in &queues {
             if !self.queues.contains_key(queue) {
                 return Err(not_found(queue));
@@ -45,7 +46,7 @@ impl Reference {
                 if bytes > 4 * 1_024 * 1_024 && !leases.is_empty() {
                     break 'queues;
                 }
-                leases.push(self.lease(next, lease_ms, worker.clone()));
+                leases.push(self.lease(next, lease_ms, worker.clone(), ahead));
                 self.task_mut(next).row.has_namesake = has_namesake;
                 last = Some(next);
                 self.consume_dispatch_budget(next);
@@ -78,6 +79,7 @@ impl Reference {
         id: u64,
         lease_ms: Option<u64>,
         worker: Option<String>,
+        ahead: bool,
     ) -> Lease {
         self.last_token += 1;
         let (token, now, index) = (self.last_token, self.now, self.index);
@@ -93,7 +95,10 @@ impl Reference {
         row.worker = worker.clone();
         row.has_namesake = false;
         row.index = index;
-        let attempt = row.attempt;
+        row.is_ahead = false;
+        let (attempt, may_wait) = (row.attempt, ahead && row.lost_leases == 0);
+        let later_limit = self.time_limit_end(id).filter(|_| may_wait).map(|end| end - now);
+        self.task_mut(id).row.is_ahead = later_limit.is_some();
         let limit = self.time_limit_end(id).unwrap_or(u64::MAX);
         let expires_at_ms = limit.min(now + length);
         self.task_mut(id).row.expires_at_ms = Some(expires_at_ms);
@@ -105,6 +110,7 @@ impl Reference {
             started_at_ms: now,
             expires_at_ms,
             queue: self.task(id).row.queue,
+            time_limit_ms: later_limit.unwrap_or(0),
         }
     }
 }

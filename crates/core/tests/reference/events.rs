@@ -56,6 +56,7 @@ impl Reference {
         row.token = None;
         row.expires_at_ms = None;
         row.leased_for_ms = None;
+        row.is_ahead = false;
         self.record_event(id, event, worker);
         self.update_turns();
     }

@@ -89,8 +89,13 @@ impl Reference {
                 }
                 None => accepted(self.nack(id, EventName::Nacked, nack), attempt),
             }),
-            Action::Extend(Extend { lease_ms, .. }) => {
+            Action::Extend(Extend { lease_ms, running_ms, .. }) => {
                 let (now, index) = (self.now, self.index);
+                let row = &mut self.task_mut(id).row;
+                if let Some(running_ms) = running_ms.filter(|_| row.is_ahead) {
+                    row.started_at_ms = row.started_at_ms.max(now.checked_sub(running_ms));
+                    row.is_ahead = false;
+                }
                 let limit = self.time_limit_end(id).unwrap_or(u64::MAX);
                 let row = &mut self.task_mut(id).row;
                 row.leased_for_ms = lease_ms.or(row.leased_for_ms);
@@ -146,7 +151,10 @@ impl Reference {
     pub(crate) fn time_limit_end(&self, id: u64) -> Option<u64> {
         let row = &self.task(id).row;
         let own = row.options.attempt_limits.as_ref().and_then(|own| own.time_limit_ms);
-        Some(row.started_at_ms? + own.or(self.settings(id).time_limit_ms)?)
+        Some(
+            row.started_at_ms.filter(|_| !row.is_ahead)?
+                + own.or(self.settings(id).time_limit_ms)?,
+        )
     }
 
     pub(crate) fn decline(&mut self, id: u64, nack: &Nack) -> Option<StateName> {

@@ -293,7 +293,7 @@ impl Reference {
         } else if self.keep_apart(*id, Some(&to.worker)) {
             return Err((NotAssignedReason::HeldBack, Some(self.now)));
         } else {
-            let lease = self.lease(*id, None, Some(to.worker.clone()));
+            let lease = self.lease(*id, None, Some(to.worker.clone()), false);
             self.consume_dispatch_budget(*id);
             return Ok(lease);
         };

@@ -1,11 +1,12 @@
 //! Samples of what the cluster decides for its clients: suspects, defaults and stored requests.
 
 use ferry_core::command::{
-    Action, Enqueue, Idempotency, Nack, NewTask, PutQueue, PutWorker, Settle, Settlement,
-    TaskDefaults, TaskTypes, Unique,
+    Action, Dequeue, Enqueue, Extend, Idempotency, Nack, NewTask, PutQueue, PutWorker, Settle,
+    Settlement, TaskDefaults, TaskTypes, Unique,
 };
 use ferry_core::rejection::OutOfOrder;
-use ferry_core::reply::{Enqueued, Refused};
+use ferry_core::reply::{Dequeued, Enqueued, Lease, Refused};
+use ferry_core::row::TaskRow;
 use ferry_core::{Command, Entry, Proposal, Rejection};
 
 pub(super) fn check(golden: &mut crate::Golden) {
@@ -25,6 +26,9 @@ pub(super) fn check(golden: &mut crate::Golden) {
         Some(Box::new(Unique { age_ms: 7, supersedes: true, ..Unique::default() }));
     let action = Some(Action::Nack(Nack { lost: true, min_delay_ms: 8, ..Nack::default() }));
     let items = vec![Settlement { action, ..Settlement::default() }];
+    let action = Some(Action::Extend(Extend { running_ms: Some(9), ..Extend::default() }));
+    let settle = vec![Settlement { action, ..Settlement::default() }];
+    let ahead = Dequeue { ahead: true, settle, ..Dequeue::default() };
     let follows = Idempotency { after: vec!["k".into()], ..Idempotency::default() };
     for (name, command, idempotency) in [
         ("command-types", Command::PutQueue(queue), None),
@@ -35,6 +39,7 @@ pub(super) fn check(golden: &mut crate::Golden) {
             Some(follows),
         ),
         ("command-nack-options", Command::Settle(Settle { items }), None),
+        ("command-ahead", Command::Dequeue(ahead), None),
     ] {
         let proposals = vec![Proposal { command: Some(command), idempotency, audit: None }];
         golden.check((name, Entry { proposals, ..super::tick().1 }));
@@ -43,6 +48,9 @@ pub(super) fn check(golden: &mut crate::Golden) {
         "reply-defaults",
         Enqueued { defaults: Some(Box::new(defaults)), ..Enqueued::default() },
     ));
+    let leases = vec![Lease { time_limit_ms: 10, ..Lease::default() }];
+    golden.check(("reply-ahead", Dequeued { leases, ..Dequeued::default() }));
+    golden.check(("row-task-ahead", TaskRow { is_ahead: true, ..TaskRow::default() }));
     golden.check((
         "rejection-out-of-order",
         Refused { rejection: Some(Rejection::OutOfOrder(OutOfOrder {})) },

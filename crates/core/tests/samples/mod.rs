@@ -221,7 +221,12 @@ fn settlements() -> Vec<Settlement> {
             lost: false,
             min_delay_ms: 0,
         }),
-        Action::Extend(Extend { lease_ms: Some(32), late: false, records: Default::default() }),
+        Action::Extend(Extend {
+            running_ms: None,
+            lease_ms: Some(32),
+            late: false,
+            records: Default::default(),
+        }),
         Action::Release(Release { delay_ms: 33, ..Release::default() }),
     ];
     let settlement =

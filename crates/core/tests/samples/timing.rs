@@ -9,8 +9,15 @@ use ferry_core::reply::{Lease, Swept};
 use ferry_core::row::{PastLeases, QueueRow, Retiming};
 use ferry_core::{Command, Entry, Proposal};
 
-pub(crate) const LEASE: Lease =
-    Lease { task: 41, token: 42, attempt: 43, started_at_ms: 44, expires_at_ms: 45, queue: 0 };
+pub(crate) const LEASE: Lease = Lease {
+    task: 41,
+    token: 42,
+    attempt: 43,
+    started_at_ms: 44,
+    expires_at_ms: 45,
+    queue: 0,
+    time_limit_ms: 0,
+};
 const DELAY: Option<DelayChange> = Some(DelayChange { old_ms: 921, new_ms: 922 });
 const ON_LOSS: Option<OnLoss> =
     Some(OnLoss { yield_after: Some(923), restart_ttl: true, stay: true });
@@ -36,6 +43,7 @@ pub(crate) fn commands() -> impl Iterator<Item = (&'static str, Entry)> {
         (
             "command-late-extend",
             settle(Action::Extend(Extend {
+                running_ms: None,
                 late: true,
                 lease_ms: None,
                 records: Default::default(),

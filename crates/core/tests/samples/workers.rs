@@ -83,6 +83,7 @@ pub(crate) fn commands() -> [(&'static str, Command); 8] {
 
 pub(crate) fn replies() -> [(&'static str, Reply); 7] {
     let lease = Lease {
+        time_limit_ms: 0,
         task: 307,
         token: 308,
         attempt: 309,

@@ -154,6 +154,7 @@ fn dequeue(words: &mut Words) -> Dequeue {
         key_batch: words.flag("key_batch"),
         settle: settlements(words),
         on_loss: None,
+        ahead: words.flag("ahead"),
     }
 }
 
@@ -183,8 +184,8 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
         }),
         "extend" => Action::Extend(Extend {
             lease_ms: words.duration("lease"),
-            late: false,
-            records: Default::default(),
+            running_ms: words.duration("running"),
+            ..Extend::default()
         }),
         _ => Action::Release(Release {
             delay_ms: words.duration("delay").unwrap_or(0),

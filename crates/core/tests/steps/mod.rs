@@ -339,7 +339,8 @@ fn settlement() -> impl Strategy<Value = RandomSettlement> {
             .prop_map(|(error, delay_ms, dead, decline_ms, (lost, min_delay_ms))| {
                 Action::Nack(Nack { error, delay_ms, dead, decline_ms, lost, min_delay_ms })
             }),
-        2 => option::of(half_seconds(1..12)).prop_map(|lease_ms| Action::Extend(Extend { lease_ms, late: false, records: Default::default()})),
+        2 => (option::of(half_seconds(1..12)), option::of(half_seconds(0..6)))
+            .prop_map(|(lease_ms, running_ms)| Action::Extend(Extend { lease_ms, running_ms, ..Extend::default() })),
         2 => option::weighted(0.3, half_seconds(1..10)).prop_map(|delay| {
             Action::Release(Release { delay_ms: delay.unwrap_or(0), lost: false, late: false, wake: None, room: None })
         }),

@@ -25,6 +25,7 @@ pub(crate) fn dequeue<'a>(
         max: dequeue.max,
         api_key: String::new(),
         key_batch: dequeue.key_batch,
+        ahead: dequeue.ahead,
         on_loss: dequeue.on_loss.map(|api::OnLoss { yield_after, restart_ttl, stay, .. }| {
             command::OnLoss { yield_after, restart_ttl, stay }
         }),
@@ -44,9 +45,9 @@ pub(crate) fn settlement(settlement: api::Settlement) -> command::Settlement {
             let report = request.report.take();
             (Action::Nack(nack(request)), report)
         }
-        api::Action::Extend(api::ExtendRequest { lease_ms, report, late, records }) => {
+        api::Action::Extend(api::ExtendRequest { lease_ms, report, late, records, running_ms }) => {
             let records = records.into_iter().map(record::new_record).collect();
-            (Action::Extend(command::Extend { lease_ms, late, records }), report)
+            (Action::Extend(command::Extend { lease_ms, late, records, running_ms }), report)
         }
         api::Action::Release(api::ReleaseRequest { delay_ms, lost, late, wake }) => {
             let has_no_timeout = delay_ms == 0 && wake.is_some_and(|it| it != api::Wake::default());

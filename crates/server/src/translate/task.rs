@@ -201,6 +201,7 @@ pub(crate) fn task_document(
         worker: lease.worker,
         attempt: view.attempt,
         expires_at: offset.real(lease.expires_at),
+        time_limit_ms: None,
     });
     let payload = payload.map(|payload| payload_document(&payload, view.payload_is_bytes));
     let (payload, payload_base64) = payload.unwrap_or_default();
@@ -317,6 +318,7 @@ pub(crate) fn leased_task_document(
             worker: worker.cloned(),
             attempt: lease.attempt,
             expires_at: offset.real_of_millis(lease.expires_at_ms),
+            time_limit_ms: Some(lease.time_limit_ms).filter(|limit| *limit > 0),
         }),
         ..document
     }

@@ -110,6 +110,10 @@ impl Example<'_> {
             "NackOptions" => {
                 _ = self.attempt("nack", json!({"lost": true, "min_delay_ms": HOUR_MS})).await
             }
+            "LeasesAhead" => {
+                client.enqueue(name, json!({"payload": 1, "time_limit_ms": HOUR_MS})).await;
+                self.post("queues/*/dequeue", json!({"ahead": true, "lease_ms": HOUR_MS})).await;
+            }
             "StoredRequests" => {
                 let body = json!({"payload": 1, "unique": {"key": "k", "until": HOUR_MS}});
                 let path = format!("/v1/queues/{name}/tasks?age_ms=5");

@@ -22,6 +22,8 @@ WAIT_MAX = 2.0
 ANSWER_TIME = 2.0
 # The duration of a lease if neither the consumer nor the cluster names one, in seconds.
 LEASE_DEFAULT = 30.0
+# The first format level at which a time limit can begin after its lease.
+AHEAD_LEVEL = 4
 
 
 class Consumer:
@@ -48,14 +50,18 @@ class Consumer:
         wait: float = WAIT_MAX,
         settle: Sequence[bytes] = (),
         on_settled: Callable[[list[dict[str, Any]]], None] = lambda _: None,
+        *,
+        ahead: bool = False,
     ) -> list[Lease]:
         """Leases up to `limit` tasks. Waits for the first one, but perhaps not for all of `wait`.
 
         The request first makes the settlements in `settle`. `on_settled` is always called, with the
-        results that are known.
+        results that are known. With `ahead`, the tasks may wait for a slot.
         """
         wait = min(wait, self._wait)
         fields = {"queues": list(queues), "max": limit, "wait_ms": int(wait * 1000), **self._fields}
+        if ahead and self._client.cluster.format_level >= AHEAD_LEVEL:
+            fields["ahead"] = True
         body = encode(fields)
         if settle:
             body = b'%s,"settle":[%s]}' % (body[:-1], b",".join(settle))

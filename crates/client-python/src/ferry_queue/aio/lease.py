@@ -53,7 +53,11 @@ class Lease:
         self.is_held = True
         # The end of a sentence that says why the lease was lost, as far as that is known.
         self.loss = "was cancelled, or its lease or time limit ended"
-        self.received_at = time.monotonic()
+        # A task that waits for a slot gets a new `received_at`.
+        self.received_at = self._leased_at = time.monotonic()
+        # The seconds of a time limit that the cluster enforces only once it knows the start, or 0.
+        self.later_limit: float = task["lease"].get("time_limit_ms", 0) / 1000
+        self._has_started = False
         # The queue of an assigned task, or a time limit, may have made the lease shorter.
         self.seconds = min(
             self._duration_until(task["lease"].get("expires_at")) or seconds, seconds
@@ -61,15 +65,20 @@ class Lease:
         self._client = client
         self._is_watched = is_watched
         self._has_earlier_passes = bool(task.get("records"))
-        loop = asyncio.get_running_loop()
-        # Most leases are settled before this timer, and need no asyncio task.
-        first = min(self.seconds * EXTEND_AFTER, WATCH_INTERVAL)
-        self._extending: asyncio.Handle | asyncio.Task[None] = loop.call_later(first, self._begin)
+        self._extending: asyncio.Handle | asyncio.Task[None] = self._schedule()
 
     @property
     def must_read_report(self) -> bool:
         """True if the report would replace that of an earlier pass with durable steps."""
         return self._has_earlier_passes and bool(self.report.fields())
+
+    def note_start(self) -> None:
+        """Lets the next extension begin the time limit of a task that was leased ahead."""
+        self._has_started = True
+        if 0 < self.later_limit < self.seconds:
+            self.seconds = self.later_limit
+            self.stop_extending()
+            self._extending = self._schedule()
 
     async def settle(self, outcome: Outcome) -> tuple[Outcome, str]:
         """Settles the lease. Returns the outcome that was stored, and the state of the task.
@@ -122,7 +131,7 @@ class Lease:
         for delay in (0.0, 0.1, 0.4, 1.5):
             await asyncio.sleep(delay)
             try:
-                await self._client.write("POST", "leases", self.id, "extend")
+                await self._send_extension({})
             except LeaseLost as error:
                 state, attempt = error.problem.get("state"), error.problem.get("attempt")
                 if state != "leased" or attempt != self.task["attempt"]:
@@ -145,7 +154,7 @@ class Lease:
             # A release has no report.
             self.stop_extending()
             with contextlib.suppress(FerryError):
-                await self._client.write("POST", "leases", self.id, "extend", body=report)
+                await self._send_extension(report)
         body = self.settlement(outcome)
         try:
             answer = await self._client.write("POST", "leases", self.id, outcome.action, body=body)
@@ -160,6 +169,19 @@ class Lease:
         )
         return DECLINED if is_declined else str(settled.get("state", "unknown"))
 
+    async def _send_extension(self, body: dict[str, Any]) -> dict[str, Any]:
+        if reports_start := self.later_limit and self._has_started:
+            body = {**body, "running_ms": int((time.monotonic() - self.received_at) * 1000)}
+        answer = await self._client.write("POST", "leases", self.id, "extend", body=body)
+        if reports_start:
+            self.later_limit = 0
+        return answer.document or {}
+
+    def _schedule(self) -> asyncio.Handle:
+        # Most leases are settled before this timer, and need no asyncio task.
+        first = min(self.seconds * EXTEND_AFTER, WATCH_INTERVAL)
+        return asyncio.get_running_loop().call_later(first, self._begin)
+
     def _begin(self) -> None:
         self._extending = asyncio.get_running_loop().create_task(self._extend())
 
@@ -173,17 +195,16 @@ class Lease:
             body = self.report.fields() if is_new else {}
             extended_at, expires_at = time.monotonic(), math.inf
             try:
-                answer = await self._client.write("POST", "leases", self.id, "extend", body=body)
+                extended = await self._send_extension(body)
             except LeaseLost:
                 return self.lose(self.loss)
             except FerryError:
                 # The cluster is unreachable, but the lease may still be valid.
                 self.report.is_new |= is_new
                 continue
-            extended = answer.document or {}
             if extended.get("cancelled"):
                 return self.lose(CANCELLED)
-            end = self.received_at + self._duration_until(extended.get("expires_at"))
+            end = self._leased_at + self._duration_until(extended.get("expires_at"))
             # The clock of the cluster stands still while it has no leader.
             if end > time.monotonic():
                 expires_at = end + EXPIRY_MARGIN

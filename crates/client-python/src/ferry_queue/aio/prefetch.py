@@ -132,9 +132,10 @@ class Prefetch:
         return bool(self._settling)
 
     def _must_start(self, task: dict[str, Any]) -> bool:
+        has_limit = self._registration.limit_of(task, "time_limit_ms") > 0
         return (
             bool(task.get("lost_leases"))
-            or self._registration.limit_of(task, "time_limit_ms") > 0
+            or (has_limit and "time_limit_ms" not in task["lease"])
             or self._registration.limit_of(task, "max_lost_leases") == 1
             or _ttl_left(task) < TTL_LEFT_MIN
         )

@@ -186,13 +186,15 @@ class Slots:
         ):
             lease.task["last_attempt"] = True
         lease.on_lost = partial(self._on_lost, lease, attempt)
-        now, limit = time.monotonic(), self._limit(lease, "time_limit_ms") / 1000 or math.inf
+        lease.note_start()
+        limit = lease.later_limit or self._limit(lease, "time_limit_ms") / 1000 or math.inf
         attempt.ends_at = lease.received_at + limit
         # The cluster enforces the limit too, but it may be unreachable. That of a queue can change.
         timer = None
         if lease.task.get("time_limit_ms"):
             reason = f"exceeded its time limit of {limit:g} s"
-            timer = asyncio.get_running_loop().call_later(attempt.ends_at - now, lease.lose, reason)
+            left = attempt.ends_at - time.monotonic()
+            timer = asyncio.get_running_loop().call_later(left, lease.lose, reason)
         self._runner.start(attempt, partial(self._on_ended, lease, attempt, timer))
 
     def _on_lost(self, lease: Lease, attempt: Attempt) -> None:
@@ -222,6 +224,8 @@ class Slots:
             # A function that stops because the worker does has neither failed nor succeeded.
             if outcome.action == "nack" or (outcome.action == "ack" and attempt.has_noticed):
                 outcome = Outcome.released()
+        if lease.later_limit and time.monotonic() > attempt.ends_at:
+            outcome = Outcome.failed("time limit exceeded")
         # A worker that fetches ahead sends the acks itself if it cannot dequeue.
         if self.prefetch:
             self.prefetch.note_end(attempt.queued_at)

@@ -137,8 +137,11 @@ class Worker:
         # A dequeue that waits would delay the log of the acks that it carries.
         limit, wait = min(room, DEQUEUE_MAX), 0.0 if self.slots.is_busy else WAIT_MAX
         acks, on_settled = self._settlements.take()
+        ahead = bool(self.slots.prefetch and self.slots.prefetch.is_enabled)
         try:
-            leases = await self._consumer.dequeue(queues, limit, wait, acks, on_settled)
+            leases = await self._consumer.dequeue(
+                queues, limit, wait, acks, on_settled, ahead=ahead
+            )
         except RequestRejected:
             if not acks:
                 raise

@@ -21,9 +21,11 @@ export const JOBS = 5;
 export const END = 1;
 /** Its token again, once the thread has stored its outcome. */
 export const SETTLED = 2;
+/** The beginning of its time limit if the cluster has to learn of that, or 0. */
+export const START = 3;
 /** The length of the body of a small ack, or 0, and then its bytes. */
-export const ACK_LENGTH = 3;
-export const ACK = 4;
+export const ACK_LENGTH = 4;
+export const ACK = 5;
 export const JOB_CELLS = 64;
 
 export const NO_LIMIT: number = Number.MAX_SAFE_INTEGER;

@@ -27,6 +27,7 @@ import {
   REVOKED,
   SESSION,
   SETTLED,
+  START,
   STARTING,
   startWaitMs,
   TICK,
@@ -124,6 +125,19 @@ class Watched {
     return jobs;
   }
 
+  /** Returns the age of each attempt whose time limit waits for that, by its token. */
+  #runningMs(): Map<bigint, number> {
+    const { cells } = this.#watch;
+    const now = this.#blockedMs() + Number(this.#tick);
+    const ages = new Map<bigint, number>();
+    for (let position = JOBS; position < Atomics.load(cells, USED); position += JOB_CELLS) {
+      const token = Atomics.load(cells, position);
+      const start = Number(Atomics.load(cells, position + START));
+      if (token && start) ages.set(token, Math.max(Math.floor(now - start), 0));
+    }
+    return ages;
+  }
+
   /** Returns the time since each function that may be the cause of the block has exceeded its limit within it. */
   #overdueMs(blockedMs: number): number[] {
     const all = [...watched.values()];
@@ -175,7 +189,7 @@ class Watched {
     const leases = (await this.#ownLeases()) ?? [];
     await this.#sendOutcomes(leases);
     // This counts as a heartbeat, and shows the time limits.
-    const extended = await this.#send({ action: "extend" }, leases);
+    const extended = await this.#send({ action: "extend" }, leases, this.#runningMs());
     const started = this.#started();
     const late = leases.filter((lease, position) => {
       const durationMs = Date.parse(extended[position]?.expires_at ?? "") - Date.parse(lease.started_at ?? "");
@@ -215,9 +229,10 @@ class Watched {
     }
   }
 
-  async #send(fields: object, leases: Api["WorkerLease"][]): Promise<Api["SettledItem"][]> {
+  async #send(fields: object, leases: Api["WorkerLease"][], ages?: Map<bigint, number>): Promise<Api["SettledItem"][]> {
     if (leases.length === 0) return [];
-    const body = JSON.stringify({ settle: leases.map(({ lease }) => ({ ...fields, lease })) });
+    const settle = leases.map((it) => ({ ...fields, lease: it.lease, running_ms: ages?.get(tokenOf(it)) }));
+    const body = JSON.stringify({ settle });
     const request: Request = { method: "POST", path: pathOf("leases", "settle"), body };
     return (await this.#cluster.send<{ settled: Api["SettledItem"][] }>(request)).settled;
   }

@@ -29,6 +29,7 @@ import {
   REVOKED,
   SESSION,
   SETTLED,
+  START,
   STARTING,
   TICK,
   USED,
@@ -98,6 +99,7 @@ export class Watchdog {
       position + END,
       BigInt(Math.min(Math.round(lease.receivedAt + lease.attempt.limitMs), NO_LIMIT)),
     );
+    Atomics.store(this.#cells, position + START, lease.laterLimitMs ? BigInt(Math.round(lease.receivedAt)) : 0n);
     // The thread writes and reads in the opposite order, so at least one of the two sees the other.
     Atomics.store(this.#cells, position, token);
     if (token <= Atomics.load(this.#cells, REVOKED)) return false;

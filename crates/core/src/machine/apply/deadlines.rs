@@ -81,7 +81,8 @@ impl ApplyContext<'_> {
         let task = self.machine.known_task(id);
         task.is_some_and(|task| match task.state() {
             TaskState::Leased(lease) => {
-                self.time_limit_end(task).is_some_and(|end| end <= lease.expires_at)
+                let limit_ms = task.time_limit_ms(self.settings(task.queue));
+                task.time_limit_end(limit_ms).is_some_and(|end| end <= lease.expires_at)
             }
             TaskState::Scheduled
             | TaskState::Blocked

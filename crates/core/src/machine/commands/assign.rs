@@ -65,7 +65,7 @@ impl ApplyContext<'_> {
         if self.keep_apart(id, Some(&to.worker)) {
             return Err(plan_again);
         }
-        Ok(self.lease(id, None, Some(&to.worker), false, None))
+        Ok(self.lease(id, None, Some(&to.worker), false, None, false))
     }
 }
 

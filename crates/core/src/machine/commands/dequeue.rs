@@ -23,7 +23,7 @@ impl ApplyContext<'_> {
     /// The dequeue ends at the first task that would make the reply too large, so that no smaller
     /// task overtakes it, and when its steps are used up (I11). A single task may have any size.
     pub(crate) fn dequeue(&mut self, command: Dequeue) -> Result<Dequeued, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch, on_loss } =
+        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch, on_loss, ahead } =
             command;
         let names = queues.iter().map(String::as_str);
         let worker = worker.as_deref();
@@ -68,7 +68,7 @@ impl ApplyContext<'_> {
                 if bytes > DEQUEUE_BYTES_MAX && !leases.is_empty() {
                     break 'queues;
                 }
-                leases.push(self.lease(id, lease_ms, worker, has_namesake, on_loss));
+                leases.push(self.lease(id, lease_ms, worker, has_namesake, on_loss, ahead));
                 last = Some(id);
             }
         }
@@ -145,6 +145,7 @@ impl ApplyContext<'_> {
         worker: Option<&str>,
         has_namesake: bool,
         on_loss: Option<OnLoss>,
+        may_wait: bool,
     ) -> reply::Lease {
         let task = self.machine.tasks.get(id).expect("ready tasks are in the table");
         self.work.add_payload(task.payload_bytes.into());
@@ -156,7 +157,11 @@ impl ApplyContext<'_> {
         let uses_budget = settings.rate.is_some() || settings.fair || has_limits;
         let has_key_rate = settings.key_rate.is_some();
         let started_at = self.machine.now();
-        let limit_ms = task.time_limit_ms(settings).unwrap_or(u64::MAX);
+        let limit_ms = task.time_limit_ms(settings);
+        // A task that hangs before it can report its start would only ever lose its leases.
+        let later_limit_ms = limit_ms.filter(|_| may_wait && task.lost_leases() == 0);
+        let is_ahead = later_limit_ms.is_some();
+        let limit_ms = limit_ms.filter(|_| !is_ahead).unwrap_or(u64::MAX);
         let expires_at = started_at + Duration::from_millis(length_ms.min(limit_ms));
         let token = LeaseToken::new(self.machine.counters.next_token);
         self.machine.counters.next_token += 1;
@@ -167,7 +172,7 @@ impl ApplyContext<'_> {
         self.change_task(id, EventName::Leased, |task| {
             let worker = worker.map(Into::into);
             task.start_lease(
-                Lease { token, expires_at, length_ms, worker },
+                Lease { token, expires_at, length_ms, worker, is_ahead },
                 started_at,
                 keeps_first,
             );
@@ -189,6 +194,7 @@ impl ApplyContext<'_> {
             started_at_ms: started_at.as_millis(),
             expires_at_ms: expires_at.as_millis(),
             queue: if self.machine.has(Feature::LeaseQueues) { sample.queue } else { 0 },
+            time_limit_ms: later_limit_ms.unwrap_or(0),
         }
     }
 

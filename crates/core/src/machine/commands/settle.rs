@@ -111,7 +111,7 @@ impl ApplyContext<'_> {
                 if !extend.records.is_empty() {
                     self.append_records(id, extend.records.iter().cloned());
                 }
-                self.move_deadline(id, extend.lease_ms)
+                self.move_deadline(id, extend)
             }));
         }
         if is_live {
@@ -203,28 +203,26 @@ impl ApplyContext<'_> {
         })
     }
 
-    /// Returns the time at which the current attempt of a task must end.
-    pub(crate) fn time_limit_end(&self, task: &Task) -> Option<Timestamp> {
-        let limit = task.time_limit_ms(self.settings(task.queue))?;
-        task.last_lease().map(|lease| lease.started_at() + Duration::from_millis(limit))
-    }
-
     /// Moves the deadline of a lease, at most to the time limit of the attempt. The new duration
     /// starts now. Token and attempt stay the same.
     pub(crate) fn extend(&mut self, lease: LeaseId, extend: Extend) -> Result<Accepted, Rejection> {
         self.machine.leased_task(lease)?;
-        Ok(self.move_deadline(lease.task, extend.lease_ms))
+        Ok(self.move_deadline(lease.task, &extend))
     }
 
-    fn move_deadline(&mut self, id: TaskId, lease_ms: Option<u64>) -> Accepted {
+    fn move_deadline(&mut self, id: TaskId, extend: &Extend) -> Accepted {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let reply = accepted(id, task.state().name(), task.attempt);
-        let limit = self.time_limit_end(task);
+        let limit_ms = task.time_limit_ms(self.settings(task.queue));
         let now = self.machine.now();
         let mut deadline = now;
         self.change_task(id, EventName::Extended, |task| {
+            if let Some(running_ms) = extend.running_ms {
+                task.note_start(Timestamp::from_millis(now.as_millis().saturating_sub(running_ms)));
+            }
+            let limit = task.time_limit_end(limit_ms);
             if let Some(lease) = task.lease_mut() {
-                lease.length_ms = lease_ms.unwrap_or(lease.length_ms);
+                lease.length_ms = extend.lease_ms.unwrap_or(lease.length_ms);
                 let expires_at = now + Duration::from_millis(lease.length_ms);
                 lease.expires_at = limit.map_or(expires_at, |limit| limit.min(expires_at));
                 deadline = lease.expires_at;

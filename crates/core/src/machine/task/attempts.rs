@@ -1,6 +1,7 @@
 //! The part of a task that its leases leave behind.
 
 use std::num::NonZeroU64;
+use std::time::Duration;
 
 use ferry_types::Timestamp;
 
@@ -93,6 +94,20 @@ impl PastAttempts {
 impl Task {
     pub(super) fn past(&self) -> Option<&PastAttempts> {
         self.last_lease()?.past.as_deref()
+    }
+
+    /// Returns the time at which the current attempt must end, once its start is known.
+    pub(crate) fn time_limit_end(&self, limit_ms: Option<u64>) -> Option<Timestamp> {
+        let last = self.last_lease().filter(|_| self.lease().is_none_or(|it| !it.is_ahead))?;
+        Some(last.started_at() + Duration::from_millis(limit_ms?))
+    }
+
+    /// Moves the start of an attempt that was leased ahead, and so begins its time limit.
+    pub(crate) fn note_start(&mut self, at: Timestamp) {
+        let was_ahead = self.lease_mut().is_some_and(|lease| std::mem::take(&mut lease.is_ahead));
+        if was_ahead && let Some(last) = &mut self.details_mut().last_lease {
+            last.start = last.start.max(LastLease::first(at).start);
+        }
     }
 
     /// Returns the last error, unless it is spilled.

@@ -223,6 +223,7 @@ impl Lease {
         row.expires_at_ms = Some(self.expires_at.as_millis());
         row.leased_for_ms = Some(self.length_ms);
         row.worker = self.worker.as_deref().map(Into::into);
+        row.is_ahead = self.is_ahead;
     }
 
     fn from_row(row: &TaskRow) -> Option<Self> {
@@ -231,6 +232,7 @@ impl Lease {
             expires_at: Timestamp::from_millis(row.expires_at_ms?),
             length_ms: row.leased_for_ms?,
             worker: row.worker.as_deref().map(Into::into),
+            is_ahead: row.is_ahead,
         })
     }
 }

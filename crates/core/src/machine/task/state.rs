@@ -36,6 +36,8 @@ pub(crate) struct Lease {
     /// Last requested duration.
     pub(crate) length_ms: u64,
     pub(crate) worker: Option<Box<str>>,
+    /// True while its time limit waits for the worker to report the start.
+    pub(crate) is_ahead: bool,
 }
 
 /// The lease that a task had when it was cancelled.
