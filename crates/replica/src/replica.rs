@@ -25,7 +25,7 @@ use crate::peer::SnapshotRoom;
 use crate::propose::clock::SharedClock;
 use crate::propose::proposer::Proposer;
 use crate::propose::survey::ClockSurvey;
-use crate::raft::Raft;
+use crate::raft::{Raft, Role};
 use crate::reads::Reads;
 
 use crate::start::Started;
@@ -51,6 +51,7 @@ pub struct Replica {
 pub(crate) struct Inner {
     pub(crate) options: ReplicaOptions,
     pub(crate) raft: Raft,
+    pub(crate) role: watch::Sender<Role>,
     pub(crate) reads: Reads,
     pub(crate) level: ClusterLevel,
     pub(crate) proposer: Proposer,

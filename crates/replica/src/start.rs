@@ -10,6 +10,7 @@ use std::time::Duration;
 use ferry_core::Effect;
 use ferry_store::{Identity, Log, LogId, OpenedState, State, StateOptions};
 use ferry_types::LogIndex;
+use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -155,9 +156,11 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let reads = Reads { at_leader, peers, leader, progress };
     let level =
         ClusterLevel { raft: raft.clone(), reads: reads.clone(), proposer: proposer.clone() };
+    let role = watch::Sender::new(raft.server_metrics().borrow_watched().clone());
     let inner = Inner {
         options,
         raft,
+        role,
         reads,
         level,
         proposer,

@@ -2,6 +2,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ferry_api::headers;
 use futures::FutureExt;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::{http1, http2};
@@ -140,6 +141,7 @@ impl Connection {
     ) -> Result<Request<Body>, RequestError> {
         let name =
             const { HeaderValue::from_static(concat!("ferry-bench/", env!("CARGO_PKG_VERSION"))) };
+        let is_post = method == Method::POST;
         let mut request = Request::builder().method(method).header(USER_AGENT, name);
         request = match &self.sender {
             Sender::Http1 { .. } => request.uri(path).header(HOST, self.server.authority()),
@@ -151,8 +153,12 @@ impl Connection {
         if !body.is_empty() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
+        // Like the libraries, and like the producers of other systems, it gets no payload back.
+        if is_post && path.ends_with("/tasks") {
+            request = request.header(headers::PREFER, headers::RETURN_MINIMAL);
+        }
         if let Some(key) = key {
-            request = request.header(ferry_api::headers::IDEMPOTENCY_KEY, key);
+            request = request.header(headers::IDEMPOTENCY_KEY, key);
         }
         request.body(Body::new(body)).map_err(RequestError::new)
     }

@@ -23,7 +23,7 @@ use super::silence::Silence;
 use super::slow_election::SlowElections;
 use crate::Replica;
 use crate::peer::{Connection, PeerClient};
-use crate::raft::Raft;
+use crate::raft::{Raft, Role};
 use crate::replica::Inner;
 use crate::wire::{Body, Pulse, Purpose, StatusRequest};
 
@@ -59,9 +59,9 @@ pub(crate) fn start(inner: &Inner) -> io::Result<JoinHandle<()>> {
         silence: inner.silence.clone(),
         elections: inner.elections.clone(),
     };
-    let (raft, stop) = (inner.raft.clone(), inner.stop.clone());
+    let (raft, role, stop) = (inner.raft.clone(), inner.role.subscribe(), inner.stop.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let run = move || _ = runtime.block_on(stop.run_until_cancelled(sender.run(raft)));
+    let run = move || _ = runtime.block_on(stop.run_until_cancelled(sender.run(raft, role)));
     Builder::new().name("pulse".into()).spawn(run)
 }
 
@@ -80,12 +80,11 @@ struct Voter {
 }
 
 impl Sender {
-    async fn run(self, raft: Raft) -> Option<()> {
-        let mut metrics = raft.server_metrics();
+    async fn run(self, raft: Raft, mut role: watch::Receiver<Role>) -> Option<()> {
         // The pulse of a former leader counts only for the first round after it.
         let mut counted = None;
         loop {
-            let server = metrics.borrow_and_update().clone();
+            let server = role.borrow_and_update().clone();
             // Also without a confirmation by a majority, which an overloaded leader gets late.
             let leads = server.state.is_leader();
             let former = self.silence.last_pulse();
@@ -103,7 +102,7 @@ impl Sender {
             let others = members.voter_ids().filter(|id| leads && *id != server.id);
             let voters: Vec<_> = others.filter_map(voter).collect();
             tokio::select! {
-                changed = metrics.changed() => changed.ok()?,
+                changed = role.changed() => changed.ok()?,
                 () = self.lead(&raft, &voters), if !voters.is_empty() => {}
                 () = self.forget_old_news(), if voters.is_empty() => {}
             }

@@ -12,10 +12,12 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ServerState};
+use tokio::sync::watch;
 
 use crate::background::FailStop;
+
 use crate::peer::{Handshake, PeerClient};
-use crate::raft::Raft;
+use crate::raft::{Raft, Role};
 use crate::{Bootstrap, ReplicaOptions, StartError};
 
 /// Time limit for a member's answer. Long enough for several round trips between continents.
@@ -89,17 +91,20 @@ pub(crate) async fn run(
 
 /// While this node is the leader, adds missing disk numbers to the membership. Without its disk
 /// number, a member that has lost its disk would be accepted by nodes that have never contacted it.
-pub(crate) async fn record_disks(raft: Raft, peers: Arc<PeerClient>) {
-    let mut metrics = raft.server_metrics();
+pub(crate) async fn record_disks(
+    raft: Raft,
+    mut role: watch::Receiver<Role>,
+    peers: Arc<PeerClient>,
+) {
     loop {
-        let server = metrics.borrow_watched().clone();
+        let server = role.borrow_and_update().clone();
         let nodes = server.membership_config.nodes();
         let without_disk: Vec<(u64, NodeAddress)> = nodes
             .filter(|(_, member)| server.state == ServerState::Leader && member.disk.is_none())
             .map(|(id, member)| (*id, member.address.clone()))
             .collect();
         if without_disk.is_empty() {
-            if metrics.changed().await.is_err() {
+            if role.changed().await.is_err() {
                 return;
             }
             continue;

@@ -18,3 +18,7 @@ pub(crate) use types::{Callback, Commands, Config};
 
 /// openraft with Ferry's types.
 pub(crate) type Raft = openraft::Raft<Config, StateMachine>;
+
+/// The vote, the leader and the members. In openraft's own channel, they also change with each append
+/// to a follower, so those who wait for a change use `Inner::role`.
+pub(crate) type Role = openraft::metrics::RaftServerMetrics<Config>;

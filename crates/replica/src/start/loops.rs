@@ -13,7 +13,7 @@ use crate::membership::bootstrap;
 use crate::options::Bootstrap;
 use crate::peer::{Admissions, Listener, NewMembers, PeerService, RequestConnection};
 use crate::propose::deadline_timer;
-use crate::raft::Raft;
+use crate::raft::{Raft, Role};
 use crate::replica::Inner;
 use crate::snapshotter::{SnapshotReceivers, Snapshotter};
 use crate::space;
@@ -82,7 +82,7 @@ pub(super) fn spawn_leadership_loops(
     loops.spawn("deadline timer", deadline_timer);
     loops.spawn(
         "consensus watch",
-        watch_consensus(raft.clone(), inner.fail_stop.clone(), stop.clone()),
+        watch_consensus(raft.clone(), inner.role.clone(), inner.fail_stop.clone(), stop.clone()),
     );
 }
 
@@ -99,7 +99,8 @@ pub(super) fn spawn_maintenance_loops(
         let found = async move { bootstrap::run(raft, node, &peers, members).await };
         loops.spawn("bootstrap", stop.clone().run_until_cancelled_owned(found));
     }
-    let record_disks = bootstrap::record_disks(raft.clone(), reads.peers.clone());
+    let record_disks =
+        bootstrap::record_disks(raft.clone(), inner.role.subscribe(), reads.peers.clone());
     loops.spawn("disk record", stop.clone().run_until_cancelled_owned(record_disks));
     let complete = crate::membership::changes::complete_interrupted(raft.clone());
     loops.spawn("member change", stop.clone().run_until_cancelled_owned(complete));
@@ -135,11 +136,24 @@ pub(super) fn spawn_maintenance_loops(
     loops.spawn("divergence", divergence.run(stop.clone()));
 }
 
-/// Stops the node if openraft fails.
-async fn watch_consensus(raft: Raft, fail_stop: FailStop, stop: CancellationToken) {
-    // This channel closes when openraft ends. Unlike `metrics`, it does not change with each entry.
+/// Publishes the role of this node, and stops the node if openraft fails.
+async fn watch_consensus(
+    raft: Raft,
+    role: watch::Sender<Role>,
+    fail_stop: FailStop,
+    stop: CancellationToken,
+) {
+    // This channel closes when openraft ends.
     let mut server = raft.server_metrics();
-    let ended = async { while server.changed().await.is_ok() {} };
+    let ended = async {
+        loop {
+            let new = Role { last_leader_contact: None, ..server.borrow_and_update().clone() };
+            role.send_if_modified(|old| std::mem::replace(old, new) != *old);
+            if server.changed().await.is_err() {
+                break;
+            }
+        }
+    };
     if stop.run_until_cancelled(ended).await.is_some()
         && let Err(error) = raft.metrics().borrow_watched().running_state.clone()
         && !matches!(error, openraft::errors::Fatal::Stopped)

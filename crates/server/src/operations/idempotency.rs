@@ -10,7 +10,7 @@ use ferry_core::command::{self, Sweep};
 use ferry_core::{Feature, Reply};
 use ferry_types::{IdempotencyKey, LogIndex, limits};
 use hyper::{Method, StatusCode};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::request::{ApiRequest, Caller, Stored, StoredKey};
 use crate::response::ApiError;
@@ -165,13 +165,14 @@ pub(super) fn replay_denied(
 }
 
 fn fingerprint(method: &Method, path: &str, query: Option<&str>, body: &[u8]) -> Bytes {
-    let mut hash = Sha256::new();
+    // On a processor without instructions for SHA-256, this is faster than the crate `sha2`.
+    let mut hash = Context::new(&SHA256);
     let parts = [method.as_str().as_bytes(), path.as_bytes(), query.unwrap_or("").as_bytes(), body];
     for part in parts {
-        hash.update(part.len().to_be_bytes());
+        hash.update(&part.len().to_be_bytes());
         hash.update(part);
     }
-    Bytes::copy_from_slice(&hash.finalize()[..16])
+    Bytes::copy_from_slice(&hash.finish().as_ref()[..16])
 }
 
 #[cfg(test)]
@@ -203,7 +204,11 @@ mod tests {
     #[test]
     fn every_part_of_a_request_changes_the_fingerprint() {
         let base = fingerprint(&Method::POST, "/a", Some("b"), b"c");
-        assert_eq!(base.len(), 16);
+        assert_eq!(
+            base[..],
+            0xd6dc379e_17df2a2f_aa3d5bc9_a85541b5_u128.to_be_bytes(),
+            "fingerprints are stored"
+        );
         assert_eq!(base, fingerprint(&Method::POST, "/a", Some("b"), b"c"));
         assert_ne!(base, fingerprint(&Method::PUT, "/a", Some("b"), b"c"));
         assert_ne!(base, fingerprint(&Method::POST, "/ab", Some(""), b"c"));

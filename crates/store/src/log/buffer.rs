@@ -263,7 +263,7 @@ impl LogBuffer {
         if self.tail.end + encoded.len() as u64 > self.tail.capacity {
             self.begin_segment(encoded.len());
         }
-        let location = self.reserve(&encoded);
+        let location = self.reserve(encoded);
         self.apply(record, location);
     }
 
@@ -273,7 +273,7 @@ impl LogBuffer {
         let needed = sector::bytes_for(head.len() + first_record_bytes) as u64;
         let bytes = self.options.file_bytes().max(needed.next_multiple_of(PAGE_BYTES as u64));
         self.enter_segment(self.tail.number + 1, bytes, None, 0);
-        self.reserve(&head);
+        self.reserve(head);
     }
 
     /// Continues in a segment that contains `end` bytes of records.
@@ -289,21 +289,17 @@ impl LogBuffer {
         self.segments.insert(number, SegmentFile { file, bytes });
     }
 
-    fn reserve(&mut self, encoded: &[u8]) -> RecordLocation {
-        let Tail { number, end, .. } = self.tail;
+    fn reserve(&mut self, encoded: BytesMut) -> RecordLocation {
+        let (Tail { number, end, .. }, bytes) = (self.tail, encoded.len());
         match self.pending.runs.last_mut() {
-            Some(run) if run.segment == number => run.records.extend_from_slice(encoded),
+            Some(run) if run.segment == number => run.records.extend_from_slice(&encoded),
             Some(_) | None => {
                 let file_bytes = self.segments.get(&number).map_or(0, |segment| segment.bytes);
-                self.pending.runs.push(RecordRun {
-                    segment: number,
-                    file_bytes,
-                    records: encoded.into(),
-                });
+                self.pending.runs.push(RecordRun { segment: number, file_bytes, records: encoded });
             }
         }
-        self.tail.end += encoded.len() as u64;
-        location(number, end, encoded.len())
+        self.tail.end += bytes as u64;
+        location(number, end, bytes)
     }
 
     /// Updates the index, the cache and the state for a new record, or for one that was read during

@@ -1,13 +1,18 @@
 //! Rebuilds the state machine from its rows.
 
-use ferry_core::row::CountersRow;
+use std::sync::mpsc;
+use std::thread;
+
+use ferry_core::row::{CountersRow, TaskRow};
 use ferry_core::{Machine, RestoreBuilder};
 use prost::{DecodeError, Message};
-use rocksdb::{Direction, IteratorMode};
 
 use super::db::Db;
 use super::keyspace::{COUNTERS_KEY, Keyspace};
 use crate::StoreError;
+
+/// Number of tasks that are passed between the threads at a time.
+const CHUNK_ROWS: usize = 256;
 
 /// Loads the state machine. The contents of tasks and of the audit log stay on disk, like the events.
 /// A format level above `highest` is an error.
@@ -16,12 +21,40 @@ pub(super) fn machine(db: &Db, highest: u32) -> Result<Machine, StoreError> {
     check_no_unknown_keys(db)?;
     let mut restoring = RestoreBuilder::default();
     for keyspace in Keyspace::ALL {
+        if keyspace == Keyspace::Task {
+            load_tasks(db, &mut restoring)?;
+            continue;
+        }
         let Some(load) = loader(keyspace) else { continue };
         scan(db, keyspace, |key, value| {
             load(&mut restoring, value).map_err(|error| db.invalid_row(key, &error))
         })?;
     }
     restoring.finish().map_err(|what| StoreError::corrupt(db.path(), what))
+}
+
+/// Reads and decodes the rows in a second thread, because that takes as long as adding them.
+fn load_tasks(db: &Db, restoring: &mut RestoreBuilder) -> Result<(), StoreError> {
+    let (sender, chunks) = mpsc::sync_channel(2);
+    let read = move || {
+        let mut rows = Vec::new();
+        // This fails only if the other thread has panicked.
+        let send = |rows| _ = sender.send(rows);
+        scan(db, Keyspace::Task, |key, value| {
+            rows.push(db.decode::<TaskRow>(key, value)?);
+            if rows.len() == CHUNK_ROWS {
+                send(std::mem::replace(&mut rows, Vec::with_capacity(CHUNK_ROWS)));
+            }
+            Ok(())
+        })
+        .map(|()| send(rows))
+    };
+    thread::scope(|scope| {
+        let reader = thread::Builder::new().name("load".into()).spawn_scoped(scope, read);
+        let reader = reader.map_err(StoreError::io("start the reader of", db.path()))?;
+        chunks.into_iter().flatten().for_each(|row| restoring.task(row));
+        reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
 type Loader = fn(&mut RestoreBuilder, &[u8]) -> Result<(), DecodeError>;
@@ -66,13 +99,13 @@ pub(super) fn scan(
 ) -> Result<(), StoreError> {
     let mut reading = Db::scan_options();
     reading.set_iterate_upper_bound([keyspace as u8 + 1]);
-    let start = [keyspace as u8];
-    let from = IteratorMode::From(&start, Direction::Forward);
-    for item in db.files().iterator_opt(from, reading) {
-        let (key, value) = item.map_err(StoreError::database("scan", db.path()))?;
-        take(&key, &value)?;
+    let mut rows = db.files().raw_iterator_opt(reading);
+    rows.seek([keyspace as u8]);
+    while let Some((key, value)) = rows.item() {
+        take(key, value)?;
+        rows.next();
     }
-    Ok(())
+    rows.status().map_err(StoreError::database("scan", db.path()))
 }
 
 /// Checks the format level before other rows are read, so that the error names the real cause.

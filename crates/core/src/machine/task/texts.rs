@@ -6,7 +6,10 @@ const MORE: usize = 1 << BITS;
 /// A list of optional texts in one allocation. Each begins with its length plus one, in ASCII
 /// characters so that the whole is a valid string. 0 stands for a missing text.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Texts(Box<str>);
+pub(super) struct Texts(
+    /// `None` instead of an empty text, for which `memcmp` is slow.
+    Option<Box<str>>,
+);
 
 impl Texts {
     /// The list is empty if all texts are missing.
@@ -20,15 +23,15 @@ impl Texts {
             all.extend(prefix(text));
             all += text.unwrap_or_default();
         }
-        Self(all.into())
+        Self(Some(all.into()))
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.0.len()
+        self.0.as_deref().map_or(0, str::len)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Option<&str>> {
-        let mut rest = &*self.0;
+        let mut rest = self.0.as_deref().unwrap_or_default();
         std::iter::from_fn(move || {
             let start = 1 + rest.bytes().position(|byte| usize::from(byte) < MORE)?;
             let digits = rest.as_bytes()[..start].iter().map(|byte| usize::from(*byte) % MORE);
