@@ -44,6 +44,7 @@ async function run({ do: action, text, queue }, { signal }) {
   if (action === "abort") process.exit(1);
   if (action === "return too much") return "x".repeat(1 << 20);
   if (action === "set slots") worker.setSlots(Number(text), queue);
+  while (action === "block" && !existsSync(text)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
   while (action === "wait" && !existsSync(text)) await setTimeout(10, undefined, { signal });
   return text;
 }

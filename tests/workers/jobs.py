@@ -16,6 +16,7 @@ import contextlib
 import json
 import os
 import sys
+import time
 from pathlib import Path
 
 from ferry_queue import (
@@ -89,6 +90,9 @@ async def obey(order):
             return "x" * (1 << 20)
         case "set slots":
             workers[0].set_slots(int(text), order.get("queue"))
+        case "block":
+            while not Path(text).exists():  # noqa: ASYNC240
+                time.sleep(0.01)  # noqa: ASYNC251
         case "wait":
             while not Path(text).exists():  # noqa: ASYNC110, ASYNC240
                 await asyncio.sleep(0.01)

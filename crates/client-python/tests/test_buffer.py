@@ -1,5 +1,6 @@
 """Enqueues that return futures."""
 
+import contextlib
 import json
 import os
 import random
@@ -75,10 +76,18 @@ def test_a_loop_shares_requests_and_survives_a_killed_leader(own_cluster, name, 
 @pytest.mark.parametrize("seed", range(6))
 def test_each_future_tells_the_truth_and_no_failure_is_silent(cluster, name, wire, seed):
     chance, faults = random.Random(seed), random.Random(seed)
-    note, futures, raised = task_of(cluster, name, timeout=0.3), {}, 0
+    note, futures = task_of(cluster, name, timeout=0.3), {}
     note.enqueue(-1)
     wire.fault = lambda: faults.choice([None] * (seed % 3 + 1) + ["refuse", "lose"] * 4)
     buffer, steps = EnqueueBuffer(chance.choice([1, 7, 100])), []
+
+    def flush(_=None):
+        try:
+            buffer.flush()
+        except UnconfirmedJobs as error:
+            return error.count
+        return 0
+
     for number in range(60):
         options = chance.choice(
             [
@@ -90,16 +99,13 @@ def test_each_future_tells_the_truth_and_no_failure_is_silent(cluster, name, wir
             ]
         )
         steps.append(note.options(**options).step(number, "x" * chance.choice([0, 0, 70_000])))
-        try:
+        with contextlib.suppress(UnconfirmedJobs):
             futures[number] = buffer.enqueue(steps[-1])
+            with contextlib.suppress(SystemExit):
+                futures[number].add_done_callback(chance.choice([id, flush, sys.exit]))
             if chance.random() < 0.05:
                 buffer.flush()
-        except UnconfirmedJobs as error:
-            raised += error.count
-    try:
-        buffer.flush()
-    except UnconfirmedJobs as error:
-        raised += error.count
+    raised = flush()
     wire.fault = lambda: None
     errors = {number: future.exception(0) for number, future in futures.items()}
     assert raised == sum(error is not None for error in errors.values())
@@ -159,8 +165,31 @@ def test_a_callback_can_add_a_job_to_a_full_buffer(cluster, name):
     note, buffer = task_of(cluster, name), EnqueueBuffer(1)
     buffer.enqueue(note.step(0)).add_done_callback(lambda _: buffer.enqueue(note.step(1)))
     buffer.flush()
-    buffer.flush()
     assert numbers(cluster, name) == [0, 1]
+
+
+def test_an_interruption_at_any_line_of_an_enqueue_stalls_and_loses_nothing(cluster, name):
+    note, buffer, futures = task_of(cluster, name), EnqueueBuffer(2), []
+
+    def interrupt(frame, event, _):
+        nonlocal lines
+        lines -= event == "line"
+        if lines < 0:
+            raise KeyboardInterrupt
+        return interrupt if frame.f_code.co_filename.endswith("app/buffer.py") else None
+
+    for number in range(60):
+        lines, step = number, note.step(number)
+        with contextlib.suppress(KeyboardInterrupt):
+            sys.settrace(interrupt)
+            try:
+                futures.append(buffer.enqueue(step))
+            finally:
+                sys.settrace(None)
+        futures.append(buffer.enqueue(note.step(-1)))
+        buffer.flush()
+        assert all(future.done() for future in futures)
+    assert lines > 0
 
 
 def test_a_capture_gets_the_jobs(cluster, name):

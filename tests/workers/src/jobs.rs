@@ -150,6 +150,11 @@ pub(crate) async fn obey(task: Context<State>, order: Value) -> Outcome {
             let worker = task.state().get().ok_or("the worker is not running")?;
             worker.set_slots(text.parse()?, order["queue"].as_str())?;
         }
+        "block" => {
+            while !Path::new(text).exists() {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        }
         "wait" => {
             while !Path::new(text).exists() {
                 tokio::time::sleep(Duration::from_millis(10)).await;

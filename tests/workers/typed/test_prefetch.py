@@ -86,6 +86,29 @@ def test_a_job_that_has_waited_gets_its_whole_time_limit_and_no_more(queue, owne
 
 
 @only_pull
+def test_the_next_job_cannot_block_an_ack_whose_time_limit_may_run(queue):
+    finished = queue.order_to_wait(time_limit_ms=600_000)
+    blocker = queue.order("block", "/nowhere", time_limit_ms=600_000)
+    queue.start_worker(slots=1, PREFETCH=5, MODE="asyncio")
+    queue.until_reported("before", finished)
+    until_fetched(queue, blocker)
+    # No worker serves this job. It expires while the other one still waits in the worker.
+    queue.until(queue.enqueue("echo", 0, queue=queue.side, ttl_ms=200), "expired")
+    queue.gate.touch()
+    queue.until_reported("before", blocker)
+    assert queue.task(finished)["state"] == "succeeded"
+
+
+@only_pull
+@pytest.mark.parametrize("language", ["python", "typescript"])
+def test_a_job_that_blocks_the_event_loop_fails_at_its_time_limit(queue):
+    blocker = queue.order("block", "/nowhere", time_limit_ms=1_500, max_attempts=1)
+    queue.start_worker(slots=1, PREFETCH=5, MODE="asyncio")
+    task = queue.until(blocker, "dead")
+    assert (task["attempt"], task["last_error"]) == (1, "time limit exceeded")
+
+
+@only_pull
 def test_below_format_level_4_a_job_with_a_time_limit_does_not_wait(language, tmp_path):
     with Cluster(1, format_level_max="3") as cluster:
         queue = Queue(cluster, language, tmp_path)

@@ -60,6 +60,12 @@ export class Settlements {
     void this.#send(lease, outcome, key);
   }
 
+  /** Sends an outcome at once. */
+  send(lease: Lease, outcome: Outcome, key?: string): Promise<void> {
+    lease.isHeld = false;
+    return this.#send(lease, outcome, key);
+  }
+
   /** While this is set, acks wait for `take`. Otherwise they are sent at once. */
   setCarrying(isCarrying: boolean): void {
     this.#isCarrying = isCarrying;

@@ -46,6 +46,8 @@ const SEEN_MAX = 10_000;
 const SLOT_WAIT_MS = 1_000;
 // Time after which a function that ignores its signal is reported.
 const WARN_AFTER_MS = 5_000;
+// Time before which no thread reports the start of a job, unless its lease or limit is short.
+const REPORT_MS_MIN = 100;
 const OVERDUE: Outcome = { action: "nack", error: "time limit exceeded", dead: false };
 
 export class Slots {
@@ -61,6 +63,8 @@ export class Slots {
   #seenEarlier = new Set<string>();
   #isClosed = false;
   #startedAt = 0;
+  /** The number of outcomes that keep their slots from waiting jobs. */
+  #urgent = 0;
 
   constructor(setup: Setup, parts: Parts) {
     this.#setup = setup;
@@ -92,9 +96,10 @@ export class Slots {
   receive(...tasks: LeasedTask[]): void {
     const { slots } = this.#setup.settings;
     const unseen = tasks.filter((task) => this.#remember(task));
-    if (!this.prefetch.admit(unseen, slots - this.running.size, this.#parts.settlements.inFlight.size)) return;
+    const free = slots - this.running.size - this.#urgent;
+    if (!this.prefetch.admit(unseen, free, this.#parts.settlements.inFlight.size - this.#urgent)) return;
     for (const task of unseen)
-      if (this.#isClosed || !this.prefetch.keep(task, this.running.size < slots)) this.#accept(task);
+      if (this.#isClosed || !this.prefetch.keep(task, this.running.size + this.#urgent < slots)) this.#accept(task);
   }
 
   /** Returns true if the lease is new. */
@@ -111,7 +116,7 @@ export class Slots {
 
   /** Starts the jobs that were fetched ahead, after a slot may have become free. */
   fill(): void {
-    while (this.running.size < this.#setup.settings.slots) {
+    while (this.running.size + this.#urgent < this.#setup.settings.slots) {
       const next = this.prefetch.pop();
       if (next === undefined) return;
       this.#accept(next.task, next.since);
@@ -187,8 +192,16 @@ export class Slots {
     clearTimeout(this.#interrupted.get(lease));
     this.#interrupted.delete(lease);
     const key = this.#setup.watchdog.end(lease, outcome);
-    if (lease.isHeld) this.#parts.settlements.add(lease, outcome, key);
     if (lease.hasStarted) this.prefetch.noteEnd(lease.receivedAt);
+    const mayHaveReported = performance.now() - lease.receivedAt > Math.min(lease.durationMs / 4, REPORT_MS_MIN);
+    if (lease.isHeld && lease.attempt.task.lease.time_limit_ms && mayHaveReported) {
+      // The next function could block this outcome until the time limit is over.
+      this.#urgent += 1;
+      void this.#parts.settlements.send(lease, outcome, key).then(() => {
+        this.#urgent -= 1;
+        this.#free(lease);
+      });
+    } else if (lease.isHeld) this.#parts.settlements.add(lease, outcome, key);
     this.#free(lease);
   }
 

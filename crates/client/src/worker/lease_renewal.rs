@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use ferry_api::{ExtendRequest, LeaseDocument, NackRequest};
+use ferry_api::{ExtendRequest, LeaseDocument, NackRequest, TaskDocument};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::running_task::{bounded_millis, later_time_limit, lease_duration};
@@ -19,6 +19,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 struct Limit {
     length: Duration,
     start: Instant,
+}
+
+/// Returns a time before which the start of a task that was leased ahead is not reported.
+pub(super) fn first_report_after(task: &TaskDocument) -> Option<Duration> {
+    const MAX: Duration = Duration::from_millis(100);
+    Some(MAX.min(later_time_limit(task)?.min(lease_duration(task)) / 4))
 }
 
 /// Runs `work` and extends the lease each time a third of its duration has passed. Adds the last

@@ -13,7 +13,7 @@ use super::assignment_stream::AssignmentStream;
 use super::dequeues::{Dequeued, Dequeues};
 use super::prefetch::Prefetch;
 use super::settling::unstarted;
-use super::{Event, Outcome, RunningTask, Worker, joined};
+use super::{Event, Outcome, RunningTask, Worker, joined, lease_renewal};
 use crate::Error;
 
 /// Number of settled leases to remember: ten times the maximum number of leases of a worker.
@@ -231,10 +231,13 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         let has_extra_slots =
             registration.map_or(worker.fetches_ahead(), |it| it.has_registered_extra_slots());
         let keeps_slot = has_extra_slots && worker.must_start(&task);
+        let silence = lease_renewal::first_report_after(&task);
         self.handlers.spawn(async move {
             let started_at = Instant::now();
             // Spawning copies a future many times, and this one is large.
             let settlement = Box::pin(worker.handle(task, &*handler)).await;
+            // The next handler could block the ack until the time limit is over.
+            let keeps_slot = keeps_slot || silence.is_some_and(|it| started_at.elapsed() > it);
             Handled { lease, started_at, keeps_slot, settlement }
         });
     }

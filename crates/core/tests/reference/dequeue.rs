@@ -83,7 +83,8 @@ impl Reference {
     ) -> Lease {
         self.last_token += 1;
         let (token, now, index) = (self.last_token, self.now, self.index);
-        let standard = self.settings(id).lease_ms;
+        let (standard, max_lost_leases) =
+            (self.settings(id).lease_ms, self.settings(id).max_lost_leases);
         let row = &mut self.task_mut(id).row;
         let length = lease_ms.or(row.options.lease_ms).unwrap_or(standard);
         row.state = StateName::Leased.into();
@@ -96,7 +97,9 @@ impl Reference {
         row.has_namesake = false;
         row.index = index;
         row.is_ahead = false;
-        let (attempt, may_wait) = (row.attempt, ahead && row.lost_leases == 0);
+        let own = row.options.attempt_limits.as_ref().and_then(|own| own.max_lost_leases);
+        let may_lose = row.lost_leases == 0 && own.unwrap_or(max_lost_leases) != 1;
+        let (attempt, may_wait) = (row.attempt, ahead && may_lose);
         let later_limit = self.time_limit_end(id).filter(|_| may_wait).map(|end| end - now);
         self.task_mut(id).row.is_ahead = later_limit.is_some();
         let limit = self.time_limit_end(id).unwrap_or(u64::MAX);

@@ -80,6 +80,11 @@ class Lease:
             self.stop_extending()
             self._extending = self._schedule()
 
+    def start_fields(self) -> dict[str, int]:
+        """Returns the fields of an extension that begin the time limit, if that is due."""
+        running_ms = int((time.monotonic() - self.received_at) * 1000)
+        return {"running_ms": running_ms} if self.later_limit and self._has_started else {}
+
     async def settle(self, outcome: Outcome) -> tuple[Outcome, str]:
         """Settles the lease. Returns the outcome that was stored, and the state of the task.
 
@@ -170,10 +175,9 @@ class Lease:
         return DECLINED if is_declined else str(settled.get("state", "unknown"))
 
     async def _send_extension(self, body: dict[str, Any]) -> dict[str, Any]:
-        if reports_start := self.later_limit and self._has_started:
-            body = {**body, "running_ms": int((time.monotonic() - self.received_at) * 1000)}
-        answer = await self._client.write("POST", "leases", self.id, "extend", body=body)
-        if reports_start:
+        start = self.start_fields()
+        answer = await self._client.write("POST", "leases", self.id, "extend", body=body | start)
+        if start:
             self.later_limit = 0
         return answer.document or {}
 

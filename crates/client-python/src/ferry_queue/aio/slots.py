@@ -26,6 +26,8 @@ SLOT_WAIT_MAX = 1.0
 START_SHARE = 0.05
 # Seconds by which the cluster may notice a time limit before this worker does.
 LIMIT_MARGIN = 0.05
+# Seconds before which no thread reports the start of a task, unless its lease or limit is short.
+REPORT_TIME_MIN = 0.1
 
 
 class Slots:
@@ -46,6 +48,8 @@ class Slots:
         # Set when a slot may have become free.
         self.changed = asyncio.Event()
         self.settlements = Settlements(journal, self.changed.set)
+        # The settlements that a time limit can overtake. The next function could block them.
+        self._urgent: set[asyncio.Task[None]] = set()
         self._runner = runner
         self._journal = journal
         self._registration = registration
@@ -88,7 +92,7 @@ class Slots:
     def receive(self, *leases: Lease) -> None:
         """Starts the tasks of a response, or settles their leases if that is not possible."""
         new = [lease for lease in leases if self._remember(lease)]
-        free_slots = self.size - len(self.running)
+        free_slots = self.size - len(self.running) - len(self._urgent)
         if self.prefetch and self.prefetch.is_enabled and not self.prefetch.admit(new, free_slots):
             return
         for lease in new:
@@ -160,7 +164,7 @@ class Slots:
         return self._registration.limit_of(lease.task, name)
 
     def _can_start(self) -> bool:
-        return len(self.running) < self._runner.slots
+        return len(self.running) + len(self._urgent) < self._runner.slots
 
     async def _start_or_release(self, lease: Lease) -> None:
         """Starts a task that has to wait. The cluster assigns by leases, not by functions."""
@@ -229,13 +233,23 @@ class Slots:
         # A worker that fetches ahead sends the acks itself if it cannot dequeue.
         if self.prefetch:
             self.prefetch.note_end(attempt.queued_at)
-        if lease.is_held:
+        may_have_reported = "time_limit_ms" in lease.task["lease"] and (
+            time.monotonic() - lease.received_at > min(lease.seconds / 4, REPORT_TIME_MIN)
+        )
+        if lease.is_held and may_have_reported:
+            self._urgent.add(request := self.settlements.send(lease, outcome))
+            request.add_done_callback(self._on_settled)
+        elif lease.is_held:
             may_wait = self.is_busy and (self.prefetch is not None or self.free > 0)
             self.settlements.add(lease, outcome, may_wait=may_wait)
         elif awaits_release(lease):
             self.settlements.track(self._release(lease))
         if not self.prefetch and self.free <= 0:
             self.settlements.flush()
+        self.fill()
+
+    def _on_settled(self, request: asyncio.Task[None]) -> None:
+        self._urgent.discard(request)
         self.fill()
 
 

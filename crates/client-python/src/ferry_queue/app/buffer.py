@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import threading
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future
+from dataclasses import dataclass
 from types import TracebackType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
+from ferry_queue import shutdown
 from ferry_queue.app.job import Job
 from ferry_queue.app.steps import Step
 from ferry_queue.errors import RequestRejected, UnconfirmedJobs
@@ -74,11 +78,12 @@ class EnqueueBuffer:
         return future
 
     def flush(self) -> None:
-        """Waits for the jobs added so far. Raises UnconfirmedJobs for all new failures."""
+        """Waits for the jobs added so far. Raises UnconfirmedJobs if any job has ever failed."""
         self._senders.get().flush()
 
 
-class Buffered(NamedTuple):
+@dataclass(slots=True)
+class Buffered:
     """A job whose future is not done."""
 
     request: Request
@@ -88,6 +93,8 @@ class Buffered(NamedTuple):
     cluster: Cluster
     # Jobs that share one of these must keep their order.
     keys: set[str | None]
+    # The number and the bytes of all jobs up to this one.
+    position: tuple[int, int] = 0, 0
 
     def finish(self, result: Answer | Exception) -> None:
         """Ends the future, and so runs its callbacks."""
@@ -106,93 +113,109 @@ class Sender:
     """The jobs of a buffer in one process, and the thread that sends one request after another.
 
     That is no daemon, and runs only while there are jobs. So the process waits for them at exit.
+    Ctrl-C can interrupt a caller anywhere, so no state depends on two of its steps.
     """
 
     def __init__(self, size: int) -> None:
         self._size = size
-        self._changed = threading.Condition()
+        # Unlike a condition, the lock cannot be interrupted as it is taken.
+        self._lock = threading.RLock()
+        self._changed = threading.Condition(self._lock)
         self._waiting: deque[Buffered] = deque()
         self._thread: threading.Thread | None = None
-        self._added = self._ended = self._bytes = 0
-        # The errors not yet raised: their number, the first, and whether one is an outage.
+        # The positions of the last job, of the last one from a callback, and of the last ended one.
+        self._added = self._follow_up = self._ended = 0, 0
         self._failures = 0
         self._first_error: Exception | None = None
-        self._had_outage = False
+        # An error that the next `add` has to report.
+        self._outage: Exception | None = None
 
     def add(self, job: Buffered) -> None:
         """Adds a job once there is room. The callback of a future would wait for itself."""
-        with self._changed:
-            while self._is_full() and self._thread is not threading.current_thread():
-                self._changed.wait()
-            if self._had_outage:
-                self._raise_failures()
+        is_callback = self._thread is threading.current_thread()
+        if not is_callback and not self._has_room():
+            self._wait_until(self._has_room)
+        with self._lock:
+            if outage := self._outage:
+                # Nobody would see the exception of a callback.
+                self._outage = outage if is_callback else None
+                raise UnconfirmedJobs(self._failures, outage) from outage
+            count, size = self._added
+            job.position = self._added = count + 1, size + len(job.request.content)
             self._waiting.append(job)
-            self._added += 1
-            self._bytes += len(job.request.content)
-            if self._thread is not None or self._start_thread():
-                return
-            self._thread = threading.current_thread()
-        self._send_all()
+            if is_callback:
+                self._follow_up = job.position
+        self._start_sending()
 
     def flush(self) -> None:
         """See `EnqueueBuffer.flush`."""
         if self._thread is threading.current_thread():
             raise RuntimeError("the callback of a future cannot flush its buffer")
-        with self._changed:
-            added = self._added
-            self._changed.wait_for(lambda: self._ended >= added)
-            self._raise_failures()
+        added = self._added
+        self._wait_until(lambda: self._ended >= max(added, self._follow_up))
+        if error := self._first_error:
+            raise UnconfirmedJobs(self._failures, error) from error
 
-    def _is_full(self) -> bool:
-        return self._added - self._ended >= self._size or self._bytes >= BYTES_MAX
+    def _has_room(self) -> bool:
+        added, ended = self._added, self._ended
+        return added[0] - ended[0] < self._size and added[1] - ended[1] < BYTES_MAX
 
-    def _raise_failures(self) -> None:
-        count, error = self._failures, self._first_error
-        self._failures, self._first_error, self._had_outage = 0, None, False
-        if error is not None:
-            raise UnconfirmedJobs(count, error) from error
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
+        """Also returns when there are no more jobs."""
+        while True:
+            self._start_sending()
+            with self._lock:
+                self._changed.wait_for(lambda: condition() or self._thread is None)
+                if condition() or not self._waiting:
+                    return
 
-    def _start_thread(self) -> bool:
-        # A process that is exiting may not wait for a new thread.
-        if not threading.main_thread().is_alive():
-            return False
-        thread = threading.Thread(target=self._send_all, name="ferry-buffer", daemon=False)
-        try:
-            thread.start()
-        except RuntimeError:
-            return False
-        self._thread = thread
-        return True
+    def _start_sending(self) -> None:
+        """Starts a thread if one is needed. The first that takes jobs becomes the sender."""
+        if self._thread is not None or not self._waiting:
+            return
+        is_main = threading.current_thread() is threading.main_thread()
+        if not (is_main and shutdown.exiting.get().is_set()):
+            thread = threading.Thread(target=self._send_all, name="ferry-buffer", daemon=False)
+            with contextlib.suppress(RuntimeError), self._lock:
+                thread.start()
+                self._thread = self._thread or thread
+                return
+        self._send_all()
 
     def _send_all(self) -> None:
         while jobs := self._take():
             results = send_together(jobs[0].cluster, [job.request for job in jobs])
             errors = [it for it in results if isinstance(it, Exception)]
-            with self._changed:
+            with self._lock:
                 if outages := [it for it in errors if not isinstance(it, RequestRejected)]:
+                    self._outage = outages[0]
                     # The others would wait as long, and could overtake these.
                     others = [unsent(job.request, outages[0]) for job in self._waiting]
                     jobs, results = [*jobs, *self._waiting], [*results, *others]
                     errors += others
                     self._waiting.clear()
-                    self._had_outage = True
                 self._failures += len(errors)
                 self._first_error = self._first_error or next(iter(errors), None)
             if errors:
                 # The program may never flush.
                 log.error("%s", UnconfirmedJobs(len(errors), errors[0]))
             for job, result in zip(jobs, results, strict=True):
-                job.finish(result)
-            with self._changed:
-                self._ended += len(jobs)
-                self._bytes -= sum(len(job.request.content) for job in jobs)
+                try:
+                    job.finish(result)
+                except BaseException:
+                    log.exception("the callback of a future has failed")
+            with self._lock:
+                self._ended = jobs[-1].position
                 self._changed.notify_all()
 
     def _take(self) -> list[Buffered]:
         """Returns the jobs of the next request. If there are none, the thread has to end."""
-        with self._changed:
+        with self._lock:
+            if self._thread not in (None, threading.current_thread()):
+                return []
+            self._thread = threading.current_thread() if self._waiting else None
             if not self._waiting:
-                self._thread = None
+                self._changed.notify_all()
                 return []
             jobs = [first := self._waiting.popleft()]
             size, keys = len(first.request.content), set(first.keys)

@@ -7,7 +7,6 @@ slots, or if one blocks the event loop of all coroutines.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import threading
 import time
@@ -39,6 +38,7 @@ class Hangs:
     ) -> None:
         self._cluster = cluster
         self._spared: set[Lease] = set()
+        self._reported: set[Lease] = set()
         self._slots = slots
         self._runner = runner
         self._hung_after = hung_after
@@ -54,6 +54,7 @@ class Hangs:
                 self._runner.coroutine_loop.call_soon_threadsafe(self._note_life)
             except RuntimeError:
                 return
+            self._report_starts()
             self._spare_neighbours()
             is_blocked = time.monotonic() - self._alive_at > max(self._hung_after, 1.0)
             for lease in self._hung():
@@ -69,6 +70,15 @@ class Hangs:
         occupant = self._runner.occupant()
         return [] if occupant is None else [occupant, *occupant.members]
 
+    def _report_starts(self) -> None:
+        """Begins the time limits of tasks that were leased ahead, because a blocked loop cannot."""
+        running = self._slots.running.copy()
+        self._reported.intersection_update(running)
+        if time.monotonic() - self._alive_at >= SPARE_TIME:
+            due = [it for it in running if it.start_fields() and it not in self._reported]
+            items = [{"lease": it.id, "action": "extend", **it.start_fields()} for it in due]
+            self._reported.update(due if self._settle(items) else ())
+
     def _spare_neighbours(self) -> None:
         """Gives up the coroutines that another one blocks, before their attempts fail."""
         now, running = time.monotonic(), self._slots.running.copy()
@@ -83,13 +93,19 @@ class Hangs:
             and lease not in self._spared
             and attempt.ends_at - now < SPARE_TIME
         ]
-        if due:
-            self._spared.update(due)
-            settle = [{"lease": lease.id, "action": "release", "lost": True} for lease in due]
-            with contextlib.suppress(FerryError):
+        self._spared.update(due)
+        self._settle([{"lease": lease.id, "action": "release", "lost": True} for lease in due])
+
+    def _settle(self, items: list[dict[str, object]]) -> bool:
+        """Returns False if the cluster has not answered."""
+        try:
+            if items:
                 self._cluster.send(
-                    Request.write("POST", "leases", "settle", body={"settle": settle}), 0
+                    Request.write("POST", "leases", "settle", body={"settle": items}), 0
                 )
+        except FerryError:
+            return False
+        return True
 
     def _note_life(self) -> None:
         self._alive_at = time.monotonic()

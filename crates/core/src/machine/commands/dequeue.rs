@@ -158,8 +158,10 @@ impl ApplyContext<'_> {
         let has_key_rate = settings.key_rate.is_some();
         let started_at = self.machine.now();
         let limit_ms = task.time_limit_ms(settings);
-        // A task that hangs before it can report its start would only ever lose its leases.
-        let later_limit_ms = limit_ms.filter(|_| may_wait && task.lost_leases() == 0);
+        // A task that hangs before it can report its start loses its lease. That must happen at
+        // most once, and not kill it.
+        let may_lose = || task.lost_leases() == 0 && !task.is_last_loss(settings);
+        let later_limit_ms = limit_ms.filter(|_| may_wait && may_lose());
         let is_ahead = later_limit_ms.is_some();
         let limit_ms = limit_ms.filter(|_| !is_ahead).unwrap_or(u64::MAX);
         let expires_at = started_at + Duration::from_millis(length_ms.min(limit_ms));
