@@ -152,7 +152,7 @@ impl Case {
         let operation = self.path.trim_end_matches('.').rsplit('.').next().unwrap_or_default();
         let action = match (self.schema, field) {
             ("ReleaseSettlement", _) => "release",
-            (_, "lease_ms") => "extend",
+            (_, "lease_ms" | "running_ms") => "extend",
             _ => "nack",
         };
         let when =
