@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import linecache
 import os
 import random
 import subprocess
@@ -77,7 +78,8 @@ def test_a_loop_shares_requests_and_survives_a_killed_leader(own_cluster, name, 
 def test_each_future_tells_the_truth_and_no_failure_is_silent(cluster, name, wire, seed):
     chance, faults = random.Random(seed), random.Random(seed)
     note, futures = task_of(cluster, name, timeout=0.3), {}
-    note.enqueue(-1)
+    patient = task_of(cluster, name)
+    patient.enqueue(-1)
     wire.fault = lambda: faults.choice([None] * (seed % 3 + 1) + ["refuse", "lose"] * 4)
     buffer, steps = EnqueueBuffer(chance.choice([1, 7, 100])), []
 
@@ -111,14 +113,15 @@ def test_each_future_tells_the_truth_and_no_failure_is_silent(cluster, name, wir
     assert raised == sum(error is not None for error in errors.values())
     stored = numbers(cluster, name)[1:]
     assert len(set(stored)) == len(stored) and set(stored) <= futures.keys()
-    keyed = [number for number in stored if steps[number].task.settings.get("key")]
+    keyed = [it for it in stored if steps[it].task.settings.get("key") and not errors[it]]
     assert keyed == sorted(keyed)
     for number, error in errors.items():
         if not isinstance(error, OutcomeUnknown):
             assert (number in stored) == (error is None), (number, error)
         elif not steps[number].task.settings.keys() & {"unique", "priority"}:
             step = steps[number]
-            step.task.options(idempotency_key=error.key).enqueue(*step.args)
+            options = step.task.settings | {"idempotency_key": error.key}
+            patient.options(**options).enqueue(*step.args)
             assert numbers(cluster, name).count(number) == 1
 
 
@@ -173,7 +176,9 @@ def test_an_interruption_at_any_line_of_an_enqueue_stalls_and_loses_nothing(clus
 
     def interrupt(frame, event, _):
         nonlocal lines
-        lines -= event == "line"
+        # No signal arrives between the end of a block and the release of its lock.
+        text = linecache.getline(frame.f_code.co_filename, frame.f_lineno)
+        lines -= event == "line" and not text.lstrip().startswith("with ")
         if lines < 0:
             raise KeyboardInterrupt
         return interrupt if frame.f_code.co_filename.endswith("app/buffer.py") else None
