@@ -121,6 +121,12 @@ def test_a_deploy_repairs_one_that_the_death_of_the_leader_has_interrupted():
             assert state_of(cluster, app.name) == expected
 
 
+def test_a_deploy_prunes_any_number_of_schedules_and_a_rollback_restores_them(app):
+    for count in (300, 150, 300, 1):
+        app.declare(many("0 9 1 1 *", None, count), prune=True)
+        assert len(state_of(app.cluster, app.name)[1]) == count
+
+
 def test_an_invalid_or_forbidden_deploy_writes_nothing(app):
     body = app.body(many("0 9 1 1 *", 3, 2))
     last = list(body["schedules"].values())[-1]

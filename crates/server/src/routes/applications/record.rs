@@ -17,7 +17,8 @@ pub(super) type Digests = BTreeMap<String, String>;
 const VERSIONS_MAX: usize = 20;
 /// Number of them that differ only in their payloads.
 const ALIKE_MAX: usize = 5;
-/// Number of schedules that are remembered although the code no longer declares them.
+/// Number of schedules that are remembered although the code no longer declares them, unless more
+/// of them exist.
 const DROPPED_MAX: usize = 100;
 
 /// Only the queue of an application has more than `settings`.
@@ -81,7 +82,9 @@ impl Record {
         let mut dropped: Vec<_> =
             self.schedules.keys().filter(|it| !is_declared(it)).cloned().collect();
         dropped.sort_by_key(|name| (!exists(name), name.clone()));
-        for name in dropped.drain(DROPPED_MAX.min(dropped.len())..) {
+        // One that is forgotten while it exists would never be pruned.
+        let existing = dropped.partition_point(|name| exists(name));
+        for name in dropped.drain(DROPPED_MAX.max(existing).min(dropped.len())..) {
             self.schedules.remove(&name);
         }
         // One that an operator has deleted before must stay deleted if it is declared again.
