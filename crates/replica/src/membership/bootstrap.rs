@@ -15,7 +15,6 @@ use openraft::{ChangeMembers, ServerState};
 use tokio::sync::watch;
 
 use crate::background::FailStop;
-
 use crate::peer::{Handshake, PeerClient};
 use crate::raft::{Raft, Role};
 use crate::{Bootstrap, ReplicaOptions, StartError};
