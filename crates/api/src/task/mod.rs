@@ -52,7 +52,7 @@ pub struct LeaseDocument {
     /// The time at which the lease expires.
     #[serde(with = "Rfc3339")]
     pub expires_at: Timestamp,
-    /// A time limit that has not begun, in milliseconds; only in the response to a dequeue with
+    /// A time limit that has not begun, in milliseconds; only after a dequeue with
     /// `ahead`. Send `running_ms` with each extension after the start, first within this time.
     pub time_limit_ms: Option<u64>,
 }

@@ -181,11 +181,11 @@ impl Worker {
         Self { throttle: Some(slots), ..self }
     }
 
-    /// Lets a busy worker lease this many more tasks, which wait up to a second for a slot. It does
-    /// not do so while it is throttled. A registered worker ignores this.
+    /// Lets a busy worker lease this many more tasks, at most 1,000, which wait up to a second for a
+    /// slot. It does not do so while it is throttled. A registered worker ignores this.
     #[must_use]
     pub fn prefetch(self, tasks: usize) -> Self {
-        Self { prefetch: tasks, ..self }
+        Self { prefetch: tasks.min(ferry_types::limits::TASKS_PER_REQUEST_MAX), ..self }
     }
 
     /// Sets the duration of the leases. By default, the task or its queue determines it.

@@ -168,6 +168,9 @@ impl Machine {
         let mut view = TaskView::new(queue.name.clone(), task.to_row_without_history(id));
         view.is_last_attempt =
             view.state == StateName::Leased && task.is_out_of_attempts(&queue.settings);
+        if let Some(lease) = view.lease.as_mut().filter(|_| task.is_leased_ahead()) {
+            lease.later_limit_ms = task.time_limit_ms(&queue.settings);
+        }
         Some(view)
     }
 

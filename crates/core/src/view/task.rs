@@ -59,6 +59,8 @@ pub struct TaskLease {
     pub id: LeaseId,
     pub worker: Option<WorkerName>,
     pub expires_at: Timestamp,
+    /// A time limit that begins only when the worker reports the start.
+    pub later_limit_ms: Option<u64>,
 }
 
 impl TaskView {
@@ -103,6 +105,7 @@ impl TaskView {
                 id: LeaseId { task: id, token: LeaseToken::new(token) },
                 worker: row.worker.map(WorkerName::from_stored),
                 expires_at: Timestamp::from_millis(expires_at_ms),
+                later_limit_ms: None,
             }),
             options: row.options,
             requirements: row.requirements,

@@ -201,7 +201,7 @@ pub(crate) fn task_document(
         worker: lease.worker,
         attempt: view.attempt,
         expires_at: offset.real(lease.expires_at),
-        time_limit_ms: None,
+        time_limit_ms: lease.later_limit_ms,
     });
     let payload = payload.map(|payload| payload_document(&payload, view.payload_is_bytes));
     let (payload, payload_base64) = payload.unwrap_or_default();

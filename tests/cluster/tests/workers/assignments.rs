@@ -154,3 +154,22 @@ async fn a_hanging_worker_gets_no_more_tasks() {
     wait::until("the session to end", async || client.get("/v1/workers/hung").await.status == 404)
         .await;
 }
+
+#[tokio::test]
+async fn a_stream_repeats_a_lease_with_the_time_limit_that_has_not_begun() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.put_queue("q", json!({"time_limit_ms": 60_000, "lease_ms": 600_000})).await;
+    let settings = json!({"queues": ["q"], "slots": 1, "session_ms": 600_000});
+    client.put("/v1/workers/w", settings).await.expect(201);
+    client.enqueue_many("q", 1).await;
+    let dequeue = json!({"worker": "w", "ahead": true});
+    let leased = client.post("/v1/queues/q/dequeue", dequeue).await.expect(200);
+    let lease = &leased["tasks"][0]["lease"];
+    assert_eq!(lease["time_limit_ms"], 60_000);
+    let repeated = async || open_stream(&client, "w", LINES).await.next().await.expect("a task");
+    assert_eq!(&repeated().await["lease"], lease);
+    let id = lease["id"].as_str().expect("a lease has an id");
+    client.settle(id, "extend", json!({"running_ms": 0})).await.expect(200);
+    assert_eq!(repeated().await["lease"].get("time_limit_ms"), None);
+}

@@ -96,9 +96,14 @@ impl Task {
         self.last_lease()?.past.as_deref()
     }
 
+    /// Returns true if the time limit waits for the worker to report the start.
+    pub(crate) fn is_leased_ahead(&self) -> bool {
+        self.lease().is_some_and(|lease| lease.is_ahead)
+    }
+
     /// Returns the time at which the current attempt must end, once its start is known.
     pub(crate) fn time_limit_end(&self, limit_ms: Option<u64>) -> Option<Timestamp> {
-        let last = self.last_lease().filter(|_| self.lease().is_none_or(|it| !it.is_ahead))?;
+        let last = self.last_lease().filter(|_| !self.is_leased_ahead())?;
         Some(last.started_at() + Duration::from_millis(limit_ms?))
     }
 
