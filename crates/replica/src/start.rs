@@ -111,14 +111,21 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
 
     let (loops, stop) = (Loops::new(fail_stop.clone()), CancellationToken::new());
     let contact = LeaderContact::new();
-    let (leader, watch_leader) =
-        LeaderWatch::new(raft.clone(), options.election.1, contact.clone(), stop.clone());
+    let role = watch::Sender::new(raft.server_metrics().borrow_watched().clone());
+    let (leader, watch_leader) = LeaderWatch::new(
+        raft.clone(),
+        role.subscribe(),
+        options.election.1,
+        contact.clone(),
+        stop.clone(),
+    );
     loops.spawn("leader watch", watch_leader);
     let silence = Arc::new(Silence::new(raft.clone(), log.clone(), contact.clone(), &options));
     loops.spawn(
         "slow elections",
         stop.clone().run_until_cancelled_owned(elections.clone().run(
             raft.clone(),
+            role.subscribe(),
             silence.clone(),
             is_voting,
         )),
@@ -156,7 +163,6 @@ pub(crate) async fn start(options: ReplicaOptions) -> Result<Started<Inner>, Sta
     let reads = Reads { at_leader, peers, leader, progress };
     let level =
         ClusterLevel { raft: raft.clone(), reads: reads.clone(), proposer: proposer.clone() };
-    let role = watch::Sender::new(raft.server_metrics().borrow_watched().clone());
     let inner = Inner {
         options,
         raft,

@@ -5,12 +5,11 @@ use std::time::Duration;
 use ferry_types::{NodeAddress, NodeId};
 use openraft::ServerState;
 use openraft::async_runtime::{Instant, WatchReceiver};
-use openraft::metrics::RaftServerMetrics;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::leader_contact::LeaderContact;
-use crate::raft::{Config, Raft};
+use crate::raft::{Raft, Role};
 
 /// The leader and its address. `None` if there is none, or if this node is the leader and no
 /// majority has confirmed it for an election timeout.
@@ -28,13 +27,14 @@ impl LeaderWatch {
     /// confirmation of a majority is valid.
     pub(crate) fn new(
         raft: Raft,
+        role: watch::Receiver<Role>,
         quorum_timeout: Duration,
         contact: LeaderContact,
         stop: CancellationToken,
     ) -> (Self, impl Future<Output = ()>) {
         let (publisher, leader) = watch::channel(None);
         let own_id = NodeId::new(*raft.node_id());
-        (Self { own_id, leader }, run(raft, publisher, quorum_timeout, contact, stop))
+        (Self { own_id, leader }, run(raft, role, publisher, quorum_timeout, contact, stop))
     }
 
     pub(crate) fn receiver(&self) -> watch::Receiver<Leader> {
@@ -59,15 +59,15 @@ impl LeaderWatch {
 
 async fn run(
     raft: Raft,
+    mut role: watch::Receiver<Role>,
     publisher: watch::Sender<Leader>,
     quorum_timeout: Duration,
     contact: LeaderContact,
     stop: CancellationToken,
 ) {
-    let (mut metrics, mut data) = (raft.server_metrics(), raft.data_metrics());
-    let mut vote = metrics.borrow_watched().vote;
+    let (mut vote, mut data) = (role.borrow().vote, raft.data_metrics());
     loop {
-        let server = metrics.borrow_watched().clone();
+        let server = role.borrow_and_update().clone();
         let is_this_node = server.current_leader == Some(server.id);
         let now = std::time::Instant::now();
         // Except at the start, only an append names a new leader. Its reply may wait for the disk.
@@ -95,18 +95,18 @@ async fn run(
             match confirmed_for {
                 Some(rest) => {
                     tokio::time::sleep(rest).await;
-                    Ok(())
+                    true
                 }
-                None if is_this_node => data.changed().await,
+                None if is_this_node => data.changed().await.is_ok(),
                 None => std::future::pending().await,
             }
         };
-        let changed = tokio::select! {
+        let is_running = tokio::select! {
             () = stop.cancelled() => return,
-            changed = metrics.changed() => changed,
-            changed = confirmation => changed,
+            changed = role.changed() => changed.is_ok(),
+            is_running = confirmation => is_running,
         };
-        if changed.is_err() {
+        if !is_running {
             return;
         }
     }
@@ -118,7 +118,7 @@ async fn run(
 ///
 /// `silence` is the time since the last request that a majority has answered.
 fn confirmed_for(
-    server: &RaftServerMetrics<Config>,
+    server: &Role,
     silence: Option<Duration>,
     quorum_timeout: Duration,
 ) -> Option<Duration> {

@@ -8,14 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_types::NodeId;
-use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::disk_watch::STOP_AFTER;
 use super::silence::Silence;
 use crate::peer::PeerClient;
-use crate::raft::{Raft, convert};
+use crate::raft::{Raft, Role, convert};
 use crate::wire::Body;
 
 /// After a slow vote, a node gives the others this many times as long for theirs.
@@ -117,6 +116,7 @@ impl SlowElections {
     pub(crate) async fn run(
         self: Arc<Self>,
         raft: Raft,
+        role: watch::Receiver<Role>,
         silence: Arc<Silence>,
         is_voting: watch::Receiver<bool>,
     ) {
@@ -129,7 +129,7 @@ impl SlowElections {
         };
         tokio::join!(
             self.wait_after_slow_votes(is_voting),
-            self.watch_candidacies(&raft),
+            self.watch_candidacies(role),
             self.wait_for_live_leaders(&silence),
             apply
         );
@@ -160,10 +160,9 @@ impl SlowElections {
         }
     }
 
-    async fn watch_candidacies(&self, raft: &Raft) -> Option<()> {
-        let mut metrics = raft.server_metrics();
+    async fn watch_candidacies(&self, mut role: watch::Receiver<Role>) -> Option<()> {
         loop {
-            let server = metrics.borrow_watched().clone();
+            let server = role.borrow_and_update().clone();
             let vote = convert::stored_vote(&server.vote);
             let support = async {
                 if let Some(candidate) = server
@@ -177,14 +176,14 @@ impl SlowElections {
             if !vote.committed {
                 tokio::select! {
                     biased;
-                    changed = metrics.changed() => {
+                    changed = role.changed() => {
                         changed.ok()?;
                         continue;
                     }
                     () = support => {}
                 }
             }
-            metrics.changed().await.ok()?;
+            role.changed().await.ok()?;
         }
     }
 

@@ -7,11 +7,9 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
-use ferry_types::{NodeId, Timestamp};
+use ferry_types::{GroupId, NodeId, Timestamp};
 use futures::stream::{SplitSink, SplitStream};
 use futures::{FutureExt, SinkExt, Stream, StreamExt};
-use openraft::alias::EntryOf;
 use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::time;
@@ -21,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::convert;
 use super::types::Config;
 use crate::leadership::disk_watch::STOP_AFTER;
-use crate::peer::{Connection, PeerStream, decode_frame, encode_frame};
+use crate::peer::{Connection, PeerStream, decode_frame};
 use crate::propose::clock::SharedClock;
 use crate::wire::{AppendReply, AppendRequest, Body, Frame, FrameCodec};
 
@@ -133,7 +131,7 @@ where
             // The later request includes the commit, and its reply covers both.
             request = later;
         }
-        let frame = encode_frame(Body::Append(append_request(request, clock.now())));
+        let frame = append_frame(request, clock.now());
         // Recorded before the request is sent, because the reply may arrive immediately.
         sent.lock().push_back((Instant::now(), frame.body.len()));
         let is_large = frame.body.len() >= LARGE_APPEND_BYTES;
@@ -209,20 +207,16 @@ fn without_request() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a reply arrived without a request")
 }
 
-fn append_request(request: AppendEntriesRequest<Config>, at: Timestamp) -> AppendRequest {
-    let encode = |entry: EntryOf<Config>| {
-        let entry = convert::stored_entry(entry);
-        let mut out = BytesMut::with_capacity(entry.encoded_len());
-        entry.encode(&mut out);
-        out.freeze()
-    };
-    AppendRequest {
+fn append_frame(request: AppendEntriesRequest<Config>, at: Timestamp) -> Frame {
+    let head = AppendRequest {
         vote: convert::stored_vote(&request.vote).into(),
         previous: request.prev_log_id.map(|id| convert::stored_log_id(&id).into()),
         committed: request.leader_commit.map(|id| convert::stored_log_id(&id).into()),
-        entries: request.entries.into_iter().map(encode).collect(),
+        entries: Vec::new(),
         at_ms: at.as_millis(),
-    }
+    };
+    let entries: Vec<_> = request.entries.into_iter().map(convert::stored_entry).collect();
+    Frame { group: GroupId::FIRST, body: head.message_with(&entries) }
 }
 
 fn append_result(reply: Body) -> io::Result<AppendResult<Config>> {

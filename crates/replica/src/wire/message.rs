@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ferry_core::command::DigestAt;
-use ferry_store::{LogId, Vote};
+use ferry_store::{LogEntry, LogId, Vote};
 use ferry_types::{LogIndex, NodeId};
+use prost::Message as _;
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 /// Any message after the handshake.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -142,6 +144,27 @@ pub(crate) struct AppendRequest {
     /// Replicated time of the leader in milliseconds since 1970. A new leader continues from it.
     #[prost(uint64, tag = "5")]
     pub(crate) at_ms: u64,
+}
+
+impl AppendRequest {
+    /// Encodes this request as a [`Message`], with further entries. Each is copied only once.
+    pub(crate) fn message_with(&self, entries: &[LogEntry]) -> Bytes {
+        let field_bytes = |bytes: usize| 1 + encoded_len_varint(bytes as u64) + bytes;
+        let begin_field = |tag, bytes: usize, out: &mut BytesMut| {
+            encode_key(tag, WireType::LengthDelimited, out);
+            encode_varint(bytes as u64, out);
+        };
+        let entry_bytes: usize = entries.iter().map(|it| field_bytes(it.encoded_len())).sum();
+        let bytes = self.encoded_len() + entry_bytes;
+        let mut out = BytesMut::with_capacity(field_bytes(bytes));
+        begin_field(1, bytes, &mut out);
+        self.encode_raw(&mut out);
+        for entry in entries {
+            begin_field(4, entry.encoded_len(), &mut out);
+            entry.encode(&mut out);
+        }
+        out.freeze()
+    }
 }
 
 /// The append was rejected if `conflict` or `higher` is set.
@@ -342,4 +365,24 @@ pub(crate) struct SnapshotEnd {}
 pub(crate) struct SnapshotReply {
     #[prost(message, required, tag = "1")]
     pub(crate) vote: VoteMessage,
+}
+
+#[cfg(test)]
+mod tests {
+    use ferry_store::Payload;
+
+    use super::*;
+
+    #[test]
+    fn an_append_with_entries_is_an_ordinary_message() {
+        let head = AppendRequest { at_ms: 7, ..AppendRequest::default() };
+        let entries = [0, 100, 200, 20_000].map(|bytes| LogEntry {
+            id: LogId::default(),
+            payload: Payload::Commands(vec![1; bytes].into()),
+        });
+        let message = Message::decode(head.message_with(&entries)).expect("the message is valid");
+        let Some(Body::Append(mut append)) = message.body else { panic!("it is no append") };
+        let read: Vec<_> = append.entries.drain(..).map(LogEntry::decode).collect();
+        assert!(append == head && read == entries.map(Ok));
+    }
 }

@@ -57,8 +57,11 @@ pub(crate) struct Workers {
 }
 
 impl Workers {
+    /// Does nothing while no worker has a stream, as on a follower.
     pub(crate) fn wake_scheduler(&self) {
-        self.scheduler_wakeup.notify_one();
+        if self.streams.len() > 0 {
+            self.scheduler_wakeup.notify_one();
+        }
     }
 
     /// Announces the leases that a `Settle` command will end, so that their workers can get new

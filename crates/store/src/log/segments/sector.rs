@@ -8,6 +8,8 @@
 
 use std::io;
 
+use bytes::Buf;
+
 use super::page_file::{PAGE_BYTES, Pages};
 
 /// Unit that a disk writes completely or not at all.
@@ -72,16 +74,16 @@ pub(crate) fn encode(
     number: u32,
     position: u32,
     durable_bytes: u32,
-    records: &[u8],
+    mut records: impl Buf,
     bytes_min: usize,
 ) -> Pages {
-    let mut pages = Pages::zeroed(bytes_for(records.len()).max(bytes_min));
+    let mut pages = Pages::zeroed(bytes_for(records.remaining()).max(bytes_min));
     let sectors = pages.chunks_exact_mut(SECTOR_BYTES).zip(position..);
-    for (body, (sector, position)) in records.chunks(BODY_BYTES).zip(sectors) {
+    for (sector, position) in sectors.take(records.remaining().div_ceil(BODY_BYTES)) {
         let (crc, content) = sector.split_at_mut(CRC_BYTES);
         content[..4].copy_from_slice(&number.to_be_bytes());
         content[4..8].copy_from_slice(&durable_bytes.to_be_bytes());
-        content[8..][..body.len()].copy_from_slice(body);
+        records.copy_to_slice(&mut content[8..][..records.remaining().min(BODY_BYTES)]);
         crc.copy_from_slice(&checksum(position, content).to_be_bytes());
     }
     pages
@@ -113,7 +115,7 @@ mod tests {
     fn records_can_be_read_from_encoded_pages() {
         for bytes in [1, BODY_BYTES, BODY_BYTES + 1, PAGE_BODY_BYTES, PAGE_BODY_BYTES + 1] {
             let sent: Vec<u8> = (0..bytes).map(|byte| byte as u8 | 1).collect();
-            let pages = encode(7, 8, 9, &sent, 0);
+            let pages = encode(7, 8, 9, &sent[..], 0);
             assert_eq!(pages.len() % PAGE_BYTES, 0);
             let sectors = bytes_for(bytes);
             let mut found =
@@ -127,7 +129,7 @@ mod tests {
 
     #[test]
     fn sectors_of_earlier_segments_are_old_and_of_later_ones_damaged() {
-        let pages = encode(7, 5, 0, b"hello", 0);
+        let pages = encode(7, 5, 0, &b"hello"[..], 0);
         let sector = &pages[..SECTOR_BYTES];
         assert!(matches!(read(7, 5, sector), Sector::Current { durable_bytes: 0, .. }));
         assert_eq!(read(8, 5, sector), Sector::Old);
@@ -136,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_misplaced_sector_is_damaged() {
-        let pages = encode(7, 5, 0, b"hello", 0);
+        let pages = encode(7, 5, 0, &b"hello"[..], 0);
         for position in (0..100).filter(|position| *position != 5) {
             assert_eq!(
                 read(7, position, &pages[..SECTOR_BYTES]),
@@ -148,7 +150,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_detected() {
-        for sector in [&encode(7, 5, 3, b"hello", 0)[..SECTOR_BYTES], &[0; SECTOR_BYTES]] {
+        for sector in [&encode(7, 5, 3, &b"hello"[..], 0)[..SECTOR_BYTES], &[0; SECTOR_BYTES]] {
             for bit in 0..SECTOR_BYTES * 8 {
                 let mut flipped = sector.to_vec();
                 flipped[bit / 8] ^= 1 << (bit % 8);

@@ -2,7 +2,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::page_file::{PAGE_BYTES, PageFile, Pages};
 use super::sector::{self, BODY_BYTES, PAGE_BODY_BYTES, SECTOR_BYTES};
@@ -55,22 +55,24 @@ impl Segment {
     pub(crate) fn append(&mut self, records: &[u8]) -> io::Result<()> {
         let page = (self.end - self.page.len() as u64) / PAGE_BODY_BYTES as u64;
         let at = page * PAGE_BYTES as u64;
-        self.page.extend_from_slice(records);
+        let (all, bytes) = (Buf::chain(&self.page[..], records), self.page.len() + records.len());
         let durable_bytes = u32::try_from(self.durable).map_err(io::Error::other)?;
         let position = u32::try_from(at / SECTOR_BYTES as u64).map_err(io::Error::other)?;
-        let pages = sector::encode(self.number, position, durable_bytes, &self.page, self.fill(at));
+        let pages = sector::encode(self.number, position, durable_bytes, all, self.fill(at, bytes));
         self.file.write(&pages, at)?;
         self.filled = self.filled.max(at + pages.len() as u64);
         self.end += records.len() as u64;
-        let full = self.page.len() / PAGE_BODY_BYTES * PAGE_BODY_BYTES;
-        // `split_off` allocates a new vector, which releases the memory of a large write.
-        self.page = self.page.split_off(full);
+        if bytes >= PAGE_BODY_BYTES {
+            self.page.clear();
+        }
+        let new = bytes % PAGE_BODY_BYTES - self.page.len();
+        self.page.extend_from_slice(&records[records.len() - new..]);
         Ok(())
     }
 
-    /// Returns the size to which the write of `page` at offset `at` is filled with zeros.
-    fn fill(&self, at: u64) -> usize {
-        let bytes = sector::bytes_for(self.page.len());
+    /// Returns the size to which a write of records at offset `at` is filled with zeros.
+    fn fill(&self, at: u64, record_bytes: usize) -> usize {
+        let bytes = sector::bytes_for(record_bytes);
         if at + bytes as u64 <= self.filled || bytes > SMALL_WRITE_BYTES_MAX {
             return 0;
         }
