@@ -72,6 +72,11 @@ class Repetitions(Law):
         if not self.require(again.status == first.status, what):
             return
         self.require(again.is_replayed or not request.key, f"not replayed: {what}")
+        if re.fullmatch(r"/v1/queues/[^/]+/tasks", request.path) and "id" in first.body:
+            parts = request.path, request.body, request.caller, request.key
+            short = self.subject.send("POST", *parts, Prefer="id-only")
+            same = {it: first.body[it] for it in ("id", "existed") if it in first.body}
+            self.require((short.status, short.body) == (first.status, same), f"{short}: {what}")
         if not request.route.endswith("dequeue"):
             self.require(stored_part(again.body) == stored_part(first.body), what)
             return
@@ -165,6 +170,17 @@ class Acks(Law):
             delivered = self.history.leases.get(request.path.split("/")[3], {})
             if task:
                 self.require(payload_of(task) == payload_of(delivered), f"{request} ended {task}")
+
+
+class Deliveries(Law):
+    """A new lease is the same in its dequeue and in its task, which a stream also delivers."""
+
+    def changed(self, before, request):
+        for name, task in self.history.tasks.items():
+            lease, old = task.get("lease"), before.get(name, {}).get("lease", {})
+            if lease and lease["id"] != old.get("id") and lease["id"] in self.history.leases:
+                delivered = self.history.leases[lease["id"]]["lease"]
+                self.require(lease == delivered, f"{request} got {delivered}, but read {lease}")
 
 
 class Records(Law):

@@ -58,8 +58,8 @@ class Subject(Cluster):
         then = datetime.fromtimestamp(time.time() + self.shift + hours * 3600, timezone.utc)
         return then.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
-    def send(self, method, path, body=None, caller=None, key=None):
-        headers = {"Ferry-Timeout-Ms": "30000"}
+    def send(self, method, path, body=None, caller=None, key=None, **headers):
+        headers |= {"Ferry-Timeout-Ms": "30000"}
         headers |= {"Content-Type": "application/json"} if body is not None else {}
         headers |= {"Authorization": f"Bearer {caller}"} if caller else {}
         headers |= {"Idempotency-Key": key} if key else {}

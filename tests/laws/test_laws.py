@@ -6,7 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from answers import Acks, Independence, Records, Repetitions
+from answers import Acks, Deliveries, Independence, Records, Repetitions
 from generator import EXEMPT_FIELDS, EXEMPT_ROUTES, is_exempt
 from history import SETTINGS, History
 from permissions import Permissions
@@ -15,7 +15,7 @@ from restores import Restores
 from subject import Subject
 from transfers import Inverse, Reloads
 
-LAWS = [Repetitions, Independence, Acks, Records, Permissions, Promises]
+LAWS = [Repetitions, Independence, Acks, Deliveries, Records, Permissions, Promises]
 LAWS += [Inverse, Reloads, Restores, Progress]
 SEEDS = range(*map(int, os.environ.get("FERRY_SEEDS", "0..6").split("..")))
 STEPS = 500

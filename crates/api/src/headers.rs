@@ -40,6 +40,8 @@ pub const LAST_EVENT_ID: &str = "last-event-id";
 pub const PREFER: &str = "prefer";
 /// The value of `Prefer` with which an enqueue does not return the payload.
 pub const RETURN_MINIMAL: &str = "return=minimal";
+/// The value of `Prefer` with which an enqueue returns only the id of its task.
+pub const ID_ONLY: &str = "id-only";
 /// The preferences that the server applied.
 pub const PREFERENCE_APPLIED: &str = "preference-applied";
 /// The W3C trace context, which is stored with an enqueued task.

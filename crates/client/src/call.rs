@@ -28,8 +28,8 @@ pub(crate) struct Call {
     pub(crate) body: Option<Box<RawValue>>,
     /// True if the call may share a request with other writes.
     pub(crate) is_combinable: bool,
-    /// True if the response may lack the payload of a new task.
-    pub(crate) is_minimal: bool,
+    /// What the response must say about a new task.
+    pub(crate) detail: Detail,
     /// True for a dequeue that also settles leases.
     pub(crate) settles: bool,
     pub(crate) retry: Retry,
@@ -42,6 +42,14 @@ pub(crate) struct Call {
     pub(crate) timeout: Duration,
     /// Time limit that applies instead as long as no node has accepted a connection.
     pub(crate) connect_timeout: Duration,
+}
+
+/// Each includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Detail {
+    Id,
+    WithoutPayload,
+    Whole,
 }
 
 /// Condition for sending a request again.
@@ -224,9 +232,12 @@ impl Call {
         if self.retries > 0 {
             request = request.header(headers::FERRY_RETRIES, self.retries);
         }
-        if self.is_minimal {
-            request = request.header(headers::PREFER, headers::RETURN_MINIMAL);
-        }
+        request = match self.detail {
+            // An older node knows only the first preference.
+            Detail::Id => request.header(headers::PREFER, "return=minimal, id-only"),
+            Detail::WithoutPayload => request.header(headers::PREFER, headers::RETURN_MINIMAL),
+            Detail::Whole => request,
+        };
         if self.method == Method::GET && !self.wait.is_zero() {
             request =
                 request.header(headers::PREFER, format!("wait={}", self.wait.as_secs().max(1)));

@@ -21,7 +21,7 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::attempt::Attempt;
-use crate::call::{Call, NETWORK_TIME, Retry};
+use crate::call::{Call, Detail, NETWORK_TIME, Retry};
 use crate::client::json;
 use crate::process::Process;
 use crate::servers::Server;
@@ -238,9 +238,9 @@ async fn send_together(
     let (calls, prefix) = (writes.iter().map(|write| &*write.call), client.shared.keys.fresh());
     let request =
         Writes { writes: (0..).zip(calls.clone()).map(|it| write(&prefix, it)).collect() };
-    let needs_echo = |call: &Call| !call.is_minimal && call.path.ends_with("/tasks");
-    let is_minimal = !calls.clone().any(needs_echo);
-    let call = Call { body: Some(json(&request)), is_minimal, ..client.call(routes::WRITES, None) };
+    let enqueues = calls.filter(|call| call.path.ends_with("/tasks"));
+    let detail = enqueues.map(|call| call.detail).max().unwrap_or(Detail::WithoutPayload);
+    let call = Call { body: Some(json(&request)), detail, ..client.call(routes::WRITES, None) };
     let attempt = call.attempt(&client.shared, server, deadline).await;
     let Attempt::Success(success) = attempt else { return vec![attempt; writes.len()] };
     let attempts = read_results(server, &success.body).and_then(|attempts| match attempts.len() {

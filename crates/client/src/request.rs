@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::attempt::Success;
-use crate::call::{Call, Retry};
+use crate::call::{Call, Detail, Retry};
 use crate::{Cause, Client, Error};
 
 /// A request that is sent when it is awaited.
@@ -81,6 +81,11 @@ impl<T: Response> Request<T> {
         Self { echo: Some((payload, add)), ..self }
     }
 
+    pub(crate) fn id_only(mut self) -> Self {
+        self.call.detail = Detail::Id;
+        self
+    }
+
     /// Uses this idempotency key, so that the program can retry the write after a restart. Has no
     /// effect on reads and on changes to the cluster's nodes.
     pub fn key(mut self, key: IdempotencyKey) -> Self {
@@ -142,7 +147,9 @@ impl<T: Response> Request<T> {
     /// See [`Error`].
     pub async fn send_with_replayed(mut self) -> Result<(T, bool), Error> {
         let echo = self.echo.take();
-        self.call.is_minimal = echo.is_some();
+        if echo.is_some() {
+            self.call.detail = Detail::WithoutPayload;
+        }
         let (mut response, is_replayed) = self.send_and_read(|it| Ok(it.is_replayed)).await?;
         if let Some((payload, add)) = echo {
             add(&mut response, payload);

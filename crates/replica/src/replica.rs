@@ -121,16 +121,19 @@ impl Replica {
         timeout: Duration,
     ) -> Result<Answer, ProposeError> {
         self.may_propose(proposal.command.as_ref().and_then(Command::feature)).await?;
-        self.inner.proposer.propose(proposal, timeout).await
+        let mut result = Err(ProposeError::Stopped);
+        self.inner.proposer.propose([Ok(proposal)].into_iter(), timeout, |it| result = it).await;
+        result
     }
 
-    /// Like [`propose`](Self::propose), for independent commands that should share an entry. Returns
-    /// a future for each result, in order, so that the caller need not keep all of them at once.
+    /// Like [`propose`](Self::propose), for independent commands. They share an entry if they fit in
+    /// one. `take` gets each result, in order, so that the caller need not keep all of them at once.
     pub async fn propose_all(
         &self,
         proposals: Vec<Proposal>,
         timeout: Duration,
-    ) -> Vec<impl Future<Output = Result<Answer, ProposeError>>> {
+        take: impl FnMut(Result<Answer, ProposeError>),
+    ) {
         let feature = |proposal: &Proposal| proposal.command.as_ref().and_then(Command::feature);
         let mut checks = Vec::new();
         for needed in proposals.iter().map(feature) {
@@ -139,13 +142,11 @@ impl Replica {
             }
         }
         checks.retain(|(_, check)| check.is_err());
-        let deadline = tokio::time::Instant::now() + timeout;
-        let propose = |proposal| {
+        let check = |proposal| {
             let refusal = checks.iter().find(|(checked, _)| *checked == feature(&proposal));
-            let check = refusal.map_or(Ok(()), |(_, refusal)| refusal.clone());
-            self.inner.proposer.propose_checked(check.map(|()| proposal), deadline)
+            refusal.map_or(Ok(()), |(_, refusal)| refusal.clone()).map(|()| proposal)
         };
-        proposals.into_iter().map(propose).collect()
+        self.inner.proposer.propose(proposals.into_iter().map(check), timeout, take).await;
     }
 
     /// Returns the proposals that wait for their results.

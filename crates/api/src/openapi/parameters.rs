@@ -164,6 +164,7 @@ pub(super) struct EnqueueHeaders {
 #[derive(JsonSchema)]
 pub(super) struct MinimalHeaders {
     /// `return=minimal`: the response does not repeat the payload of a task (RFC 7240).
+    /// `id-only`: it has only `id` and `existed`.
     #[schemars(rename = "Prefer")]
     prefer: Option<String>,
 }
@@ -238,7 +239,7 @@ pub(super) fn response_headers() -> Value {
             "schema": { "type": "integer", "minimum": 0 },
         },
         "Preference-Applied": {
-            "description": "`wait=SECONDS` or `return=minimal`, if the request asked for it with `Prefer`.",
+            "description": "`wait=SECONDS`, `return=minimal` or `id-only`, if the request asked for it with `Prefer`.",
             "schema": { "type": "string" },
         },
     })

@@ -36,7 +36,7 @@ pub struct EnqueuedTasks {
     pub tasks: Vec<EnqueuedTask>,
 }
 
-/// A task that was enqueued in a batch.
+/// A task that was enqueued in a batch, or with `Prefer: id-only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EnqueuedTask {
     /// The id of the task, as in `/v1/tasks/{task}`.

@@ -114,13 +114,13 @@ pub struct ClientProducer {
 impl Producer for ClientProducer {
     async fn enqueue(&mut self, payload: &Bytes) -> Result<(), RequestError> {
         let task = task(payload, &self.workload, None);
-        self.client.enqueue(&self.queue, task).await.map(drop).map_err(RequestError::new)
+        self.client.enqueue_id(&self.queue, &task).await.map(drop).map_err(RequestError::new)
     }
 
     async fn enqueue_with_key(&mut self, key: &str, payload: &Bytes) -> Result<(), RequestError> {
         let task = task(payload, &self.workload, Some(key));
         let key = key.parse().map_err(RequestError::new)?;
-        let enqueued = self.client.enqueue(&self.queue, task).key(key).await;
+        let enqueued = self.client.enqueue_id(&self.queue, &task).key(key).await;
         enqueued.map(drop).map_err(RequestError::new)
     }
 

@@ -3,7 +3,7 @@
 import { OutcomeUnknown, PartlyEnqueued } from "../errors.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
-import { newKey, pathOf, type Request } from "../transport/request.js";
+import { ID_ONLY, newKey, pathOf, type Request } from "../transport/request.js";
 
 import type { Step, WorkflowOptions } from "./steps.js";
 import type { AnyTask } from "./task.js";
@@ -97,7 +97,7 @@ export function safeName(name: string): string {
 
 function post<T>(task: AnyTask, count: number, { path, body, key, expects }: Omit<Request, "method">): Promise<T> {
   return sending(task.name, task.queue, count, (traceparent) =>
-    task.ferry.sender.send<T>({ method: "POST", path, body, key, expects, prefer: "return=minimal", traceparent }),
+    task.ferry.sender.send<T>({ method: "POST", path, body, key, expects, prefer: ID_ONLY, traceparent }),
   );
 }
 

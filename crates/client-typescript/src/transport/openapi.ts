@@ -143,7 +143,7 @@ export interface Api {
         /** @description The leased tasks, each with its payload and lease; empty if none was ready in time. */
         tasks: Api["TaskDocument"][];
     };
-    /** @description A task that was enqueued in a batch. */
+    /** @description A task that was enqueued in a batch, or with `Prefer: id-only`. */
     EnqueuedTask: {
         /** @description True if the task existed already and owns the unique key of the request. */
         existed?: boolean;
@@ -265,7 +265,7 @@ export interface Api {
         expires_at: string;
         /** @description The id with which the lease is settled. */
         id: Api["LeaseId"];
-        /** @description A time limit that has not begun, in milliseconds; only in the response to a dequeue with `ahead`. Send `running_ms` with each extension after the start, first within this time. */
+        /** @description A time limit that has not begun, in milliseconds; only after a dequeue with `ahead`. Send `running_ms` with each extension after the start, first within this time. */
         time_limit_ms?: number;
         /** @description The fencing token: every later lease has a larger one. */
         token: number;

@@ -11,7 +11,7 @@ import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { RequestRejected } from "../errors.js";
 import type { Api } from "./openapi.js";
-import { type Answer, AttemptFailed, errorFrom, newKey, type Request } from "./request.js";
+import { type Answer, AttemptFailed, errorFrom, ID_ONLY, newKey, type Request } from "./request.js";
 import { registry, untraced } from "./untraced.js";
 
 const COMBINABLE = /^\/v1\/(queues\/[\w.-]{1,80}\/tasks|leases\/[\w.]+\/(ack|nack|extend|release))$/;
@@ -150,6 +150,6 @@ function combine(writes: Write[]): Request {
     return `{"path":"${request.path}","idempotency_key":${JSON.stringify(request.key)},${trace}"body":${request.body ?? "null"}}`;
   });
   const needsPayloads = writes.some(({ request }) => !request.prefer && request.path.endsWith("/tasks"));
-  const prefer = needsPayloads ? undefined : "return=minimal";
+  const prefer = needsPayloads ? undefined : ID_ONLY;
   return { method: "POST", path: "/v1/writes", body: `{"writes":[${items.join(",")}]}`, isIdempotent: true, prefer };
 }

@@ -116,3 +116,6 @@ export async function* pagesOf<T extends { next_page_token?: string | null }>(
 export function newKey(): string {
   return `n${freshBytes(12).toString("base64url")}`;
 }
+
+/** The `prefer` of an enqueue whose caller needs only the id. An older node knows only the first part. */
+export const ID_ONLY = "return=minimal, id-only";

@@ -22,7 +22,7 @@ use serde_json::value::RawValue;
 
 use crate::Keys;
 use crate::api_key::ApiKey;
-use crate::call::{Call, Retry};
+use crate::call::{Call, Detail, Retry};
 use crate::lookout::Lookout;
 use crate::retries::share_of;
 use crate::servers::{Server, Servers};
@@ -286,7 +286,7 @@ impl Client {
             method: method(route.method),
             path: route.path_with(parameter.unwrap_or_default()),
             is_combinable: routes::COMBINABLE.contains(&route),
-            is_minimal: false,
+            detail: Detail::Whole,
             retries: 0,
             settles: false,
             query: Vec::new(),

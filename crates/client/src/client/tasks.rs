@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use ferry_api::{
     AckRequest, ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, DequeueRequest,
-    DequeueResponse, EnqueueRequest, EnqueuedTasks, ExtendRequest, Extended, FailureList,
-    FailuresQuery, ImportRequest, ImportResponse, NackRequest, NewTask, NewWorkflow, PageQuery,
-    ReleaseRequest, RetryRequest, SettleRequest, SettleResponse, Settled, Settlement,
+    DequeueResponse, EnqueueRequest, EnqueuedTask, EnqueuedTasks, ExtendRequest, Extended,
+    FailureList, FailuresQuery, ImportRequest, ImportResponse, NackRequest, NewTask, NewWorkflow,
+    PageQuery, ReleaseRequest, RetryRequest, SettleRequest, SettleResponse, Settled, Settlement,
     SubmittedWorkflow, TaskBatch, TaskDocument, TaskHistory, TaskList, TasksQuery,
     WorkflowDocument, WorkflowList, WorkflowRequest, WorkflowResults, WorkflowStatus, routes,
 };
@@ -26,6 +26,11 @@ impl Client {
         request.without_echo((task.payload, task.payload_base64), |document, payload| {
             (document.payload, document.payload_base64) = payload;
         })
+    }
+
+    /// Enqueues a task, and returns only its id. That is less work for the client and the leader.
+    pub fn enqueue_id(&self, queue: &QueueName, task: &NewTask) -> Request<EnqueuedTask> {
+        self.write(routes::ENQUEUE, Some(queue.as_str()), task).id_only()
     }
 
     /// Enqueues a task or a batch that is JSON already, and returns the response without payloads.

@@ -72,7 +72,7 @@ async fn send(
 ) -> Result<TaskId, Error> {
     let last = tasks.last().expect("a plan has the task of its step");
     if !is_workflow {
-        return Ok(last.send(client.enqueue(&last.queue, last.task.clone())).await?.id);
+        return Ok(last.send(client.enqueue_id(&last.queue, &last.task)).await?.id);
     }
     let mut workflow = NewWorkflow::new((0..tasks.len()).map(|at| member(&tasks, at)).collect());
     (workflow.name, workflow.on_failure) = (last.task.task_type.clone(), on_failure);

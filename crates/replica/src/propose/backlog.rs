@@ -19,7 +19,7 @@ pub struct Backlog(Mutex<Counts>);
 
 #[derive(Default)]
 struct Counts {
-    proposals: u32,
+    proposals: u64,
     bytes: u64,
     /// The time since which entries are full, and the bytes that were applied since.
     busy: Option<(Instant, u64)>,
@@ -28,6 +28,7 @@ struct Counts {
 /// A part of the backlog, until it is dropped.
 pub(super) struct Waiting<'a> {
     backlog: &'a Backlog,
+    proposals: u64,
     bytes: u64,
     is_applied: bool,
 }
@@ -44,19 +45,20 @@ impl Backlog {
         let Some((since, applied)) = counts.busy.filter(|_| counts.is_queueing()) else {
             return Duration::ZERO;
         };
-        let in_flight = IN_FLIGHT_BYTES
-            .max(counts.bytes / u64::from(counts.proposals) * u64::from(IN_FLIGHT_MAX));
+        let in_flight =
+            IN_FLIGHT_BYTES.max(counts.bytes / counts.proposals * u64::from(IN_FLIGHT_MAX));
         since.elapsed().max(fsync()).mul_f64(counts.bytes as f64 / (applied + in_flight) as f64)
     }
 
-    pub(super) fn add(&self, bytes: usize) -> Waiting<'_> {
-        let (mut counts, bytes) = (self.counts(), bytes.max(PROPOSAL_BYTES_MIN) as u64);
-        counts.proposals += 1;
+    pub(super) fn add(&self, proposals: usize, bytes: usize) -> Waiting<'_> {
+        let bytes = bytes.max(proposals * PROPOSAL_BYTES_MIN) as u64;
+        let (mut counts, proposals) = (self.counts(), proposals as u64);
+        counts.proposals += proposals;
         counts.bytes += bytes;
         if counts.is_queueing() {
             counts.busy.get_or_insert_with(|| (Instant::now(), 0));
         }
-        Waiting { backlog: self, bytes, is_applied: false }
+        Waiting { backlog: self, proposals, bytes, is_applied: false }
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -66,20 +68,20 @@ impl Backlog {
 
 impl Counts {
     fn is_queueing(&self) -> bool {
-        self.proposals > IN_FLIGHT_MAX && self.bytes > IN_FLIGHT_BYTES
+        self.proposals > IN_FLIGHT_MAX.into() && self.bytes > IN_FLIGHT_BYTES
     }
 }
 
 impl Waiting<'_> {
-    pub(super) fn end(mut self, is_applied: bool) {
-        self.is_applied = is_applied;
+    pub(super) fn end_applied(mut self) {
+        self.is_applied = true;
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         let mut counts = self.backlog.counts();
-        counts.proposals -= 1;
+        counts.proposals -= self.proposals;
         counts.bytes -= self.bytes;
         if counts.bytes < ENTRY_BYTES_MAX as u64 {
             counts.busy = None;

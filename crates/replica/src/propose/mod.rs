@@ -9,6 +9,7 @@ pub(crate) mod brake;
 pub(crate) mod clock;
 pub(crate) mod deadline_timer;
 mod deferred;
+mod group;
 pub(crate) mod proposer;
 pub(crate) mod reading;
 pub(crate) mod survey;

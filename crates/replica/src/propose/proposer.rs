@@ -9,19 +9,19 @@ use bytes::Bytes;
 use ferry_core::command::{DigestAt, TableLimits};
 use ferry_core::{Entry, Feature, Proposal, Rejection};
 use ferry_types::NodeId;
-use ferry_types::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
-use futures::FutureExt;
+use ferry_types::limits::ENTRY_COMMANDS_MAX;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use super::brake::Brake;
 use super::clock::SharedClock;
 use super::deferred::Deferred;
+use super::group::{self, Answers, Caller, Group, Step};
 use crate::apply::applier::Progress;
 use crate::raft::{Callback, Commands, Config, Raft};
 use crate::{Answer, ProposeError};
@@ -34,11 +34,11 @@ const QUEUE_MAX: usize = 65_536;
 pub(super) const IN_FLIGHT_MAX: u32 = 3;
 
 type ProposeResult = Result<Answer, ProposeError>;
-type Receiver<T> = oneshot::Receiver<Result<T, ProposeError>>;
 type TickResult = Result<(), ProposeError>;
 
 enum Request {
-    Propose(Proposal, oneshot::Sender<ProposeResult>),
+    /// With their places in the queue, unless they were deferred.
+    Propose(Group, Caller, Option<OwnedSemaphorePermit>),
     /// Moves the time forward, and may log the digest of the majority.
     Tick(Option<DigestAt>, oneshot::Sender<TickResult>),
     /// Raises the format level.
@@ -60,6 +60,8 @@ pub(crate) struct EntryLevel {
 #[derive(Clone)]
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Request>,
+    /// Has a permit for each further proposal that the queue can take.
+    places: Arc<Semaphore>,
     pub(crate) backlog: Arc<Backlog>,
     pub(crate) brake: Arc<Brake>,
     pub(crate) limits: watch::Sender<TableLimits>,
@@ -77,59 +79,73 @@ impl Proposer {
     ) -> (Self, impl Future<Output = ()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
         let (limits, current_limits) = watch::channel(limits);
+        let places = Arc::new(Semaphore::new(QUEUE_MAX));
+        let requests = Requests { receiver: requests, places: places.clone() };
         (
-            Self { queue, limits, backlog: Arc::default(), brake: brake.clone() },
+            Self { queue, places, limits, backlog: Arc::default(), brake: brake.clone() },
             run(raft, level, clock, current_limits, node, brake, requests),
         )
     }
 
-    /// Proposes a command at once. The future waits until it is applied.
-    pub(crate) fn propose(
+    /// Queues commands at the first poll, and passes the result of each to `take`, in order. One that
+    /// was refused already has its error instead.
+    pub(crate) async fn propose(
         &self,
-        proposal: Proposal,
+        checked: impl Iterator<Item = Result<Proposal, ProposeError>>,
         timeout: Duration,
-    ) -> impl Future<Output = ProposeResult> {
-        self.propose_checked(Ok(proposal), Instant::now() + timeout)
+        mut take: impl FnMut(ProposeResult),
+    ) {
+        let deadline = Instant::now() + timeout;
+        let queue = |group: Result<Group, ProposeError>| {
+            let (count, bytes) = group.as_ref().map_or((1, 0), |it| (it.proposals.len(), it.bytes));
+            (count, self.backlog.add(count, bytes), group.and_then(|it| self.queue_group(it)))
+        };
+        let queued: Vec<_> = group::pack(checked).into_iter().map(queue).collect();
+        for (count, waiting, answers) in queued {
+            match async { group::wait(answers?, deadline).await }.await {
+                Ok(steps) => {
+                    for step in steps {
+                        take(step.answer(deadline).await);
+                    }
+                    waiting.end_applied();
+                }
+                Err(error) => (0..count).for_each(|_| take(Err(error.clone()))),
+            }
+        }
     }
 
-    /// Like [`propose`](Self::propose), but passes on the error of a command that was refused.
-    pub(crate) fn propose_checked(
-        &self,
-        checked: Result<Proposal, ProposeError>,
-        deadline: Instant,
-    ) -> impl Future<Output = ProposeResult> {
-        let (result, receiver) = oneshot::channel();
-        let waiting = self.backlog.add(checked.as_ref().map_or(0, Proposal::encoded_len));
-        let queued = checked.and_then(|proposal| self.queue(Request::Propose(proposal, result)));
-        wait(queued.map(|()| receiver), deadline).inspect(move |result| waiting.end(result.is_ok()))
+    fn queue_group(&self, group: Group) -> Result<Answers, ProposeError> {
+        let count = u32::try_from(group.proposals.len()).expect("a group fits in an entry");
+        let places = self.places.clone().try_acquire_many_owned(count);
+        let places = places.map_err(|_| ProposeError::Overloaded)?;
+        let (caller, answers) = oneshot::channel();
+        self.queue(Request::Propose(group, caller, Some(places))).map(|()| answers)
     }
 
     /// Moves replicated time forward with the next entry, or with a separate entry if no other is
     /// due. If `majority` is set, the entry also contains this digest.
     pub(crate) async fn tick(&self, majority: Option<DigestAt>, timeout: Duration) -> TickResult {
-        let (result, receiver) = oneshot::channel();
-        self.send(Request::Tick(majority, result), receiver, timeout).await
+        self.send(|result| Request::Tick(majority, result), timeout).await
     }
 
     /// Writes an entry with a format level. All members must be able to read that level.
     pub(crate) async fn raise(&self, level: u32, timeout: Duration) -> TickResult {
-        let (result, receiver) = oneshot::channel();
-        self.send(Request::Raise(level, result), receiver, timeout).await
+        self.send(|result| Request::Raise(level, result), timeout).await
     }
 
     /// Writes an entry that raises the offset between replicated time and real time.
     pub(crate) async fn raise_time_offset(&self, offset_ms: u64, timeout: Duration) -> TickResult {
-        let (result, receiver) = oneshot::channel();
-        self.send(Request::Offset(offset_ms, result), receiver, timeout).await
+        self.send(|result| Request::Offset(offset_ms, result), timeout).await
     }
 
-    fn send<T>(
+    async fn send(
         &self,
-        request: Request,
-        receiver: Receiver<T>,
+        request: impl FnOnce(oneshot::Sender<TickResult>) -> Request,
         timeout: Duration,
-    ) -> impl Future<Output = Result<T, ProposeError>> + use<T> {
-        wait(self.queue(request).map(|()| receiver), Instant::now() + timeout)
+    ) -> TickResult {
+        let (result, receiver) = oneshot::channel();
+        self.queue(request(result))?;
+        group::wait(receiver, Instant::now() + timeout).await
     }
 
     fn queue(&self, request: Request) -> Result<(), ProposeError> {
@@ -140,15 +156,15 @@ impl Proposer {
     }
 }
 
-/// Waits for the result of a request, unless it could not be queued.
-async fn wait<T>(
-    queued: Result<Receiver<T>, ProposeError>,
-    deadline: Instant,
-) -> Result<T, ProposeError> {
-    match timeout_at(deadline, queued?).await {
-        Ok(Ok(result)) => result,
-        Ok(Err(_dropped)) => Err(ProposeError::Stopped),
-        Err(_elapsed) => Err(ProposeError::OutcomeUnknown),
+/// The other end of the queue.
+struct Requests {
+    receiver: mpsc::Receiver<Request>,
+    places: Arc<Semaphore>,
+}
+
+impl Requests {
+    fn proposals(&self) -> usize {
+        QUEUE_MAX - self.places.available_permits()
     }
 }
 
@@ -159,13 +175,13 @@ async fn run(
     limits: watch::Receiver<TableLimits>,
     node: NodeId,
     brake: Arc<Brake>,
-    mut requests: mpsc::Receiver<Request>,
+    mut requests: Requests,
 ) {
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
     let (mut left_over, mut deferred, mut is_repeating) = (None, Deferred::new(), false);
 
     loop {
-        let is_full = left_over.is_some() || requests.len() >= ENTRY_COMMANDS_MAX;
+        let is_full = left_over.is_some() || requests.proposals() >= ENTRY_COMMANDS_MAX;
         let needed = if is_full { 1 } else { IN_FLIGHT_MAX };
         let mut permits = in_flight
             .clone()
@@ -178,7 +194,7 @@ async fn run(
         if left_over.is_none() && deferred.is_empty() {
             tokio::select! {
                 biased;
-                first = requests.recv() => match first {
+                first = requests.receiver.recv() => match first {
                     Some(first) => left_over = Some(first),
                     None => return,
                 },
@@ -188,7 +204,7 @@ async fn run(
         // Yields to other Tokio tasks, which may add proposals.
         yield_now().await;
         // Deferred and new proposals take turns, so that expensive ones hold up no others.
-        let has_new = left_over.is_some() || !requests.is_empty();
+        let has_new = left_over.is_some() || !requests.receiver.is_empty();
         is_repeating = !(deferred.is_empty() || is_repeating && has_new);
         let (proposals, mut callers) = if is_repeating {
             let count = deferred.next_count().min(ENTRY_COMMANDS_MAX);
@@ -196,8 +212,8 @@ async fn run(
             rest.into_iter().for_each(|request| deferred.put_back(request));
             (proposals, callers)
         } else {
-            let count = (requests.len() + 1).min(ENTRY_COMMANDS_MAX);
-            let next = || left_over.take().or_else(|| requests.try_recv().ok());
+            let count = requests.proposals().clamp(1, ENTRY_COMMANDS_MAX);
+            let next = || left_over.take().or_else(|| requests.receiver.try_recv().ok());
             let (proposals, callers, rest) = fill(count, next);
             left_over = rest;
             (proposals, callers)
@@ -228,15 +244,15 @@ async fn run(
     }
 }
 
-/// Takes requests for one entry, with up to `count` proposals. Also returns a proposal that does
-/// not fit.
+/// Takes requests for one entry, with up to `count` proposals. Also returns a group that does not
+/// fit.
 fn fill(
     count: usize,
     mut next: impl FnMut() -> Option<Request>,
 ) -> (Vec<Proposal>, Callers, Option<Request>) {
-    let (mut proposals, mut callers, mut bytes) =
-        (Vec::with_capacity(count), Callers::default(), 0);
-    while proposals.len() < count
+    let mut entry = Group { proposals: Vec::with_capacity(count), bytes: 0 };
+    let mut callers = Callers::default();
+    while entry.proposals.len() < count
         && let Some(request) = next()
     {
         match request {
@@ -254,24 +270,26 @@ fn fill(
             }
             // The caller has stopped waiting. If this is a dequeue, nobody would run the tasks that
             // it leases.
-            Request::Propose(_, result) if result.is_closed() => {}
-            Request::Propose(proposal, result) => {
-                bytes += proposal.encoded_len();
-                if bytes > ENTRY_BYTES_MAX && !proposals.is_empty() {
-                    return (proposals, callers, Some(Request::Propose(proposal, result)));
+            Request::Propose(_, caller, _) if caller.is_closed() => {}
+            Request::Propose(group, caller, places) => {
+                if !entry.has_room(group.proposals.len(), group.bytes, count) {
+                    let rest = Request::Propose(group, caller, places);
+                    return (entry.proposals, callers, Some(rest));
                 }
-                proposals.push(proposal);
-                callers.proposals.push(result);
+                callers.groups.push((caller, group.proposals.len()));
+                entry.proposals.extend(group.proposals);
+                entry.bytes += group.bytes;
             }
         }
     }
-    (proposals, callers, None)
+    (entry.proposals, callers, None)
 }
 
 /// Callers that wait for an entry, and the digest, lowest level and offset that they ask for.
 #[derive(Default)]
 struct Callers {
-    proposals: Vec<oneshot::Sender<ProposeResult>>,
+    /// Each with the number of its proposals.
+    groups: Vec<(Caller, usize)>,
     ticks: Vec<oneshot::Sender<TickResult>>,
     majority: Option<DigestAt>,
     level: u32,
@@ -292,13 +310,18 @@ impl Callers {
             match result {
                 Ok(response) => {
                     let (count, mut again) = (proposals.len(), Vec::new());
-                    let callers = self.proposals.into_iter().zip(proposals);
-                    for ((caller, proposal), answer) in callers.zip(response.data) {
-                        if let Err(Rejection::Deferred(_)) = answer.outcome.result {
-                            again.push(Request::Propose(proposal, caller));
-                        } else {
-                            let _ = caller.send(Ok(answer));
-                        }
+                    let mut steps = proposals.into_iter().zip(response.data).map(|(it, answer)| {
+                        let Err(Rejection::Deferred(_)) = answer.outcome.result else {
+                            return Step::Applied(answer);
+                        };
+                        let (caller, answers) = oneshot::channel();
+                        again.push(Request::Propose(Group::of(it), caller, None));
+                        Step::Deferred(answers)
+                    });
+                    for (caller, count) in self.groups {
+                        let own: Vec<_> = steps.by_ref().take(count).collect();
+                        let is_whole = own.len() == count;
+                        let _ = caller.send(is_whole.then_some(own).ok_or(ProposeError::Stopped));
                     }
                     if !again.is_empty() {
                         let executed = count - again.len();
@@ -310,7 +333,7 @@ impl Callers {
                 }
                 Err(error) => {
                     let error = propose_error(&error);
-                    for caller in self.proposals {
+                    for (caller, _) in self.groups {
                         let _ = caller.send(Err(error.clone()));
                     }
                     for caller in self.ticks {

@@ -60,9 +60,7 @@ async fn propose(replica: &Replica, commands: Vec<Command>) {
     }
     let proposals =
         commands.into_iter().map(|it| Proposal { command: Some(it), ..Proposal::default() });
-    for answer in replica.propose_all(proposals.collect(), INTERVAL).await {
-        let _ = answer.await;
-    }
+    replica.propose_all(proposals.collect(), INTERVAL, drop).await;
 }
 
 /// Returns true if a shortage of memory has evicted rows.

@@ -88,18 +88,15 @@ impl<'a> CombinedProposals<'a> {
         let proposals = std::mem::take(&mut self.prepared);
         let commands = proposals.iter().filter_map(|proposal| proposal.command.as_ref());
         let announcements = Announcements::of(self.services, commands);
-        let proposed = self.services.replica.propose_all(proposals, self.request.remaining());
-        let collect = async {
-            let answers = proposed.await;
-            let mut results = Vec::with_capacity(answers.len());
-            for answer in answers {
-                let mut result = result(answer.await);
-                result.iter_mut().for_each(|(_, reply)| reply.limit_lists(self.lists_bytes_max));
-                results.push(result);
-            }
-            results
+        let mut results = Vec::with_capacity(proposals.len());
+        let take = |answer| {
+            let mut result = result(answer);
+            result.iter_mut().for_each(|(_, reply)| reply.limit_lists(self.lists_bytes_max));
+            results.push(result);
         };
-        announcements.follow(collect).await
+        let proposed = self.services.replica.propose_all(proposals, self.request.remaining(), take);
+        announcements.follow(proposed).await;
+        results
     }
 }
 

@@ -70,9 +70,34 @@ pub(crate) fn preferred_wait(headers: &HeaderMap) -> Result<Option<Duration>, Ap
     }
 }
 
-/// Returns true for `Prefer: return=minimal` (RFC 7240).
-pub(crate) fn prefers_minimal(headers: &HeaderMap) -> bool {
-    preference_for(headers, "return").is_some_and(|value| value.eq_ignore_ascii_case("minimal"))
+/// What the response to an enqueue says about a single task (RFC 7240).
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Detail {
+    Whole,
+    WithoutPayload,
+    Id,
+}
+
+impl Detail {
+    pub(crate) fn preferred_in(headers: &HeaderMap) -> Self {
+        let is_minimal = |value: &str| value.eq_ignore_ascii_case("minimal");
+        match preference_for(headers, ferry_api::headers::ID_ONLY) {
+            Some(_) => Self::Id,
+            None if preference_for(headers, "return").is_some_and(is_minimal) => {
+                Self::WithoutPayload
+            }
+            None => Self::Whole,
+        }
+    }
+
+    /// Returns the value of `Preference-Applied`.
+    pub(crate) const fn preference(self) -> Option<&'static str> {
+        match self {
+            Self::Whole => None,
+            Self::WithoutPayload => Some(ferry_api::headers::RETURN_MINIMAL),
+            Self::Id => Some(ferry_api::headers::ID_ONLY),
+        }
+    }
 }
 
 /// Returns the value of the first preference with a name.

@@ -126,11 +126,10 @@ pub(crate) fn mark_replayed(mut response: Response, is_replayed: bool) -> Respon
     response
 }
 
-/// Confirms `Prefer: return=minimal` if `is_minimal`.
-pub(crate) fn mark_minimal(mut response: Response, is_minimal: bool) -> Response {
-    if is_minimal {
-        let minimal = HeaderValue::from_static(headers::RETURN_MINIMAL);
-        response.headers_mut().insert(PREFERENCE_APPLIED, minimal);
+/// Confirms a value of `Prefer`.
+pub(crate) fn mark_preference(mut response: Response, applied: Option<&'static str>) -> Response {
+    if let Some(applied) = applied {
+        response.headers_mut().insert(PREFERENCE_APPLIED, HeaderValue::from_static(applied));
     }
     response
 }

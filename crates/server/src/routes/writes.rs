@@ -17,7 +17,8 @@ use crate::observability::metrics::WriteStatuses;
 use crate::operations::{
     Applied, CombinedProposals, LeaderRouter, RequestKind, check_load, with_errors,
 };
-use crate::request::{ApiRequest, Query, Stored, negotiation};
+use crate::request::negotiation::Detail;
+use crate::request::{ApiRequest, Query, Stored};
 use crate::response::{self, ApiError, Exit};
 use crate::shares::Share;
 use crate::state::Services;
@@ -73,7 +74,8 @@ async fn reserve(services: &Services, request: &ApiRequest) -> Result<Option<Sha
 /// Executes writes in groups of the size of a log entry, so that parsing them does not delay other
 /// requests for long.
 async fn execute(services: &Services, request: &ApiRequest, writes: Vec<CombinedWrite>) -> Results {
-    let mut results = Results::new(writes.len(), negotiation::prefers_minimal(&request.headers));
+    let detail = Detail::preferred_in(&request.headers);
+    let mut results = Results::new(writes.len(), detail);
     let (mut proposals, mut writes) =
         (CombinedProposals::new(services, request, writes.len()), writes.iter());
     while writes.len() > 0 {
@@ -82,7 +84,7 @@ async fn execute(services: &Services, request: &ApiRequest, writes: Vec<Combined
             && let Some(write) = writes.next()
         {
             bytes += body(write).len();
-            pending.push(prepare(services, &mut proposals, write).await);
+            pending.push(prepare(services, &mut proposals, write, detail).await);
         }
         let mut replies = proposals.propose().await.into_iter();
         for pending in pending {
@@ -117,6 +119,7 @@ async fn prepare(
     services: &Services,
     proposals: &mut CombinedProposals<'_>,
     combined: &CombinedWrite,
+    detail: Detail,
 ) -> Result<(Pending, Option<(Applied, Reply)>), ApiError> {
     let (path, query) = split(combined);
     let (write, route) = Write::find(path).unwrap_or_else(|| {
@@ -129,7 +132,7 @@ async fn prepare(
     let query = Query::parse(query)?;
     query.allow(if route == routes::ENQUEUE { &Stored::PARAMETERS } else { &[] })?;
     let (stored, body) = (Stored::parse(&query, Some(&key))?, body(combined));
-    let (command, pending) = write.build(services, body, traceparent, stored.as_ref())?;
+    let (command, pending) = write.build(services, body, traceparent, stored.as_ref(), detail)?;
     let reply = proposals.prepare(command, route.access, &key, path, body, stored.as_ref());
     Ok((pending, reply.await?))
 }
@@ -149,15 +152,15 @@ struct Results {
     statuses: Vec<StatusCode>,
     /// The highest index that a result reflects.
     index: Option<LogIndex>,
-    is_minimal: bool,
+    detail: Detail,
 }
 
 impl Results {
-    fn new(writes: usize, is_minimal: bool) -> Self {
+    fn new(writes: usize, detail: Detail) -> Self {
         let mut text = Vec::with_capacity(writes * RESULT_BYTES_USUAL);
         text.extend_from_slice(br#"{"results":["#);
 
-        Self { text, statuses: Vec::with_capacity(writes), index: None, is_minimal }
+        Self { text, statuses: Vec::with_capacity(writes), index: None, detail }
     }
 
     fn add(
@@ -179,17 +182,11 @@ impl Results {
         let written = result.and_then(|(pending, (applied, reply))| {
             self.index = self.index.max(Some(applied.index));
             let Some((view, payload)) = existing.map(|existing| *existing) else {
-                return pending.write(
-                    services,
-                    reply,
-                    applied.index,
-                    self.is_minimal,
-                    &mut self.text,
-                );
+                return pending.write(services, reply, applied.index, &mut self.text);
             };
             let task =
                 translate::task_document(view, payload, None, services.replica.time_offset());
-            Ok(write_existing(task, self.is_minimal, &mut self.text))
+            Ok(write_existing(task, self.detail, &mut self.text))
         });
         let status = written.unwrap_or_else(|error| {
             self.index = self.index.max(error.index());
@@ -206,6 +203,6 @@ impl Results {
         let index = self.index.unwrap_or_else(|| services.replica.applied_index());
         let mut response = response::json_text(StatusCode::OK, index, self.text);
         response.extensions_mut().insert(WriteStatuses(self.statuses));
-        response::mark_minimal(response, self.is_minimal)
+        response::mark_preference(response, self.detail.preference())
     }
 }

@@ -89,6 +89,31 @@ async fn numbered_keys_share_a_stored_response_and_payloads_are_not_repeated() {
 }
 
 #[tokio::test]
+async fn writes_share_an_entry_also_through_a_follower_and_can_return_only_ids() {
+    let cluster = Cluster::start(3).await;
+    let client = cluster.client(cluster.others(cluster.leader().await)[0]);
+    let unique = json!({"payload": 0, "unique": {"key": "u", "on_conflict": "return"}});
+    let send = async |sender: usize| {
+        let key = |number| format!("{sender}#{number}");
+        let mut writes: Vec<_> =
+            (0..600).map(|it| write(TASKS, &key(it), json!({"payload": it}))).collect();
+        writes.extend([600, 601].map(|it| write(TASKS, &key(it), unique.clone())));
+        let request = client.request("POST", "/v1/writes").header("prefer", "id-only");
+        let answer = request.json(&json!({"writes": writes})).send().await;
+        assert_eq!(answer.header("preference-applied"), Some("id-only"));
+        let results = answer.expect(200)["results"].take();
+        let id = |at: usize| results[at]["body"]["id"].as_str().expect("the write has an id");
+        assert_eq!(results[0], json!({"status": 201, "body": {"id": id(0)}}));
+        assert_eq!(results[601], json!({"status": 200, "body": {"id": id(600), "existed": true}}));
+        let read = async |at| client.get(&format!("/v1/tasks/{}", id(at))).await.expect(200);
+        let (first, last) = (read(0).await, read(599).await);
+        assert_eq!((&first["index"], &last["payload"]), (&last["index"], &json!(599)));
+    };
+    tokio::join!(send(0), send(1), send(2), send(3));
+    assert_eq!(client.count("mail", "ready").await, 2_401);
+}
+
+#[tokio::test]
 async fn an_invalid_request_writes_nothing() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

@@ -34,6 +34,8 @@ enum EnqueueResponse {
     One(Box<TaskDocument>),
     /// The ids of the tasks, if the request was a batch.
     Many(EnqueuedTasks),
+    /// The id of one task, for `Prefer: id-only`.
+    Id(crate::EnqueuedTask),
 }
 
 pub(super) fn tasks() -> Vec<Operation> {

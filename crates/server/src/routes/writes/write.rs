@@ -14,9 +14,8 @@ use hyper::StatusCode;
 use serde::Serialize;
 
 use crate::operations::{LeaseHolders, TypedCommand, propose_with};
-use crate::request::{
-    ApiRequest, PathParam, Stored, negotiation, parse_body, parse_body_or_default,
-};
+use crate::request::negotiation::Detail;
+use crate::request::{ApiRequest, PathParam, Stored, parse_body, parse_body_or_default};
 use crate::response::{self, ApiError, Exit};
 use crate::routes::tasks::{changed_task, traceparent};
 use crate::state::Services;
@@ -34,7 +33,8 @@ pub(in crate::routes) enum Write {
 
 /// The parts of a write that its response needs.
 pub(super) enum Pending {
-    Task { queue: QueueName, task: Box<NewTask> },
+    Task { queue: QueueName, task: Box<NewTask>, has_payload: bool },
+    Id,
     Batch,
     Lease { lease: LeaseId, holders: LeaseHolders, is_extension: bool },
     Leases { leases: Vec<LeaseId>, holders: LeaseHolders },
@@ -68,10 +68,10 @@ impl Write {
         request: &ApiRequest,
     ) -> Result<Response, Exit> {
         let may_create = request.query.flag("create_queue", true)?;
-        let stored = request.stored()?;
+        let (stored, detail) = (request.stored()?, Detail::preferred_in(&request.headers));
         let build = || {
             let (mut command, pending) =
-                self.build(services, &request.body, traceparent(request), stored.as_ref())?;
+                self.build(services, &request.body, traceparent(request), stored.as_ref(), detail)?;
             if let Command::Enqueue(enqueue) = &mut command {
                 enqueue.create_queue &= may_create;
                 enqueue.if_annotation = request.query.if_annotation()?;
@@ -79,18 +79,18 @@ impl Write {
             Ok((command, pending))
         };
         let (applied, mut reply, pending) = propose_with(services, request, build).await?;
-        let is_minimal = matches!(pending, Pending::Task { .. })
-            && negotiation::prefers_minimal(&request.headers);
+        let is_single = matches!(pending, Pending::Task { .. } | Pending::Id);
         let mut text = Vec::with_capacity(response::BODY_BYTES_USUAL);
         let status = match pending.take_existing(&mut reply) {
             Some((view, payload)) => {
                 let read = changed_task(services, request, applied.index, view, payload);
-                write_existing(Box::pin(read).await?, is_minimal, &mut text)
+                write_existing(Box::pin(read).await?, detail, &mut text)
             }
-            None => pending.write(services, reply, applied.index, is_minimal, &mut text)?,
+            None => pending.write(services, reply, applied.index, &mut text)?,
         };
         let response = response::json_text(status, applied.index, text);
-        let response = response::mark_minimal(response, is_minimal);
+        let response =
+            response::mark_preference(response, detail.preference().filter(|_| is_single));
         Ok(response::mark_replayed(response, applied.is_replayed))
     }
 
@@ -101,9 +101,12 @@ impl Write {
         body: &[u8],
         traceparent: Option<String>,
         stored: Option<&Stored>,
+        detail: Detail,
     ) -> Result<(Command, Pending), ApiError> {
         let (lease, action) = match self {
-            Self::Enqueue(queue) => return enqueue(services, queue, body, traceparent, stored),
+            Self::Enqueue(queue) => {
+                return enqueue(services, queue, body, traceparent, stored, detail);
+            }
             Self::Settle => return settle(services, body),
             Self::Ack(lease) => {
                 (*lease, Action::Ack(parse_body_or_default::<AckRequest>(body)?.check()?))
@@ -133,23 +136,30 @@ fn enqueue(
     body: &[u8],
     traceparent: Option<String>,
     stored: Option<&Stored>,
+    detail: Detail,
 ) -> Result<(Command, Pending), ApiError> {
     let (now, offset) = (services.replica.real_now(), services.replica.time_offset());
-    let (mut tasks, mut pending): (Vec<_>, _) = match parse_body(body)? {
+    let (mut tasks, is_single): (Vec<_>, _) = match parse_body(body)? {
         EnqueueRequest::One(task) => {
-            let task = Box::new(translate::new_task(task.check(now)?, traceparent, offset));
-            (vec![(*task).clone()], Pending::Task { queue: queue.clone(), task })
+            (vec![translate::new_task(task.check(now)?, traceparent, offset)], true)
         }
         EnqueueRequest::Many(batch) => {
             let new_task = |task| translate::new_task(task, traceparent.clone(), offset);
-            (batch.check(now)?.into_iter().map(new_task).collect(), Pending::Batch)
+            (batch.check(now)?.into_iter().map(new_task).collect(), false)
         }
     };
     if let Some(stored) = stored {
-        let is_single =
-            matches!(std::mem::replace(&mut pending, Pending::Batch), Pending::Task { .. });
         tasks.iter_mut().for_each(|task| stored.mark(task, is_single));
     }
+    let pending = match detail {
+        _ if !is_single || stored.is_some() => Pending::Batch,
+        Detail::Id => Pending::Id,
+        Detail::Whole | Detail::WithoutPayload => Pending::Task {
+            queue: queue.clone(),
+            task: Box::new(tasks[0].clone()),
+            has_payload: detail == Detail::Whole,
+        },
+    };
     let create_queue = services.config.auto_create_queues;
     Ok((
         Command::Enqueue(Enqueue {
@@ -190,7 +200,7 @@ impl Pending {
     /// Returns the task that owns the unique key of an enqueue, and its payload if the enqueue has
     /// replaced it.
     pub(super) fn take_existing(&self, reply: &mut Reply) -> Option<(TaskView, Option<Bytes>)> {
-        let (Self::Task { queue, task }, Reply::Enqueued(enqueued)) = (self, reply) else {
+        let (Self::Task { queue, task, .. }, Reply::Enqueued(enqueued)) = (self, reply) else {
             return None;
         };
         let row = enqueued.existing.first_mut()?.row.take()?;
@@ -206,16 +216,23 @@ impl Pending {
         services: &Services,
         reply: Reply,
         index: LogIndex,
-        is_minimal: bool,
         text: &mut Vec<u8>,
     ) -> Result<StatusCode, ApiError> {
         let offset = services.replica.time_offset();
         match self {
-            Self::Task { queue, task } => {
-                let payload = (!is_minimal).then(|| task.payload.clone());
+            Self::Task { queue, task, has_payload } => {
+                let payload = has_payload.then(|| task.payload.clone());
                 let view = Enqueue::unpack(reply)?.task(queue, *task);
                 append(text, &translate::task_document(view, payload, None, offset));
                 return Ok(StatusCode::CREATED);
+            }
+            Self::Id => {
+                let only = Enqueue::unpack(reply)?.ids().next();
+                let (id, existed) = only.ok_or_else(ApiError::outcome_unknown)?;
+                append(text, &EnqueuedTask { id, existed });
+                if !existed {
+                    return Ok(StatusCode::CREATED);
+                }
             }
             Self::Batch => {
                 let enqueued = Enqueue::unpack(reply)?;
@@ -251,10 +268,10 @@ impl Pending {
 /// Appends a task that existed already to `text`, and returns the status of the response.
 pub(super) fn write_existing(
     mut task: TaskDocument,
-    is_minimal: bool,
+    detail: Detail,
     text: &mut Vec<u8>,
 ) -> StatusCode {
-    if is_minimal {
+    if detail != Detail::Whole {
         (task.payload, task.payload_base64) = (None, None);
     }
     append(text, &TaskDocument { existed: true, ..task });
