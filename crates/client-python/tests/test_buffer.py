@@ -5,6 +5,7 @@ import json
 import linecache
 import os
 import random
+import socket
 import subprocess
 import sys
 import threading
@@ -205,7 +206,7 @@ def test_a_capture_gets_the_jobs(cluster, name):
 
 
 PROGRAM = """
-import atexit, json, os, sys
+import atexit, json, os, sys, threading
 from ferry_queue import App, EnqueueBuffer
 
 note, buffer = App(sys.argv[1], servers=json.loads(sys.argv[2])).named("note"), EnqueueBuffer()
@@ -213,6 +214,16 @@ for number in range(300):
     buffer.enqueue(note.step(number))
 if os.fork():
     os.wait()
+    is_late = threading.Event()
+
+    def add_late():
+        is_late.wait()
+        for number in range(1_001, 1_030):
+            buffer.enqueue(note.step(number))
+
+    daemon = threading.Thread(target=add_late, daemon=True)
+    daemon.start()
+    atexit.register(lambda: (is_late.set(), daemon.join()))
     atexit.register(lambda: buffer.enqueue(note.step(1_000)))
     for number in range(600, 1_000):
         buffer.enqueue(note.step(number))
@@ -226,4 +237,26 @@ else:
 def test_each_process_sends_its_own_jobs_before_it_exits(cluster, name):
     command = [sys.executable, "-c", PROGRAM, name, json.dumps(cluster.servers)]
     subprocess.run(command, check=True, timeout=TIMEOUT)
-    assert sorted(numbers(cluster, name)) == list(range(1_001))
+    assert sorted(numbers(cluster, name)) == list(range(1_030))
+
+
+INTERRUPTED = """
+import signal, sys, threading
+from ferry_queue import App, EnqueueBuffer, shutdown
+
+def interrupt():
+    shutdown.exiting.get().wait()
+    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+EnqueueBuffer().enqueue(App("q", servers=[sys.argv[1]]).named("note").step(1))
+threading.Thread(target=interrupt).start()
+"""
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs signals")
+def test_an_interrupted_exit_says_how_many_jobs_are_not_confirmed():
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        command = [sys.executable, "-c", INTERRUPTED, f"http://127.0.0.1:{silent.getsockname()[1]}"]
+        ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
+    assert "buffered jobs are not confirmed: 1" in ended.stderr

@@ -85,6 +85,8 @@ pub const LABEL_KEY_BYTES_MAX: usize = 128;
 pub const LABEL_VALUE_BYTES_MAX: usize = 256;
 /// Maximum time from the start of a lease, or from its last extension, to its deadline.
 pub const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
+/// Time by which a lease can outlast a time limit whose start the worker has not reported.
+pub const AHEAD_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Maximum value of delays, retentions, backoffs and most other durations in requests: ten years.
 pub const DELAY_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Maximum value of `max_attempts`.

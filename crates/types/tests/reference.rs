@@ -121,6 +121,7 @@ fn tasks() -> Rows {
 fn leases() -> Rows {
     vec![
         ("Duration of a lease, from its start or its last extension", time(LEASE_MAX)),
+        ("Excess of a lease over a time limit that has not begun", time(AHEAD_WAIT_MAX)),
         ("Tasks in one dequeue", count(DEQUEUE_MAX)),
         ("Payloads in one dequeue; the other tasks stay ready", bytes(DEQUEUE_BYTES_MAX)),
         ("Queues in one dequeue", count(DEQUEUE_QUEUES_MAX)),

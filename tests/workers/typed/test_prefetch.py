@@ -100,6 +100,16 @@ def test_the_next_job_cannot_block_an_ack_whose_time_limit_may_run(queue):
 
 
 @only_pull
+@pytest.mark.parametrize("language", ["python"])
+def test_a_job_that_blocks_the_event_loop_does_not_hold_back_earlier_acks(queue):
+    tasks = [queue.enqueue("echo", number) for number in range(4)]
+    blocker = queue.order("block", "/nowhere")
+    queue.start_worker(slots=1, PREFETCH=5, MODE="asyncio")
+    queue.until_reported("before", blocker)
+    assert [queue.until(task, "succeeded")["attempt"] for task in tasks] == [1] * 4
+
+
+@only_pull
 @pytest.mark.parametrize("language", ["python", "typescript"])
 def test_a_job_that_blocks_the_event_loop_fails_at_its_time_limit(queue):
     blocker = queue.order("block", "/nowhere", time_limit_ms=1_500, max_attempts=1)

@@ -14,6 +14,9 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// of a lease of 30 seconds, so only longer leases are extended more often because of reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Time after the expected end of a lease at which the cluster is asked about it.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(50);
+
 /// A time limit that the cluster does not enforce yet, because it does not know its start.
 #[derive(Clone, Copy)]
 struct Limit {
@@ -60,7 +63,9 @@ async fn renew_until_lost(
 ) {
     let duration = lease_duration(task).min(limit.map_or(Duration::MAX, |limit| limit.length));
     let interval = (duration / 3).max(INTERVAL_MIN);
-    let mut ticks = interval_at(Instant::now() + interval, interval);
+    // A time limit can end the lease between two ticks.
+    let (start, mut end) = (Instant::now(), None);
+    let mut ticks = interval_at(start + interval, interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut reports = task.subscribe();
     loop {
@@ -69,14 +74,24 @@ async fn renew_until_lost(
             sleep_until(next_report).await;
             reports.changed().await
         };
+        let expiry = async move {
+            sleep_until(end? + EXPIRY_MARGIN).await;
+            Some(())
+        };
         let has_new_report = tokio::select! {
+            Some(()) = expiry => {
+                end = None;
+                false
+            }
             _ = ticks.tick() => reports.has_changed().unwrap_or(false),
             changed = new_report => {
                 ticks.reset();
                 changed.is_ok()
             }
         };
-        reports.mark_unchanged();
+        if has_new_report {
+            reports.mark_unchanged();
+        }
         let report = if has_new_report { task.whole_report(client).await } else { None };
         let running_ms = limit.map(|limit| bounded_millis(limit.start.elapsed()));
         let request = ExtendRequest { report, running_ms, ..ExtendRequest::default() };
@@ -95,7 +110,16 @@ async fn renew_until_lost(
                 ticks.reset_immediately();
             }
             Err(Error::Refused(_)) => return,
-            Ok(_) => *limit = None,
+            Ok(extended) => {
+                let now = Instant::now();
+                let running = Duration::from_millis(running_ms.unwrap_or(0));
+                let limit_end = limit.take().map(|it| now + it.length.saturating_sub(running));
+                let lease_end =
+                    task.started_at.map(|it| start + extended.expires_at.saturating_since(it));
+                // For a task that has waited, `lease_end` is too late by that wait.
+                let known = end.filter(|_| later_time_limit(task).is_some());
+                end = limit_end.or(known).or(lease_end.filter(|it| *it > now));
+            }
             // Other errors do not mean that the lease is lost: without a leader, the cluster's time
             // does not advance and no lease expires.
             Err(

@@ -168,6 +168,36 @@ async fn leases_are_extended_while_the_handler_runs() {
 }
 
 #[tokio::test]
+async fn the_end_of_a_time_limit_is_noticed_before_the_next_extension_is_due() {
+    let requests = [0; 2].map(AtomicUsize::new);
+    let server = FakeServer::start(move |_, request| {
+        if request.line.starts_with("GET") {
+            return queue(0);
+        }
+        let mut task = leased(7, 60_000);
+        task["lease"]["time_limit_ms"] = json!(9_000);
+        let is_extension = request.line.ends_with("/extend");
+        let answer = json!({ "task": "t7", "state": "leased", "attempt": 1,
+            "expires_at": leased(7, 9_500)["lease"]["expires_at"] });
+        match (is_extension, requests[usize::from(is_extension)].fetch_add(1, Ordering::Relaxed)) {
+            (false, 0) => dequeued(request, &[task]),
+            (false, _) => dequeued(request, &[]),
+            // The third one, at the end of the limit, is just in time.
+            (true, 0..3) => Reply::Json(200, answer.to_string()),
+            (true, _) => Reply::problem(Code::LeaseLost),
+        }
+    });
+    let server = server.await;
+    let handler = |_| async {
+        tokio::time::sleep(Duration::from_millis(11_900)).await;
+        Outcome::Done(AckRequest::default())
+    };
+    let run = worker(&server).until_empty().run(handler, std::future::pending());
+    run.await.expect("the worker goes on");
+    assert!(!server.seen().iter().any(|seen| seen.body.contains("l7.1")), "the handler has ended");
+}
+
+#[tokio::test]
 async fn losing_the_lease_drops_the_handler() {
     let dequeues = AtomicUsize::new(0);
     let server = FakeServer::start(move |_, request| {

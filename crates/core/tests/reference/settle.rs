@@ -96,7 +96,7 @@ impl Reference {
                     row.started_at_ms = row.started_at_ms.max(now.checked_sub(running_ms));
                     row.is_ahead = false;
                 }
-                let limit = self.time_limit_end(id).unwrap_or(u64::MAX);
+                let limit = self.lease_end_max(id);
                 let row = &mut self.task_mut(id).row;
                 row.leased_for_ms = lease_ms.or(row.leased_for_ms);
                 row.expires_at_ms = row.leased_for_ms.map(|length| limit.min(now + length));
@@ -155,6 +155,12 @@ impl Reference {
             row.started_at_ms.filter(|_| !row.is_ahead)?
                 + own.or(self.settings(id).time_limit_ms)?,
         )
+    }
+
+    pub(crate) fn lease_end_max(&self, id: u64) -> u64 {
+        let own = self.task(id).row.options.attempt_limits.as_ref().and_then(|it| it.time_limit_ms);
+        let unreported = own.or(self.settings(id).time_limit_ms).map(|it| self.now + it + 10_000);
+        self.time_limit_end(id).or(unreported).unwrap_or(u64::MAX)
     }
 
     pub(crate) fn decline(&mut self, id: u64, nack: &Nack) -> Option<StateName> {

@@ -114,6 +114,10 @@ class Lease:
         """Ends the extension, and returns the JSON that settles the lease, with more fields."""
         self.is_held = False
         self.stop_extending()
+        return self.encode(outcome, **fields)
+
+    def encode(self, outcome: Outcome, **fields: Any) -> bytes:
+        """Returns the JSON of `settlement`. Any thread may call this."""
         report = {} if outcome.action == "release" else self.report.fields()
         body = encode({**fields, **outcome.fields, **report})
         if not outcome.result:

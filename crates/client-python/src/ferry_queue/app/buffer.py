@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import logging
 import threading
+import weakref
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -33,6 +35,7 @@ R = TypeVar("R")
 BYTES_MAX = 32 << 20
 
 log = logging.getLogger("ferry_queue.client")
+senders: PerProcess[weakref.WeakSet[Sender]] = PerProcess(weakref.WeakSet)
 
 
 class EnqueueBuffer:
@@ -129,6 +132,12 @@ class Sender:
         self._first_error: Exception | None = None
         # An error that the next `add` has to report.
         self._outage: Exception | None = None
+        senders.get().add(self)
+
+    @property
+    def unconfirmed(self) -> int:
+        """The number of jobs whose futures are not done."""
+        return self._added[0] - self._ended[0]
 
     def add(self, job: Buffered) -> None:
         """Adds a job once there is room. The callback of a future would wait for itself."""
@@ -157,8 +166,7 @@ class Sender:
             raise UnconfirmedJobs(self._failures, error) from error
 
     def _has_room(self) -> bool:
-        added, ended = self._added, self._ended
-        return added[0] - ended[0] < self._size and added[1] - ended[1] < BYTES_MAX
+        return self.unconfirmed < self._size and self._added[1] - self._ended[1] < BYTES_MAX
 
     def _wait_until(self, condition: Callable[[], bool]) -> None:
         """Also returns when there are no more jobs."""
@@ -173,8 +181,10 @@ class Sender:
         """Starts a thread if one is needed. The first that takes jobs becomes the sender."""
         if self._thread is not None or not self._waiting:
             return
-        is_main = threading.current_thread() is threading.main_thread()
-        if not (is_main and shutdown.exiting.get().is_set()):
+        # At exit, Python waits for a new thread only if it waits for the one that starts it.
+        caller = threading.current_thread()
+        is_awaited = not caller.daemon and caller is not threading.main_thread()
+        if is_awaited or not shutdown.exiting.get().is_set():
             thread = threading.Thread(target=self._send_all, name="ferry-buffer", daemon=False)
             with contextlib.suppress(RuntimeError), self._lock:
                 thread.start()
@@ -229,3 +239,10 @@ class Sender:
                 keys |= job.keys
                 jobs.append(self._waiting.popleft())
             return jobs
+
+
+@atexit.register
+def log_unconfirmed() -> None:
+    """Reports the jobs for which the process has not waited, as after Ctrl-C."""
+    if count := sum(sender.unconfirmed for sender in list(senders.get())):
+        log.error("the process ends, and buffered jobs are not confirmed: %d", count)

@@ -20,6 +20,7 @@ from ferry_queue.running.attempt import Attempt
 from ferry_queue.running.threads import ThreadRunner
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.cluster import Cluster
+from ferry_queue.transport.documents import encode
 
 CHECK_INTERVAL = 0.25
 # Seconds for which the event loop must be blocked, and that are left of a time limit.
@@ -54,7 +55,7 @@ class Hangs:
                 self._runner.coroutine_loop.call_soon_threadsafe(self._note_life)
             except RuntimeError:
                 return
-            self._report_starts()
+            self._send_blocked_news()
             self._spare_neighbours()
             is_blocked = time.monotonic() - self._alive_at > max(self._hung_after, 1.0)
             for lease in self._hung():
@@ -70,14 +71,21 @@ class Hangs:
         occupant = self._runner.occupant()
         return [] if occupant is None else [occupant, *occupant.members]
 
-    def _report_starts(self) -> None:
-        """Begins the time limits of tasks that were leased ahead, because a blocked loop cannot."""
-        running = self._slots.running.copy()
-        self._reported.intersection_update(running)
-        if time.monotonic() - self._alive_at >= SPARE_TIME:
-            due = [it for it in running if it.start_fields() and it not in self._reported]
-            items = [{"lease": it.id, "action": "extend", **it.start_fields()} for it in due]
-            self._reported.update(due if self._settle(items) else ())
+    def _send_blocked_news(self) -> None:
+        """Sends what a blocked loop cannot: acks, and the starts that begin time limits."""
+        if time.monotonic() - self._alive_at < SPARE_TIME:
+            self._reported.clear()
+            return
+        running, acks = self._slots.running.copy(), self._slots.settlements.acks.copy()
+        starts = {
+            it: encode({"lease": it.id, "action": "extend", **fields})
+            for it in running.keys() - self._reported
+            if (fields := it.start_fields())
+        }
+        ended = acks.keys() - self._reported
+        # Apart, because a result can make a request too large.
+        for news in (starts, {it: it.encode(acks[it], action="ack", lease=it.id) for it in ended}):
+            self._reported.update(news if self._settle(list(news.values())) else ())
 
     def _spare_neighbours(self) -> None:
         """Gives up the coroutines that another one blocks, before their attempts fail."""
@@ -94,15 +102,14 @@ class Hangs:
             and attempt.ends_at - now < SPARE_TIME
         ]
         self._spared.update(due)
-        self._settle([{"lease": lease.id, "action": "release", "lost": True} for lease in due])
+        self._settle([encode({"lease": it.id, "action": "release", "lost": True}) for it in due])
 
-    def _settle(self, items: list[dict[str, object]]) -> bool:
+    def _settle(self, items: list[bytes]) -> bool:
         """Returns False if the cluster has not answered."""
         try:
             if items:
-                self._cluster.send(
-                    Request.write("POST", "leases", "settle", body={"settle": items}), 0
-                )
+                body = b'{"settle":[%s]}' % b",".join(items)
+                self._cluster.send(Request.write("POST", "leases", "settle", body=body), 0)
         except FerryError:
             return False
         return True

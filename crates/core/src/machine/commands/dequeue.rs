@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use ferry_types::limits::{
     DEQUEUE_BYTES_MAX, DEQUEUE_MAX, DUE_PER_ENTRY_MAX, LINES_PER_DEQUEUE_MAX,
 };
@@ -163,8 +161,7 @@ impl ApplyContext<'_> {
         let may_lose = || task.lost_leases() == 0 && !task.is_last_loss(settings);
         let later_limit_ms = limit_ms.filter(|_| may_wait && may_lose());
         let is_ahead = later_limit_ms.is_some();
-        let limit_ms = limit_ms.filter(|_| !is_ahead).unwrap_or(u64::MAX);
-        let expires_at = started_at + Duration::from_millis(length_ms.min(limit_ms));
+        let mut expires_at = started_at;
         let token = LeaseToken::new(self.machine.counters.next_token);
         self.machine.counters.next_token += 1;
         if uses_budget {
@@ -178,6 +175,7 @@ impl ApplyContext<'_> {
                 started_at,
                 keeps_first,
             );
+            expires_at = task.renew_lease(started_at, limit_ms);
             (task.attempt, task.has_namesake) = (attempt, has_namesake);
             task.end_unique_key_at(UniqueEnd::Start);
 

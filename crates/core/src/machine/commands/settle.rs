@@ -2,8 +2,6 @@ mod decline;
 mod late;
 mod start_over;
 
-use std::time::Duration;
-
 use ferry_types::limits::ERROR_BYTES_MAX;
 use ferry_types::{LeaseId, LeaseToken, TaskId, Timestamp};
 
@@ -220,13 +218,10 @@ impl ApplyContext<'_> {
             if let Some(running_ms) = extend.running_ms {
                 task.note_start(Timestamp::from_millis(now.as_millis().saturating_sub(running_ms)));
             }
-            let limit = task.time_limit_end(limit_ms);
             if let Some(lease) = task.lease_mut() {
                 lease.length_ms = extend.lease_ms.unwrap_or(lease.length_ms);
-                let expires_at = now + Duration::from_millis(lease.length_ms);
-                lease.expires_at = limit.map_or(expires_at, |limit| limit.min(expires_at));
-                deadline = lease.expires_at;
             }
+            deadline = task.renew_lease(now, limit_ms);
         });
         let expires_at_ms = Some(deadline.as_millis());
         Accepted { expires_at_ms, ..reply }

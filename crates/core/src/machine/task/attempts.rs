@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use ferry_types::Timestamp;
+use ferry_types::limits::AHEAD_WAIT_MAX;
 
 use super::Task;
 use super::short_time::ShortTime;
@@ -105,6 +106,17 @@ impl Task {
     pub(crate) fn time_limit_end(&self, limit_ms: Option<u64>) -> Option<Timestamp> {
         let last = self.last_lease().filter(|_| !self.is_leased_ahead())?;
         Some(last.started_at() + Duration::from_millis(limit_ms?))
+    }
+
+    /// Renews the lease from `now`, as far as a time limit allows. Returns its deadline.
+    pub(crate) fn renew_lease(&mut self, now: Timestamp, limit_ms: Option<u64>) -> Timestamp {
+        // The worker may be dead, and must not keep the task for a lease that is far longer.
+        let unreported = limit_ms.map(|it| now + Duration::from_millis(it) + AHEAD_WAIT_MAX);
+        let limit = self.time_limit_end(limit_ms).or(unreported);
+        let Some(lease) = self.lease_mut() else { return now };
+        let end = now + Duration::from_millis(lease.length_ms);
+        lease.expires_at = limit.map_or(end, |limit| limit.min(end));
+        lease.expires_at
     }
 
     /// Moves the start of an attempt that was leased ahead, and so begins its time limit.
