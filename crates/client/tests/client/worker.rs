@@ -180,7 +180,8 @@ async fn the_end_of_a_time_limit_is_noticed_before_the_next_extension_is_due() {
         let answer = json!({ "task": "t7", "state": "leased", "attempt": 1,
             "expires_at": leased(7, 9_500)["lease"]["expires_at"] });
         match (is_extension, requests[usize::from(is_extension)].fetch_add(1, Ordering::Relaxed)) {
-            (false, 0) => dequeued(request, &[task]),
+            // The other task is a clock: its extension is due just before the fourth of this one.
+            (false, 0) => dequeued(request, &[task, leased(8, 35_700)]),
             (false, _) => dequeued(request, &[]),
             // The third one, at the end of the limit, is just in time.
             (true, 0..3) => Reply::Json(200, answer.to_string()),
@@ -188,13 +189,12 @@ async fn the_end_of_a_time_limit_is_noticed_before_the_next_extension_is_due() {
         }
     });
     let server = server.await;
-    let handler = |_| async {
-        tokio::time::sleep(Duration::from_millis(11_900)).await;
-        Outcome::Done(AckRequest::default())
-    };
-    let run = worker(&server).until_empty().run(handler, std::future::pending());
-    run.await.expect("the worker goes on");
-    assert!(!server.seen().iter().any(|seen| seen.body.contains("l7.1")), "the handler has ended");
+    let worker = worker(&server).concurrency(2).until_empty();
+    worker.run(|_| std::future::pending(), std::future::pending()).await.expect("it goes on");
+    let seen = server.seen();
+    let extensions = seen.iter().filter(|seen| seen.line.ends_with("/extend"));
+    let are_of_limited: Vec<_> = extensions.map(|seen| seen.line.contains("l7.1")).collect();
+    assert_eq!(are_of_limited, [true, true, true, true, false]);
 }
 
 #[tokio::test]
