@@ -240,17 +240,53 @@ def test_each_process_sends_its_own_jobs_before_it_exits(cluster, name):
     assert sorted(numbers(cluster, name)) == list(range(1_030))
 
 
+THREADS = """
+import atexit, json, sys, threading
+
+# This runs after the hook of the library.
+atexit.register(lambda: add(300, 310))
+from ferry_queue import App, EnqueueBuffer
+
+note, buffer = App(sys.argv[1], servers=json.loads(sys.argv[2])).named("note"), EnqueueBuffer()
+has_begun = threading.Event()
+
+def add(*numbers):
+    for number in range(*numbers):
+        buffer.enqueue(note.step(number))
+
+def add_on_and_on():
+    threading.main_thread().join()
+    for _ in range(2_000):
+        buffer.enqueue(note.step(-1))
+        has_begun.set()
+
+threading.Thread(target=add_on_and_on, daemon=True).start()
+threading.Thread(target=lambda: (has_begun.wait(), add(200))).start()
+atexit.register(add, 200, 300)
+"""
+
+
+def test_a_daemon_thread_takes_no_jobs_of_others_with_it_at_exit(cluster, name):
+    command = [sys.executable, "-c", THREADS, name, json.dumps(cluster.servers)]
+    subprocess.run(command, check=True, timeout=TIMEOUT)
+    assert sorted(it for it in numbers(cluster, name) if it >= 0) == list(range(310))
+
+
 INTERRUPTED = """
 import signal, sys, threading
-from ferry_queue import App, EnqueueBuffer, shutdown
+from ferry_queue import App, EnqueueBuffer
+from ferry_queue.app.buffer import is_late
 
-def interrupt():
-    shutdown.exiting.get().wait()
+def interrupt(has_come):
+    has_come.wait()
     signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
 EnqueueBuffer().enqueue(App("q", servers=[sys.argv[1]]).named("note").step(1))
-threading.Thread(target=interrupt).start()
+is_exiting = threading.Event()
+threading._register_atexit(is_exiting.set)
+for event in (is_exiting, is_late.get()):
+    threading.Thread(target=interrupt, args=[event], daemon=True).start()
 """
 
 

@@ -101,12 +101,15 @@ def test_the_next_job_cannot_block_an_ack_whose_time_limit_may_run(queue):
 
 @only_pull
 @pytest.mark.parametrize("language", ["python"])
-def test_a_job_that_blocks_the_event_loop_does_not_hold_back_earlier_acks(queue):
-    tasks = [queue.enqueue("echo", number) for number in range(4)]
+@pytest.mark.parametrize(("slots", "prefetch"), [(1, 5), (8, 0)])
+def test_a_job_that_blocks_the_event_loop_holds_back_no_outcome(queue, slots, prefetch):
+    tasks = [queue.enqueue("echo", number) for number in range(3)]
+    failed = queue.order("give up")
     blocker = queue.order("block", "/nowhere")
-    queue.start_worker(slots=1, PREFETCH=5, MODE="asyncio")
+    queue.start_worker(slots=slots, PREFETCH=prefetch, MODE="asyncio")
     queue.until_reported("before", blocker)
-    assert [queue.until(task, "succeeded")["attempt"] for task in tasks] == [1] * 4
+    assert [queue.until(task, "succeeded")["attempt"] for task in tasks] == [1] * 3
+    assert queue.until(failed, "dead")["attempt"] == 1
 
 
 @only_pull

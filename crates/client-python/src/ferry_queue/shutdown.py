@@ -31,8 +31,6 @@ log = logging.getLogger("ferry_queue.worker")
 
 # Running workers, each with the function that stops it.
 workers: PerProcess[dict[concurrent.futures.Future[Any], Callable[[], None]]] = PerProcess(dict)
-# Set when the main thread has ended. The process may not wait for threads that it starts later.
-exiting = PerProcess(threading.Event)
 
 
 class Finalizer:
@@ -127,7 +125,6 @@ def stop_on_signals(
 
 def before_exit() -> None:
     """Finishes calls and stops workers, after the main thread has ended."""
-    exiting.get().set()
     finalizers = list(Finalizer.pending.get())
     for finalizer in finalizers:
         finalizer.start()

@@ -58,6 +58,8 @@ class Lease:
         # The seconds of a time limit that the cluster enforces only once it knows the start, or 0.
         self.later_limit: float = task["lease"].get("time_limit_ms", 0) / 1000
         self._has_started = False
+        # The answer to a settlement that another thread has sent while the event loop was blocked.
+        self.settled: dict[str, Any] | None = None
         # The queue of an assigned task, or a time limit, may have made the lease shorter.
         self.seconds = min(
             self._duration_until(task["lease"].get("expires_at")) or seconds, seconds
@@ -166,13 +168,15 @@ class Lease:
                 await self._send_extension(report)
         body = self.settlement(outcome)
         try:
-            answer = await self._client.write("POST", "leases", self.id, outcome.action, body=body)
+            write = self._client.write("POST", "leases", self.id, outcome.action, body=body)
+            settled = (await write).document or {}
         except RequestRejected as error:
-            # The cluster returns this code if the task was cancelled.
-            if error.code == "wrong_state" and "decline_ms" not in outcome.fields:
-                raise LeaseLost(error.problem) from error
-            raise
-        settled = answer.document or {}
+            if self.settled is None:
+                # The cluster returns this code if the task was cancelled.
+                if error.code == "wrong_state" and "decline_ms" not in outcome.fields:
+                    raise LeaseLost(error.problem) from error
+                raise
+            settled = self.settled
         is_declined = (
             outcome.action == "nack" and settled.get("attempt") == self.task["attempt"] - 1
         )

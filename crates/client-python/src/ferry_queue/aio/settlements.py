@@ -26,8 +26,8 @@ class Settlements:
         self.keeps_trying = True
         # Requests in flight. The task of each still uses a slot.
         self.requests: set[asyncio.Task[None]] = set()
-        # The acks that are not confirmed. Another thread sends them if the event loop is blocked.
-        self.acks: dict[Lease, Outcome] = {}
+        # Another thread sends these if the event loop is blocked.
+        self.unconfirmed: dict[Lease, Outcome] = {}
         self._journal = journal
         self._on_change = on_change
         # Acks for the next dequeue, with their JSON.
@@ -39,7 +39,7 @@ class Settlements:
         has_space = self._waiting_bytes + len(outcome.result) < CARRIED_BYTES_MAX
         if may_wait and has_space and outcome.action == "ack" and not lease.must_read_report:
             item = lease.settlement(outcome, action="ack", lease=lease.id)
-            self.acks[lease] = outcome
+            self.unconfirmed[lease] = outcome
             self._waiting.append((lease, outcome, item))
             self._waiting_bytes += len(item)
         else:
@@ -48,8 +48,7 @@ class Settlements:
     def send(self, lease: Lease, outcome: Outcome) -> asyncio.Task[None]:
         """Settles a lease at once."""
         lease.is_held = False
-        if outcome.action == "ack" and not lease.must_read_report:
-            self.acks[lease] = outcome
+        self.unconfirmed[lease] = outcome
         return self.track(self._send(lease, outcome))
 
     def take(self) -> tuple[list[bytes], Callable[[list[dict[str, Any]]], None]]:
@@ -61,7 +60,7 @@ class Settlements:
             padded = itertools.chain(results, itertools.repeat({}))
             for (lease, outcome, _), result in zip(taken, padded, strict=False):
                 if result.get("status") == 200:
-                    self.acks.pop(lease, None)
+                    self.unconfirmed.pop(lease, None)
                     self._journal.succeeded(lease, outcome)
                 else:
                     self.add(lease, outcome)
@@ -89,7 +88,7 @@ class Settlements:
         finally:
             # The frames of the exception refer to the outcome, and would keep their variables.
             outcome.error = None
-            self.acks.pop(lease, None)
+            self.unconfirmed.pop(lease, None)
 
     async def _store(self, lease: Lease, outcome: Outcome) -> None:
         state: str | FerryError

@@ -131,6 +131,17 @@ class Slots:
             self._start(lease)
         self.changed.set()
 
+    def unconfirmed(self) -> dict[Lease, Outcome]:
+        """Returns the outcomes that another thread may send while the event loop is blocked."""
+        outcomes = self.settlements.unconfirmed.copy()
+        for lease, attempt in self.running.copy().items():
+            if (end := attempt.end) and end[0] <= attempt.ends_at and not attempt.is_interrupted:
+                outcomes[lease] = end[1]
+        waiting, now = self.prefetch.waiting.copy() if self.prefetch else {}, time.monotonic()
+        outcomes |= {lease: Outcome.unstarted() for lease, due in waiting.items() if due <= now}
+        # These need a further request for their reports.
+        return {it: end for it, end in outcomes.items() if not (end.is_wait or it.must_read_report)}
+
     def close(self) -> None:
         """Starts no more of the tasks that wait."""
         self.is_closed = True
@@ -218,6 +229,7 @@ class Slots:
     ) -> None:
         self.running.pop(lease, None)
         self.abandoned.pop(lease, None)
+        ended_at, attempt.end = attempt.end[0] if attempt.end else time.monotonic(), None
         lease.on_lost = bool
         if lease.task.get("lost_leases"):
             self.loss_ended_at = time.monotonic()
@@ -228,7 +240,7 @@ class Slots:
             # A function that stops because the worker does has neither failed nor succeeded.
             if outcome.action == "nack" or (outcome.action == "ack" and attempt.has_noticed):
                 outcome = Outcome.released()
-        if lease.later_limit and time.monotonic() > attempt.ends_at:
+        if lease.later_limit and ended_at > attempt.ends_at:
             outcome = Outcome.failed("time limit exceeded")
         # A worker that fetches ahead sends the acks itself if it cannot dequeue.
         if self.prefetch:

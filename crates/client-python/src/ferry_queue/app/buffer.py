@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, TypeVar
 
-from ferry_queue import shutdown
 from ferry_queue.app.job import Job
 from ferry_queue.app.steps import Step
 from ferry_queue.errors import RequestRejected, UnconfirmedJobs
@@ -36,6 +35,8 @@ BYTES_MAX = 32 << 20
 
 log = logging.getLogger("ferry_queue.client")
 senders: PerProcess[weakref.WeakSet[Sender]] = PerProcess(weakref.WeakSet)
+# Set once the exit has waited for all jobs. Nothing but their callers waits for later ones.
+is_late = PerProcess(threading.Event)
 
 
 class EnqueueBuffer:
@@ -155,13 +156,19 @@ class Sender:
             if is_callback:
                 self._follow_up = job.position
         self._start_sending()
+        if not is_callback and is_late.get().is_set():
+            self.wait()
+
+    def wait(self) -> None:
+        """Waits for the jobs added so far, and for those that their callbacks add."""
+        added = self._added
+        self._wait_until(lambda: self._ended >= max(added, self._follow_up))
 
     def flush(self) -> None:
         """See `EnqueueBuffer.flush`."""
         if self._thread is threading.current_thread():
             raise RuntimeError("the callback of a future cannot flush its buffer")
-        added = self._added
-        self._wait_until(lambda: self._ended >= max(added, self._follow_up))
+        self.wait()
         if error := self._first_error:
             raise UnconfirmedJobs(self._failures, error) from error
 
@@ -181,15 +188,12 @@ class Sender:
         """Starts a thread if one is needed. The first that takes jobs becomes the sender."""
         if self._thread is not None or not self._waiting:
             return
-        # At exit, Python waits for a new thread only if it waits for the one that starts it.
-        caller = threading.current_thread()
-        is_awaited = not caller.daemon and caller is not threading.main_thread()
-        if is_awaited or not shutdown.exiting.get().is_set():
-            thread = threading.Thread(target=self._send_all, name="ferry-buffer", daemon=False)
-            with contextlib.suppress(RuntimeError), self._lock:
-                thread.start()
-                self._thread = self._thread or thread
-                return
+        thread = threading.Thread(target=self._send_all, name="ferry-buffer", daemon=False)
+        # Newer versions of Python start no threads while they exit.
+        with contextlib.suppress(RuntimeError), self._lock:
+            thread.start()
+            self._thread = self._thread or thread
+            return
         self._send_all()
 
     def _send_all(self) -> None:
@@ -242,7 +246,13 @@ class Sender:
 
 
 @atexit.register
-def log_unconfirmed() -> None:
-    """Reports the jobs for which the process has not waited, as after Ctrl-C."""
-    if count := sum(sender.unconfirmed for sender in list(senders.get())):
-        log.error("the process ends, and buffered jobs are not confirmed: %d", count)
+def wait_for_senders() -> None:
+    """Waits for the jobs that were added after Python has waited for its threads."""
+    try:
+        is_late.get().set()
+        for sender in list(senders.get()):
+            sender.wait()
+    except BaseException:
+        count = sum(sender.unconfirmed for sender in list(senders.get()))
+        log.error("the exit was interrupted, and buffered jobs are not confirmed: %d", count)
+        raise

@@ -7,6 +7,7 @@ slots, or if one blocks the event loop of all coroutines.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import threading
 import time
@@ -15,12 +16,12 @@ from collections.abc import Callable
 from ferry_queue.aio.journal import title
 from ferry_queue.aio.lease import Lease
 from ferry_queue.aio.slots import Slots
-from ferry_queue.errors import FerryError
+from ferry_queue.errors import FerryError, RequestRejected
 from ferry_queue.running.attempt import Attempt
+from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.threads import ThreadRunner
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.cluster import Cluster
-from ferry_queue.transport.documents import encode
 
 CHECK_INTERVAL = 0.25
 # Seconds for which the event loop must be blocked, and that are left of a time limit.
@@ -40,6 +41,7 @@ class Hangs:
         self._cluster = cluster
         self._spared: set[Lease] = set()
         self._reported: set[Lease] = set()
+        self._sent: set[Lease] = set()
         self._slots = slots
         self._runner = runner
         self._hung_after = hung_after
@@ -72,20 +74,27 @@ class Hangs:
         return [] if occupant is None else [occupant, *occupant.members]
 
     def _send_blocked_news(self) -> None:
-        """Sends what a blocked loop cannot: acks, and the starts that begin time limits."""
+        """Sends what a blocked loop cannot: the starts that begin time limits, and outcomes."""
         if time.monotonic() - self._alive_at < SPARE_TIME:
             self._reported.clear()
+            self._sent.clear()
             return
-        running, acks = self._slots.running.copy(), self._slots.settlements.acks.copy()
-        starts = {
-            it: encode({"lease": it.id, "action": "extend", **fields})
-            for it in running.keys() - self._reported
-            if (fields := it.start_fields())
-        }
-        ended = acks.keys() - self._reported
-        # Apart, because a result can make a request too large.
-        for news in (starts, {it: it.encode(acks[it], action="ack", lease=it.id) for it in ended}):
-            self._reported.update(news if self._settle(list(news.values())) else ())
+        outcomes = self._slots.unconfirmed()
+        running = self._slots.running.copy().keys() - self._reported - outcomes.keys()
+        due = [it for it in running if it.start_fields()]
+        items = [{"lease": it.id, "action": "extend", **it.start_fields()} for it in due]
+        self._reported.update(due if self._settle(items) else ())
+        # If the cluster does not answer, the next check tries again.
+        with contextlib.suppress(FerryError):
+            for lease in outcomes.keys() - self._sent:
+                self._send_outcome(lease, outcomes[lease])
+
+    def _send_outcome(self, lease: Lease, outcome: Outcome) -> None:
+        path, body = ("leases", lease.id, outcome.action), lease.encode(outcome)
+        # The loop handles a rejection when it sends the outcome itself.
+        with contextlib.suppress(RequestRejected):
+            lease.settled = self._cluster.send(Request.write("POST", *path, body=body), 0).document
+        self._sent.add(lease)
 
     def _spare_neighbours(self) -> None:
         """Gives up the coroutines that another one blocks, before their attempts fail."""
@@ -102,14 +111,15 @@ class Hangs:
             and attempt.ends_at - now < SPARE_TIME
         ]
         self._spared.update(due)
-        self._settle([encode({"lease": it.id, "action": "release", "lost": True}) for it in due])
+        self._settle([{"lease": lease.id, "action": "release", "lost": True} for lease in due])
 
-    def _settle(self, items: list[bytes]) -> bool:
+    def _settle(self, items: list[dict[str, object]]) -> bool:
         """Returns False if the cluster has not answered."""
         try:
             if items:
-                body = b'{"settle":[%s]}' % b",".join(items)
-                self._cluster.send(Request.write("POST", "leases", "settle", body=body), 0)
+                self._cluster.send(
+                    Request.write("POST", "leases", "settle", body={"settle": items}), 0
+                )
         except FerryError:
             return False
         return True

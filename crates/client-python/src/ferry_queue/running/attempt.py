@@ -25,6 +25,8 @@ class Attempt:
     is_final = False
     # Passes `hand_over` on to the process of the function.
     on_hand_over: Callable[[], object] | None = None
+    # The time and the outcome with which the function has ended, until the loop takes them.
+    end: tuple[float, Outcome] | None = None
     _is_stopping = False
 
     def __init__(self, task: dict[str, Any], report: Report) -> None:

@@ -102,11 +102,12 @@ class ThreadRunner:
     ) -> None:
         ended = call(self._handler, attempt, context)
         if type(ended) is Outcome:
-            self._deliver(done, ended)
+            self._deliver(attempt, done, ended)
         else:
             context.copy().run(self._move_to_loop, attempt, ended, done)
 
-    def _deliver(self, done: Callable[[Outcome], None], outcome: Outcome) -> None:
+    def _deliver(self, attempt: Attempt, done: Callable[[Outcome], None], outcome: Outcome) -> None:
+        attempt.end = time.monotonic(), outcome
         # The worker and its loop may have ended before the function.
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(done, outcome, context=contextvars.Context())
@@ -118,7 +119,7 @@ class ThreadRunner:
     def _start_coroutine(
         self, attempt: Attempt, pending: Awaitable[Any] | None, done: Callable[[Outcome], None]
     ) -> None:
-        deliver = partial(self._deliver, done)
+        deliver = partial(self._deliver, attempt, done)
         coroutine = complete(self._handler, attempt, pending, deliver, self._claim)
         task = self.coroutine_loop.create_task(coroutine)
         coroutines[task] = attempt
