@@ -272,21 +272,24 @@ def test_a_daemon_thread_takes_no_jobs_of_others_with_it_at_exit(cluster, name):
     assert sorted(it for it in numbers(cluster, name) if it >= 0) == list(range(310))
 
 
+# Python misses a single signal that comes just before a wait begins, so a timer repeats it.
 INTERRUPTED = """
 import signal, sys, threading
 from ferry_queue import App, EnqueueBuffer
 from ferry_queue.app.buffer import is_late
 
-def interrupt(has_come):
-    has_come.wait()
-    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+def interrupt_each_wait_once(*_):
+    if waits and waits[0].is_set():
+        del waits[0]
+        raise KeyboardInterrupt
 
-signal.signal(signal.SIGINT, signal.default_int_handler)
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM])
 EnqueueBuffer().enqueue(App("q", servers=[sys.argv[1]]).named("note").step(1))
-is_exiting = threading.Event()
-threading._register_atexit(is_exiting.set)
-for event in (is_exiting, is_late.get()):
-    threading.Thread(target=interrupt, args=[event], daemon=True).start()
+signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGALRM])
+waits = [threading.Event(), is_late.get()]
+threading._register_atexit(waits[0].set)
+signal.signal(signal.SIGALRM, interrupt_each_wait_once)
+signal.setitimer(signal.ITIMER_REAL, 0.02, 0.02)
 """
 
 

@@ -28,7 +28,7 @@ pub(crate) struct Call {
     pub(crate) body: Option<Box<RawValue>>,
     /// True if the call may share a request with other writes.
     pub(crate) is_combinable: bool,
-    /// What the response must say about a new task.
+    /// The parts of a new task that the response must contain.
     pub(crate) detail: Detail,
     /// True for a dequeue that also settles leases.
     pub(crate) settles: bool,

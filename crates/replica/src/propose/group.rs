@@ -18,7 +18,7 @@ pub(super) struct Group {
     pub(super) bytes: usize,
 }
 
-/// What an entry has done with a proposal.
+/// The result of a proposal in its entry.
 pub(super) enum Step {
     Applied(Answer),
     /// The entry had no room for its work. It is now a group of its own.

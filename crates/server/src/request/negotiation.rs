@@ -70,7 +70,7 @@ pub(crate) fn preferred_wait(headers: &HeaderMap) -> Result<Option<Duration>, Ap
     }
 }
 
-/// What the response to an enqueue says about a single task (RFC 7240).
+/// The form of the response to an enqueue of a single task (RFC 7240).
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Detail {
     Whole,
